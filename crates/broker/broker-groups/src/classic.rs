@@ -1,4 +1,5 @@
 //! Serves *classic* members: clients that join, sync and send heartbeats in separate requests, and read by themselves.
+//! *Reconciling* members, which have only a heartbeat, commit and fetch offsets in the same way.
 //!
 //! Their requests reach the state machine almost unchanged. They get no fallback coordinator: without the regular one
 //! they can neither join nor commit.
@@ -6,6 +7,7 @@
 mod holds;
 pub(crate) mod links;
 mod offsets;
+mod reconcile;
 mod staged;
 
 use std::collections::BTreeSet;
@@ -14,7 +16,9 @@ use std::time::Duration;
 
 use broker_api::ClassicError;
 use broker_api::error::{GroupError, Outage};
-use groups::consumer_protocol::{TopicPartitions, encode_assignment, encode_subscription};
+use groups::consumer_protocol::{
+    TopicPartitions, decode_assignment, encode_assignment, encode_subscription,
+};
 use groups::{
     Assignment, Description, Error, GroupName, GroupReply, InstanceId, Join, MemberFence,
     MemberSubscription, Request, Summary, SyncReply,
@@ -85,6 +89,9 @@ impl Groups {
                 let alive = coordinator.ask_now(Request::Heartbeat { group, fence });
                 alive.map(|_| ClassicResponse::Alive)
             }
+            ClassicRequest::Reconcile(heartbeat) => self.reconcile(coordinator, heartbeat).await,
+            ClassicRequest::Rematch(rematch) => coordinator.rematch(rematch).await,
+            ClassicRequest::DescribeTargets(group) => coordinator.targets(&group),
             ClassicRequest::Leave(leave) => coordinator.leave_classic(leave),
             ClassicRequest::Commit {
                 group,
@@ -142,7 +149,10 @@ impl Groups {
                 .await?;
         }
         let assignment = self.encoded_assignment(synced.assignment);
-        Box::pin(self.hold_records(coordinator, group, fence, &assignment)).await?;
+        if let Assignment::Opaque(bytes) = &assignment {
+            let assigned = decode_assignment(bytes).unwrap_or_default();
+            Box::pin(self.hold_records(coordinator, group, fence, assigned)).await?;
+        }
         Ok(ClassicResponse::Synced(SyncReply {
             assignment,
             ..synced

@@ -11,7 +11,8 @@ use broker_api::error::QueueError;
 use broker_partitions::node::Node;
 use broker_partitions::topic::Topic;
 use groups::{
-    CallId, CommitRequest, GroupReply, Input, Join, Output, Request, StateRecord, WriteId,
+    CallId, CommitRequest, GroupReply, Input, Join, MemberEpoch, Output, Request, StateRecord,
+    WriteId,
 };
 use model::limits::COMMIT_POSITIONS_IN_FLIGHT_MAX;
 use parking_lot::Mutex;
@@ -123,7 +124,15 @@ impl Coordinator {
 
     /// Reports a topic's new partition count to the state machine; 0 means that the topic was deleted.
     pub(crate) fn partitions_changed(&self, topic: &Topic, count: u32) {
-        if let Some(succession) = self.node.catalog().succession(topic.id) {
+        let catalog = self.node.catalog();
+        // A successor must not look like a new topic, even for a moment: reconciling members know it by its first predecessor.
+        if let Some(previous) = catalog.before(topic.id).pop().filter(|_| count > 0) {
+            self.feed(Input::Superseded {
+                topic: previous,
+                next: topic.id,
+            });
+        }
+        if let Some(succession) = catalog.succession(topic.id) {
             let (topic, next) = (topic.id, succession.next);
             self.feed(Input::Superseded { topic, next });
         }
@@ -217,6 +226,9 @@ impl Coordinator {
             Request::Join(Join { group, .. })
             | Request::Commit(CommitRequest { group, .. })
             | Request::Stage(_, CommitRequest { group, .. }) => Some(group),
+            Request::Reconcile { heartbeat, .. } if heartbeat.epoch == MemberEpoch::Joining => {
+                Some(&heartbeat.group)
+            }
             _ => None,
         };
         if creates.is_some_and(|group| self.queues.get(group).is_some()) {

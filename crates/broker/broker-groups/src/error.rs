@@ -12,6 +12,9 @@ pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError 
         Error::IllegalGeneration
         | Error::RebalanceInProgress
         | Error::FencedInstance
+        | Error::FencedMemberEpoch
+        | Error::StaleMemberEpoch
+        | Error::UnreleasedInstance
         | Error::MemberIdRequired(_)
         | Error::NotOwner => GroupError::Rebalanced,
         Error::InvalidSessionTimeout => GroupError::SessionTimeout,

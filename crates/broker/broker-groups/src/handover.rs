@@ -43,6 +43,10 @@ impl Ledgers {
         self.0.lock().get(group).cloned().unwrap_or_default()
     }
 
+    pub(super) fn has(&self, group: &GroupName) -> bool {
+        self.0.lock().contains_key(group)
+    }
+
     pub(super) fn knows(&self, slot: &ConsumerSlot) -> bool {
         self.of(&slot.group)
             .deliveries

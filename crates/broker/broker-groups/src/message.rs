@@ -164,6 +164,12 @@ impl GroupRequest {
         matches!(self, Self::Unsubscribe { .. } | Self::Delete { .. })
     }
 
+    /// Returns false for a request whose sender must learn that a response may have been lost.
+    pub fn may_be_retried(&self) -> bool {
+        // A reconciling member then reports all its partitions. Otherwise it would never give up one that it has not heard of.
+        !matches!(self, Self::Classic(request) if matches!(**request, ClassicRequest::Reconcile(_)))
+    }
+
     /// Returns the error for this request in a cluster that has no groups yet.
     pub fn error_without_groups(&self) -> GroupError {
         match self {

@@ -61,6 +61,7 @@ impl Groups {
                 match answer {
                     Err(error)
                         if is_failover(&error)
+                            && request.may_be_retried()
                             && started < until
                             && (self.has_next_coordinator(request.group())
                                 || self.fallback_for(&request).is_some()) =>

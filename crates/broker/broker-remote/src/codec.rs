@@ -7,6 +7,7 @@ mod classic;
 mod compat;
 mod errors;
 mod queues;
+mod reconciling;
 mod share_groups;
 mod transactions;
 

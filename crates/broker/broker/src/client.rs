@@ -16,6 +16,7 @@ mod multi_topic;
 mod publish;
 mod queues;
 mod read;
+mod reconciling;
 mod scheduled;
 mod share_groups;
 mod topics;

@@ -27,6 +27,7 @@ mod list_offsets;
 mod offset_for_leader_epoch;
 
 // Groups.
+mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod delete_groups;
 mod describe_groups;
@@ -178,6 +179,7 @@ const SERVED: &[Api] = served! {
     ListGroups 0..=5 => list_groups(ListGroupsRequest) -> ListGroupsResponse,
     DeleteGroups 0..=2 => delete_groups(DeleteGroupsRequest) -> DeleteGroupsResponse,
     ConsumerGroupHeartbeat 0..=1 => consumer_group_heartbeat(ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse,
+    ConsumerGroupDescribe 0..=1 => consumer_group_describe(ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse,
 
     // Share groups.
     ShareGroupHeartbeat 1..=1 => share_group_heartbeat(ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse,

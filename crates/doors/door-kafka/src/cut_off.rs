@@ -1,4 +1,4 @@
-//! Disconnects clients from a node that is cut off from the majority, and so does not know the partitions' leaders.
+//! Disconnects clients from a node that is cut off from the majority, and so does not know the leaders and coordinators.
 //!
 //! An error is not enough: librdkafka asks the same node for metadata again while it has a connection to it.
 
@@ -25,7 +25,7 @@ impl CutOff {
         }
     }
 
-    /// Returns true if a fetch should check whether the node is cut off.
+    /// Returns true if a request should check whether the node is cut off.
     pub(crate) fn is_check_due(&self, now: Instant) -> bool {
         let mut next = self.next_check.lock();
         let is_due = now >= *next;

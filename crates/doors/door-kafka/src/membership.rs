@@ -1,6 +1,7 @@
 //! The conversions that the group and offset APIs share.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use broker::{ClassicError, GroupError, OffsetError, PartitionMap, PartitionSet};
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::GroupId;
 use kafka_protocol::protocol::StrBytes;
 use model::{ErrorCode, PartitionIndex, TopicName};
+use tokio::time::Instant;
 
 use crate::session::Context;
 
@@ -95,6 +97,24 @@ pub(crate) fn offset_code(error: &OffsetError) -> i16 {
     }
 }
 
+/// Sends the client to look for the coordinator again if this node is cut off from the majority, which may have chosen another.
+/// Between checks it is served, so that a member keeps its partitions while no node has a majority.
+pub(crate) fn check_coordinator(cx: &Context, group: &GroupName) -> Result<(), ResponseError> {
+    let cut_off = &cx.session.cut_off;
+    if cx.client().is_cut_off_from_coordinator(group) && cut_off.is_check_due(Instant::now()) {
+        cut_off.disconnect();
+        return Err(ResponseError::NotCoordinator);
+    }
+    Ok(())
+}
+
+/// Returns the client's address as Kafka shows it.
+pub(crate) fn client_host(cx: &Context) -> Arc<str> {
+    let address = cx.client().caller().address;
+    let host = address.map(|it| format!("/{}", it.ip().to_canonical()));
+    host.unwrap_or_default().into()
+}
+
 /// Runs a request that may wait for a rebalance. At shutdown, sends the client to look for the coordinator again.
 pub(crate) async fn unless_closing<T>(
     cx: &Context,
@@ -131,6 +151,9 @@ pub(crate) const fn refusal_code(error: &Error) -> ResponseError {
         Error::IllegalGeneration | Error::NotOwner => ResponseError::IllegalGeneration,
         Error::RebalanceInProgress => ResponseError::RebalanceInProgress,
         Error::FencedInstance => ResponseError::FencedInstanceId,
+        Error::FencedMemberEpoch => ResponseError::FencedMemberEpoch,
+        Error::StaleMemberEpoch => ResponseError::StaleMemberEpoch,
+        Error::UnreleasedInstance => ResponseError::UnreleasedInstanceId,
         Error::InconsistentProtocol => ResponseError::InconsistentGroupProtocol,
         Error::InvalidSessionTimeout => ResponseError::InvalidSessionTimeout,
         Error::GroupFull => ResponseError::GroupMaxSizeReached,

@@ -74,7 +74,7 @@ fn respond(frame: &Bytes) -> Option<SegmentedBuf> {
         (ApiKey::ApiVersions, false) => encode(&api_versions::unsupported(), 0, correlation_id),
         (ApiKey::ApiVersions, true) => {
             let request = decode(frame, version, FIELDS_MAX).ok()?.request;
-            let response = api_versions::respond(version, request);
+            let response = api_versions::respond(version, request, true);
             encode(&response, version, correlation_id)
         }
         (ApiKey::Metadata, true) => {

@@ -3,8 +3,8 @@
 //! A *hold* is a commit at the start of a partition. Classic members do not see it, so they still choose where they begin.
 
 use broker_api::{ClassicError, Start};
-use groups::consumer_protocol::decode_assignment;
-use groups::{Assignment, Commit, CommitRequest, GroupName, MemberFence, Request};
+use groups::consumer_protocol::TopicPartitions;
+use groups::{Commit, CommitRequest, GroupName, MemberFence, Request};
 
 use super::offsets::all_partitions;
 use crate::Groups;
@@ -21,12 +21,9 @@ impl Groups {
         coordinator: &Coordinator,
         group: GroupName,
         fence: MemberFence,
-        assignment: &Assignment,
+        assigned: TopicPartitions,
     ) -> Result<(), ClassicError> {
-        let Assignment::Opaque(bytes) = assignment else {
-            return Ok(());
-        };
-        let names = decode_assignment(bytes).unwrap_or_default().into_keys();
+        let names = assigned.into_keys();
         let mut chains = Vec::from_iter(names.filter_map(|name| self.chain_named(&name)));
         chains.retain(|chain| {
             self.keeps_records_for_groups(chain.current())

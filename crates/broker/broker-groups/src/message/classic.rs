@@ -1,11 +1,12 @@
-//! The requests of classic group members, as forwarded to the coordinator. Supported from version 13 on.
+//! The requests of classic and reconciling group members, as forwarded to the coordinator. Supported from version 13 on.
 
 use std::time::Duration;
 
 use broker_api::{CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use broker_remote::codec::Rpc;
 use groups::{
-    Description, Error, GroupName, Join, JoinReply, Leave, MemberFence, SyncReply, Transaction,
+    Description, Error, GroupName, GroupTargets, Join, JoinReply, Leave, MemberFence, Reconcile,
+    ReconcileReply, Rematch, SyncReply, Transaction,
 };
 use model::limits::REBALANCE_TIMEOUT_MAX;
 
@@ -47,6 +48,10 @@ pub enum ClassicRequest {
         transaction: Transaction,
         offsets: PartitionMap<Option<CommittedOffset>>,
     },
+    /// This and the following are supported from version 19 on.
+    Reconcile(Box<Reconcile>),
+    Rematch(Rematch),
+    DescribeTargets(GroupName),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -65,6 +70,11 @@ pub enum ClassicResponse {
         offsets: PartitionMap<CommittedOffset>,
         unstable: PartitionSet,
     },
+    Reconciled(ReconcileReply),
+    Rematched {
+        is_changed: bool,
+    },
+    Targets(GroupTargets),
 }
 
 impl ClassicRequest {
@@ -79,7 +89,10 @@ impl ClassicRequest {
             | Self::DeleteOffsets { group, .. }
             | Self::FetchStableOffsets { group, .. }
             | Self::Stage { group, .. }
+            | Self::Rematch(Rematch { group, .. })
+            | Self::DescribeTargets(group)
             | Self::Describe(group) => group,
+            Self::Reconcile(heartbeat) => &heartbeat.group,
         }
     }
 
@@ -104,6 +117,9 @@ wire::coded! { Rpc:
         8 => Describe(group),
         9 => FetchStableOffsets { group, partitions },
         10 => Stage { group, fence, transaction, offsets },
+        11 => Reconcile(heartbeat),
+        12 => Rematch(rematch),
+        13 => DescribeTargets(group),
     }
     enum ClassicResponse {
         0 => Refused(error),
@@ -115,5 +131,8 @@ wire::coded! { Rpc:
         6 => Offsets(offsets),
         7 => Described(description),
         8 => StableOffsets { offsets, unstable },
+        9 => Reconciled(reply),
+        10 => Rematched { is_changed },
+        11 => Targets(targets),
     }
 }

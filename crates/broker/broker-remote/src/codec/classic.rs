@@ -51,6 +51,9 @@ wire::coded! { Rpc:
         16 => TooManyCommits,
         17 => NotPersisted,
         18 => OutOfMemory,
+        19 => FencedMemberEpoch,
+        20 => StaleMemberEpoch,
+        21 => UnreleasedInstance,
     }
 }
 
@@ -114,11 +117,13 @@ impl<T: Coded<Rpc>> Coded<Rpc> for PartitionMap<T> {
     }
 }
 
-/// Reads a set of topics. Unlike the general decoder of sets, accepts only the order in which it is written.
-fn topic_set(from: &mut Reader<'_>) -> Result<BTreeSet<TopicName>, DecodeError> {
-    let topics: Vec<TopicName> = from.get()?;
-    from.check(topics.is_sorted_by(|a, b| a < b), "set of topics")?;
-    Ok(topics.into_iter().collect())
+/// Reads a set. Unlike the general decoder of sets, accepts only the order in which it is written.
+pub(super) fn sorted_set<T: Coded<Rpc> + Ord>(
+    from: &mut Reader<'_>,
+) -> Result<BTreeSet<T>, DecodeError> {
+    let items: Vec<T> = from.get()?;
+    from.check(items.is_sorted_by(|a, b| a < b), "set")?;
+    Ok(items.into_iter().collect())
 }
 
 impl Coded<Rpc> for MemberSubscription {
@@ -138,9 +143,9 @@ impl Coded<Rpc> for MemberSubscription {
             1 => Ok(Self::ByClient {
                 protocol_type: from.get()?,
                 protocols: from.get()?,
-                topics: topic_set(from)?,
+                topics: sorted_set(from)?,
             }),
-            2 => topic_set(from).map(|topics| Self::ByServer { topics }),
+            2 => sorted_set(from).map(|topics| Self::ByServer { topics }),
             tag => Err(from.unknown("MemberSubscription", tag)),
         }
     }

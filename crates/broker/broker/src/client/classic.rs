@@ -46,6 +46,12 @@ impl Client {
         })
     }
 
+    /// Returns true if the group may have a coordinator that this node cannot learn of.
+    pub fn is_cut_off_from_coordinator(&self, group: &GroupName) -> bool {
+        let granted = self.authorize(Describe, Group(group.as_str()));
+        granted.is_ok_and(|it| it.groups.is_cut_off_from(group.as_str()))
+    }
+
     /// Joins a group, and waits for the end of the rebalance. Takes a consumer's topics from its first protocol.
     pub fn classic_join(&self, mut join: Join) -> ClassicCall<'_, JoinReply> {
         if let MemberSubscription::ByClient {
@@ -58,8 +64,7 @@ impl Client {
             let first = protocols.first().filter(|_| is_consumer);
             let subscription = first.and_then(|(_, metadata)| decode_subscription(metadata));
             *topics = subscription.unwrap_or_default().topics;
-            // The coordinator must neither reveal nor assign a topic that the member cannot read.
-            topics.retain(|name| !name.is_internal() && self.may(Read, Topic(name)));
+            self.keep_readable(topics);
         }
         Box::pin(async move {
             let group = join.group.clone();
@@ -237,7 +242,12 @@ impl Client {
         self.while_allowed(response, || granted().map(drop)).await
     }
 
-    fn note_member(&self, group: &GroupName, member: Option<&MemberId>, has_committed: bool) {
+    pub(super) fn note_member(
+        &self,
+        group: &GroupName,
+        member: Option<&MemberId>,
+        has_committed: bool,
+    ) {
         if let Ok(services) = self.authorize(Read, Group(group.as_str())) {
             let client = (self.caller().address, self.caller().agent.as_deref());
             let member = member.map_or("", MemberId::as_str);

@@ -339,6 +339,17 @@ impl Client {
             .collect()
     }
 
+    /// Returns a number that changes after a topic or a right has.
+    pub fn topics_revision(&self) -> u64 {
+        self.services.topics.applied.revision()
+    }
+
+    /// Returns true if all nodes support reconciling group members. Needs no login.
+    pub fn supports_reconciling(&self) -> bool {
+        let version = broker_remote::version::VERSION_OF_RECONCILING;
+        self.services.node.catalog().all_understand(version)
+    }
+
     pub fn topic_names(&self) -> Vec<model::TopicName> {
         let topics = self.visible(self.services.topics.all(), |it| Resource::Topic(&it.name));
         topics.iter().map(|it| it.name.clone()).collect()

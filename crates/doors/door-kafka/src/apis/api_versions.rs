@@ -1,4 +1,7 @@
-//! ApiVersions, versions 0 to 4. `consumer_group_heartbeat` explains the case of librdkafka.
+//! ApiVersions, versions 0 to 4.
+//!
+//! The consumer protocol (KIP-848) is hidden during a rolling upgrade, because some clients choose it whenever it is offered.
+//! librdkafka always sees it: it uses the protocol only on request, and would otherwise hang without an error.
 
 use std::future::{Ready, ready};
 use std::sync::atomic::Ordering;
@@ -13,10 +16,14 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Api, SERVED};
 use crate::session::Context;
 
-/// The name of each feature, its lowest supported level, and the level in use.
-const FEATURES: [(&str, i16, i16); 2] = [("share.version", 1, 1), ("transaction.version", 1, 2)];
 /// The libraries that do not add a record's index to the base offset -1.
 const KNOW_UNKNOWN_OFFSETS: [&str; 2] = ["apache-kafka-java", "kafka-python"];
+/// The announced features, each with its level.
+const FEATURES: [(&str, i16); 3] = [
+    ("group.version", 1),
+    ("share.version", 1),
+    ("transaction.version", 2),
+];
 
 pub(super) fn handle(cx: &Context, request: ApiVersionsRequest) -> Ready<ApiVersionsResponse> {
     if KNOW_UNKNOWN_OFFSETS.contains(&request.client_software_name.as_str()) {
@@ -24,10 +31,18 @@ pub(super) fn handle(cx: &Context, request: ApiVersionsRequest) -> Ready<ApiVers
             .knows_unknown_offsets
             .store(true, Ordering::Relaxed);
     }
-    ready(respond(cx.version, request))
+    ready(respond(
+        cx.version,
+        request,
+        cx.client().supports_reconciling(),
+    ))
 }
 
-pub(crate) fn respond(version: i16, request: ApiVersionsRequest) -> ApiVersionsResponse {
+pub(crate) fn respond(
+    version: i16,
+    request: ApiVersionsRequest,
+    is_upgraded: bool,
+) -> ApiVersionsResponse {
     let software = [
         request.client_software_name,
         request.client_software_version,
@@ -37,20 +52,20 @@ pub(crate) fn respond(version: i16, request: ApiVersionsRequest) -> ApiVersionsR
         return response.with_error_code(ResponseError::InvalidRequest.code());
     }
     // Its language bindings name the library in either field.
-    let is_librdkafka = software.iter().any(|text| text.contains("rdkafka"));
-    let is_shown = |api: &&Api| is_librdkafka || api.key != ApiKey::ConsumerGroupHeartbeat as i16;
+    let shows_all = is_upgraded || software.iter().any(|text| text.contains("rdkafka"));
+    let is_shown = |api: &&Api| shows_all || api.key != ApiKey::ConsumerGroupHeartbeat as i16;
     let mut apis = Vec::<ApiVersion>::with_capacity(SERVED.len());
     for api in SERVED.iter().filter(is_shown) {
         let by_key = apis.partition_point(|it| it.api_key < api.key);
         apis.insert(by_key, advertised(api));
     }
-    let supported = FEATURES.map(|(name, min, level)| {
+    let supported = FEATURES.map(|(name, level)| {
         SupportedFeatureKey::default()
             .with_name(StrBytes::from_static_str(name))
-            .with_min_version(min)
+            .with_min_version(1)
             .with_max_version(level)
     });
-    let finalized = FEATURES.map(|(name, _, level)| {
+    let finalized = FEATURES.map(|(name, level)| {
         FinalizedFeatureKey::default()
             .with_name(StrBytes::from_static_str(name))
             .with_min_version_level(level)

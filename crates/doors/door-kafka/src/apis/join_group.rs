@@ -15,7 +15,9 @@ use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::membership::{classic_code, group_name, instance_id, member_id, text, unless_closing};
+use crate::membership::{
+    classic_code, client_host, group_name, instance_id, member_id, text, unless_closing,
+};
 use crate::session::Context;
 
 const FIRST_VERSION_REQUIRING_MEMBER_ID: i16 = 4;
@@ -50,15 +52,12 @@ fn join(cx: &Context, request: &JoinGroupRequest) -> Result<Join, ResponseError>
     let protocols =
         protocols.map(|it| (Arc::from(&*it.name), Bytes::copy_from_slice(&it.metadata)));
     let caller = cx.client().caller();
-    let host = caller
-        .address
-        .map(|it| format!("/{}", it.ip().to_canonical()));
     Ok(Join {
         group: group_name(&request.group_id)?,
         member: member_id(&request.member_id),
         instance: instance_id(request.group_instance_id.as_ref()),
         client: caller.agent.clone().unwrap_or_default(),
-        host: host.unwrap_or_default().into(),
+        host: client_host(cx),
         session_timeout,
         // Version 0 has no rebalance timeout.
         rebalance_timeout: timeout(request.rebalance_timeout_ms).unwrap_or(session_timeout),

@@ -1,7 +1,10 @@
 //! ListGroups, versions 0 to 5.
 //!
-//! As in Kafka, a node lists only the groups that it coordinates. Every queue has the type `share`. The client needs
-//! the right to describe each group; the right to describe the cluster does not replace it.
+//! As in Kafka, a node lists only the groups that it coordinates. A queue has the type `share`, a group with members of the
+//! consumer protocol `consumer`, and any other `classic`. The client needs the right to describe each group; the right to
+//! describe the cluster does not replace it.
+
+use std::collections::HashMap;
 
 use broker::ListOf;
 use groups::Summary;
@@ -13,8 +16,6 @@ use kafka_protocol::protocol::StrBytes;
 use crate::membership::text;
 use crate::session::Context;
 use crate::share;
-
-const GROUP_TYPE: &str = "classic";
 
 pub(super) async fn handle(cx: &Context, request: ListGroupsRequest) -> ListGroupsResponse {
     let mut response = consumer_groups(cx, &request).await;
@@ -29,22 +30,18 @@ pub(super) async fn handle(cx: &Context, request: ListGroupsRequest) -> ListGrou
 
 async fn consumer_groups(cx: &Context, request: &ListGroupsRequest) -> ListGroupsResponse {
     let response = ListGroupsResponse::default();
-    if !passes(&request.types_filter, GROUP_TYPE) {
-        return response;
-    }
     let _memory = cx.client().reserve_list(ListOf::GroupNames).await;
     let Ok(mut groups) = cx.client().local_groups().await else {
         return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code());
     };
-    // The filter may be long, so it is searched once for each state and not for each group.
-    let mut states = Vec::new();
-    for group in &groups {
-        if !states.contains(&group.state) {
-            states.push(group.state);
-        }
-    }
-    states.retain(|state| passes(&request.states_filter, state.as_str()));
-    groups.retain(|group| states.contains(&group.state));
+    // A filter may be long, so it is searched once for each type and state, and not for each group.
+    let mut verdicts = HashMap::new();
+    groups.retain(|group| {
+        let (kind, state) = type_and_state(group);
+        let verdict =
+            || passes(&request.types_filter, kind) && passes(&request.states_filter, state);
+        *verdicts.entry((kind, state)).or_insert_with(verdict)
+    });
     response.with_groups(groups.iter().map(listed).collect())
 }
 
@@ -55,12 +52,20 @@ fn passes(filter: &[StrBytes], value: &str) -> bool {
             .any(|it| it.trim().eq_ignore_ascii_case(value))
 }
 
+const fn type_and_state(group: &Summary) -> (&'static str, &'static str) {
+    match group.reconciliation {
+        Some(state) => ("consumer", state.as_str()),
+        None => ("classic", group.state.as_str()),
+    }
+}
+
 fn listed(group: &Summary) -> ListedGroup {
+    let (kind, state) = type_and_state(group);
     ListedGroup::default()
         .with_group_id(GroupId(text(group.group.as_str())))
         .with_protocol_type(text(&group.protocol_type))
-        .with_group_state(text(group.state.as_str()))
-        .with_group_type(text(GROUP_TYPE))
+        .with_group_state(text(state))
+        .with_group_type(text(kind))
 }
 
 async fn share_groups(cx: &Context, states: &[StrBytes]) -> Option<Vec<ListedGroup>> {

@@ -13,7 +13,9 @@ use kafka_protocol::messages::offset_commit_response::{
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};
 
 use crate::commits;
-use crate::membership::{classic_code, fence, group_name, partition_code, partition_index, text};
+use crate::membership::{
+    check_coordinator, classic_code, fence, group_name, partition_code, partition_index, text,
+};
 use crate::session::Context;
 
 const FIRST_VERSION_WITH_GROUP_NOT_FOUND: i16 = 9;
@@ -43,6 +45,7 @@ async fn commit(
     request: &OffsetCommitRequest,
 ) -> Result<PartitionMap<OffsetError>, ResponseError> {
     let group = group_name(&request.group_id)?;
+    check_coordinator(cx, &group)?;
     let generation = request.generation_id_or_member_epoch;
     let instance = request.group_instance_id.as_ref();
     let fence = fence(&request.member_id, instance, generation)?;

@@ -13,7 +13,9 @@ use kafka_protocol::messages::{TopicName, TxnOffsetCommitRequest, TxnOffsetCommi
 
 use super::add_offsets_to_txn::check_rights;
 use crate::commits;
-use crate::membership::{classic_code, fence, group_name, partition_code, partition_index, text};
+use crate::membership::{
+    check_coordinator, classic_code, fence, group_name, partition_code, partition_index, text,
+};
 use crate::session::Context;
 use crate::transactional::{producer, transaction_code, transactional_id};
 
@@ -54,6 +56,7 @@ async fn stage(
     };
     let group = group_name(&request.group_id)?;
     check_rights(cx, &transaction, &group)?;
+    check_coordinator(cx, &group)?;
     let fence = fence(
         &request.member_id,
         request.group_instance_id.as_ref(),
@@ -77,10 +80,17 @@ async fn stage(
         .await;
     let mut failures = staged
         .map_err(|it| enrolment_code(cx, &it))?
-        .map_err(classic_code)?;
+        .map_err(|error| match classic_code(error) {
+            ResponseError::StaleMemberEpoch => ResponseError::IllegalGeneration,
+            code => code,
+        })?;
     // A plain commit reports success for it, but this transaction would then commit its output without its offsets.
+    // Producers do not know the error for a stale epoch.
     for error in failures.0.values_mut().flat_map(|it| it.values_mut()) {
-        if *error == OffsetError::Refused(Error::NotOwner) {
+        if matches!(
+            error,
+            OffsetError::Refused(Error::NotOwner | Error::StaleMemberEpoch)
+        ) {
             *error = OffsetError::Refused(Error::IllegalGeneration);
         }
     }

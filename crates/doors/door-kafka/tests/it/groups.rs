@@ -1,6 +1,7 @@
 //! The group and offset APIs: a test client, and the rules of membership.
 
 mod admin;
+mod consumer_protocol;
 mod mixed;
 mod offsets;
 

@@ -15,7 +15,6 @@ mod groups;
 mod list_offsets;
 mod logins;
 mod metadata;
-mod new_group_protocol;
 mod produce;
 mod sasl;
 mod scram_credentials;

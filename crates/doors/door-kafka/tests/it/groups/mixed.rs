@@ -24,7 +24,11 @@ async fn try_poll(server: &Server, after: Option<Cursor>) -> Result<GroupPolled,
 }
 
 /// Polls until the group has a generation after `generation`.
-async fn poll_after(server: &Server, generation: i32, after: Option<&Cursor>) -> GroupPolled {
+pub(super) async fn poll_after(
+    server: &Server,
+    generation: i32,
+    after: Option<&Cursor>,
+) -> GroupPolled {
     let poll = async || try_poll(server, after.cloned()).await.unwrap();
     until(poll, |it| {
         it.assignment.generation.cast_signed() > generation.max(0)
@@ -49,7 +53,7 @@ fn read(polled: &GroupPolled) -> Vec<i32> {
     partitions
 }
 
-async fn server_with_records(partitions: u32) -> Server {
+pub(super) async fn server_with_records(partitions: u32) -> Server {
     let server = Server::start().await;
     server.create_topic("t", partitions).await;
     for partition in 0..partitions {

@@ -1,0 +1,98 @@
+//! Serves the heartbeats of reconciling members (KIP-848), on the group's coordinator.
+
+use std::collections::BTreeSet;
+
+use broker_api::set_of;
+use groups::{
+    Error, GroupName, GroupReply, InstanceId, MemberEpoch, MemberFence, MemberId, Reconcile,
+    Rematch, Request,
+};
+use model::PartitionId;
+
+use super::{Served, unexpected_answer};
+use crate::Groups;
+use crate::coordinator::Coordinator;
+use crate::error::stopping;
+use crate::member::new_name;
+use crate::message::classic::ClassicResponse;
+
+impl Groups {
+    pub(super) async fn reconcile(
+        &self,
+        coordinator: &Coordinator,
+        heartbeat: Box<Reconcile>,
+    ) -> Served {
+        let group = heartbeat.group.clone();
+        if heartbeat.epoch == MemberEpoch::Joining {
+            new_name::<GroupName>(group.as_str())?;
+            if let Some(member) = &heartbeat.member {
+                new_name::<MemberId>(member.as_str())?;
+            }
+            if let Some(instance) = &heartbeat.instance {
+                new_name::<InstanceId>(instance.as_str())?;
+            }
+        }
+        let handed_over = coordinator.hand_over_pending(&heartbeat);
+        let answer = coordinator.call(Request::Reconcile {
+            heartbeat,
+            handed_over,
+        });
+        let GroupReply::Reconciled(reply) = answer.await.ok_or_else(stopping)?? else {
+            return Err(unexpected_answer());
+        };
+        if !reply.is_settled {
+            coordinator.slots.notify(&group);
+        }
+        if reply.has_gained {
+            let fence = MemberFence {
+                member: reply.member.clone(),
+                instance: None,
+                generation: reply.epoch,
+            };
+            let assigned = self.in_chains(&reply.partitions);
+            Box::pin(self.hold_records(coordinator, group, fence, assigned)).await?;
+        }
+        Ok(ClassicResponse::Reconciled(reply))
+    }
+}
+
+impl Coordinator {
+    pub(super) async fn rematch(&self, rematch: Rematch) -> Served {
+        let group = rematch.group.clone();
+        let answer = self.call(Request::Rematch(rematch)).await;
+        let GroupReply::Rematched { is_changed } = answer.ok_or_else(stopping)?? else {
+            return Err(unexpected_answer());
+        };
+        if is_changed {
+            self.slots.notify(&group);
+        }
+        Ok(ClassicResponse::Rematched { is_changed })
+    }
+
+    pub(super) fn targets(&self, group: &GroupName) -> Served {
+        let targets = self.machine.lock().coordinator.targets(group);
+        Ok(ClassicResponse::Targets(
+            targets.ok_or(Error::GroupNotFound)?,
+        ))
+    }
+
+    /// Returns those of the partitions that the member waits for in which no member that reads through the coordinator has
+    /// uncommitted records. Returns `None` if the group has no such members.
+    fn hand_over_pending(&self, heartbeat: &Reconcile) -> Option<BTreeSet<PartitionId>> {
+        let group = &heartbeat.group;
+        if !self.ledgers.has(group) {
+            return None;
+        }
+        let Some(member) = &heartbeat.member else {
+            return Some(BTreeSet::new());
+        };
+        let reader = member.as_str().parse().ok()?;
+        let mut pending = self
+            .machine
+            .lock()
+            .coordinator
+            .pending_partitions(group, member);
+        pending.retain(|(_, links)| self.hand_over(group, links, &reader));
+        Some(set_of(pending.into_iter().map(|(partition, _)| partition)))
+    }
+}

@@ -1,0 +1,105 @@
+//! Operations of reconciling group members (KIP-848). They commit and fetch offsets like classic members.
+
+use std::collections::BTreeSet;
+
+use broker_api::error::{FetchError, GroupError};
+use broker_api::{ClassicError, set_of};
+use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
+use broker_groups::unexpected_answer;
+use broker_remote::version::VERSION_OF_RECONCILING;
+use groups::{
+    Error, GroupName, GroupTargets, MemberEpoch, PatternMatches, Reconcile, ReconcileReply, Rematch,
+};
+use model::{PartitionId, TopicName};
+
+use super::Operation::{Describe, Read};
+use super::Resource::{Group, Topic};
+use super::{Call, Client, call};
+
+type ReconcilingCall<'a, T> = Call<'a, T, ClassicError>;
+
+impl Client {
+    /// Sends a member's heartbeat. Its subscription omits the topics that the caller may not read.
+    pub fn reconcile(&self, mut heartbeat: Box<Reconcile>) -> ReconcilingCall<'_, ReconcileReply> {
+        let granted = self.authorize(Read, Group(heartbeat.group.as_str()));
+        call(granted, |services| async move {
+            if heartbeat.epoch == MemberEpoch::Joining {
+                let required = services
+                    .remote
+                    .require_version(VERSION_OF_RECONCILING)
+                    .await;
+                required.map_err(|error| GroupError::from(FetchError::from(error)))?;
+            }
+            let matches = heartbeat.pattern.as_mut().map(|it| &mut it.topics);
+            for topics in heartbeat.names.iter_mut().chain(matches) {
+                self.keep_readable(topics);
+            }
+            let group = heartbeat.group.clone();
+            let request = ClassicRequest::Reconcile(heartbeat);
+            let ClassicResponse::Reconciled(reply) = self.call_as_member(request).await? else {
+                return Err(unexpected_answer());
+            };
+            self.note_member(&group, Some(&reply.member), false);
+            Ok(reply)
+        })
+    }
+
+    /// Returns all topics that the caller may read, as the candidates for a pattern.
+    pub fn candidates_for(&self, pattern: &str) -> PatternMatches {
+        let revision = self.topics_revision();
+        let mut topics = set_of(self.topic_names());
+        self.keep_readable(&mut topics);
+        PatternMatches {
+            pattern: pattern.into(),
+            topics,
+            revision,
+        }
+    }
+
+    /// Replaces the matches of a member's pattern. Returns true if they differ from the earlier ones.
+    pub fn rematch(&self, mut rematch: Rematch) -> ReconcilingCall<'_, bool> {
+        self.keep_readable(&mut rematch.matches.topics);
+        Box::pin(async {
+            match self
+                .call_as_member(ClassicRequest::Rematch(rematch))
+                .await?
+            {
+                ClassicResponse::Rematched { is_changed } => Ok(is_changed),
+                _ => Err(unexpected_answer()),
+            }
+        })
+    }
+
+    /// Describes a group with reconciling members, without the topics that the caller may not describe.
+    pub fn group_targets(&self, group: GroupName) -> ReconcilingCall<'_, GroupTargets> {
+        let granted = self.authorize(Describe, Group(group.as_str()));
+        call(granted, |services| async move {
+            if !self.supports_reconciling() {
+                return Err(Error::GroupNotFound.into());
+            }
+            let request = ClassicRequest::DescribeTargets(group);
+            let ClassicResponse::Targets(mut group) = services.groups.call_classic(request).await?
+            else {
+                return Err(unexpected_answer());
+            };
+            let is_visible = |it: &PartitionId| {
+                let topic = services.topics.by_id(it.topic);
+                topic.is_some_and(|it| self.may(Describe, Topic(&it.name)))
+            };
+            for member in &mut group.members {
+                member
+                    .names
+                    .retain(|it| !it.is_internal() && self.may(Describe, Topic(it)));
+                for partitions in [&mut member.assigned, &mut member.target] {
+                    *partitions = partitions.iter().copied().filter(is_visible).collect();
+                }
+            }
+            Ok(group)
+        })
+    }
+
+    /// The coordinator must neither reveal nor assign a topic that the member cannot read.
+    pub(super) fn keep_readable(&self, topics: &mut BTreeSet<TopicName>) {
+        topics.retain(|name| !name.is_internal() && self.may(Read, Topic(name)));
+    }
+}
