@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 
 import apache
+import consumer_protocol
 import each_client
 import exactly_once
 import faults
@@ -70,13 +71,17 @@ def main() -> int:
 def quick_scenarios() -> Scenarios:
     """Returns the scenarios of every test run, the longest first."""
     scenarios: Scenarios = {"faults/kill-pause-restart": faults.kill_pause_restart}
-    refusals = [one_model.refusals, one_model.new_group_protocol]
-    for scenario in one_model.changes, one_model.mixed_group, one_model.kcat_and_curl, *refusals:
+    for scenario in one_model.changes, one_model.mixed_group, one_model.kcat_and_curl, one_model.refusals:
         scenarios[f"hark/{name_of(scenario)}"] = scenario
     for scenario in share_groups.with_http_worker, share_groups.through_changes:
         scenarios[f"share/{name_of(scenario)}"] = scenario
     for name in share_groups.CLIENTS:
         scenarios[f"{name}/share"] = partial(share_groups.acknowledgements, client=name)
+    scenarios["consumer-protocol/migration"] = consumer_protocol.migration
+    scenarios["consumer-protocol/exactly-once"] = consumer_protocol.exactly_once
+    for client in (it for it in CLIENTS if it.reconciles):
+        for use in consumer_protocol.changes, consumer_protocol.static, consumer_protocol.pattern:
+            scenarios[f"consumer-protocol/{client.name}/{name_of(use)}"] = partial(use, client=client.name)
     for client in CLIENTS:
         for membership in client.memberships:
             group = each_client.static if membership == "static" else partial(each_client.rebalance, assignor=membership)

@@ -21,18 +21,20 @@ class Client:
     name: str
     command: Command
     memberships: tuple[str, ...] = ("eager", "cooperative", "static")
+    # True if the client has the consumer group protocol of KIP-848.
+    reconciles: bool = False
 
 
 CLIENTS = [
     Client("kcat", [sys.executable, DRIVERS / "python/kcat_driver.py"]),
-    Client("confluent-kafka", [sys.executable, DRIVERS / "python/confluent_driver.py"]),
+    Client("confluent-kafka", [sys.executable, DRIVERS / "python/confluent_driver.py"], reconciles=True),
     Client("kafka-python", [sys.executable, DRIVERS / "python/kafka_python_driver.py"]),
     Client("aiokafka", [sys.executable, DRIVERS / "python/aiokafka_driver.py"], ("eager", "static")),
     Client("kafkajs", ["node", DRIVERS / "node/driver.js"], ("eager",)),
-    Client("franz-go", [INSTALLED / "go-driver", "franz-go"]),
+    Client("franz-go", [INSTALLED / "go-driver", "franz-go"], reconciles=True),
     Client("sarama", [INSTALLED / "go-driver", "sarama"]),
     Client("kafka-go", [INSTALLED / "go-driver", "kafka-go"], ("eager",)),
-    Client("java", java("client", "Driver")),
+    Client("java", java("client", "Driver"), reconciles=True),
 ]
 
 

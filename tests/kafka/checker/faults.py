@@ -19,7 +19,7 @@ FAILURE_TIMEOUT = "--failure-timeout=4s"
 
 
 class Traffic:
-    """One topic, with a producer and a consumer group of each client."""
+    """One topic, with a producer and a consumer group of each client. In leader mode, each has a second group with KIP-848."""
 
     def __init__(self, world: World, cluster: Cluster, mode: str) -> None:
         self.cluster = cluster
@@ -28,6 +28,11 @@ class Traffic:
         drivers = [world.driver(client) for client in CLIENTS]
         self.loads = [Load(it.start("produce", cluster.servers, self.topic, idempotent="true"), it.name) for it in drivers]
         self.consumers = [it.start("consume", cluster.servers, self.topic, group=f"{mode}.{it.name}") for it in drivers]
+        if mode == "leader":
+            self.consumers += [
+                it.start("consume", cluster.servers, self.topic, group=f"reconciled.{it.name}", protocol="consumer")
+                for it in drivers
+            ]
 
     def wait_for_producers(self) -> list[str]:
         return [value for load in self.loads for value in load.advance()]

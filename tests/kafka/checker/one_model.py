@@ -76,14 +76,6 @@ def changes(world: World) -> None:
     expect(sorted(it["message"] for it in world.cluster.records(topic)), sorted(acknowledged), "stored messages")
 
 
-def new_group_protocol(world: World) -> None:
-    """A consumer that asks for KIP-848 fails with an error, and does not wait silently."""
-    topic = world.cluster.create_topic("new-protocol", 1)
-    consumer = world.start("confluent-kafka", "consume", topic, group=topic, protocol="consumer")
-    until("the consumer fails", consumer.ended.is_set)
-    expect("version not supported" in str(consumer.error), True, f"the cause in {consumer.error}")
-
-
 def refusals(world: World) -> None:
     """A wrong password and a missing right fail with the errors that Kafka gives, and nothing is stored."""
     topic = world.cluster.create_topic("private.refusals", 1)

@@ -27,7 +27,6 @@ WORKERS = ["java", "confluent-kafka", "franz-go"]
 TRANSFERS, LEDGER, GROUP = "transfers", "ledger", "bookkeeping"
 ACCOUNTS = 10
 PARTITIONS = 6
-ISOLATION_SECONDS = 20
 # Each worker aborts every fifth transaction. A paused worker loses its session first, and then its transaction.
 WORKER_OPTIONS = {"group": GROUP, "output": LEDGER, "abort": 5, "session": 8000, "timeout": 12_000}
 
@@ -165,7 +164,7 @@ def faults(cluster: Cluster, network: Network, workers: list[Worker]) -> Iterato
         kinds: list[tuple[str, Fault, Worker | None]] = [
             (f"kill {a.data.name}", partial(node_killed, a), None),
             (f"pause {b.data.name}", partial(node_paused, cluster, b), None),
-            (f"isolate {c.data.name}", partial(node_isolated, cluster, network, c, workers), None),
+            (f"isolate {c.data.name}", partial(node_isolated, cluster, network, c), None),
             ("kill all nodes", partial(cluster_killed, cluster), None),
             (f"kill {killed.name}", killed.killed, None),
             (f"pause {paused.name}", paused.paused, paused),
@@ -190,15 +189,10 @@ def node_paused(cluster: Cluster, node: Node) -> Iterator[None]:
 
 
 @contextmanager
-def node_isolated(cluster: Cluster, network: Network, node: Node, workers: list[Worker]) -> Iterator[None]:
-    """Ends the partition after a fixed time, because a client that still uses the isolated node can delay its whole group."""
+def node_isolated(cluster: Cluster, network: Network, node: Node) -> Iterator[None]:
     with network.isolated(node):
         wait_until_missed(cluster, node)
-        for _ in range(ISOLATION_SECONDS):
-            time.sleep(1)
-            for worker in workers:
-                worker.restart_if_failed()
-    yield
+        yield
 
 
 @contextmanager

@@ -85,17 +85,30 @@ func franzProduce(j *job) error {
 	return client.Flush(context.Background())
 }
 
-func franzConsume(j *job) error {
+func franzMember(j *job) []kgo.Opt {
 	options := []kgo.Opt{kgo.ConsumeTopics(j.topic()), kgo.ConsumerGroup(j.options["group"])}
+	if j.has("protocol") {
+		options = append(options, kgo.ServerSideBalancer())
+	}
+	if j.has("instance") {
+		options = append(options, kgo.InstanceID(j.options["instance"]))
+	}
+	if j.has("session") {
+		options = append(options, kgo.SessionTimeout(time.Duration(j.number("session"))*time.Millisecond))
+	}
+	return options
+}
+
+func franzConsume(j *job) error {
+	options := franzMember(j)
 	switch j.options["assignor"] {
 	case "eager":
 		options = append(options, kgo.Balancers(kgo.RangeBalancer()))
 	case "cooperative":
 		options = append(options, kgo.Balancers(kgo.CooperativeStickyBalancer()))
 	}
-	if j.has("instance") {
-		session := time.Duration(j.number("session")) * time.Millisecond
-		options = append(options, kgo.InstanceID(j.options["instance"]), kgo.SessionTimeout(session))
+	if j.has("pattern") {
+		options = append(options, kgo.ConsumeRegex())
 	}
 	client := franzClient(j, options...)
 	defer client.Close()
@@ -182,15 +195,13 @@ func franzTransact(j *job) error {
 }
 
 func franzSplit(j *job) error {
-	session := must(kgo.NewGroupTransactSession(franzOptions(j,
+	options := append(franzMember(j),
 		kgo.TransactionalID(j.options["id"]),
 		kgo.TransactionTimeout(time.Duration(j.number("timeout"))*time.Millisecond),
-		kgo.ConsumerGroup(j.options["group"]),
-		kgo.SessionTimeout(time.Duration(j.number("session"))*time.Millisecond),
 		// The other clients in the group offer this assignor.
 		kgo.Balancers(kgo.RangeBalancer()),
-		kgo.ConsumeTopics(j.topic()),
-	)...))
+	)
+	session := must(kgo.NewGroupTransactSession(franzOptions(j, options...)...))
 	defer session.Close()
 	for transactions := int64(1); j.stopped.Err() == nil; transactions++ {
 		records := session.PollRecords(j.stopped, 20).Records()

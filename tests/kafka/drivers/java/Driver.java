@@ -19,6 +19,7 @@ import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
+import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
@@ -89,7 +90,9 @@ final class Driver {
         settings.put("auto.offset.reset", "earliest");
         try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
             var partition = new TopicPartition(job.topic, 0);
-            if (job.options.containsKey("group")) {
+            if (job.options.containsKey("pattern")) {
+                consumer.subscribe(new SubscriptionPattern(job.topic));
+            } else if (job.options.containsKey("group")) {
                 consumer.subscribe(List.of(job.topic));
             } else {
                 consumer.assign(List.of(partition));

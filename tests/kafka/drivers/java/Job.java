@@ -11,17 +11,18 @@ import java.util.stream.Collectors;
 
 /** One running command. */
 final class Job {
-    private static final Map<String, String> SETTING_OF_OPTION = Map.of(
-            "servers", "bootstrap.servers",
-            "mechanism", "sasl.mechanism",
-            "codec", "compression.type",
-            "group", "group.id",
-            "instance", "group.instance.id",
-            "session", "session.timeout.ms",
-            "id", "transactional.id",
-            "timeout", "transaction.timeout.ms",
-            "isolation", "isolation.level",
-            "refresh", "metadata.max.age.ms");
+    private static final Map<String, String> SETTING_OF_OPTION = Map.ofEntries(
+            Map.entry("servers", "bootstrap.servers"),
+            Map.entry("mechanism", "sasl.mechanism"),
+            Map.entry("codec", "compression.type"),
+            Map.entry("group", "group.id"),
+            Map.entry("instance", "group.instance.id"),
+            Map.entry("protocol", "group.protocol"),
+            Map.entry("session", "session.timeout.ms"),
+            Map.entry("id", "transactional.id"),
+            Map.entry("timeout", "transaction.timeout.ms"),
+            Map.entry("isolation", "isolation.level"),
+            Map.entry("refresh", "metadata.max.age.ms"));
 
     final Map<String, String> options = new HashMap<>();
     final String topic;
