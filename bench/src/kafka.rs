@@ -1,4 +1,4 @@
-//! Runs the workloads of the Kafka protocol, with librdkafka as the client of Hark and of Apache Kafka.
+//! Runs the workloads of the Kafka protocol, with the same client for Hark and for Apache Kafka.
 //!
 //! A JVM is slow until it has compiled its hot paths. Each cluster is therefore started once and warmed up, and then
 //! serves all runs, each on a new topic that its rounds share. Only one cluster runs at a time.
@@ -7,6 +7,7 @@ mod apache;
 mod cluster;
 mod consumer;
 mod crash;
+mod java;
 mod load;
 mod pool;
 mod producer;
@@ -53,7 +54,7 @@ pub(crate) async fn compare(
                 let (cluster, figures) =
                     Cluster::start(&servers, programs, dir, &plan.client).await?;
                 report.add(&servers, Ok(figures));
-                measure_all(cluster, &servers, plan, &runs, report).await
+                measure_all(cluster, &servers, programs, plan, &runs, report).await
             };
             if let Err(error) = measured.await {
                 report.add(&servers, Err(error));
@@ -65,6 +66,7 @@ pub(crate) async fn compare(
 async fn measure_all(
     mut cluster: Cluster,
     servers: &Run,
+    programs: &Programs,
     plan: &Plan,
     runs: &[Run],
     report: &mut Report,
@@ -75,7 +77,13 @@ async fn measure_all(
         .context("warm up")?;
     for writing in writing_runs(runs) {
         let topic = cluster.create_topic(&writing).await?;
-        if let Err(error) = measure(&cluster, &topic, runs, plan, report).await {
+        let measured = match writing.load.needs_java() {
+            true => {
+                java::measure(&cluster, &topic, &programs.path(Kind::Kafka)?, plan, report).await
+            }
+            false => measure(&cluster, &topic, runs, plan, report).await,
+        };
+        if let Err(error) = measured {
             report.add(&writing, Err(error));
         }
         cluster.delete_topic(&topic).await?;
@@ -99,7 +107,7 @@ fn writing_runs(runs: &[Run]) -> Vec<Run> {
     for run in runs {
         let run = match run.load {
             Load::Crash => continue,
-            Load::Delivery => *run,
+            Load::Delivery | Load::Transactions | Load::Share => *run,
             _ => run.with_load(Load::Produce),
         };
         if !writing.contains(&run) {

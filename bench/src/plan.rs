@@ -14,12 +14,12 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1, 3],
         value_parser = clap::value_parser!(u16).range(1..=5))]
     nodes: Vec<u16>,
-    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, fan-out, the queues and the synced peers].
+    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, fan-out, transactions, share, the queues and the synced peers].
     #[arg(long, value_name = "BYTES,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(20..=500_000))]
     sizes: Vec<u32>,
-    /// Partition counts, or stream counts (up to 16) for NATS [default: 1,16,1000 to produce and consume; 1 for
-    /// batches and singles]. Other loads always use one.
+    /// Partition counts, or stream counts (up to 16) for NATS [default: 1,16,1000 to produce and consume; 16 for
+    /// transactions; 1,16 for share; 1 for batches and singles]. Other loads always use one.
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(1..=10_000))]
     partitions: Vec<u32>,
@@ -98,6 +98,7 @@ impl Plan {
 
     fn sizes_under(&self, load: Load, kind: Kind) -> &[u32] {
         let has_one_size = load.is_queue()
+            || load.needs_java()
             || matches!(load, Load::Beside | Load::Crash | Load::FanOut)
             || matches!(kind, Kind::KafkaSynced | Kind::NatsSynced);
         let default: &[u32] = if has_one_size { &[100] } else { &[100, 1000] };
@@ -107,6 +108,8 @@ impl Plan {
     fn partitions_under(&self, load: Load) -> &[u32] {
         match load {
             Load::Batches | Load::Singles => or_default(&self.partitions, &[1]),
+            Load::Transactions => or_default(&self.partitions, &[16]),
+            Load::Share => or_default(&self.partitions, &[1, 16]),
             _ if load.is_kafka_only() => or_default(&self.partitions, &[1, 16, 1000]),
             _ => &[1],
         }
@@ -144,9 +147,9 @@ fn is_redundant(kind: Kind, load: Load) -> bool {
         Kind::Hark | Kind::HarkSocket if load == Load::FanOut => false,
         Kind::Hark => Kind::HarkGrpc.supports(load),
         Kind::HarkSocket => true,
-        // Syncing changes neither reads nor failure detection.
+        // Syncing changes neither reads nor failure detection. The topic's setting does not reach the coordinators' logs.
         Kind::KafkaSynced => {
-            matches!(load, Load::ConsumeNew | Load::ConsumeOld | Load::Crash)
+            load.needs_java() || matches!(load, Load::ConsumeNew | Load::ConsumeOld | Load::Crash)
         }
         // A sync matters most where a client waits for each message.
         Kind::NatsSynced => !matches!(load, Load::Singles | Load::Delivery),

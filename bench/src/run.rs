@@ -13,6 +13,10 @@ pub(crate) enum Load {
     ConsumeNew,
     /// The same, after the servers' files are evicted from the page cache.
     ConsumeOld,
+    /// 16 Java producers commit transactions of two messages.
+    Transactions,
+    /// 4 Java share consumers accept 1,000 batches that were just written.
+    Share,
     /// 16 publishers with 256 messages in flight each.
     Batches,
     /// 64 publishers with one message in flight each.
@@ -93,7 +97,11 @@ impl Load {
     }
 
     pub(crate) const fn is_kafka_only(self) -> bool {
-        matches!(self, Self::Produce | Self::ConsumeNew | Self::ConsumeOld)
+        self.needs_java() || matches!(self, Self::Produce | Self::ConsumeNew | Self::ConsumeOld)
+    }
+
+    pub(crate) const fn needs_java(self) -> bool {
+        matches!(self, Self::Transactions | Self::Share)
     }
 }
 
@@ -214,6 +222,8 @@ impl fmt::Display for Load {
             Self::Produce => "produce",
             Self::ConsumeNew => "consume new",
             Self::ConsumeOld => "consume old",
+            Self::Transactions => "transactions",
+            Self::Share => "share consumers",
             Self::Servers => "servers",
             Self::Batches => "batches",
             Self::Singles => "single messages",

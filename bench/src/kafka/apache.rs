@@ -49,16 +49,20 @@ fn shared_settings(controllers: &[SocketAddr]) -> String {
     let voters: Vec<_> = voters
         .map(|(id, address)| format!("{id}@{address}"))
         .collect();
+    let (nodes, majority) = (voters.len(), voters.len() / 2 + 1);
     // With the default delays, a topic's files would be deleted a minute later, during another run.
     format!(
         "process.roles=broker,controller\n\
          controller.listener.names=CONTROLLER\n\
          controller.quorum.voters={}\n\
-         offsets.topic.replication.factor={}\n\
+         offsets.topic.replication.factor={nodes}\n\
+         transaction.state.log.replication.factor={nodes}\n\
+         transaction.state.log.min.isr={majority}\n\
+         share.coordinator.state.topic.replication.factor={nodes}\n\
+         share.coordinator.state.topic.min.isr={majority}\n\
          log.segment.delete.delay.ms=100\n\
          log.initial.task.delay.ms=1000\n",
-        voters.join(","),
-        voters.len()
+        voters.join(",")
     )
 }
 
@@ -75,7 +79,7 @@ fn format_storage(jars: &Path, settings: &Path) -> Result<()> {
 }
 
 /// Builds a `java` command with the same log level as Hark's.
-fn java(jars: &Path) -> Command {
+pub(super) fn java(jars: &Path) -> Command {
     let mut command = Command::new("java");
     command.arg("-cp").arg(jars.join("*"));
     command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");

@@ -20,11 +20,11 @@ const BACKLOG_BATCHES: u64 = 1000;
 const PRIMING_BATCH_BYTES: u32 = 5000;
 
 /// The clocks at the start of a measurement.
-struct Stopwatch<'a> {
+pub(super) struct Stopwatch<'a> {
     topic: &'a Topic,
     compiler: Duration,
     cpu: CpuTime,
-    began: Instant,
+    pub began: Instant,
 }
 
 /// Writes two batches to each partition, so that creating its files and its first index entry is not measured.
@@ -128,7 +128,7 @@ fn check_count(topic: &Topic, sent: u64) -> Result<()> {
 }
 
 impl<'a> Stopwatch<'a> {
-    fn start(topic: &'a Topic) -> Result<Self> {
+    pub(super) fn start(topic: &'a Topic) -> Result<Self> {
         Ok(Self {
             topic,
             compiler: topic.meter.compiler_time(),
@@ -137,10 +137,21 @@ impl<'a> Stopwatch<'a> {
         })
     }
 
-    /// Returns the rate and the CPU time. JIT compilation is reported separately, because it ends eventually.
     fn figures(&self, messages: u64, took: Duration) -> Result<Figures> {
+        self.figures_with_client(messages, took, Duration::ZERO)
+    }
+
+    /// Returns the rate and the CPU time, with that of a client in another process. JIT compilation in the servers is reported
+    /// separately, because it ends eventually.
+    pub(super) fn figures_with_client(
+        &self,
+        messages: u64,
+        took: Duration,
+        client: Duration,
+    ) -> Result<Figures> {
         let meter = &self.topic.meter;
         let mut used = meter.cpu_time()?.since(self.cpu);
+        used.client += client;
         let compiler = meter.compiler_time().saturating_sub(self.compiler);
         let share = 100.0 * compiler.div_duration_f64(used.servers + used.client);
         used.servers = used.servers.saturating_sub(compiler);
