@@ -59,6 +59,7 @@ mod delete_topics;
 mod describe_configs;
 pub(crate) mod describe_log_dirs;
 mod incremental_alter_configs;
+mod list_config_resources;
 
 // Logins and rights.
 mod alter_user_scram_credentials;
@@ -199,6 +200,7 @@ const SERVED: &[Api] = served! {
     DescribeConfigs 1..=4 => describe_configs(DescribeConfigsRequest) -> DescribeConfigsResponse,
     DescribeLogDirs 1..=4 => describe_log_dirs(DescribeLogDirsRequest) -> DescribeLogDirsResponse,
     IncrementalAlterConfigs 0..=1 => incremental_alter_configs(IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse,
+    ListConfigResources 1..=1 => list_config_resources(ListConfigResourcesRequest) -> ListConfigResourcesResponse,
 
     // Logins and rights.
     SaslHandshake 0..=1 => sasl_handshake(SaslHandshakeRequest) -> SaslHandshakeResponse,

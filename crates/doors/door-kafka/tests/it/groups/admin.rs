@@ -124,3 +124,24 @@ async fn only_unused_offsets_and_groups_are_deleted() {
     assert_eq!(fetch(connection, "simple", &[1]).await, [-1]);
     assert_eq!(fetch(connection, "g", &[0]).await, [1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn groups_are_listed_among_the_resources_with_settings() {
+    let (server, mut connection) = Server::with_topic(1).await;
+    Member::alone(&server, "g", "range", &[0]).await;
+    let mut list = async |types: &[i8]| {
+        let request = ListConfigResourcesRequest::default().with_resource_types(types.to_vec());
+        let response = connection.call(1, &request).await;
+        let rows = response
+            .config_resources
+            .iter()
+            .map(|it| format!("{} {}", it.resource_type, it.resource_name));
+        error(response.error_code).map_or_else(|| Ok(Vec::from_iter(rows).join(", ")), Err)
+    };
+    assert_eq!(list(&[]).await.as_deref(), Ok("4 0, 2 t, 32 g"));
+    assert_eq!(list(&[32, 16]).await.as_deref(), Ok("32 g"));
+    assert_eq!(list(&[3]).await, Err(UnsupportedVersion));
+    server.add_admin().await;
+    server.add_rule("allow anonymous read group g").await;
+    assert_eq!(list(&[32]).await, Err(ClusterAuthorizationFailed));
+}
