@@ -92,6 +92,7 @@ impl Groups {
             ClassicRequest::Reconcile(heartbeat) => self.reconcile(coordinator, heartbeat).await,
             ClassicRequest::Rematch(rematch) => coordinator.rematch(rematch).await,
             ClassicRequest::DescribeTargets(group) => coordinator.targets(&group),
+            ClassicRequest::Timings(group, changes) => coordinator.timings(group, changes).await,
             ClassicRequest::Leave(leave) => coordinator.leave_classic(leave),
             ClassicRequest::Commit {
                 group,

@@ -225,6 +225,7 @@ impl Coordinator {
         let creates = match &request {
             Request::Join(Join { group, .. })
             | Request::Commit(CommitRequest { group, .. })
+            | Request::SetTimings(group, _)
             | Request::Stage(_, CommitRequest { group, .. }) => Some(group),
             Request::Reconcile { heartbeat, .. } if heartbeat.epoch == MemberEpoch::Joining => {
                 Some(&heartbeat.group)

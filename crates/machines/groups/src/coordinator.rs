@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use model::{Instant, PartitionId, TopicId, TopicName};
 
@@ -15,7 +16,7 @@ use crate::topics::Topics;
 use crate::{
     CallId, Commit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, GroupTargets, Input,
     Join, Leave, MemberEpoch, MemberId, Options, Output, Reconcile, Request, Room, StateRecord,
-    Transaction, WriteId,
+    Timing, Transaction, WriteId,
 };
 
 /// Boxed, because the nodes of a B-tree may be half empty.
@@ -172,6 +173,15 @@ impl Coordinator {
         self.groups.get(group)?.targets(&self.topics)
     }
 
+    /// Returns the settings that a group has stored.
+    pub fn timings(&self, group: &GroupName) -> Vec<(Timing, Duration)> {
+        self.groups
+            .get(group)
+            .into_iter()
+            .flat_map(|it| it.timings.stored())
+            .collect()
+    }
+
     /// Returns the transactions that have staged offsets.
     pub fn transactions(&self) -> impl Iterator<Item = (&GroupName, Transaction)> {
         let groups = self.groups.iter();
@@ -214,6 +224,10 @@ impl Coordinator {
                     g.rematch(cx, token, &rematch)
                 });
             }
+            Request::SetTimings(name, changes) => match self.ensure_group(&name) {
+                Ok(()) => self.with_group(&name, |g, cx| g.set_timings(cx, token, &changes)),
+                Err(error) => self.out.refuse(token, error),
+            },
             Request::Leave(leave) => self.on_leave(token, leave),
             Request::Commit(commit) => self.on_commit(token, commit),
             Request::Begin(begin) => {

@@ -11,6 +11,7 @@ mod session;
 mod staged;
 mod storage;
 mod sync;
+mod timings;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -19,6 +20,7 @@ use model::{Instant, TopicId, TopicName};
 
 use self::expired::ExpiredMembers;
 use self::staged::StagedOffsets;
+use self::timings::Timings;
 use crate::commits::{Commits, Slot};
 use crate::member::{MEMBER_BYTES, Member};
 use crate::member_records::MemberRecords;
@@ -61,6 +63,7 @@ pub(crate) struct Group {
     reserved: BTreeMap<MemberId, Instant>,
     commits: Commits,
     pub(crate) staged: StagedOffsets,
+    pub(crate) timings: Timings,
     stored: Slot<Arc<Membership>>,
     /// The latest membership write, while it is in flight. No member may learn the new generation before it completes.
     unwritten: Option<WriteId>,
@@ -104,6 +107,7 @@ impl Group {
             reserved: BTreeMap::new(),
             commits: Commits::default(),
             staged: StagedOffsets::default(),
+            timings: Timings::default(),
             stored: Slot::new(None),
             unwritten: None,
             wake: None,
@@ -120,6 +124,7 @@ impl Group {
             && self.staged.0.is_empty()
             && self.stored.is_vacant()
             && self.records.is_empty()
+            && self.timings.is_vacant()
     }
 
     /// Returns the approximate memory of the group. The stored membership shares most of its bytes with the members.

@@ -11,7 +11,7 @@ use model::limits::{GROUP_PROTOCOLS_PER_MEMBER_MAX, GROUP_TOPICS_PER_MEMBER_MAX}
 use model::{PartitionId, TopicId, TopicName};
 use wire::transaction::{Outcome, Transaction};
 
-use crate::{Commit, GroupName, InstanceId, MemberId, Reconcile, Rematch, WriteId};
+use crate::{Commit, GroupName, InstanceId, MemberId, Reconcile, Rematch, Timing, WriteId};
 
 /// A request id, which the reply carries back. It must be unique among pending requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,6 +59,9 @@ pub enum Request {
     },
     /// Returns [`Answer::Rematched`](crate::GroupReply::Rematched).
     Rematch(Rematch),
+    /// Stores settings, and deletes those given as `None`. Creates the group. Returns
+    /// [`Answer::Configured`](crate::GroupReply::Configured).
+    SetTimings(GroupName, Vec<(Timing, Option<Duration>)>),
     /// Removes members. Returns [`Answer::Left`](crate::GroupReply::Left).
     Leave(Leave),
     /// Commits offsets. Returns [`Answer::Committed`](crate::GroupReply::Committed).

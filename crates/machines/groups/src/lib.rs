@@ -93,7 +93,7 @@ pub use output::{
 };
 pub use reconciling::{
     Assignor, GroupTargets, HeldPartition, MemberEpoch, MemberTargets, PatternMatches, Reconcile,
-    ReconcileReply, ReconciliationState, ReconcilingMember, Rematch, TopicSelection,
+    ReconcileReply, ReconciliationState, ReconcilingMember, Rematch, Timing, TopicSelection,
 };
 pub use record::{Assigner, Membership, StateRecord, StoredMember};
 pub use restore::CoordinatorLoader;

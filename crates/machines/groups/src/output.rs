@@ -47,6 +47,7 @@ pub enum GroupReply {
     Commits(Vec<(PartitionId, Option<Commit>)>),
     Description(Description),
     List(Vec<Summary>),
+    Configured,
     Deleted,
 }
 

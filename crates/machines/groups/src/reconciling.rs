@@ -8,6 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use model::limits::HEARTBEAT_INTERVAL_MAX;
 use model::{PartitionId, TopicName};
 
 use crate::insert::InsertAll;
@@ -24,7 +25,6 @@ pub struct Reconcile {
     pub epoch: MemberEpoch,
     pub client: Arc<str>,
     pub host: Arc<str>,
-    pub session_timeout: Duration,
     /// The time that the member has to give up a partition. Here and below, `None` means unchanged.
     pub rebalance_timeout: Option<Duration>,
     /// For display only.
@@ -57,6 +57,14 @@ pub enum Assignor {
     Range,
 }
 
+/// A setting of a group, which applies to its reconciling members.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Timing {
+    SessionTimeout,
+    /// Members get at most a third of the session timeout.
+    HeartbeatInterval,
+}
+
 /// A regular expression, and the topics that the host has found for it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PatternMatches {
@@ -84,6 +92,8 @@ pub struct ReconcileReply {
     pub has_gained: bool,
     /// True if the member has exactly its target, and need not expect another soon.
     pub is_settled: bool,
+    /// The time until the member's next heartbeat.
+    pub interval: Duration,
     /// The member's pattern, and the revision of its matches. That is 0 after a restart of the coordinator.
     pub pattern: Option<(Arc<str>, u64)>,
 }
@@ -162,6 +172,16 @@ pub struct MemberTargets {
     pub pattern: Option<Arc<str>>,
     pub assigned: Arc<[PartitionId]>,
     pub target: Arc<[PartitionId]>,
+}
+
+impl Timing {
+    /// Returns the value in a group that has not set one. The interval is that of classic consumers.
+    pub const fn default_value(self) -> Duration {
+        match self {
+            Self::SessionTimeout => Duration::from_secs(45),
+            Self::HeartbeatInterval => HEARTBEAT_INTERVAL_MAX,
+        }
+    }
 }
 
 impl Assignor {

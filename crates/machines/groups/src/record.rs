@@ -9,6 +9,7 @@
 //! key of a membership  02 · group: text
 //! key of a staged one  04 · group: text · producer id: u64 · serial: u64 · topic: 16 bytes · partition: u32
 //! key of a reconciler  05 · group: text · member id: text
+//! key of a timing      06 · group: text · u8 (0 session timeout, 1 heartbeat interval)
 //!
 //! commit      01 · offset: u64 · leader epoch: option u32 · metadata: text
 //! membership  01 · generation: u32 · assigner: u8 (0 none yet, 1 a leader, 2 the coordinator,
@@ -23,6 +24,7 @@
 //!             · topics: list of text
 //!             · assignment: u8 (0 none, 1 opaque: bytes, 2 partitions: list of share)
 //! share       topic: 16 bytes · partitions: list of u32
+//! timing      01 · u32 milliseconds
 //! reconciler  01 · instance: option text · client: text · host: text · rack: option text
 //!             · session timeout, rebalance timeout: u32 milliseconds
 //!             · names: list of text · pattern: option of (text, matches: list of text)
@@ -45,7 +47,7 @@ use wire::codec::DecodeError;
 
 use crate::{
     Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription, ReconcilingMember,
-    Transaction,
+    Timing, Transaction,
 };
 
 /// A record of the internal topic. A `value` of `None` is a tombstone.
@@ -62,6 +64,11 @@ pub enum StateRecord {
         transaction: Transaction,
         partition: PartitionId,
         value: Option<Commit>,
+    },
+    Timing {
+        group: GroupName,
+        timing: Timing,
+        value: Option<Duration>,
     },
     Member {
         group: GroupName,
@@ -80,6 +87,7 @@ impl StateRecord {
         match self {
             Self::Commit { group, .. }
             | Self::Staged { group, .. }
+            | Self::Timing { group, .. }
             | Self::Member { group, .. }
             | Self::Membership { group, .. } => group,
         }

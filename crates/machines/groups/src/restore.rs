@@ -3,6 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use model::{Instant, PartitionId, TopicId, TopicName};
 
@@ -10,7 +11,7 @@ use crate::insert::InsertAll;
 use crate::topics::Topics;
 use crate::{
     Commit, Coordinator, GroupName, MemberId, Membership, Options, ReconcilingMember, StateRecord,
-    Transaction,
+    Timing, Transaction,
 };
 
 /// Replays the stored records in log order, before the coordinator starts. It handles no requests, so no member gets
@@ -25,6 +26,7 @@ pub struct CoordinatorLoader {
 pub(crate) struct StoredGroup {
     pub(crate) membership: Option<Arc<Membership>>,
     pub(crate) reconciling: BTreeMap<MemberId, Arc<ReconcilingMember>>,
+    pub(crate) timings: BTreeMap<Timing, Duration>,
     pub(crate) commits: BTreeMap<PartitionId, Commit>,
     pub(crate) staged: BTreeMap<Transaction, BTreeMap<PartitionId, Commit>>,
 }
@@ -61,6 +63,17 @@ impl CoordinatorLoader {
                 match value {
                     Some(state) => members.insert(member, state),
                     None => members.remove(&member),
+                };
+            }
+            StateRecord::Timing {
+                group,
+                timing,
+                value,
+            } => {
+                let timings = &mut self.groups.entry(group).or_default().timings;
+                match value {
+                    Some(value) => timings.insert(timing, value),
+                    None => timings.remove(&timing),
                 };
             }
             StateRecord::Membership { group, value } => {
@@ -128,6 +141,7 @@ impl CoordinatorLoader {
         let something = |stored: &StoredGroup| {
             stored.membership.is_some()
                 || !stored.reconciling.is_empty()
+                || !stored.timings.is_empty()
                 || !stored.commits.is_empty()
                 || !stored.staged.is_empty()
         };

@@ -1,11 +1,12 @@
 //! Serves the heartbeats of reconciling members (KIP-848), on the group's coordinator.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use broker_api::set_of;
 use groups::{
     Error, GroupName, GroupReply, InstanceId, MemberEpoch, MemberFence, MemberId, Reconcile,
-    Rematch, Request,
+    Rematch, Request, Timing,
 };
 use model::PartitionId;
 
@@ -67,6 +68,22 @@ impl Coordinator {
             self.slots.notify(&group);
         }
         Ok(ClassicResponse::Rematched { is_changed })
+    }
+
+    pub(super) async fn timings(
+        &self,
+        group: GroupName,
+        changes: Vec<(Timing, Option<Duration>)>,
+    ) -> Served {
+        let timings = || self.machine.lock().coordinator.timings(&group);
+        if changes.iter().any(|(_, it)| it.is_some())
+            || !changes.is_empty() && !timings().is_empty()
+        {
+            new_name::<GroupName>(group.as_str())?;
+            let answer = self.call(Request::SetTimings(group.clone(), changes)).await;
+            answer.ok_or_else(stopping)??;
+        }
+        Ok(ClassicResponse::Timings(timings()))
     }
 
     pub(super) fn targets(&self, group: &GroupName) -> Served {

@@ -6,7 +6,7 @@ use broker_api::{CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use broker_remote::codec::Rpc;
 use groups::{
     Description, Error, GroupName, GroupTargets, Join, JoinReply, Leave, MemberFence, Reconcile,
-    ReconcileReply, Rematch, SyncReply, Transaction,
+    ReconcileReply, Rematch, SyncReply, Timing, Transaction,
 };
 use model::limits::REBALANCE_TIMEOUT_MAX;
 
@@ -52,6 +52,8 @@ pub enum ClassicRequest {
     Reconcile(Box<Reconcile>),
     Rematch(Rematch),
     DescribeTargets(GroupName),
+    /// Changes these settings, and returns all that the group then has.
+    Timings(GroupName, Vec<(Timing, Option<Duration>)>),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -75,6 +77,7 @@ pub enum ClassicResponse {
         is_changed: bool,
     },
     Targets(GroupTargets),
+    Timings(Vec<(Timing, Duration)>),
 }
 
 impl ClassicRequest {
@@ -91,6 +94,7 @@ impl ClassicRequest {
             | Self::Stage { group, .. }
             | Self::Rematch(Rematch { group, .. })
             | Self::DescribeTargets(group)
+            | Self::Timings(group, _)
             | Self::Describe(group) => group,
             Self::Reconcile(heartbeat) => &heartbeat.group,
         }
@@ -120,6 +124,7 @@ wire::coded! { Rpc:
         11 => Reconcile(heartbeat),
         12 => Rematch(rematch),
         13 => DescribeTargets(group),
+        14 => Timings(group, changes),
     }
     enum ClassicResponse {
         0 => Refused(error),
@@ -134,5 +139,6 @@ wire::coded! { Rpc:
         9 => Reconciled(reply),
         10 => Rematched { is_changed },
         11 => Targets(targets),
+        12 => Timings(timings),
     }
 }

@@ -2,7 +2,7 @@
 
 use groups::{
     Assignor, GroupTargets, MemberEpoch, MemberTargets, PatternMatches, Reconcile, ReconcileReply,
-    ReconciliationState, Rematch,
+    ReconciliationState, Rematch, Timing,
 };
 use wire::codec::{Coded, DecodeError};
 
@@ -11,9 +11,10 @@ use super::{Reader, Rpc, Writer};
 
 wire::coded! { Rpc:
     enum MemberEpoch { 0 => Joining, 1 => Current(epoch), 2 => Leaving, 3 => Restarting }
+    enum Timing { 0 => SessionTimeout, 1 => HeartbeatInterval }
     enum Assignor { 0 => Uniform, 1 => Range }
     struct Rematch { group, member, matches }
-    struct ReconcileReply { member, epoch, partitions, has_gained, is_settled, pattern }
+    struct ReconcileReply { member, epoch, partitions, has_gained, is_settled, interval, pattern }
     enum ReconciliationState { 0 => Empty, 1 => Assigning, 2 => Reconciling, 3 => Stable }
     struct GroupTargets { state, generation, assignor, members }
     struct MemberTargets {
@@ -27,9 +28,7 @@ impl Coded<Rpc> for Reconcile {
             .put(&self.member)
             .put(&self.instance)
             .put(&self.epoch);
-        to.put(&self.client)
-            .put(&self.host)
-            .put(&self.session_timeout);
+        to.put(&self.client).put(&self.host);
         to.put(&self.rebalance_timeout)
             .put(&self.rack)
             .put(&self.assignor);
@@ -44,7 +43,6 @@ impl Coded<Rpc> for Reconcile {
             epoch: from.get()?,
             client: from.get()?,
             host: from.get()?,
-            session_timeout: from.get()?,
             rebalance_timeout: from.get()?,
             rack: from.get()?,
             assignor: from.get()?,

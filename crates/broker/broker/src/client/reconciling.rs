@@ -1,6 +1,8 @@
 //! Operations of reconciling group members (KIP-848). They commit and fetch offsets like classic members.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError};
 use broker_api::{ClassicError, set_of};
@@ -8,13 +10,15 @@ use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
 use broker_remote::version::VERSION_OF_RECONCILING;
 use groups::{
-    Error, GroupName, GroupTargets, MemberEpoch, PatternMatches, Reconcile, ReconcileReply, Rematch,
+    Error, GroupName, GroupTargets, MemberEpoch, PatternMatches, Reconcile, ReconcileReply,
+    Rematch, Timing,
 };
 use model::{PartitionId, TopicName};
 
-use super::Operation::{Describe, Read};
+use super::Operation::{AlterConfigs, Describe, DescribeConfigs, Read};
 use super::Resource::{Group, Topic};
 use super::{Call, Client, call};
+use crate::services::Services;
 
 type ReconcilingCall<'a, T> = Call<'a, T, ClassicError>;
 
@@ -24,11 +28,7 @@ impl Client {
         let granted = self.authorize(Read, Group(heartbeat.group.as_str()));
         call(granted, |services| async move {
             if heartbeat.epoch == MemberEpoch::Joining {
-                let required = services
-                    .remote
-                    .require_version(VERSION_OF_RECONCILING)
-                    .await;
-                required.map_err(|error| GroupError::from(FetchError::from(error)))?;
+                require_version(services).await?;
             }
             let matches = heartbeat.pattern.as_mut().map(|it| &mut it.topics);
             for topics in heartbeat.names.iter_mut().chain(matches) {
@@ -98,8 +98,64 @@ impl Client {
         })
     }
 
+    /// Returns the settings that a group has for its reconciling members.
+    pub fn group_timings(&self, group: GroupName) -> ReconcilingCall<'_, Vec<(Timing, Duration)>> {
+        let granted = self.authorize(DescribeConfigs, Group(group.as_str()));
+        call(granted, |services| {
+            change_timings(services, group, Vec::new())
+        })
+    }
+
+    /// Stores settings of a group, which need not exist, and deletes those given as `None`.
+    pub fn set_group_timings(
+        &self,
+        group: GroupName,
+        changes: Vec<(Timing, Option<Duration>)>,
+    ) -> ReconcilingCall<'_, ()> {
+        Box::pin(async move {
+            let granted = self
+                .authorize_confirmed(AlterConfigs, Group(group.as_str()))
+                .await;
+            let services = granted.map_err(GroupError::from)?;
+            if changes.iter().any(|(_, it)| it.is_some()) {
+                require_version(services).await?;
+            }
+            change_timings(services, group, changes).await.map(drop)
+        })
+    }
+
     /// The coordinator must neither reveal nor assign a topic that the member cannot read.
     pub(super) fn keep_readable(&self, topics: &mut BTreeSet<TopicName>) {
         topics.retain(|name| !name.is_internal() && self.may(Read, Topic(name)));
+    }
+}
+
+async fn require_version(services: &Services) -> Result<(), GroupError> {
+    let required = services
+        .remote
+        .require_version(VERSION_OF_RECONCILING)
+        .await;
+    Ok(required.map_err(FetchError::from)?)
+}
+
+async fn change_timings(
+    services: &Arc<Services>,
+    group: GroupName,
+    changes: Vec<(Timing, Option<Duration>)>,
+) -> Result<Vec<(Timing, Duration)>, ClassicError> {
+    if !services
+        .node
+        .catalog()
+        .all_understand(VERSION_OF_RECONCILING)
+    {
+        return Ok(Vec::new());
+    }
+    match services
+        .groups
+        .call_classic(ClassicRequest::Timings(group, changes))
+        .await?
+    {
+        ClassicResponse::Timings(timings) => Ok(timings),
+        _ => Err(unexpected_answer()),
     }
 }

@@ -16,7 +16,6 @@ use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, To
 use kafka_protocol::messages::{
     self, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
-use model::limits::HEARTBEAT_INTERVAL_MAX;
 use model::{PartitionId, TopicName};
 use tokio::task::coop::consume_budget;
 
@@ -28,9 +27,8 @@ use crate::membership::{
 use crate::session::Context;
 
 const FIRST_VERSION_WITH_OWN_IDS: i16 = 1;
-const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
-/// The heartbeat interval of a member that waits for a change.
-const RECONCILING_INTERVAL: Duration = Duration::from_millis(200);
+/// The time until a member fetches the assignment for the new matches of its pattern.
+const REMATCHED_INTERVAL: Duration = Duration::from_millis(50);
 /// The limit on a pattern, and on a rack.
 const TEXT_BYTES_MAX: usize = 16 * 1024;
 
@@ -69,15 +67,13 @@ async fn heartbeat(
             member: reply.member.clone(),
             matches: matches(cx, &pattern).await?,
         };
-        reply.is_settled &= !cx.client().rematch(rematch).await.map_err(refused)?;
+        if cx.client().rematch(rematch).await.map_err(refused)? {
+            reply.interval = reply.interval.min(REMATCHED_INTERVAL);
+        }
     }
-    let interval = match reply.is_settled {
-        true => HEARTBEAT_INTERVAL_MAX,
-        false => RECONCILING_INTERVAL,
-    };
     Ok(response
         .with_member_epoch(reply.epoch.cast_signed())
-        .with_heartbeat_interval_ms(i32::try_from(interval.as_millis()).unwrap_or(i32::MAX))
+        .with_heartbeat_interval_ms(i32::try_from(reply.interval.as_millis()).unwrap_or(i32::MAX))
         .with_assignment(Some(assignment(&reply))))
 }
 
@@ -114,7 +110,6 @@ async fn parse(
         epoch,
         client: cx.client().caller().agent.clone().unwrap_or_default(),
         host: client_host(cx),
-        session_timeout: SESSION_TIMEOUT,
         rebalance_timeout: u64::try_from(request.rebalance_timeout_ms)
             .ok()
             .map(Duration::from_millis),

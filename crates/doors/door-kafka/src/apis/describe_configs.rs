@@ -1,7 +1,7 @@
 //! DescribeConfigs, versions 1 to 4.
 //!
 //! - A broker lists only the settings that mean something in Hark, all read-only. It has no loggers.
-//! - A group lists the settings of share groups, even if it does not exist.
+//! - A group lists the settings of consumer and share groups, even if it does not exist.
 //! - A resource that is repeated with the same keys gets one result.
 
 use std::collections::HashSet;

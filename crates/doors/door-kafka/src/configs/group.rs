@@ -1,10 +1,12 @@
-//! The settings of share groups. Kafka's other kinds of group have none here.
+//! The settings of groups. A name has those of a share group or those of a consumer group, because it cannot be both.
 
 use std::time::Duration;
 
 use broker::{
-    ChangeMode, GroupError, Operation, Resource, ShareSettings, ShareStart, SharingChange,
+    ChangeMode, ClassicError, GroupError, Operation, Resource, ShareSettings, ShareStart,
+    SharingChange,
 };
+use groups::{GroupName, Timing};
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use model::ErrorCode;
@@ -17,6 +19,8 @@ use crate::convert::topic_name;
 use crate::error::KafkaError;
 use crate::session::Context;
 
+const CONSUMER_INTERVAL: &str = "consumer.heartbeat.interval.ms";
+const CONSUMER_SESSION: &str = "consumer.session.timeout.ms";
 const FAILED_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const KEY_ORDER: &str = "hark.key.order";
 const START: &str = "share.auto.offset.reset";
@@ -40,6 +44,8 @@ struct Setting {
 /// Sorted by name.
 #[rustfmt::skip]
 const SETTINGS: &[Setting] = &[
+    setting(CONSUMER_INTERVAL, milliseconds(Duration::from_millis(100), SESSION_TIMEOUT_MAX), "3000", "The time between the heartbeats of a member of the consumer protocol, up to a third of the session timeout."),
+    setting(CONSUMER_SESSION, milliseconds(SESSION_TIMEOUT_MIN, SESSION_TIMEOUT_MAX), "45000", "The time after which a silent member of the consumer protocol leaves the group."),
     setting("errors.deadletterqueue.copy.record.enable", Boolean, "true", "Stored, but a dead letter always has the key, value and headers of its record."),
     setting(FAILED_TOPIC, Text, "", "The topic that gets a copy of each record that is rejected or has used up its deliveries."),
     setting(KEY_ORDER, Boolean, "false", "Delivers the records of each key in order, one at a time."),
@@ -55,9 +61,20 @@ const SETTINGS: &[Setting] = &[
     setting(SESSION_TIMEOUT, milliseconds(SESSION_TIMEOUT_MIN, SESSION_TIMEOUT_MAX), "45000", "The time after which a silent member leaves the group."),
 ];
 
+const TIMINGS: [(&str, Timing); 2] = [
+    (CONSUMER_INTERVAL, Timing::HeartbeatInterval),
+    (CONSUMER_SESSION, Timing::SessionTimeout),
+];
+
 /// Lists all settings of a group, sorted by name.
 pub(crate) async fn entries(cx: &Context, group: &str) -> Result<Vec<Entry>, KafkaError> {
-    let settings = cx.client().share_settings(group).await.map_err(refusal)?;
+    let mut settings = cx.client().share_settings(group).await.map_err(refusal)?;
+    let timings = cx.client().group_timings(name_of(group)?).await;
+    for (timing, value) in timings.map_err(timing_refusal)? {
+        let name = TIMINGS.iter().filter(|(_, it)| *it == timing);
+        let texts = name.map(|(name, _)| ((*name).to_owned(), value.as_millis().to_string()));
+        settings.sharing.texts.extend(texts);
+    }
     Ok(SETTINGS.iter().map(|it| entry(it, &settings)).collect())
 }
 
@@ -79,11 +96,7 @@ pub(super) async fn alter(
     }
     for (name, edit) in edits {
         let setting = SETTINGS.iter().find(|it| it.name == name.as_str());
-        let unknown = || {
-            invalid(format!(
-                "unknown group setting {name}; only share groups have settings"
-            ))
-        };
+        let unknown = || invalid(format!("Hark has no group setting {name}"));
         let (setting, text) = match edit {
             Edit::Set(text) => (setting.ok_or_else(unknown)?, Some(text.as_str())),
             Edit::Delete => (setting.ok_or_else(unknown)?, None),
@@ -93,8 +106,51 @@ pub(super) async fn alter(
         };
         apply(&mut change, setting, text)?;
     }
+    let timings = take_timings(&mut change);
+    let sets_sharing = change.texts.iter().any(|(_, it)| it.is_some());
+    if sets_sharing && timings.iter().any(|(_, it)| it.is_some()) {
+        return Err(invalid(
+            "a group has the settings of a consumer group or those of a share group, not both"
+                .into(),
+        ));
+    }
     let changed = cx.client().configure_share_group(group, change, intent);
-    changed.await.map_err(refusal)
+    changed.await.map_err(refusal)?;
+    if intent == ChangeMode::Validate || timings.is_empty() {
+        return Ok(());
+    }
+    let changed = cx.client().set_group_timings(name_of(group)?, timings);
+    changed.await.map_err(timing_refusal)
+}
+
+/// Removes the settings of consumer groups from a change, and returns the last value of each.
+fn take_timings(change: &mut SharingChange) -> Vec<(Timing, Option<Duration>)> {
+    let last = |(name, timing): (&str, Timing)| {
+        let (_, text) = change.texts.extract_if(.., |(it, _)| it == name).last()?;
+        Some((
+            timing,
+            text.and_then(|it| it.parse().ok())
+                .map(Duration::from_millis),
+        ))
+    };
+    TIMINGS.into_iter().filter_map(last).collect()
+}
+
+fn name_of(group: &str) -> Result<GroupName, KafkaError> {
+    group.parse().map_err(|_| refusal(GroupError::InvalidName))
+}
+
+fn timing_refusal(error: ClassicError) -> KafkaError {
+    match error {
+        ClassicError::Failed(error) => refusal(error),
+        ClassicError::Refused(groups::Error::InconsistentProtocol) => {
+            invalid("the group is a queue, which has only the settings of share groups".into())
+        }
+        ClassicError::Refused(error @ groups::Error::NotPersisted) => {
+            KafkaError::new(ResponseError::LeaderNotAvailable, error)
+        }
+        ClassicError::Refused(error) => KafkaError::new(ResponseError::PolicyViolation, error),
+    }
 }
 
 /// Shows the queue's own value for a setting that other doors can change too.
@@ -273,6 +329,10 @@ mod tests {
         for setting in SETTINGS {
             apply(&mut change, setting, None).unwrap();
             assert_eq!(entry(setting, &new).value.source, Source::Default);
+        }
+        for (name, timing) in TIMINGS {
+            let listed = SETTINGS.iter().find(|it| it.name == name).unwrap().default;
+            assert_eq!(listed, timing.default_value().as_millis().to_string());
         }
         assert_eq!(new.sharing.clone().changed(&change), new.sharing);
         assert!(SETTINGS.is_sorted_by_key(|it| it.name));

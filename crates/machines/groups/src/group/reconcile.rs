@@ -13,6 +13,7 @@ mod storage;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use model::PartitionId;
 
@@ -20,8 +21,11 @@ use super::{Context, Group, State};
 use crate::topics::Topics;
 use crate::{
     CallId, Error, GroupReply, HeldPartition, MemberEpoch, MemberId, Reconcile, ReconcileReply,
-    ReconcilingMember,
+    ReconcilingMember, Timing,
 };
+
+/// The heartbeat interval of a member that waits for a change.
+const WAITING_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A member whose heartbeat was accepted.
 struct Sender {
@@ -180,12 +184,20 @@ impl Group {
             let (pattern, _) = it.state.selection.pattern.as_ref()?;
             Some((pattern.clone(), it.matched_at))
         });
+        let is_settled = state.is_some_and(|it| self.is_settled(it)) && !self.members.has_revoked();
+        let session = self.timings.get(Timing::SessionTimeout);
+        let interval = self.timings.get(Timing::HeartbeatInterval).min(session / 3);
         ReconcileReply {
             member: id.clone(),
             epoch: state.map_or(0, |it| it.epoch),
             partitions: state.into_iter().flat_map(|it| it.assigned()).collect(),
             has_gained,
-            is_settled: state.is_some_and(|it| self.is_settled(it)) && !self.members.has_revoked(),
+            is_settled,
+            interval: if is_settled {
+                interval
+            } else {
+                interval.min(WAITING_INTERVAL)
+            },
             pattern,
         }
     }

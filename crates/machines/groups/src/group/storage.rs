@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use model::{PartitionId, TopicId};
 
+use super::timings::Timings;
 use super::{Context, Group, State};
 use crate::commits::{Commits, Slot};
 use crate::member::{Member, Waiting};
@@ -24,6 +25,7 @@ impl Group {
                 .0
                 .insert(transaction, Commits::restore(offsets));
         }
+        group.timings = Timings::restore(stored.timings);
         group.stored = Slot::new(stored.membership.clone());
         if let Some(membership) = stored.membership {
             group.restore_membership(cx, &membership);
@@ -77,6 +79,11 @@ impl Group {
         membership
             .into_iter()
             .chain(members.map(|(id, state)| self.member_record(id, Some(state.clone()))))
+            .chain(
+                self.timings
+                    .stored()
+                    .map(|(timing, it)| self.timing_record(timing, Some(it))),
+            )
             .chain(commits)
             .chain(self.staged_records())
     }
@@ -109,6 +116,7 @@ impl Group {
         let mut records = self.deletions(self.commits.partitions());
         records.extend(self.unstage(|_, _| true));
         records.extend(self.departures());
+        records.extend(self.unset_timings());
         if !self.stored.is_vacant() {
             self.stored.propose();
             records.push(StateRecord::Membership {
@@ -187,6 +195,9 @@ impl Group {
                 StateRecord::Member { member, value, .. } => {
                     self.records.end_write(&member, (ticket, true), value)
                 }
+                StateRecord::Timing { timing, value, .. } => {
+                    self.timings.end_write(timing, |it| it.confirm(value))
+                }
                 StateRecord::Membership { value, .. } => {
                     self.stored.confirm(value);
                     self.release(cx, ticket);
@@ -217,6 +228,7 @@ impl Group {
                 StateRecord::Member { member, value, .. } => {
                     is_void |= self.revert_member(cx, (&member, ticket), value)
                 }
+                StateRecord::Timing { timing, .. } => self.timings.end_write(timing, Slot::abandon),
                 StateRecord::Membership { .. } => {
                     self.stored.abandon();
                     self.release(cx, ticket);

@@ -12,7 +12,7 @@ use wire::coded;
 use super::{Assigner, Membership, StateRecord, StoredMember};
 use crate::{
     Assignment, Assignor, Commit, GroupName, HeldPartition, InstanceId, MemberId,
-    MemberSubscription, ReconcilingMember, TopicSelection,
+    MemberSubscription, ReconcilingMember, Timing, TopicSelection,
 };
 
 const KEY_COMMIT: u8 = 1;
@@ -20,6 +20,7 @@ const KEY_MEMBERSHIP: u8 = 2;
 /// 3 is the key of queues, which share the log.
 const KEY_STAGED: u8 = 4;
 const KEY_MEMBER: u8 = 5;
+const KEY_TIMING: u8 = 6;
 const VERSION: u8 = 1;
 
 #[derive(Debug)]
@@ -45,6 +46,7 @@ pub(super) fn key(record: &StateRecord) -> Bytes {
             ..
         } => to.u8(KEY_STAGED).put(group).put(transaction).put(partition),
         StateRecord::Member { group, member, .. } => to.u8(KEY_MEMBER).put(group).put(member),
+        StateRecord::Timing { group, timing, .. } => to.u8(KEY_TIMING).put(group).put(timing),
         StateRecord::Membership { group, .. } => to.u8(KEY_MEMBERSHIP).put(group),
     };
     to.finish().into()
@@ -57,6 +59,7 @@ pub(super) fn value(record: &StateRecord) -> Option<Bytes> {
             to.u8(VERSION).put(value.as_ref()?)
         }
         StateRecord::Member { value, .. } => to.u8(VERSION).put(value.as_ref()?),
+        StateRecord::Timing { value, .. } => to.u8(VERSION).put(value.as_ref()?),
         StateRecord::Membership { value, .. } => to.u8(VERSION).put(value.as_ref()?),
     };
     Some(to.finish().into())
@@ -92,6 +95,11 @@ pub(super) fn record(key: &[u8], value: Option<&[u8]>) -> Result<StateRecord, De
                 value,
             })
         }
+        KEY_TIMING => Ok(StateRecord::Timing {
+            group: key.get()?,
+            timing: key.last()?,
+            value: value.map(versioned).transpose()?,
+        }),
         KEY_MEMBERSHIP => Ok(StateRecord::Membership {
             group: key.last()?,
             value: value.map(versioned).transpose()?,
@@ -113,6 +121,7 @@ coded! { RecordFormat:
         target,
     }
     struct TopicSelection { names, pattern, assignor }
+    enum Timing { 0 => SessionTimeout, 1 => HeartbeatInterval }
     enum Assignor { 0 => Uniform, 1 => Range }
     struct HeldPartition { partition, since, is_revoked }
     struct StoredMember {

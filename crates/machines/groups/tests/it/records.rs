@@ -8,7 +8,7 @@ use bytes::Bytes;
 use expect_test::expect;
 use groups::{
     Assigner, Assignment, Assignor, Commit, HeldPartition, MemberSubscription, Membership,
-    ReconcilingMember, StateRecord, StoredMember, TopicSelection,
+    ReconcilingMember, StateRecord, StoredMember, Timing, TopicSelection,
 };
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use proptest::collection::{btree_map, btree_set, vec};
@@ -170,6 +170,17 @@ fn record() -> impl Strategy<Value = StateRecord> {
             group: group.parse().unwrap(),
             value: value.map(Arc::new),
         }),
+        (".{1,30}", any::<(bool, Option<u32>)>()).prop_map(|(group, (is_session, millis))| {
+            StateRecord::Timing {
+                group: group.parse().unwrap(),
+                timing: if is_session {
+                    Timing::SessionTimeout
+                } else {
+                    Timing::HeartbeatInterval
+                },
+                value: millis.map(|it| Duration::from_millis(it.into())),
+            }
+        }),
         (".{1,30}", ".{1,9}", option::of(reconciling())).prop_map(|(group, member, value)| {
             StateRecord::Member {
                 group: group.parse().unwrap(),
@@ -278,6 +289,17 @@ fn a_member_record_has_the_documented_bytes() {
     };
     expect!["050000000167000000016d"].assert_eq(&hex(&record.key()));
     expect!["01010000000169000000016300000001680100000001720000001100000022000000010000000174010000000170000000010000000170010100000007000000060000000001aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa00000003000000050100000001aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa0000000100000003"].assert_eq(&hex(&record.value().unwrap()));
+}
+
+#[test]
+fn a_timing_record_has_the_documented_bytes() {
+    let record = StateRecord::Timing {
+        group: "g".parse().unwrap(),
+        timing: Timing::HeartbeatInterval,
+        value: Some(Duration::from_millis(258)),
+    };
+    expect!["06000000016701"].assert_eq(&hex(&record.key()));
+    expect!["0100000102"].assert_eq(&hex(&record.value().unwrap()));
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -39,4 +39,5 @@ scenarios! {
     reconciling_topics
     reconciling_failures
     reconciling_mixed
+    reconciling_timings
 }

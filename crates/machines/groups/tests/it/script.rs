@@ -8,6 +8,7 @@
 //! reconcile GROUP ID join|leave|restart|EPOCH [topics=T,T…] [owns=[T-P,T-P…]] [instance=I] [assignor=range] [rebalance=S]
 //!           [pattern=P matches=T,T…]      a reconciling member's heartbeat
 //! rematch GROUP ID pattern=P matches=T,T… targets GROUP
+//! session GROUP SECONDS|-                 sets the session timeout of reconciling members
 //! leave GROUP WHO…                        WHO may be instance:I
 //! commit GROUP WHO@GENERATION|- T-P=OFFSET…
 //! fetch GROUP [T-P…]    describe GROUP    list    delete GROUP
@@ -139,6 +140,10 @@ impl Script {
                 self.reconcile(group, who, epoch, rest)
             }
             (["rematch", _, who, rest @ ..], Some(group)) => self.rematch(group, who, rest),
+            (["session", _, seconds], Some(group)) => {
+                let value = (*seconds != "-").then(|| duration(seconds));
+                Request::SetTimings(group, vec![(groups::Timing::SessionTimeout, value)])
+            }
             (["leave", _, who @ ..], Some(group)) => {
                 let members = who.iter().map(|who| self.departure(who)).collect();
                 Request::Leave(Leave { group, members })

@@ -3,6 +3,10 @@
 use broker::Commit;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use uuid::Uuid;
 
 use super::mixed::{poll_after, server_with_records};
@@ -301,4 +305,47 @@ async fn version_0_gets_its_member_id_from_the_coordinator() {
         response.assignment.unwrap().topic_partitions[0].partitions,
         [0]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_has_its_own_session_timeout() {
+    const GROUP: i8 = 32;
+    let server = server_with_records(1).await;
+    let set = async |settings: &[(&str, &str)]| {
+        let configs = settings.iter().map(|(name, value)| {
+            AlterableConfig::default()
+                .with_name(text(name))
+                .with_value(Some(text(value)))
+        });
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(GROUP)
+            .with_resource_name(text("g"));
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(vec![resource.with_configs(configs.collect())]);
+        error(server.connect().call(1, &request).await.responses[0].error_code)
+    };
+    let (session, lock) = (
+        ("consumer.session.timeout.ms", "6000"),
+        ("share.record.lock.duration.ms", "6000"),
+    );
+    assert_eq!(set(&[(session.0, "10")]).await, Some(InvalidConfig));
+    assert_eq!(set(&[session, lock]).await, Some(InvalidConfig));
+    assert_eq!(set(&[session]).await, None);
+    assert_eq!(set(&[lock]).await, Some(InvalidConfig));
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(GROUP)
+        .with_resource_name(text("g"));
+    let request = DescribeConfigsRequest::default().with_resources(vec![
+        resource.with_configuration_keys(Some(vec![text(session.0)])),
+    ]);
+    let described = server.connect().call(4, &request).await;
+    assert_eq!(
+        described.results[0].configs[0].value.as_deref(),
+        Some("6000")
+    );
+
+    let mut a = Consumer::join(&server, joining("a")).await.unwrap();
+    assert_eq!(a.interval_ms, 2000);
+    tokio::time::sleep(Duration::from_secs(7)).await;
+    assert_eq!(a.send(a.request()).await, Err(UnknownMemberId));
 }

@@ -3,6 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use model::TopicName;
 use model::limits::{GROUP_MEMBER_BYTES_MAX, REBALANCE_TIMEOUT_MAX};
@@ -12,7 +13,7 @@ use crate::group::{Context, Group};
 use crate::member::Member;
 use crate::{
     CallId, Error, GroupReply, MemberEpoch, MemberId, PatternMatches, Reconcile, ReconcilingMember,
-    Rematch, TopicSelection,
+    Rematch, Timing, TopicSelection,
 };
 
 impl Group {
@@ -39,14 +40,14 @@ impl Group {
             instance: request.instance.clone(),
             client: request.client.clone(),
             host: request.host.clone(),
-            rebalance_timeout: request.session_timeout,
+            rebalance_timeout: REBALANCE_TIMEOUT_MAX,
             target: before
                 .as_ref()
                 .map(|it| it.target.clone())
                 .unwrap_or_default(),
             ..ReconcilingMember::default()
         };
-        let state = updated(&joiner, request);
+        let state = updated(&joiner, request, self.timings.get(Timing::SessionTimeout));
         let needs_targets = before.is_none_or(|it| it.selection != state.selection);
         let member = Member::reconciling(id.clone(), Arc::new(state), cx.now);
         self.check_member(cx, &member, replaced.as_ref())?;
@@ -78,7 +79,8 @@ impl Group {
         if before.is_away || epoch != before.epoch && !has_missed_reply {
             return Err(Error::FencedMemberEpoch);
         }
-        let is_changed = self.update(cx, &id, updated(&before, request))?;
+        let state = updated(&before, request, self.timings.get(Timing::SessionTimeout));
+        let is_changed = self.update(cx, &id, state)?;
         self.note_matches(&id, request.pattern.as_ref());
         Ok(Sender { id, is_changed })
     }
@@ -198,9 +200,13 @@ impl Group {
 }
 
 /// Returns a member's state with the fields that a heartbeat sets.
-fn updated(before: &ReconcilingMember, request: &Reconcile) -> ReconcilingMember {
+fn updated(
+    before: &ReconcilingMember,
+    request: &Reconcile,
+    session_timeout: Duration,
+) -> ReconcilingMember {
     let mut state = before.clone();
-    state.session_timeout = request.session_timeout;
+    state.session_timeout = session_timeout;
     if let Some(timeout) = request.rebalance_timeout {
         state.rebalance_timeout = timeout.min(REBALANCE_TIMEOUT_MAX);
     }

@@ -79,7 +79,7 @@ impl World {
                 self.forget(&pending.group);
             }
             GroupReply::Left(_) | GroupReply::Description(_) | GroupReply::List(_) => {}
-            GroupReply::Reconciled(_) | GroupReply::Rematched { .. } => {
+            GroupReply::Reconciled(_) | GroupReply::Configured | GroupReply::Rematched { .. } => {
                 unreachable!("no client reconciles")
             }
         }

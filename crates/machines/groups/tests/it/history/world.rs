@@ -353,7 +353,8 @@ impl World {
                 StateRecord::Membership { group, .. } => deleted.remove(group),
                 StateRecord::Commit { .. }
                 | StateRecord::Staged { .. }
-                | StateRecord::Member { .. } => false,
+                | StateRecord::Member { .. }
+                | StateRecord::Timing { .. } => false,
             };
         }
         // A deletion may be on disk without having been acknowledged.

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use groups::{
     Error, GroupName, GroupReply, Join, Leave, LeavingMember, MemberEpoch, MemberFence, MemberId,
-    MemberSubscription, Reconcile, Request,
+    MemberSubscription, Reconcile, Request, Timing,
 };
 use model::{Instant, PartitionId, TopicName};
 
 use super::RECONCILING;
 
-const SESSION: Duration = Duration::from_secs(45);
+const SESSION: Duration = Timing::SessionTimeout.default_value();
 /// Longer than any history. A member that overruns it still reads its partitions, as it would with Kafka.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -156,7 +156,6 @@ impl Client {
             epoch,
             client: "".into(),
             host: "".into(),
-            session_timeout: SESSION,
             rebalance_timeout: Some(REBALANCE_TIMEOUT),
             rack: None,
             assignor: None,

@@ -59,6 +59,7 @@ impl Script {
                     groups.iter().map(row).collect::<Vec<_>>().join(", ")
                 )
             }
+            GroupReply::Configured => "ok".into(),
             GroupReply::Deleted => "deleted".into(),
         }
     }
@@ -136,6 +137,11 @@ impl Script {
                     .map_or_else(|| "nothing".to_owned(), |it| self.reconciling(it));
                 format!("{group} {} = {state}", self.name(member))
             }
+            StateRecord::Timing {
+                group,
+                timing,
+                value,
+            } => format!("{group} {timing:?} = {value:?}"),
             StateRecord::Membership { group, value: None } => format!("{group} = nothing"),
             StateRecord::Membership {
                 group,

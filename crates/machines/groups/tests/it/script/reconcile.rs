@@ -34,7 +34,6 @@ impl Script {
             },
             client: who.into(),
             host: "10.0.0.1".into(),
-            session_timeout: duration("45"),
             rebalance_timeout: options.get("rebalance").map(|it| duration(it)),
             rack: None,
             assignor: options.get("assignor").map(|_| Assignor::Range),
