@@ -8,9 +8,11 @@ from typing import Any
 
 from apache import shows, tool
 from clients import Job, wait_for_values
-from cluster import Cluster, request
+from cluster import Cluster, Node, request
 from faults import FAILURE_TIMEOUT, wait_until_missed
 from load import Load, messages, repeated, values_of
+from network import Network
+from processes import run
 from waiting import eventually, expect, expect_none, until
 from world import World
 
@@ -140,46 +142,77 @@ def through_changes(world: World) -> None:
         expect_none(repeated(consumer.stop().deliveries), f"deliveries reached {consumer.description} twice")
 
 
-def through_faults(world: World) -> None:
-    """Each job is done, in both modes, while each node in turn is killed, and then all of them."""
-    cluster = world.new_cluster("share").start(FAILURE_TIMEOUT)
-    topics = [cluster.create_topic("led", 3), cluster.create_topic("gossiped", mode="gossip")]
-    for client in CLIENTS:
-        configure(world, cluster, client, FROM_START, "share.record.lock.duration.ms=5000", "share.delivery.count.limit=100")
-    consumers = [world.driver(it).start("share", cluster.servers, ",".join(topics), group=it) for it in CLIENTS]
-    loads = [Load(world.driver("java").start("produce", cluster.servers, topic), topic) for topic in topics]
+class Workload:
+    """A topic in each mode under load, and a share group of each client that reads both."""
 
-    def catch_up(*running: Load) -> None:
-        values = [value for load in running for value in load.advance()]
-        for consumer in consumers:
+    def __init__(self, world: World, cluster: Cluster) -> None:
+        self.cluster = cluster
+        topics = [cluster.create_topic("led", 3), cluster.create_topic("gossiped", mode="gossip")]
+        for client in CLIENTS:
+            configure(world, cluster, client, FROM_START, "share.record.lock.duration.ms=5000", "share.delivery.count.limit=100")
+        self.consumers = [world.driver(it).start("share", cluster.servers, ",".join(topics), group=it) for it in CLIENTS]
+        self.loads = [Load(world.driver("java").start("produce", cluster.servers, topic), topic) for topic in topics]
+        self.recover()
+
+    def continue_without(self, node: Node) -> None:
+        """Waits only for the topic in leader mode, because the node may have the only copy of a gossiped message."""
+        wait_until_missed(self.cluster, node)
+        self._catch_up(self.loads[0])
+
+    def recover(self) -> None:
+        self.cluster.wait_until_healthy()
+        self._catch_up(*self.loads)
+
+    def stop_and_check(self) -> None:
+        for load in self.loads:
+            load.stop()
+
+        def unfinished() -> list[bool]:
+            queues = [it["queue"] for it in self.cluster.nodes[0].get("/admin/groups")["groups"]]
+            return [any(queue[it] for it in ("backlog", "ready", "leased", "failed")) for queue in queues]
+
+        until("all queues are empty", lambda: unfinished() == [False] * 2 * len(CLIENTS))
+        for consumer in self.consumers:
+            # A gossip topic may deliver a retried batch from two nodes.
+            deliveries = [it for it in consumer.stop().deliveries if it[0].startswith("led")]
+            expect_none(repeated(deliveries), f"deliveries reached {consumer.description} twice")
+        for node in self.cluster.nodes:
+            node.signal(signal.SIGKILL)
+
+    def _catch_up(self, *loads: Load) -> None:
+        values = [value for load in loads for value in load.advance()]
+        for consumer in self.consumers:
             wait_for_values([consumer], values)
 
-    catch_up(*loads)
+
+def kills(world: World) -> None:
+    """Each job is done while each node in turn is killed, and then all of them."""
+    cluster = world.new_cluster("share-kills").start(FAILURE_TIMEOUT)
+    workload = Workload(world, cluster)
     for nodes in *([node] for node in cluster.nodes), cluster.nodes:
         for node in nodes:
             node.signal(signal.SIGKILL)
             node.process.wait()
         if len(nodes) == 1:
-            wait_until_missed(cluster, nodes[0])
-            # The killed node may have the only copy of a gossiped message.
-            catch_up(loads[0])
+            workload.continue_without(nodes[0])
         for node in nodes:
             node.start()
-        cluster.wait_until_healthy()
-        catch_up(*loads)
-    for load in loads:
-        load.stop()
+        workload.recover()
+    workload.stop_and_check()
 
-    def is_finished(group: Any) -> bool:
-        return bool(not any(group["queue"][it] for it in ("backlog", "ready", "leased", "failed")))
 
-    until("all queues are empty", lambda: list(map(is_finished, cluster.nodes[0].get("/admin/groups")["groups"])) == [True] * 6)
-    for consumer in consumers:
-        # A gossip topic may deliver a retried batch from two nodes.
-        deliveries = [it for it in consumer.stop().deliveries if it[0].startswith(topics[0])]
-        expect_none(repeated(deliveries), f"deliveries reached {consumer.description} twice")
-    for node in cluster.nodes:
-        node.signal(signal.SIGKILL)
+def partition(world: World) -> None:
+    """Consumers continue while each node in turn is cut off from the other nodes, but not from them."""
+    cluster = world.new_cluster("share-partition")
+    secrets = world.directory / "share-partition-secrets"
+    run([world.program, "init", "--any", "--dir", secrets])
+    with Network(cluster.nodes) as network:
+        workload = Workload(world, cluster.start(FAILURE_TIMEOUT, "--cluster-dir", secrets / "node-any"))
+        for node in cluster.nodes:
+            with network.isolated(node):
+                workload.continue_without(node)
+            workload.recover()
+        workload.stop_and_check()
 
 
 def tools(world: World) -> None:

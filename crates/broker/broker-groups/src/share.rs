@@ -7,8 +7,8 @@ use broker_api::{ShareFetch, ShareFetched, ShareGroupSummary, SharePosition, Sha
 use broker_partitions::node::budget::ResponseMemory;
 use futures_util::future::BoxFuture;
 use groups::GroupName;
-use model::PartitionIndex;
 use model::limits::TAKE_RECORDS_MAX;
+use model::{Offset, PartitionIndex};
 
 use crate::Groups;
 use crate::coordinator::Coordinator;
@@ -120,7 +120,7 @@ impl Groups {
             let (next, lag) = unread
                 .get(&index)
                 .copied()
-                .unwrap_or((Default::default(), Some(0)));
+                .unwrap_or((Offset::ZERO, Some(0)));
             let (first, count) = open.get(&index).copied().unwrap_or((next, 0));
             SharePosition {
                 start: first.min(next),

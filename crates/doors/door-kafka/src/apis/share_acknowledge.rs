@@ -33,7 +33,8 @@ pub(super) async fn handle(
             response.responses = topics.collect();
         }
         Err(error) => {
-            (response.error_code, response.error_message) = (error.code.code(), Some(error.message))
+            (response.error_code, response.error_message) =
+                (error.code.code(), Some(error.message));
         }
     }
     AnyShareAcknowledgeResponse {

@@ -4,6 +4,7 @@
 //! - A response has at most the requested number of records in either acquire mode, at most 1,000, and those of one topic.
 //! - A fetch returns with the first record, whatever its minimum of bytes.
 //! - A connection has one share session.
+//! - A node that is cut off from the majority disconnects.
 
 use std::time::Duration;
 

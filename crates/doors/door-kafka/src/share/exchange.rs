@@ -97,13 +97,14 @@ pub(crate) async fn exchange(cx: &Context, request: Exchange) -> Result<Exchange
     done.lock_timeout_ms = session.lease.as_millis().try_into().unwrap_or(i32::MAX);
     if is_closing {
         release_all(cx.client(), slot.take()).await;
-    }
-    let has_failed = outcome.is_err() || done.rows.values().any(|it| it.fetch_error.is_some());
-    if let Some(options) = options
-        && has_failed
+    } else if let Some(options) = options
         && done.rows.values().all(|it| it.records.is_empty())
     {
-        sleep(options.wait.min(FAILURE_PAUSE_MAX)).await;
+        let has_failed = outcome.is_err() || done.rows.values().any(|it| it.fetch_error.is_some());
+        disconnect_if_cut_off(cx, session, has_failed);
+        if has_failed {
+            sleep(options.wait.min(FAILURE_PAUSE_MAX)).await;
+        }
     }
     outcome.map(|()| done)
 }
@@ -112,6 +113,19 @@ pub(crate) async fn exchange(cx: &Context, request: Exchange) -> Result<Exchange
 pub(crate) async fn end_session(session: &Session) {
     if let Some(ended) = session.share.lock().await.take() {
         let _ = timeout(LINGER, release_all(&session.client(), Some(ended))).await;
+    }
+}
+
+/// Makes the client of a node without a majority ask another one for the leaders. A disconnect releases the member's records,
+/// so unless the fetch has failed, it takes two checks in a row.
+fn disconnect_if_cut_off(cx: &Context, session: &mut ShareSession, has_failed: bool) {
+    if has_failed || cx.session.cut_off.is_check_due(Instant::now()) {
+        let readiness = cx.client().readiness();
+        let is_cut_off = !readiness.has_majority && !readiness.is_edge;
+        let was_cut_off = std::mem::replace(&mut session.was_cut_off, is_cut_off);
+        if is_cut_off && (was_cut_off || has_failed) {
+            cx.session.cut_off.disconnect();
+        }
     }
 }
 
@@ -287,7 +301,7 @@ async fn run(
     let response = match fetch_or_wait(cx, call.fetch).await {
         Ok(response) => response,
         Err(error) => {
-            let error = partition_error(cx, error)?;
+            let error = partition_error(error)?;
             for (id, acks) in &call.topics {
                 done.fail(fetched(*id), acks, &error);
             }
@@ -344,20 +358,14 @@ fn topic_error(error: FetchError) -> KafkaError {
 
 /// Returns the error for each partition of a call that has failed, or else the one for the whole request. Clients retry
 /// `KAFKA_STORAGE_ERROR` in both fetches and acknowledgements, and refresh their metadata.
-fn partition_error(cx: &Context, error: GroupError) -> Result<KafkaError, KafkaError> {
+fn partition_error(error: GroupError) -> Result<KafkaError, KafkaError> {
     let code = match error.code() {
         ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized => return Err(group_error(error)),
         ErrorCode::InvalidGroupName => return Err(invalid_request(error)),
         ErrorCode::UnknownGroup | ErrorCode::WrongGroupKind => {
             ResponseError::UnknownTopicOrPartition
         }
-        _ => {
-            let readiness = cx.client().readiness();
-            if !readiness.has_majority && !readiness.is_edge {
-                cx.session.cut_off.disconnect();
-            }
-            ResponseError::KafkaStorageError
-        }
+        _ => ResponseError::KafkaStorageError,
     };
     Ok(KafkaError::new(code, error))
 }

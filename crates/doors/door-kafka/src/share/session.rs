@@ -37,6 +37,8 @@ pub(crate) struct ShareSession {
     pub(super) partitions: BTreeSet<SharePartition>,
     /// The duration of a lease, as the coordinator last reported it. Clients expect it in every response.
     pub(super) lease: Duration,
+    /// True if the node had no majority at the last check.
+    pub(super) was_cut_off: bool,
     leases: BTreeMap<(SharePartition, Offset), HeldLease>,
     next_cleanup: Instant,
     memory: Share,
@@ -80,6 +82,7 @@ impl ShareSession {
             epoch: 0,
             partitions: BTreeSet::new(),
             lease: QueueSettings::of_share_group().lease,
+            was_cut_off: false,
             leases: BTreeMap::new(),
             next_cleanup: Instant::now() + EXPIRY_GRACE,
             memory,

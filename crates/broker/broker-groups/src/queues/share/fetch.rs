@@ -161,13 +161,10 @@ impl QueueService {
         loop {
             let winner = first_leased(parts, until).await?;
             // The other takes end before the records are read, and give back what they may have got.
-            let mut won = None;
-            for part in &mut *parts {
-                match (part.running.take(), Some(part.place) == winner) {
-                    (Some(running), true) => won = Some((running, &*part)),
-                    _ => {}
-                }
-            }
+            let ended = parts
+                .iter_mut()
+                .filter_map(|it| Some((it.running.take()?, &*it)));
+            let won = Vec::from_iter(ended.filter(|(_, it)| Some(it.place) == winner)).pop();
             if let Some((mut running, part)) = won {
                 let records = part.selected(running.deliver(memory).await);
                 if !records.is_empty() {
