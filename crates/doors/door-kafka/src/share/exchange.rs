@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker::{
-    AssignedTopic, Client, FetchError, GroupError, Lease, LeasedRecord, ShareFetch,
+    AssignedTopic, Client, FetchError, GroupError, Lease, LeasedRecord, Outage, ShareFetch,
     ShareFetchTopic, ShareFetched, TopicKey,
 };
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::GroupId;
 use kafka_protocol::protocol::StrBytes;
 use listener::{LINGER, LimitError};
-use model::limits::{GROUP_NAME_BYTES_MAX, TAKE_RECORDS_MAX};
+use model::limits::{GROUP_NAME_BYTES_MAX, POLL_TIMEOUT_MAX, TAKE_RECORDS_MAX};
 use model::{ErrorCode, TopicId};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -27,6 +27,9 @@ const OPENING_EPOCH: i32 = 0;
 const CLOSING_EPOCH: i32 = -1;
 /// The longest pause before a fetch fails. Clients fetch again at once.
 const FAILURE_PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The time that a node without a majority gives the coordinator. franz-go abandons a fetch after five seconds, and then asks
+/// the same node again instead of refreshing its metadata.
+const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
@@ -120,13 +123,26 @@ pub(crate) async fn end_session(session: &Session) {
 /// so unless the fetch has failed, it takes two checks in a row.
 fn disconnect_if_cut_off(cx: &Context, session: &mut ShareSession, has_failed: bool) {
     if has_failed || cx.session.cut_off.is_check_due(Instant::now()) {
-        let readiness = cx.client().readiness();
-        let is_cut_off = !readiness.has_majority && !readiness.is_edge;
+        let is_cut_off = is_cut_off(cx.client());
         let was_cut_off = std::mem::replace(&mut session.was_cut_off, is_cut_off);
         if is_cut_off && (was_cut_off || has_failed) {
             cx.session.cut_off.disconnect();
         }
     }
+}
+
+/// Returns once a call that may wait this long is overdue, and the node has no majority.
+async fn until_cut_off(client: &Client, wait: Duration) -> GroupError {
+    sleep(wait + CUT_OFF_TIMEOUT).await;
+    while !is_cut_off(client) {
+        sleep(CUT_OFF_TIMEOUT / 4).await;
+    }
+    GroupError::CoordinatorUnavailable(Outage::NoMajority)
+}
+
+fn is_cut_off(client: &Client) -> bool {
+    let readiness = client.readiness();
+    !readiness.has_majority && !readiness.is_edge
 }
 
 /// Opens the connection's session, or checks and advances its epoch.
@@ -298,7 +314,13 @@ async fn run(
             .filter(move |it| it.0 == id && call.is_fetching);
         partitions.copied()
     };
-    let response = match fetch_or_wait(cx, call.fetch).await {
+    let wait = call.fetch.wait.min(POLL_TIMEOUT_MAX);
+    let response = tokio::select! {
+        biased;
+        response = fetch_or_wait(cx, call.fetch) => response,
+        error = until_cut_off(cx.client(), wait) => Err(error),
+    };
+    let response = match response {
         Ok(response) => response,
         Err(error) => {
             let error = partition_error(error)?;
