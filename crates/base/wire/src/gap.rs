@@ -7,7 +7,7 @@ use core::ops::Range;
 
 use model::{LeaderEpoch, Offset, Record, Timestamp};
 
-use crate::{Batch, BatchBuilder, Compression};
+use crate::{Batch, BatchBuilder, BatchHeader, Compression};
 
 /// The version and type of the control record. The type is above all of Kafka's.
 const KEY: [u8; 4] = [0, 0, 0, 101];
@@ -37,6 +37,16 @@ impl CompactedRange {
         builder.push(&record).ok()?;
         let batch = builder.build()?.into_control().spanning(more);
         Some(batch.placed_at(start, self.epoch))
+    }
+
+    /// Returns the gap that takes the place of a batch.
+    pub fn replacing(header: &BatchHeader) -> Batch {
+        let gap = Self {
+            offsets: header.base_offset..header.next_offset(),
+            epoch: header.leader_epoch,
+        };
+        gap.to_batch()
+            .unwrap_or_else(|| unreachable!("a gap can span any batch"))
     }
 
     /// Decodes a batch. Returns `None` if it is not a gap.

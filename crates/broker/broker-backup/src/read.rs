@@ -243,12 +243,13 @@ impl Backups {
             if from >= end {
                 return Ok(page);
             }
+            let pin = replica.pin_outcomes();
             match self
                 .node
-                .on_disk(move |store| store.read(id, from, PAGE_BYTES))
+                .on_disk(move |store| store.read(id, from, PAGE_BYTES).map(|it| (it, pin)))
                 .await?
             {
-                Ok(mut batches) => {
+                Ok((mut batches, _pin)) => {
                     batches.retain(|it| it.header().base_offset < end);
                     page.next = batches.last().map_or(end, Batch::next_offset);
                     batches.retain(|it| replica.delivers(&it.header()));

@@ -10,6 +10,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::{Offset, ProducerEpoch, ProducerId};
+use wire::batch::Producer;
 use wire::transaction::{Marker, Outcome, Serial};
 use wire::{Batch, BatchHeader};
 
@@ -38,6 +39,8 @@ pub struct TransactionTable {
     pub(crate) settled: Offset,
     /// The aborted ranges before this offset are forgotten.
     pub(crate) start: Offset,
+    /// Compaction has removed the aborted batches before this offset, so their ranges are forgotten too.
+    compacted: Offset,
     /// The aborted ranges that `hark.db` lacks, in log order.
     pub(crate) unsaved: Vec<AbortedRange>,
     /// `hark.db` has the aborted ranges of the markers before this offset.
@@ -120,12 +123,11 @@ impl TransactionTable {
         self.settled = self.settled.max(committed_end);
         while let Some(ending) = self.ending.pop_front_if(|it| it.at < committed_end) {
             let Ending { at, marker, ended } = ending;
-            if let Some(ended) = &ended {
+            if let Some(ended) = ended {
                 self.firsts.remove(&ended.first);
-            }
-            // Even if compaction has removed the batches, a repair may bring them back.
-            if marker.outcome == Outcome::Abort && marker.first < at {
-                self.abort(marker, at, &ended.map(|it| it.batches).unwrap_or_default());
+                if marker.outcome == Outcome::Abort && marker.first < at {
+                    self.abort(marker, at, &ended.batches);
+                }
             }
             self.hidden.insert(at..at.saturating_add(1));
         }
@@ -147,13 +149,14 @@ impl TransactionTable {
 
     pub(crate) fn forget_before(&mut self, start: Offset) {
         self.start = self.start.max(start);
-        self.aborted.retain(|_, ranges| {
-            ranges.drain(..ranges.partition_point(|(_, marker)| *marker < start));
-            ranges.shrink_to(2 * ranges.len());
-            !ranges.is_empty()
-        });
-        self.aborted_count = self.aborted.values().map(Vec::len).sum();
+        self.forget_aborted_before(start);
         self.hidden.forget_before(start);
+    }
+
+    /// Records that the log has no aborted batch before `end` any more.
+    pub(crate) fn compacted_until(&mut self, end: Offset) {
+        self.compacted = self.compacted.max(end);
+        self.forget_aborted_before(end);
     }
 
     /// Returns the first offset whose transaction has no known outcome.
@@ -169,6 +172,15 @@ impl TransactionTable {
 
     /// Returns true if a batch belongs to a transaction that is aborted, has no known outcome, or is forgotten.
     pub fn withholds(&self, header: &BatchHeader) -> bool {
+        let at = header.base_offset;
+        let is_undecided = |it: Producer| {
+            self.held_from().is_some_and(|held| held <= at) && self.is_undecided(it.id, at)
+        };
+        self.is_aborted(header) || header.transactional_producer().is_some_and(is_undecided)
+    }
+
+    /// Returns true if a batch belongs to a transaction that is aborted or forgotten.
+    pub(crate) fn is_aborted(&self, header: &BatchHeader) -> bool {
         let Some(producer) = header.transactional_producer() else {
             return false;
         };
@@ -178,9 +190,7 @@ impl TransactionTable {
             .get(&producer.id)
             .map_or(&[][..], Vec::as_slice);
         let range = ranges.get(ranges.partition_point(|(_, marker)| *marker < at));
-        range.is_some_and(|(first, _)| *first <= at)
-            || header.last_offset < self.start
-            || self.held_from().is_some_and(|held| held <= at) && self.is_undecided(producer.id, at)
+        range.is_some_and(|(first, _)| *first <= at) || header.last_offset < self.start
     }
 
     pub fn open(&self) -> impl Iterator<Item = OpenTransaction> {
@@ -232,6 +242,16 @@ impl TransactionTable {
         for (start, end) in batches.0.iter().filter(|(_, end)| *end > marker.first) {
             self.hidden.insert(marker.first.max(*start)..*end);
         }
+    }
+
+    fn forget_aborted_before(&mut self, end: Offset) {
+        self.aborted.retain(|_, ranges| {
+            ranges.drain(..ranges.partition_point(|(_, marker)| *marker < end));
+            ranges.shrink_to(ranges.len() + ranges.len() / 2);
+            !ranges.is_empty()
+        });
+        self.aborted_count = self.aborted.values().map(Vec::len).sum();
+        self.unsaved.retain(|range| range.marker >= end);
     }
 
     fn is_undecided(&self, producer: ProducerId, at: Offset) -> bool {

@@ -15,7 +15,7 @@ use broker_partitions::topic::Topic;
 use futures_util::FutureExt as _;
 use model::limits::PEER_FETCH_WAIT_MAX;
 use model::{Offset, PartitionIndex, Timestamp};
-use wire::{Batch, BatchBuilder, CompactedRange};
+use wire::{Batch, BatchBuilder};
 
 use super::scan::resolved;
 use super::stored::BatchCollector;
@@ -60,12 +60,7 @@ impl ReadService {
         scan.isolation = isolation;
         let read = Read::new(scan, deadline(wait.min(PEER_FETCH_WAIT_MAX)));
         let never = pin!(pending().fuse());
-        let mut parts = self.wait(read, memory, never).await?.take_parts();
-        if isolation == Isolation::Committed {
-            parts
-                .iter_mut()
-                .for_each(|part| replace_aborted(&topic, part));
-        }
+        let parts = self.wait(read, memory, never).await?.take_parts();
 
         let records = size.max_records.and_then(|it| u32::try_from(it).ok());
         let trim_to =
@@ -84,29 +79,6 @@ impl ReadService {
             true => self.node.on_disk(move |_| parts.collect()).await,
             false => Ok(parts.collect()),
         }
-    }
-}
-
-/// Replaces aborted batches by gaps, which move the reader past them.
-fn replace_aborted(topic: &Topic, part: &mut PartitionBatches) {
-    let (Ok(batches), replica) = (&mut part.batches, topic.replica(part.index)) else {
-        return;
-    };
-    let Some(replica) = replica else {
-        return batches.clear();
-    };
-    for batch in batches
-        .iter_mut()
-        .filter(|it| replica.withholds(&it.header()))
-    {
-        let header = batch.header();
-        let gap = CompactedRange {
-            offsets: header.base_offset..header.next_offset(),
-            epoch: header.leader_epoch,
-        };
-        *batch = gap
-            .to_batch()
-            .unwrap_or_else(|| unreachable!("a gap can span any batch"));
     }
 }
 

@@ -19,9 +19,9 @@ use broker_partitions::topic::lookup::read_failed;
 use broker_partitions::waiters::Waiter;
 use model::{Offset, PartitionIndex, Timestamp};
 use seglog::{ReadError, Reader};
-use wire::Batch;
 use wire::cursor::Cursor;
 use wire::transaction::Marker;
+use wire::{Batch, BatchHeader, CompactedRange};
 
 use super::output::{BatchSource, Output};
 
@@ -341,6 +341,13 @@ impl Span<'_> {
         skips
     }
 
+    /// Returns the gap that moves another node past a batch, if the batch is aborted.
+    pub(super) fn gap_for_peer(&self, header: &BatchHeader) -> Option<Batch> {
+        let is_filtered =
+            self.purpose == ReadPurpose::Peer && self.isolation == Isolation::Committed;
+        (is_filtered && self.replica?.withholds(header)).then(|| CompactedRange::replacing(header))
+    }
+
     pub(super) fn pass(&mut self, last: Offset) {
         self.next = self.next.max(last.saturating_add(1));
     }
@@ -362,6 +369,7 @@ impl Span<'_> {
         store: Option<&dyn Reader>,
         may_repair: bool,
     ) -> Result<(), Stop> {
+        let _pin = replica.pin_outcomes();
         while self.next < self.end
             && let Some(bytes) = output.wanted(self)
         {

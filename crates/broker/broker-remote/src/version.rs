@@ -59,6 +59,8 @@ pub const VERSION_OF_HISTORY: u8 = 17;
 pub const VERSION_OF_GROWING_SESSIONS: u8 = 17;
 /// Adds transactions. An older node would deliver aborted records.
 pub const VERSION_OF_TRANSACTIONS: u8 = 18;
+/// Reports the outcomes of transactions to repairs, counts and backups. The cluster version is not raised for it.
+pub const VERSION_OF_OUTCOMES: u8 = 19;
 /// Adds members that reconcile their assignment in heartbeats (KIP-848).
 pub const VERSION_OF_RECONCILING: u8 = 19;
 /// Adds share groups (KIP-932).

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use broker_api::FetchedPartition;
 use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::replica::Replica;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::lookup::read_failed;
 use broker_remote::Rejection;
@@ -20,7 +21,7 @@ use model::limits::FETCH_BYTES_MAX;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use seglog::ReadError;
 use tokio::time::Instant;
-use wire::Batch;
+use wire::{Batch, CompactedRange};
 
 use super::Replication;
 use crate::rpc::{self, Response};
@@ -105,9 +106,12 @@ impl Replication {
         if others.is_empty() {
             return Err("no other replica is available".to_owned());
         }
-        match self.restore(others, id, lost.clone()).await {
+        let log = self.topics.replica(id).ok_or("the replica is gone")?;
+        let _rewriting = log.lock_rewrites().await;
+        match self.restore(others, &log, lost.clone()).await {
             Err(_) if self.node.catalog().is_compacted(id.topic) => {
-                self.rewrite_damaged_part(others, id, at).await?;
+                self.rewrite_damaged_part(others, Arc::clone(&log), at)
+                    .await?;
             }
             restored => restored?,
         }
@@ -121,12 +125,12 @@ impl Replication {
     async fn restore(
         &self,
         others: &[NodeId],
-        id: PartitionId,
+        log: &Replica,
         lost: Range<Offset>,
     ) -> Result<(), String> {
-        let mut next = lost.start;
+        let (id, mut next) = (log.id, lost.start);
         while next < lost.end {
-            let batches = self.batches_elsewhere(others, id, next..lost.end).await?;
+            let batches = self.batches_elsewhere(others, log, next..lost.end).await?;
             let last = batches.last().map(|batch| batch.header().last_offset);
             next = last.map_or(lost.end, |last| last.saturating_add(1));
             self.node
@@ -140,18 +144,43 @@ impl Replication {
     async fn batches_elsewhere(
         &self,
         others: &[NodeId],
-        id: PartitionId,
+        log: &Replica,
         wanted: Range<Offset>,
     ) -> Result<Vec<Batch>, String> {
         let mut why = String::new();
         for node in others {
-            match rpc::committed_batches(&self.remote, *node, id, wanted.clone()).await {
+            match self.replacements(*node, log, wanted.clone()).await {
                 Ok(batches) if fill_start_of(&batches, &wanted) => return Ok(batches),
                 Ok(_) => why = format!("node {node} has other records there"),
                 Err(error) => why = error,
             }
         }
         Err(why)
+    }
+
+    /// Fetches the first batches of `wanted` from a node. Replaces the aborted ones that `log` has forgotten by gaps.
+    async fn replacements(
+        &self,
+        node: NodeId,
+        log: &Replica,
+        wanted: Range<Offset>,
+    ) -> Result<Vec<Batch>, String> {
+        let mut fetched = rpc::committed_batches(&self.remote, node, log.id, wanted).await?;
+        let may_forget = log.has_transactions() && self.node.catalog().is_compacted(log.id.topic);
+        for batch in &mut fetched.batches {
+            let header = batch.header();
+            if header.transactional_producer().is_none() || log.withholds(&header) {
+                continue;
+            }
+            if fetched.aborted.binary_search(&header.base_offset).is_ok() {
+                *batch = CompactedRange::replacing(&header);
+            } else if may_forget && header.base_offset >= fetched.decided_until {
+                return Err(format!(
+                    "node {node} did not report the outcome of a transaction there"
+                ));
+            }
+        }
+        Ok(fetched.batches)
     }
 
     /// Serves a repair request from the local replica, provided that the whole range is committed.
@@ -173,20 +202,26 @@ impl Replication {
             .take(&self.node.budget, REPAIR_BYTES.min(FETCH_BYTES_MAX))
             .await;
         let read = self.node.on_disk(move |store| {
+            let (_pin, end) = (replica.pin_outcomes(), replica.stable_end());
             let read = store.read(replica.id, wanted.start, REPAIR_BYTES);
             let batches = read.map(|mut batches| {
                 batches.retain(|batch| batch.header().base_offset < wanted.end);
                 batches
             });
-            FetchedPartition {
+            let headers = batches.iter().flatten().map(Batch::header);
+            let aborted = headers
+                .filter(|it| replica.is_aborted(it))
+                .map(|it| it.base_offset)
+                .collect();
+            let part = FetchedPartition {
                 index,
                 start: replica.start(),
-                end: replica.end(),
+                end,
                 batches: batches.map_err(|error| read_failed(error, &topic, &replica)),
-            }
+            };
+            Response::Outcomes { part, aborted }
         });
-        let parts = read.await.map(|part| vec![part]);
-        Ok(parts.map_or_else(Response::FetchFailed, Response::Fetched))
+        Ok(read.await.unwrap_or_else(Response::FetchFailed))
     }
 }
 

@@ -9,7 +9,7 @@ use broker_api::error::FetchError;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::Rpc;
 use broker_remote::message::{batches_size, fetched_size};
-use broker_remote::version::VERSION_OF_QUEUES;
+use broker_remote::version::{VERSION_OF_OUTCOMES, VERSION_OF_QUEUES};
 use broker_remote::{
     CALL_TIMEOUT, PartitionEpoch, Rejection, Remote, Reply, RpcHandler, RpcRequest, unexpected,
 };
@@ -33,6 +33,13 @@ pub enum Request {
     },
     /// Fetches `from..to` from the receiver's replica, to repair damaged records. The whole range must be committed.
     Repair {
+        topic: TopicId,
+        partition: PartitionIndex,
+        from: Offset,
+        to: Offset,
+    },
+    /// Like `Repair`, with the outcomes of the batches' transactions. Supported from version 19 on.
+    RepairWithOutcomes {
         topic: TopicId,
         partition: PartitionIndex,
         from: Offset,
@@ -78,12 +85,18 @@ pub enum Response {
     /// The offset before which all message ids have expired.
     IdWindow(Offset),
     HandedOver,
+    /// The part ends at the last stable offset. `aborted` has the base offsets of its aborted batches, in order.
+    Outcomes {
+        part: FetchedPartition,
+        aborted: Vec<Offset>,
+    },
 }
 
 wire::coded! { Rpc:
     enum Request {
         9 => Follow { session, replicas, changed, max_bytes, wait },
         15 => Repair { topic, partition, from, to },
+        190 => RepairWithOutcomes { topic, partition, from, to },
         23 => Producers { topic, partition },
         135 => IdWindow { topic, partition },
         144 => HandOver { topic, partitions },
@@ -97,6 +110,25 @@ wire::coded! { Rpc:
         23 => Producers { table, up_to },
         135 => IdWindow(start),
         144 => HandedOver,
+        190 => Outcomes { part, aborted },
+    }
+}
+
+/// Another replica's batches for a damaged range.
+#[derive(Debug)]
+pub(crate) struct Replacements {
+    pub(crate) batches: Vec<Batch>,
+    /// The offset before which `aborted` is complete.
+    pub(crate) decided_until: Offset,
+    pub(crate) aborted: Vec<Offset>,
+}
+
+impl Response {
+    fn without_outcomes(self) -> Self {
+        match self {
+            Self::Outcomes { part, .. } => Self::Fetched(vec![part]),
+            other => other,
+        }
     }
 }
 
@@ -110,7 +142,7 @@ impl RpcRequest for Request {
 
     /// Followers are served during shutdown, so that accepted batches can still be committed.
     fn is_served_during_shutdown(&self) -> bool {
-        !matches!(self, Self::Repair { .. })
+        !matches!(self, Self::Repair { .. } | Self::RepairWithOutcomes { .. })
     }
 
     fn response_size_hint(response: &Response) -> usize {
@@ -120,6 +152,7 @@ impl RpcRequest for Request {
         };
         match response {
             Response::Fetched(parts) => fetched_size(parts),
+            Response::Outcomes { part, .. } => fetched_size(std::slice::from_ref(part)),
             Response::Updates(updates) => updates.iter().map(size).sum(),
             _ => 0,
         }
@@ -165,6 +198,15 @@ impl RpcHandler for Replication {
                     false => Response::UnknownSession,
                 },
                 Request::Repair {
+                    topic,
+                    partition,
+                    from,
+                    to,
+                } => self
+                    .serve_repair(topic, partition, from..to, memory)
+                    .await?
+                    .without_outcomes(),
+                Request::RepairWithOutcomes {
                     topic,
                     partition,
                     from,
@@ -281,21 +323,38 @@ pub(crate) async fn committed_batches(
     node: NodeId,
     of: PartitionId,
     wanted: Range<Offset>,
-) -> Result<Vec<Batch>, String> {
-    let request = Request::Repair {
-        topic: of.topic,
-        partition: of.index,
-        from: wanted.start,
-        to: wanted.end,
+) -> Result<Replacements, String> {
+    let (topic, partition, from, to) = (of.topic, of.index, wanted.start, wanted.end);
+    let request = match remote.has_announced(node, VERSION_OF_OUTCOMES) {
+        true => Request::RepairWithOutcomes {
+            topic,
+            partition,
+            from,
+            to,
+        },
+        false => Request::Repair {
+            topic,
+            partition,
+            from,
+            to,
+        },
     };
     let limit = remote.request_timeout(node);
-    match remote.request(node, 0, request, limit).await {
-        Ok(Response::Fetched(parts)) => {
-            let first = parts.into_iter().next();
-            first.map_or(Ok(Vec::new()), |it| it.batches.map_err(|it| it.to_string()))
+    let (part, outcomes) = match remote.request(node, 0, request, limit).await {
+        Ok(Response::Fetched(parts)) => (parts.into_iter().next(), None),
+        Ok(Response::Outcomes { part, aborted }) => {
+            let outcomes = Some((part.end, aborted));
+            (Some(part), outcomes)
         }
-        other => Err(unexpected(node, other).to_string()),
-    }
+        other => return Err(unexpected(node, other).to_string()),
+    };
+    let batches = part.map_or(Ok(Vec::new()), |it| it.batches.map_err(|it| it.to_string()))?;
+    let (decided_until, aborted) = outcomes.unwrap_or_default();
+    Ok(Replacements {
+        batches,
+        decided_until,
+        aborted,
+    })
 }
 
 #[cfg(test)]

@@ -50,7 +50,7 @@ impl Metadata {
                 if replace.execute(params![topic, index, one.up_to.to_wire(), one.state])? == 0 {
                     continue;
                 }
-                delete.execute(params![topic, index, 0, one.kept.0.to_wire()])?;
+                delete.execute(params![topic, index, 0, one.kept.0.max(one.compacted).to_wire()])?;
                 delete.execute(params![topic, index, one.kept.1.to_wire(), i64::MAX])?;
                 for it in &one.aborted {
                     let (marker, first) = (it.marker.to_wire(), it.first.to_wire());

@@ -172,6 +172,11 @@ impl TailCache {
         }
     }
 
+    /// Returns the offset of the first cached batch.
+    pub fn start(&self) -> Option<Offset> {
+        Some(self.run.lock().batches.front()?.batch.header().base_offset)
+    }
+
     pub fn clear(&self) {
         *self.run.lock() = Run::default();
     }

@@ -7,10 +7,12 @@
 //! A replica that has never had a transaction has none of this state, and pays one atomic load for a read or an append.
 
 mod admission;
+mod compaction;
 mod marking;
 mod recovery;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use broker_api::Isolation;
 use memory::Share;
@@ -20,18 +22,24 @@ use wire::{Batch, BatchHeader};
 
 use self::admission::Admissions;
 pub use self::admission::{AdmissionTicket, Permit};
+pub use self::compaction::OutcomePin;
 use super::Replica;
 use crate::log_reader::Visibility;
 use crate::transaction_table::{OpenTransaction, TransactionTable};
 
 #[derive(Debug)]
-pub(super) struct Transactions(Mutex<State>);
+pub(super) struct Transactions {
+    state: Mutex<State>,
+    rewrites: tokio::sync::Mutex<()>,
+}
 
 #[derive(Debug)]
 struct State {
     table: TransactionTable,
     admissions: Admissions,
     memory: Share,
+    /// Each reader that is between reading batches and filtering them has a clone.
+    pins: Arc<()>,
 }
 
 impl Replica {
@@ -42,10 +50,12 @@ impl Replica {
             table,
             admissions: Admissions::default(),
             memory,
+            pins: Arc::default(),
         };
-        let _tracked = self
-            .transactions
-            .set(Box::new(Transactions(Mutex::new(state))));
+        let _tracked = self.transactions.set(Box::new(Transactions {
+            state: Mutex::new(state),
+            rewrites: tokio::sync::Mutex::default(),
+        }));
     }
 
     pub fn has_transactions(&self) -> bool {
@@ -67,11 +77,18 @@ impl Replica {
         }
     }
 
-    /// Returns true if a batch below the high watermark belongs to a transaction that is not known to be committed.
+    /// Returns true if a batch below the high watermark belongs to a transaction that is not known to be committed. The
+    /// caller must have [pinned the outcomes](Self::pin_outcomes) before it read the batch.
     #[inline]
     pub fn withholds(&self, header: &BatchHeader) -> bool {
         header.is_transactional
             && self.with_transactions(|it| it.table.withholds(header)) == Some(true)
+    }
+
+    /// Like [`Self::withholds`], but false while the batch's transaction has no known outcome.
+    pub fn is_aborted(&self, header: &BatchHeader) -> bool {
+        header.is_transactional
+            && self.with_transactions(|it| it.table.is_aborted(header)) == Some(true)
     }
 
     /// Returns true if a committed read delivers the records of a batch.
@@ -124,7 +141,7 @@ impl Replica {
 
     /// Runs `work` on the state, after applying the markers that were committed since the last time.
     fn with_transactions<T>(&self, work: impl FnOnce(&mut State) -> T) -> Option<T> {
-        let state = &mut *self.transactions.get()?.0.lock();
+        let state = &mut *self.transactions.get()?.state.lock();
         state.table.settle(self.end());
         let result = work(state);
         state.memory.set(state.table.bytes());

@@ -32,7 +32,7 @@ pub fn last_of(
     topic: &Topic,
     replica: &Replica,
 ) -> Result<Option<Delivered>, FetchError> {
-    let mut end = replica.stable_end();
+    let (_pin, mut end) = (replica.pin_outcomes(), replica.stable_end());
     loop {
         let last = end.get().checked_sub(1).and_then(Offset::new);
         let Some(last) = last.filter(|last| *last >= replica.start()) else {
@@ -128,6 +128,7 @@ fn look_through(
         first: range.start,
         bytes: 0,
     };
+    let _pin = replica.pin_outcomes();
     for batch in LogReader::new(store, replica.id, range.clone(), Visibility::Stored) {
         let batch = batch.map_err(|error| read_failed(error, topic, replica))?;
         let header = batch.header();
@@ -196,7 +197,7 @@ pub fn find_time(
 /// read.
 pub fn timestamp_at(store: &dyn Store, replica: &Replica, at: Offset) -> Option<Timestamp> {
     let offsets = at.max(replica.start())..replica.end();
-    let start = offsets.start;
+    let (_pin, start) = (replica.pin_outcomes(), offsets.start);
     for batch in LogReader::new(store, replica.id, offsets, Visibility::Published).unbuffered() {
         let batch = batch.ok()?;
         if replica.withholds(&batch.header()) && batch.header().base_offset < replica.stable_end() {

@@ -32,6 +32,8 @@ pub struct SavedTransactions {
     pub state: Vec<u8>,
     /// The saved ranges stay valid if their markers lie between these offsets.
     pub kept: (Offset, Offset),
+    /// The saved ranges before this offset are obsolete, because compaction has removed their batches.
+    pub compacted: Offset,
     pub aborted: Vec<AbortedRange>,
 }
 
@@ -66,6 +68,7 @@ impl TransactionTable {
             up_to: self.settled,
             state: state.finish(),
             kept: (self.start, self.saved_until),
+            compacted: self.compacted,
             aborted: self.unsaved.clone(),
         }
     }

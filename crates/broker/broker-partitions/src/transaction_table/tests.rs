@@ -10,7 +10,7 @@ use wire::batch::Producer;
 use wire::transaction::{Marker, Outcome};
 use wire::{Batch, BatchBuilder};
 
-use super::TransactionTable;
+use super::{AbortedRange, TransactionTable};
 
 const PARTITION: PartitionId = PartitionId {
     topic: TopicId::from_bytes([7; 16]),
@@ -113,12 +113,49 @@ fn appends_truncations_and_restarts_withhold_exactly_what_is_not_committed() {
 }
 
 #[test]
-fn an_abort_covers_compacted_batches_that_a_repair_brings_back() {
-    let (mut table, id) = (TransactionTable::default(), ProducerId(1));
-    table.record(&marker(id, Outcome::Abort, offset(2), 5));
+fn an_abort_whose_batches_were_compacted_elsewhere_needs_no_range() {
+    let mut table = TransactionTable::default();
+    table.record(&marker(ProducerId(1), Outcome::Abort, offset(2), 5));
     table.settle(offset(6));
-    let withheld = [1, 2, 4, 6].map(|at| table.withholds(&data(id, at).header()));
-    assert_eq!(withheld, [false, true, true, false]);
+    assert_eq!((table.aborted_count, table.unsaved.len()), (0, 0));
+}
+
+#[test]
+fn a_node_of_512_mib_holds_a_million_aborted_transactions_of_100_000_ids() {
+    const IDS: usize = 100_000;
+    /// The coordinator's memory for an id as long as a UUID.
+    const ID_BYTES: usize = 256 + 36;
+    let mut table = TransactionTable::default();
+    for number in 0..1_000_000 {
+        let (producer, first, marker) = (
+            ProducerId((number % IDS) as u64),
+            offset(2 * number),
+            offset(2 * number + 1),
+        );
+        table.insert_aborted(AbortedRange {
+            producer,
+            first,
+            marker,
+        });
+    }
+    let ranges: usize = table
+        .aborted
+        .values()
+        .map(|it| it.capacity() * size_of::<(Offset, Offset)>())
+        .sum();
+    // Ascending keys leave the nodes of a B-tree half full.
+    let entries = 2 * IDS * size_of::<(ProducerId, Vec<()>)>();
+    assert!(ranges + entries <= table.bytes(), "{ranges} + {entries}");
+    let limit = memory::MemoryLimit {
+        bytes: 512 << 20,
+        source: memory::LimitSource::ControlGroup,
+    };
+    let pool = memory::FairPool::new(memory::MemoryPlan::of(limit).transactions);
+    assert!(
+        table.bytes() + IDS * ID_BYTES <= pool.unreserved(),
+        "{}",
+        table.bytes()
+    );
 }
 
 #[test]

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
-use broker_partitions::replica::bytes_of;
+use broker_partitions::replica::{Replica, bytes_of};
 use model::{NodeId, Offset, PartitionId};
 use seglog::{ReadError, Store};
 use wire::{Batch, BatchBuilder, CompactedRange};
 
-use crate::{Replication, rpc};
+use crate::Replication;
 
 const READ_BYTES: usize = 1 << 20;
 /// The limit on the replacements for one part, which are held in memory.
@@ -23,10 +24,10 @@ impl Replication {
     pub(super) async fn rewrite_damaged_part(
         &self,
         others: &[NodeId],
-        id: PartitionId,
+        log: Arc<Replica>,
         at: Offset,
     ) -> Result<(), String> {
-        let log = self.topics.replica(id).ok_or("the replica is gone")?;
+        let id = log.id;
         let parts = self
             .node
             .try_on_disk(move |store| store.finished(id))
@@ -45,7 +46,7 @@ impl Replication {
             .await?;
         let (mut patches, mut room) = (Patches::new(), PATCH_BYTES_MAX);
         for hole in holes {
-            let patch = self.patch_for(others, id, &hole, room).await?;
+            let patch = self.patch_for(others, &log, &hole, room).await?;
             room = room.saturating_sub(bytes_of(&patch));
             patches.insert(hole.start, patch);
         }
@@ -62,7 +63,7 @@ impl Replication {
     async fn patch_for(
         &self,
         others: &[NodeId],
-        id: PartitionId,
+        log: &Replica,
         hole: &Range<Offset>,
         bytes_max: usize,
     ) -> Result<Vec<Batch>, String> {
@@ -70,7 +71,7 @@ impl Replication {
         for node in others {
             while next < hole.end {
                 let wanted = next..hole.end;
-                let fetched = rpc::committed_batches(&self.remote, *node, id, wanted.clone()).await;
+                let fetched = self.replacements(*node, log, wanted.clone()).await;
                 let fetched = fetched.unwrap_or_else(|error| {
                     why = error;
                     Vec::new()

@@ -165,10 +165,11 @@ impl Retention {
     /// it deletes. Merges small adjacent parts.
     ///
     /// On a full disk, each part is rewritten separately to save space, and parts that do not fit stay unchanged.
-    /// Tombstones are therefore kept.
+    /// Tombstones are therefore kept. Aborted records always go.
     async fn rewrite(&self, pass: &CompactionPass, finished: Offset) -> Result<(), String> {
         let segment_bytes = pass.topic.effective().of_store().segment_bytes_max();
         let (mut run, mut is_complete) = (MergeRun::default(), true);
+        let _rewriting = pass.log.lock_rewrites().await;
         for part in self.finished_parts(&pass.log, finished).await? {
             let weighed = self.surviving(pass, part.offsets.clone(), |survivors| {
                 let mut bytes = 0;
@@ -188,12 +189,12 @@ impl Retention {
             run.parts += 1;
             run.is_changed |= is_changed;
         }
-        is_complete &= self.replace(pass, run).await?;
-        if is_complete {
-            Ok(())
-        } else {
-            Err("the disk is full".to_owned())
+        let end = run.offsets.end;
+        if !(self.replace(pass, run).await? && is_complete) {
+            return Err("the disk is full".to_owned());
         }
+        pass.log.forget_compacted(end).await;
+        Ok(())
     }
 
     /// Replaces a run of parts with its surviving records. Returns false if the disk has no room for them.

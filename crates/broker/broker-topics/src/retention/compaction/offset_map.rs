@@ -33,6 +33,7 @@ impl OffsetMap {
         offsets: Range<Offset>,
     ) -> Result<Self, String> {
         let (mut newest, end) = (Self::default(), offsets.end);
+        let _pin = log.pin_outcomes();
         let mut batches = LogReader::new(store, log.id, offsets, Visibility::Stored);
         while !newest.is_full()
             && let Some(batch) = batches.next()

@@ -1,0 +1,55 @@
+//! Forgets the aborted ranges whose batches compaction has removed.
+//!
+//! A batch without its range would count as committed. So a range stays while the tail cache or a reader may still have
+//! one of its batches, and a repair replaces the aborted batches that have no range by gaps.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use model::Offset;
+use tokio::sync::MutexGuard;
+use tokio::time::sleep;
+
+use crate::replica::Replica;
+
+const PIN_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Keeps the outcomes of all batches that are read after its creation.
+#[derive(Debug)]
+#[must_use]
+pub struct OutcomePin {
+    _clone: Option<Arc<()>>,
+}
+
+impl Replica {
+    /// Call it before reading batches, and drop the pin after filtering them. Do not await a repair meanwhile.
+    #[inline]
+    pub fn pin_outcomes(&self) -> OutcomePin {
+        let _clone = self
+            .transactions
+            .get()
+            .map(|it| Arc::clone(&it.state.lock().pins));
+        OutcomePin { _clone }
+    }
+
+    /// Keeps compaction and repairs apart, so that no repair puts back a batch whose range is about to be forgotten.
+    pub async fn lock_rewrites(&self) -> Option<MutexGuard<'_, ()>> {
+        Some(self.transactions.get()?.rewrites.lock().await)
+    }
+
+    /// Forgets the aborted ranges before `end`. The caller has removed their batches under [`Self::lock_rewrites`].
+    pub async fn forget_compacted(&self, end: Offset) {
+        let end = end.min(self.cache.tail.start().unwrap_or(Offset::MAX));
+        let Some(pins) = self.with_transactions(|it| std::mem::take(&mut it.pins)) else {
+            return;
+        };
+        while Arc::strong_count(&pins) > 1 {
+            sleep(PIN_CHECK_INTERVAL).await;
+        }
+        self.with_transactions(|it| it.table.compacted_until(end));
+        self.snapshot
+            .unsaved_bytes
+            .fetch_add(u64::from(u32::MAX), Ordering::Relaxed);
+    }
+}
