@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use broker_api::{GroupCommit, GroupDescription};
 use broker_partitions::topic::Topic;
+use broker_topics::log_extent::LogExtent;
 use model::{Offset, PartitionIndex, TopicName};
 
 use super::Groups;
@@ -32,7 +33,10 @@ impl Groups {
             topics.extend(self.topics.predecessors_of(&topic).into_iter().rev());
             topics.push(topic);
         }
-        let measured = self.extents_of(topics).await;
+        let mut measured = self.extents_of(topics).await;
+        for extents in &mut measured {
+            self.count_from_commits(extents, groups).await;
+        }
         let mut by_name = HashMap::<&TopicName, Vec<&TopicExtents>>::new();
         for extents in &measured {
             let name = &extents.topic.name;
@@ -63,6 +67,26 @@ impl Groups {
                 }
             }
         }
+    }
+
+    /// Describes those logs again in which a commit lies behind so many transactions that its lag would be an estimate.
+    async fn count_from_commits(&self, extents: &mut TopicExtents, groups: &[GroupDescription]) {
+        let TopicExtents { topic, partitions } = extents;
+        let is_summary = |log: &LogExtent| !log.is_exact_from(log.extent.start.saturating_add(1));
+        if !topic.needs_leaders() || !partitions.values().flatten().any(is_summary) {
+            return;
+        }
+        let commits = groups
+            .iter()
+            .flat_map(|it| &it.commits)
+            .filter(|it| it.topic == topic.name);
+        let is_estimated = |(index, at): &(_, _)| matches!(partitions.get(index), Some(Ok(log)) if !log.is_exact_from(*at));
+        let offsets = commits
+            .map(|it| (it.partition, it.offset))
+            .filter(is_estimated)
+            .collect();
+        let exact = Box::pin(self.read.exact_extents(topic, offsets)).await;
+        partitions.extend(exact.into_iter().filter(|(_, log)| log.is_ok()));
     }
 
     /// Describes the groups of this node's running coordinators, with lags. Does not wait for starting coordinators.

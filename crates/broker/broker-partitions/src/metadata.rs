@@ -11,6 +11,7 @@
 //! | `provisional` | each gossip topic that was created without a majority |
 //! | `producers` | each partition that an idempotent producer has written to: a [snapshot](SavedProducers) |
 //! | `transactions`, `aborted` | each partition that has had a transaction: a snapshot; each aborted transaction in its log |
+//! | `hidden` | each block of offsets without messages in such a partition |
 //! | `id_windows` | each partition that has had message ids: the offset from which a restart rebuilds them |
 //! | `replicated_ends` | each origin log of this node: the offset up to which another node has had it |
 //! | `edge_reports` | each edge node that this hub has seen: when, and how many messages it had not sent |
@@ -52,11 +53,12 @@ use crate::blocking::unblock;
 use crate::writes::WriteCounter;
 
 /// The tables whose rows belong to one partition.
-const PARTITION_TABLES: [&str; 7] = [
+const PARTITION_TABLES: [&str; 8] = [
     "held",
     "producers",
     "transactions",
     "aborted",
+    "hidden",
     "id_windows",
     "ages",
     "replicated_ends",

@@ -2,6 +2,7 @@
 //!
 //! A marker takes effect when it is committed, and can be rolled back until then.
 
+mod hidden;
 mod runs;
 mod snapshot;
 #[cfg(test)]
@@ -12,8 +13,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use model::{Offset, ProducerEpoch, ProducerId};
 use wire::batch::Producer;
 use wire::transaction::{Marker, Outcome, Serial};
-use wire::{Batch, BatchHeader};
+use wire::{Batch, BatchHeader, CompactedRange};
 
+use self::hidden::HiddenOffsets;
+pub use self::hidden::{BLOCK_RUNS, RunBlock, SavedCount};
 use self::runs::OffsetRuns;
 pub use self::snapshot::{SavedTransactions, replay};
 
@@ -21,6 +24,9 @@ pub use self::snapshot::{SavedTransactions, replay};
 const OPEN_BYTES: usize = 256;
 const ABORTING_PRODUCER_BYTES: usize = 80;
 const ABORTED_BYTES: usize = 24;
+/// The memory of a run of an open transaction's batches, and their limit in each snapshot.
+const RUN_BYTES: usize = 32;
+const OPEN_RUNS_MAX: usize = 4096;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TransactionTable {
@@ -33,8 +39,11 @@ pub struct TransactionTable {
     /// Each producer's aborted ranges, sorted.
     pub(crate) aborted: BTreeMap<ProducerId, Vec<(Offset, Offset)>>,
     pub(crate) aborted_count: usize,
-    /// The offsets of markers and of aborted batches.
-    hidden: OffsetRuns,
+    /// The number of runs of the transactions in `open` and `ending`.
+    open_runs: usize,
+    /// The gaps that are not committed, in log order.
+    gaps: VecDeque<(Offset, Offset)>,
+    pub(crate) hidden: HiddenOffsets,
     /// The markers before this offset are applied.
     pub(crate) settled: Offset,
     /// The aborted ranges before this offset are forgotten.
@@ -109,28 +118,48 @@ impl TransactionTable {
                 batches: OffsetRuns::default(),
             });
             open.epoch = producer.epoch;
+            self.open_runs -= open.batches.0.len();
             open.batches
                 .insert(header.base_offset..header.next_offset());
+            open.batches.limit(OPEN_RUNS_MAX);
+            self.open_runs += open.batches.0.len();
             self.firsts.insert(open.first);
         } else if let Some(marker) = Marker::read(batch) {
             let (at, ended) = (header.base_offset, self.open.remove(&marker.producer));
             self.ending.push_back(Ending { at, marker, ended });
+        } else if let Some(CompactedRange { offsets, .. }) = CompactedRange::read(batch) {
+            // The store may return a gap that begins before a replay does.
+            self.gaps
+                .push_back((offsets.start.max(self.settled), offsets.end));
         }
     }
 
-    /// Applies the markers before the high watermark.
+    /// Applies the markers and gaps before the high watermark.
     pub fn settle(&mut self, committed_end: Offset) {
-        self.settled = self.settled.max(committed_end);
+        let Some(last) = committed_end
+            .get()
+            .checked_sub(1)
+            .and_then(Offset::new)
+            .filter(|it| *it >= self.settled)
+        else {
+            return;
+        };
+        self.settled = committed_end;
+        while let Some((start, end)) = self.gaps.pop_front_if(|(_, end)| *end <= committed_end) {
+            self.hidden.recent.insert(start..end);
+        }
         while let Some(ending) = self.ending.pop_front_if(|it| it.at < committed_end) {
             let Ending { at, marker, ended } = ending;
             if let Some(ended) = ended {
                 self.firsts.remove(&ended.first);
+                self.open_runs -= ended.batches.0.len();
                 if marker.outcome == Outcome::Abort && marker.first < at {
                     self.abort(marker, at, &ended.batches);
                 }
             }
-            self.hidden.insert(at..at.saturating_add(1));
+            self.hidden.recent.insert(at..at.saturating_add(1));
         }
+        self.hidden.spill(last);
     }
 
     /// Undoes the batches from `end` on, which are not committed.
@@ -145,12 +174,14 @@ impl TransactionTable {
             open.first < end
         });
         self.firsts.retain(|first| *first < end);
+        while self.gaps.pop_back_if(|(start, _)| *start >= end).is_some() {}
+        self.open_runs = self.undecided().map(|(_, it)| it.batches.0.len()).sum();
     }
 
     pub(crate) fn forget_before(&mut self, start: Offset) {
         self.start = self.start.max(start);
         self.forget_aborted_before(start);
-        self.hidden.forget_before(start);
+        self.hidden.recent.forget_before(start);
     }
 
     /// Records that the log has no aborted batch before `end` any more.
@@ -199,8 +230,13 @@ impl TransactionTable {
             .map(|(producer, open)| open.described(*producer))
     }
 
-    pub(crate) fn hidden(&self) -> impl Iterator<Item = (Offset, Offset)> {
-        self.hidden.0.iter().copied()
+    /// Returns the transactions without a committed marker.
+    pub(crate) fn undecided(&self) -> impl Iterator<Item = (ProducerId, &Open)> {
+        let ending = self
+            .ending
+            .iter()
+            .filter_map(|it| Some((it.marker.producer, it.ended.as_ref()?)));
+        ending.chain(self.open.iter().map(|(producer, it)| (*producer, it)))
     }
 
     pub(crate) fn first_uncommitted_marker(&self) -> Option<Offset> {
@@ -215,6 +251,7 @@ impl TransactionTable {
 
     pub(crate) fn bytes(&self) -> usize {
         self.firsts.len() * OPEN_BYTES
+            + self.open_runs * RUN_BYTES
             + self.aborted.len() * ABORTING_PRODUCER_BYTES
             + self.aborted_count * ABORTED_BYTES
             + self.hidden.bytes()
@@ -240,7 +277,7 @@ impl TransactionTable {
         self.unsaved.push(range);
         // Earlier batches are those of a committed transaction whose marker was compacted.
         for (start, end) in batches.0.iter().filter(|(_, end)| *end > marker.first) {
-            self.hidden.insert(marker.first.max(*start)..*end);
+            self.hidden.recent.insert(marker.first.max(*start)..*end);
         }
     }
 

@@ -14,6 +14,7 @@ mod by_time;
 mod chain;
 mod confirm;
 mod decode;
+mod extents;
 mod fetches;
 mod last;
 pub mod multi_topic;

@@ -19,9 +19,10 @@ use bytes::Bytes;
 use model::{NodeId, Offset, PartitionIndex, TopicId};
 use wire::cursor::Cursor;
 
-pub use self::calls::{DESCRIBE_TIMEOUT, extents, log_extents, logs};
+pub use self::calls::{DESCRIBE_TIMEOUT, LogExtents, extents, log_extents, logs};
 pub(crate) use self::calls::{
-    fetch, has_transactions, last, poll, resolve, search_key, visible_extents, watch,
+    fetch, has_transactions, last, log_extents_from, poll, resolve, search_key, visible_extents,
+    watch,
 };
 use crate::{FetchSize, ReadService};
 
@@ -63,6 +64,12 @@ pub enum Request {
     },
     /// Describes the receiver's replicas of a topic, with the offsets that they skip. Supported from version 16 on.
     Logs { topic: TopicId },
+    /// Like `Logs` for partitions that the receiver leads, with exact counts from `offsets`. Supported from version 19 on.
+    LedLogs {
+        topic: TopicId,
+        partitions: Vec<PartitionEpoch>,
+        offsets: Vec<(PartitionIndex, Offset)>,
+    },
 }
 
 #[derive(Debug)]
@@ -102,6 +109,7 @@ wire::coded! { Rpc:
         22 => SearchKey { topic, partition, key, before },
         130 => Watch { cursors, wait },
         150 => Logs { topic },
+        191 => LedLogs { topic, partitions, offsets },
     }
     struct LogFetch { topic, positions, max_bytes, max_records, wait }
     enum Response {
@@ -131,6 +139,9 @@ impl RpcRequest for Request {
                 fetch.positions.iter().map(|(led, _)| *led).collect(),
             ),
             Self::Resolve {
+                topic, partitions, ..
+            }
+            | Self::LedLogs {
                 topic, partitions, ..
             }
             | Self::Extents { topic, partitions }
@@ -195,6 +206,18 @@ impl RpcHandler for ReadService {
                 Ok(Response::Logs(
                     replicas.map(|it| LogExtent::of(&it)).collect(),
                 ))
+            }),
+            Request::LedLogs {
+                topic,
+                partitions,
+                offsets,
+            } => Box::pin(async move {
+                let topic = self.topics.led_topic(topic, &partitions)?;
+                let replicas = partitions
+                    .iter()
+                    .filter_map(|it| topic.led(it.index))
+                    .collect();
+                Ok(Response::Logs(self.local_extents(replicas, &offsets).await))
             }),
             Request::Last { topic, partitions } => Box::pin(async move {
                 let topic = self.topics.led_topic(topic, &partitions)?;

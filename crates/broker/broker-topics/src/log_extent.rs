@@ -5,6 +5,7 @@ use std::ops::Range;
 use broker_api::Extent;
 use broker_partitions::partition::extent;
 use broker_partitions::replica::Replica;
+use broker_partitions::transaction_table::BLOCK_RUNS;
 use broker_remote::codec::Rpc;
 use model::{Offset, PartitionIndex};
 
@@ -13,17 +14,43 @@ use model::{Offset, PartitionIndex};
 pub struct LogExtent {
     pub index: PartitionIndex,
     pub extent: Extent,
-    /// Half-open ranges of offsets that have no message.
+    /// Half-open ranges of offsets that have no message. An empty one marks the last stable offset, if that is below the end.
     pub skipped: Vec<(Offset, Offset)>,
 }
 
 impl LogExtent {
     pub fn of(replica: &Replica) -> Self {
+        // The last stable offset is read after the end, so it is lower only if a transaction is open.
+        let (extent, stable_end) = (extent(replica), replica.stable_end());
+        let mut skipped = replica.offsets_without_messages();
+        skipped.extend((stable_end < extent.end).then_some((stable_end, stable_end)));
         Self {
             index: replica.id.index,
-            extent: extent(replica),
-            skipped: replica.offsets_without_messages(),
+            extent,
+            skipped,
         }
+    }
+
+    /// Returns the offset from which an open transaction holds readers back.
+    pub fn held_from(&self) -> Option<Offset> {
+        self.skipped
+            .iter()
+            .rfind(|(start, end)| start == end)
+            .map(|(at, _)| *at)
+    }
+
+    /// Returns false if [`Self::records`] needs an [exact description](crate::Topics::exact_extent) to count from an offset.
+    pub fn is_exact_from(&self, at: Offset) -> bool {
+        let later = self
+            .skipped
+            .iter()
+            .filter(|(start, end)| *end > at.max(*start));
+        at <= self.extent.start || later.count() <= BLOCK_RUNS
+    }
+
+    pub(crate) fn set_skipped(&mut self, mut skipped: Vec<(Offset, Offset)>) {
+        skipped.extend(self.held_from().map(|at| (at, at)));
+        self.skipped = skipped;
     }
 
     /// Returns the number of offsets between the log's start and end that have no message.

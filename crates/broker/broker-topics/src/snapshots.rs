@@ -49,6 +49,9 @@ impl Topics {
             }
             let now = self.node.now();
             self.save_producers_if(&|it| it.sweep_producers(now)).await;
+            for replica in self.transactional_replicas() {
+                self.recount_hidden(&replica).await;
+            }
             self.advance_id_windows().await;
         }
     }

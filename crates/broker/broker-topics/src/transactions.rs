@@ -6,8 +6,10 @@ use broker_api::error::PublishError;
 use broker_partitions::metadata::MetadataError;
 use broker_partitions::replica::Replica;
 use broker_partitions::transaction_table::{SavedTransactions, TransactionTable};
+use model::Offset;
 
 use super::Topics;
+use crate::log_extent::LogExtent;
 
 impl Topics {
     /// Prepares for a transaction's batch or marker: ensures that a restart will look for transactions in this partition.
@@ -47,6 +49,58 @@ impl Topics {
         let mut replicas = self.snapshots.transactional.lock();
         replicas.retain(|replica| replica.strong_count() > 0);
         replicas.iter().filter_map(|it| it.upgrade()).collect()
+    }
+
+    /// Describes a replica so that counts of records are exact from each of `offsets`, its start and its last stable offset.
+    pub async fn exact_extent(&self, replica: &Replica, mut offsets: Vec<Offset>) -> LogExtent {
+        let mut log = LogExtent::of(replica);
+        let start = log.extent.start;
+        if offsets.iter().all(|at| log.is_exact_from(*at)) {
+            return log;
+        }
+        offsets.retain(|at| *at > start);
+        offsets.extend(log.held_from().into_iter().chain([start]));
+        offsets.sort_unstable();
+        offsets.dedup();
+        let _saving = self.snapshots.saving.lock().await;
+        if let Some(counted) = self.count_hidden(replica, offsets).await {
+            log.set_skipped(replica.offsets_without_messages_from(&counted));
+        }
+        log
+    }
+
+    /// Corrects the count of a log's records after its start has moved.
+    pub async fn recount_hidden(&self, replica: &Replica) {
+        let start = replica.start();
+        if replica
+            .saved_hidden()
+            .is_some_and(|(_, it)| it.from < start && it.count > 0)
+        {
+            let _saving = self.snapshots.saving.lock().await;
+            for (from, count) in self
+                .count_hidden(replica, vec![start])
+                .await
+                .into_iter()
+                .flatten()
+            {
+                replica.recounted_hidden(from, count);
+            }
+        }
+    }
+
+    /// The caller holds the lock for saving.
+    async fn count_hidden(
+        &self,
+        replica: &Replica,
+        offsets: Vec<Offset>,
+    ) -> Option<Vec<(Offset, u64)>> {
+        let (id, (up_to, _)) = (replica.id, replica.saved_hidden()?);
+        let counted = self
+            .node
+            .metadata
+            .run(move |db| db.count_hidden(id, up_to, offsets))
+            .await;
+        counted.inspect_err(|error| tracing::warn!(partition = %id, %error, "could not count markers; lags are estimated")).ok()
     }
 
     pub(super) async fn save_transactions(

@@ -182,6 +182,7 @@ impl Admin {
             Ok::<_, FetchError>(extent(&replica))
         });
         let remaining = remaining.await??;
+        self.topics.recount_hidden(&deleted).await;
         self.until_deleted(&deleted, before).await?;
         Ok(remaining)
     }

@@ -124,6 +124,19 @@ CREATE TABLE aborted (
 ) STRICT, WITHOUT ROWID;
 ";
 
+const HIDDEN_TABLE: &str = "
+CREATE TABLE hidden (
+    topic BLOB NOT NULL CHECK (length(topic) = 16),
+    partition INTEGER NOT NULL,
+    formed_at INTEGER NOT NULL,
+    first INTEGER NOT NULL,
+    end_offset INTEGER NOT NULL,
+    count INTEGER NOT NULL,
+    runs BLOB NOT NULL,
+    PRIMARY KEY (topic, partition, formed_at, end_offset)
+) STRICT, WITHOUT ROWID;
+";
+
 /// Opens the database. Creates a missing one if `new_identity` is given, migrates an older one, and rejects a newer
 /// one.
 pub(super) fn open(path: &Path, new_identity: Option<[u8; 16]>) -> Result<StateDb, OpenError> {
@@ -157,6 +170,10 @@ fn add_optional_tables(database: &mut StateDb) -> rusqlite::Result<()> {
     let missing = [
         (known < 4, OPTIONAL_TABLES),
         (!has_transactions, TRANSACTION_TABLES),
+        (
+            !database.connection().table_exists(None, "hidden")?,
+            HIDDEN_TABLE,
+        ),
     ];
     let missing = String::from_iter(missing.into_iter().filter(|it| it.0).map(|it| it.1));
     if !missing.is_empty() {

@@ -1,15 +1,16 @@
-//! The tables `transactions` and `aborted`: the snapshot of each partition's transactions.
+//! The tables `transactions`, `aborted` and `hidden`: the snapshot of each partition's transactions.
+
+use std::ops::Range;
 
 use model::{Offset, PartitionId, ProducerId};
-use rusqlite::{OptionalExtension as _, params};
+use rusqlite::{Connection, OptionalExtension as _, params};
 
 use super::Metadata;
-use crate::transaction_table::{AbortedRange, SavedTransactions, TransactionTable};
+use crate::transaction_table::{AbortedRange, RunBlock, SavedTransactions, TransactionTable};
 
 impl Metadata {
     /// Returns `None` if the partition has never had a transaction, and an empty table if its snapshot is unusable.
     pub fn transactions(&self, id: PartitionId) -> rusqlite::Result<Option<TransactionTable>> {
-        let offset = |value| Offset::from_wire(value).unwrap_or_default();
         let (database, key) = (self.database.lock(), (id.topic.as_bytes(), id.index.0));
         let query = "SELECT up_to, state FROM transactions WHERE topic = ?1 AND partition = ?2";
         let mut query = database.connection().prepare(query)?;
@@ -32,7 +33,33 @@ impl Metadata {
                 marker: offset(row.get(2)?),
             });
         }
+        let saved = &mut table.hidden.saved;
+        visit_blocks(database.connection(), id, Offset::ZERO..up_to, |block| {
+            (saved.count, saved.end) = (saved.count + block.count, saved.end.max(block.end));
+        })?;
         Ok(Some(table))
+    }
+
+    /// Returns each of these offsets with the number of hidden ones from it on, in the blocks of the snapshot at `up_to`.
+    pub fn count_hidden(
+        &self,
+        id: PartitionId,
+        up_to: Offset,
+        offsets: Vec<Offset>,
+    ) -> rusqlite::Result<Vec<(Offset, u64)>> {
+        let lowest = offsets.iter().copied().min().unwrap_or(up_to);
+        let mut counts = Vec::from_iter(offsets.into_iter().map(|at| (at, 0)));
+        visit_blocks(
+            self.database.lock().connection(),
+            id,
+            lowest..up_to,
+            |block| {
+                counts
+                    .iter_mut()
+                    .for_each(|(at, count)| *count += block.count_from(*at));
+            },
+        )?;
+        Ok(counts)
     }
 
     /// Skips partitions that were dropped concurrently, to leave no orphaned rows.
@@ -56,8 +83,81 @@ impl Metadata {
                     let (marker, first) = (it.marker.to_wire(), it.first.to_wire());
                     insert.execute(params![topic, index, marker, it.producer.0.cast_signed(), first])?;
                 }
+                save_blocks(change, one)?;
             }
             Ok(())
         })
     }
+}
+
+fn save_blocks(database: &Connection, saved: &SavedTransactions) -> rusqlite::Result<()> {
+    let (id, (start, saved_until)) = (saved.partition, saved.kept);
+    let (topic, index) = (id.topic.as_bytes(), id.index.0);
+    let mut delete = database.prepare("DELETE FROM hidden WHERE topic = ?1 AND partition = ?2 AND formed_at >= ?3 AND formed_at < ?4")?;
+    delete.execute(params![topic, index, 0, start.to_wire()])?;
+    delete.execute(params![topic, index, saved_until.to_wire(), i64::MAX])?;
+    // Compaction removes records too, so positions in the compacted part would make no count exact.
+    let mut joined = None;
+    visit_blocks(database, id, start..saved.compacted, |block| {
+        joined = joined
+            .take()
+            .into_iter()
+            .chain([block])
+            .reduce(RunBlock::joined);
+    })?;
+    delete.execute(params![topic, index, 0, saved.compacted.to_wire()])?;
+    for it in joined.iter().chain(&saved.blocks) {
+        let (formed_at, first, end) =
+            (it.formed_at.to_wire(), it.first.to_wire(), it.end.to_wire());
+        let row = params![
+            topic,
+            index,
+            formed_at,
+            first,
+            end,
+            it.count.cast_signed(),
+            it.runs
+        ];
+        database.execute(
+            "INSERT OR REPLACE INTO hidden VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)",
+            row,
+        )?;
+    }
+    Ok(())
+}
+
+/// Passes the blocks that were formed at these offsets to `visit`.
+fn visit_blocks(
+    database: &Connection,
+    id: PartitionId,
+    formed: Range<Offset>,
+    mut visit: impl FnMut(RunBlock),
+) -> rusqlite::Result<()> {
+    if formed.is_empty() {
+        return Ok(());
+    }
+    let mut query = database.prepare(
+        "SELECT formed_at, first, end_offset, count, runs FROM hidden \
+         WHERE topic = ?1 AND partition = ?2 AND formed_at >= ?3 AND formed_at < ?4",
+    )?;
+    let mut rows = query.query(params![
+        id.topic.as_bytes(),
+        id.index.0,
+        formed.start.to_wire(),
+        formed.end.to_wire()
+    ])?;
+    while let Some(row) = rows.next()? {
+        visit(RunBlock {
+            formed_at: offset(row.get(0)?),
+            first: offset(row.get(1)?),
+            end: offset(row.get(2)?),
+            count: row.get::<_, i64>(3)?.cast_unsigned(),
+            runs: row.get(4)?,
+        });
+    }
+    Ok(())
+}
+
+fn offset(value: i64) -> Offset {
+    Offset::from_wire(value).unwrap_or_default()
 }

@@ -102,11 +102,28 @@ impl Replica {
         open.unwrap_or_default()
     }
 
-    /// Returns the ranges of offsets that have no message for committed readers. Old ranges of transactions have the right
-    /// total length, but only an approximate position.
+    /// Returns the ranges of offsets that have no message for committed readers. All but the last
+    /// [`BLOCK_RUNS`](crate::transaction_table::BLOCK_RUNS) may be merged into one of the right length.
     pub fn offsets_without_messages(&self) -> Vec<(Offset, Offset)> {
         let mut ranges = self.origin.skipped.ranges();
-        self.with_transactions(|it| ranges.extend(it.table.hidden()));
+        self.with_transactions(|State { table, .. }| {
+            ranges.extend(
+                table
+                    .hidden
+                    .ranges(&[(self.start(), table.hidden.saved.count)]),
+            );
+        });
+        ranges
+    }
+
+    /// Like [`Self::offsets_without_messages`], with the right length from each offset that `hark.db` has
+    /// [counted](crate::metadata::Metadata::count_hidden) in the current snapshot.
+    pub fn offsets_without_messages_from(
+        &self,
+        counted: &[(Offset, u64)],
+    ) -> Vec<(Offset, Offset)> {
+        let mut ranges = self.origin.skipped.ranges();
+        self.with_transactions(|it| ranges.extend(it.table.hidden.ranges(counted)));
         ranges
     }
 

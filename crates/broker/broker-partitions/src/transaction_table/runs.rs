@@ -1,13 +1,10 @@
-//! A set of offsets in bounded memory, for counting how many of them lie in a range.
+//! A set of offsets, for counting how many of them lie in a range.
 
 use std::ops::Range;
 
 use model::Offset;
 
-const RUNS_MAX: usize = 128;
-
-/// Half-open ranges, sorted by their ends. The newer half is exact. Older ones are merged: each moves up to the next, which
-/// keeps their total length.
+/// Half-open ranges, sorted by their ends.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct OffsetRuns(pub(super) Vec<(Offset, Offset)>);
 
@@ -18,8 +15,12 @@ impl OffsetRuns {
             Some((_, previous)) if *previous == start => *previous = end,
             _ => self.0.insert(at, (start, end)),
         }
-        if self.0.len() >= RUNS_MAX {
-            let newer = self.0.split_off(RUNS_MAX / 2);
+    }
+
+    /// Merges the older half in pairs if there are `max` runs. Each moves up to the next, which keeps their total length.
+    pub(super) fn limit(&mut self, max: usize) {
+        if self.0.len() >= max {
+            let newer = self.0.split_off(max / 2);
             self.0 = self.0.chunks(2).filter_map(merged).chain(newer).collect();
         }
     }
@@ -35,14 +36,17 @@ impl OffsetRuns {
     pub(super) fn forget_before(&mut self, start: Offset) {
         self.0.retain(|(_, end)| *end > start);
     }
+}
 
-    pub(super) const fn bytes(&self) -> usize {
-        self.0.capacity() * size_of::<(Offset, Offset)>()
-    }
+/// Returns the range of `length` offsets that ends at `end`.
+pub(super) fn run_before(end: Offset, length: u64) -> (Offset, Offset) {
+    (
+        Offset::new(end.get().saturating_sub(length)).unwrap_or_default(),
+        end,
+    )
 }
 
 fn merged(runs: &[(Offset, Offset)]) -> Option<(Offset, Offset)> {
-    let length: u64 = runs.iter().map(|(start, end)| end.since(*start)).sum();
-    let (_, end) = *runs.last()?;
-    Some((Offset::new(end.get().saturating_sub(length))?, end))
+    let length = runs.iter().map(|(start, end)| end.since(*start)).sum();
+    Some(run_before(runs.last()?.1, length))
 }

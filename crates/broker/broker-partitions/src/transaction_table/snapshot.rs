@@ -1,6 +1,7 @@
 //! Takes snapshots of a transaction table, and rebuilds it from a snapshot and the batches after that.
 //!
-//! `hark.db` has a row for each aborted range, and the rest of the table in one value. Integers are big-endian:
+//! `hark.db` has a row for each aborted range and [block of hidden offsets](RunBlock), and the rest of the table in one value.
+//! Integers are big-endian:
 //!
 //! ```text
 //! state  version: u8 (1) · list of open · hidden: list of run
@@ -16,7 +17,7 @@ use wire::codec::Format;
 use wire::transaction::Marker;
 
 use super::runs::OffsetRuns;
-use super::{AbortedRange, Damage, Open, TransactionTable};
+use super::{AbortedRange, Damage, Open, RunBlock, TransactionTable};
 use crate::log_reader::{LogReader, Visibility};
 
 const VERSION: u8 = 1;
@@ -30,11 +31,12 @@ pub struct SavedTransactions {
     /// The committed offset at which the state applies.
     pub up_to: Offset,
     pub state: Vec<u8>,
-    /// The saved ranges stay valid if their markers lie between these offsets.
+    /// The saved ranges and blocks stay valid if they were formed between these offsets.
     pub kept: (Offset, Offset),
     /// The saved ranges before this offset are obsolete, because compaction has removed their batches.
     pub compacted: Offset,
     pub aborted: Vec<AbortedRange>,
+    pub blocks: Vec<RunBlock>,
 }
 
 #[derive(Debug)]
@@ -62,7 +64,7 @@ impl TransactionTable {
         state
             .u8(VERSION)
             .put(&Vec::from_iter(committed.open))
-            .put(&self.hidden);
+            .put(&self.hidden.recent);
         SavedTransactions {
             partition,
             up_to: self.settled,
@@ -70,6 +72,7 @@ impl TransactionTable {
             kept: (self.start, self.saved_until),
             compacted: self.compacted,
             aborted: self.unsaved.clone(),
+            blocks: self.hidden.unsaved.clone(),
         }
     }
 
@@ -82,8 +85,27 @@ impl TransactionTable {
         let mut table = Self::empty_until(up_to);
         table.firsts = open.iter().map(|(_, it)| it.first).collect();
         table.open.extend(open);
-        (table.hidden, table.saved_until) = (hidden, up_to);
+        table.open_runs = table.undecided().map(|(_, it)| it.batches.0.len()).sum();
+        (table.hidden.recent, table.saved_until) = (hidden, up_to);
         Some(table)
+    }
+
+    /// Bounds the memory of a replay.
+    fn settle_oldest(&mut self) {
+        let marker = self
+            .first_uncommitted_marker()
+            .filter(|_| self.ending.len() > UNSETTLED_MAX);
+        let gap = self
+            .gaps
+            .front()
+            .filter(|_| self.gaps.len() > UNSETTLED_MAX);
+        if let Some(end) = marker
+            .map(|at| at.saturating_add(1))
+            .or_else(|| Some(gap?.1))
+        {
+            self.settle(end);
+            self.hidden.limit_unsaved();
+        }
     }
 
     /// Aborts the batches that a marker ends although its transaction began later. Their own marker is unreadable.
@@ -132,12 +154,7 @@ pub fn replay(
                     table.abort_unknown(marker);
                 }
                 table.record(&batch);
-                if let Some(oldest) = table
-                    .first_uncommitted_marker()
-                    .filter(|_| table.ending.len() > UNSETTLED_MAX)
-                {
-                    table.settle(oldest.saturating_add(1));
-                }
+                table.settle_oldest();
             }
             Err(ReadError::Damaged { at, .. }) if is_beyond_repair => {
                 // The markers that are known must take effect first, to keep the ranges in order.

@@ -159,21 +159,30 @@ fn a_node_of_512_mib_holds_a_million_aborted_transactions_of_100_000_ids() {
 }
 
 #[test]
-fn many_markers_are_counted_in_bounded_memory() {
+fn many_markers_are_counted_exactly_in_bounded_memory() {
     let (mut table, id) = (TransactionTable::default(), ProducerId(1));
     for at in (0..4_000).step_by(2) {
         table.record(&data(id, at));
         table.record(&marker(id, Outcome::Commit, offset(at), at + 1));
         table.settle(offset(at + 2));
     }
-    assert_eq!(
-        table
-            .hidden()
-            .map(|(start, end)| end.since(start))
-            .sum::<u64>(),
-        2_000
-    );
+    let blocks = table.snapshot(PARTITION).blocks;
+    table.hidden.saved_until(offset(4_000));
     assert!(table.bytes() <= 4096, "{}", table.bytes());
+    let saved = [0, 1, 700, 3_001, 3_990].map(|at| {
+        (
+            offset(at),
+            blocks.iter().map(|it| it.count_from(offset(at))).sum(),
+        )
+    });
+    let ranges = table.hidden.ranges(&saved);
+    let counts = saved.map(|(at, _)| {
+        ranges
+            .iter()
+            .map(|(start, end)| end.since(at.max(*start)))
+            .sum::<u64>()
+    });
+    assert_eq!(counts, [2_000, 2_000, 1_650, 500, 5]);
 }
 
 #[test]
@@ -183,7 +192,7 @@ fn markers_and_states_of_version_1_stay_readable() {
             let table = TransactionTable::decode(&bytes, offset(9)).unwrap();
             (
                 table.snapshot(PARTITION).state,
-                format!("{:?} {:?}", table.open, table.hidden),
+                format!("{:?} {:?}", table.open, table.hidden.recent),
             )
         }
         _ => {

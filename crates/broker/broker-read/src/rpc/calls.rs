@@ -6,7 +6,9 @@ use std::time::Duration;
 use broker_api::error::{FetchError, Outage};
 use broker_api::{Delivered, Extent, Isolation, Poll, Polled, Start};
 use broker_partitions::topic::lookup::SearchResult;
-use broker_remote::version::{VERSION_OF_BACKUPS, VERSION_OF_QUEUES, VERSION_OF_TRANSACTIONS};
+use broker_remote::version::{
+    VERSION_OF_BACKUPS, VERSION_OF_OUTCOMES, VERSION_OF_QUEUES, VERSION_OF_TRANSACTIONS,
+};
 use broker_remote::{Remote, RpcError, unexpected, unexpected_response};
 use broker_topics::log_extent::LogExtent;
 use bytes::Bytes;
@@ -20,6 +22,9 @@ use crate::shared::{FetchResult, LeaderFetch};
 
 /// The timeout of requests that only describe a topic, where a partial result is acceptable.
 pub const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The log of each partition, or the reason why its leader did not describe it.
+pub type LogExtents = BTreeMap<PartitionIndex, Result<LogExtent, String>>;
 
 pub(crate) async fn fetch(remote: &Remote, fetch: LeaderFetch) -> FetchResult {
     let LeaderFetch { leader, size, .. } = fetch;
@@ -99,13 +104,54 @@ pub(crate) fn has_transactions(remote: &Remote) -> bool {
     remote.cluster.catalog().version() >= VERSION_OF_TRANSACTIONS
 }
 
-/// Like [`extents`], with the offsets that each log skips. That takes another call to the leaders of logs that may contain a
-/// jump or a transaction.
+/// Like [`extents`], with the offsets that each log skips.
 pub fn log_extents(
     remote: &Remote,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
-) -> BoxFuture<'_, BTreeMap<PartitionIndex, Result<LogExtent, String>>> {
+) -> BoxFuture<'_, LogExtents> {
+    log_extents_from(remote, topic, partitions, &[])
+}
+
+/// Like [`log_extents`], with exact counts from these offsets.
+pub(crate) fn log_extents_from<'a>(
+    remote: &'a Remote,
+    topic: TopicId,
+    partitions: Vec<PartitionIndex>,
+    offsets: &'a [(PartitionIndex, Offset)],
+) -> BoxFuture<'a, LogExtents> {
+    if partitions.is_empty() || !remote.cluster.catalog().all_understand(VERSION_OF_OUTCOMES) {
+        return log_extents_of_older_nodes(remote, topic, partitions);
+    }
+    let request = move |partitions| Request::LedLogs {
+        topic,
+        partitions,
+        offsets: offsets.to_vec(),
+    };
+    let read = |response| match response {
+        Response::Logs(logs) => Some(logs),
+        _ => None,
+    };
+    Box::pin(async move {
+        let results =
+            remote.request_leaders(topic, partitions, Some(DESCRIBE_TIMEOUT), request, read);
+        let mut all = BTreeMap::new();
+        for (asked, result) in results.await {
+            match result.map_err(RpcError::into_text) {
+                Ok(logs) => all.extend(logs.into_iter().map(|it| (it.index, Ok(it)))),
+                Err(why) => all.extend(asked.into_iter().map(|index| (index, Err(why.clone())))),
+            }
+        }
+        all
+    })
+}
+
+/// Makes another call to the leaders of logs that may contain a jump or a transaction.
+fn log_extents_of_older_nodes(
+    remote: &Remote,
+    topic: TopicId,
+    partitions: Vec<PartitionIndex>,
+) -> BoxFuture<'_, LogExtents> {
     Box::pin(async move {
         let extents = extents(remote, topic, partitions).await;
         let block = |offset: Offset| offset.get().div_ceil(OFFSETS_PER_EPOCH);

@@ -4,7 +4,7 @@ use model::Offset;
 use seglog::{Bounds, ReadError, Store};
 
 use crate::replica::Replica;
-use crate::transaction_table::{SavedTransactions, TransactionTable, replay};
+use crate::transaction_table::{SavedCount, SavedTransactions, TransactionTable, replay};
 
 impl Replica {
     /// Returns `None` if the replica has no transactions, or does not know them all.
@@ -23,6 +23,23 @@ impl Replica {
             it.table.saved_until = up_to.min(it.table.settled);
             it.table.unsaved.retain(|range| range.marker >= up_to);
             it.table.unsaved.shrink_to_fit();
+            it.table.hidden.saved_until(up_to);
+        });
+    }
+
+    /// Returns the offset of the snapshot in `hark.db`, and the count of its hidden offsets.
+    pub fn saved_hidden(&self) -> Option<(Offset, SavedCount)> {
+        self.with_transactions(|it| (it.table.saved_until, it.table.hidden.saved))
+    }
+
+    /// Records how many hidden offsets that snapshot has from the log's new start on.
+    pub fn recounted_hidden(&self, from: Offset, count: u64) {
+        self.with_transactions(|it| {
+            it.table.hidden.saved = SavedCount {
+                from,
+                count,
+                ..it.table.hidden.saved
+            }
         });
     }
 

@@ -1,0 +1,163 @@
+//! The offsets of a log that have no message: markers, aborted batches and gaps. Counts of records and lags leave them out.
+//!
+//! Each transaction adds a run of them, so only the newest runs stay in memory. Older ones move to `hark.db` in blocks, which
+//! are read only to count from an offset among them.
+
+use model::Offset;
+use wire::codec::{Format, Reader, Writer};
+
+use super::runs::{OffsetRuns, run_before};
+
+/// The number of runs in a block. At least as many newer ones stay in memory.
+pub const BLOCK_RUNS: usize = 64;
+/// The number of blocks that a replay keeps until the next snapshot.
+const REPLAYED_BLOCKS_MAX: usize = 1 << 16;
+const BLOCK_BYTES: usize = 256;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct HiddenOffsets {
+    pub(super) recent: OffsetRuns,
+    /// The blocks that `hark.db` lacks, oldest first.
+    pub(super) unsaved: Vec<RunBlock>,
+    pub(crate) saved: SavedCount,
+}
+
+/// The number of hidden offsets that the blocks in `hark.db` have from an offset on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SavedCount {
+    pub from: Offset,
+    pub count: u64,
+    /// The end of the last run in any block.
+    pub end: Offset,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RunBlock {
+    /// The last committed offset when the block was formed. The snapshots after it lack its runs.
+    pub formed_at: Offset,
+    pub first: Offset,
+    pub end: Offset,
+    pub count: u64,
+    /// A list with each run's distance to `end` and its length. Empty if the offsets count as evenly spread.
+    pub runs: Vec<u8>,
+}
+
+#[derive(Debug)]
+struct Runs;
+
+impl Format for Runs {
+    const NAME: &str = "a block of offsets without messages";
+    const VARINTS: bool = true;
+}
+
+impl HiddenOffsets {
+    /// Moves the older runs into blocks.
+    pub(super) fn spill(&mut self, formed_at: Offset) {
+        let runs = &mut self.recent.0;
+        let surplus = (runs.len() / BLOCK_RUNS).saturating_sub(1) * BLOCK_RUNS;
+        if surplus > 0 {
+            let older = Vec::from_iter(runs.drain(..surplus));
+            self.unsaved.extend(
+                older
+                    .chunks(BLOCK_RUNS)
+                    .map(|it| RunBlock::new(formed_at, it)),
+            );
+            runs.shrink_to(2 * BLOCK_RUNS);
+        }
+    }
+
+    /// Gives up the positions of the oldest runs, if a replay of a long log has formed too many blocks.
+    pub(super) fn limit_unsaved(&mut self) {
+        if self.unsaved.len() > REPLAYED_BLOCKS_MAX {
+            let newer = self.unsaved.split_off(REPLAYED_BLOCKS_MAX / 2);
+            let older = std::mem::take(&mut self.unsaved);
+            self.unsaved.extend(
+                older
+                    .into_iter()
+                    .reduce(RunBlock::joined)
+                    .into_iter()
+                    .chain(newer),
+            );
+        }
+    }
+
+    /// Records that `hark.db` has the blocks of a snapshot at `up_to`.
+    pub(crate) fn saved_until(&mut self, up_to: Offset) {
+        for block in self.unsaved.extract_if(.., |it| it.formed_at < up_to) {
+            self.saved.count += block.count_from(self.saved.from);
+            self.saved.end = self.saved.end.max(block.end);
+        }
+        self.unsaved.shrink_to_fit();
+    }
+
+    /// Returns ranges that have the right total length from each of these offsets on. The offsets ascend, and each comes with
+    /// the count of the saved blocks from it on.
+    pub(crate) fn ranges(&self, saved: &[(Offset, u64)]) -> Vec<(Offset, Offset)> {
+        let ends = self.unsaved.iter().map(|it| it.end);
+        let (mut end, mut later) = (ends.fold(self.saved.end, Offset::max), 0);
+        let mut ranges = self.recent.0.clone();
+        for &(from, saved) in saved.iter().rev() {
+            let count = saved
+                + self
+                    .unsaved
+                    .iter()
+                    .map(|it| it.count_from(from))
+                    .sum::<u64>();
+            if count > later && from < end {
+                ranges.push(run_before(end, (count - later).min(end.since(from))));
+            }
+            (end, later) = (end.min(from), count);
+        }
+        ranges
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.recent.0.capacity() * size_of::<(Offset, Offset)>() + self.unsaved.len() * BLOCK_BYTES
+    }
+}
+
+impl RunBlock {
+    fn new(formed_at: Offset, runs: &[(Offset, Offset)]) -> Self {
+        let end = runs.last().map(|(_, end)| *end).unwrap_or_default();
+        let relative = Vec::from_iter(
+            runs.iter()
+                .map(|(from, to)| (end.since(*to), to.since(*from))),
+        );
+        Self {
+            formed_at,
+            first: runs.iter().fold(end, |first, (from, _)| first.min(*from)),
+            end,
+            count: relative.iter().map(|(_, length)| length).sum(),
+            runs: Writer::<Runs>::default().put(&relative).finish(),
+        }
+    }
+
+    /// Returns a block with the total of both, without positions.
+    pub(crate) fn joined(self, other: Self) -> Self {
+        Self {
+            formed_at: self.formed_at.max(other.formed_at),
+            first: self.first.min(other.first),
+            end: self.end.max(other.end),
+            count: self.count + other.count,
+            runs: Vec::new(),
+        }
+    }
+
+    pub(crate) fn count_from(&self, from: Offset) -> u64 {
+        let ahead = self.end.since(from);
+        if from <= self.first || ahead == 0 {
+            return self.count.min(ahead);
+        }
+        match Reader::<Runs>::new(&self.runs).last::<Vec<(u64, u64)>>() {
+            Ok(runs) => runs
+                .iter()
+                .map(|(distance, length)| ahead.saturating_sub(*distance).min(*length))
+                .sum(),
+            Err(_) => {
+                let share = u128::from(self.count) * u128::from(ahead)
+                    / u128::from(self.end.since(self.first));
+                u64::try_from(share).unwrap_or(self.count)
+            }
+        }
+    }
+}
