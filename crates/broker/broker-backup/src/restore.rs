@@ -13,7 +13,7 @@ use catalog::{Command, Refusal};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, TopicId};
 use seglog::Store;
-use wire::Batch;
+use wire::{Batch, CompactedRange};
 
 use crate::Backups;
 use crate::fill::fill;
@@ -36,8 +36,13 @@ impl Backups {
         );
         let next = replica.next_offset();
         if next >= append.from {
+            let batches = continuation(next, append.batches, append.until)?;
+            // The table of transactions also counts the offsets of gaps.
+            if batches.iter().any(|it| CompactedRange::read(it).is_some()) {
+                self.topics.note_transactions(&replica).await?;
+            }
             let mut outcomes = Vec::new();
-            for batch in continuation(next, append.batches, append.until)? {
+            for batch in batches {
                 outcomes.push(replica.append_restored(
                     &*self.node.store,
                     batch,

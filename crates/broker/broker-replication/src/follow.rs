@@ -20,8 +20,8 @@ use model::{LeaderEpoch, NodeId, Offset};
 use seglog::StoreError;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
-use wire::Batch;
 use wire::transaction::Marker;
+use wire::{Batch, CompactedRange};
 
 use self::extents::{listed, moved};
 use self::lanes::LaneReplicas;
@@ -240,7 +240,11 @@ impl Replication {
                     let noted = self.topics.note_producer(&replica, batch).await;
                     noted.map_err(|error| error.to_string())?;
                 }
-                if !replica.has_transactions() && batches.iter().any(is_of_transaction) {
+                if !replica.has_transactions()
+                    && batches
+                        .iter()
+                        .any(|it| self.needs_transactions(&replica, it))
+                {
                     let noted = self.topics.note_transactions(&replica).await;
                     noted.map_err(|error| error.to_string())?;
                 }
@@ -283,8 +287,12 @@ impl Replication {
             }
         }
     }
-}
 
-fn is_of_transaction(batch: &Batch) -> bool {
-    batch.header().transactional_producer().is_some() || Marker::read(batch).is_some()
+    /// Returns true for a batch or marker of a transaction, and for a gap that a restore has put in their place.
+    fn needs_transactions(&self, replica: &Replica, batch: &Batch) -> bool {
+        let is_restored = || self.node.catalog().restored_at(replica.id.topic).is_some();
+        batch.header().transactional_producer().is_some()
+            || Marker::read(batch).is_some()
+            || CompactedRange::read(batch).is_some() && is_restored()
+    }
 }
