@@ -248,6 +248,20 @@ impl ReadService {
                 if read.scan.output.is_empty() {
                     memory.release();
                 }
+                // A member returns for its heartbeats, and continues afterwards.
+                let is_member = read.scan.purpose == ReadPurpose::Group;
+                if is_member
+                    && read.is_skipping()
+                    && (interrupt.is_terminated() || interrupt.as_mut().now_or_never().is_some())
+                {
+                    return Ok(read);
+                }
+            }
+            if read.is_skipping()
+                && !self.node.is_closed()
+                && Box::pin(read.has_more_to_skip()).await
+            {
+                continue;
             }
             let Some(until) = self
                 .next_scan(&read)?

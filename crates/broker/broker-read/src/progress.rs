@@ -69,6 +69,34 @@ impl<O: Output> Read<O> {
             && topic.partition_count() > self.partitions
     }
 
+    /// Returns true if the read stands among markers and aborted batches, and must go on. An empty response would claim that
+    /// no message follows, so that holds even after the deadline.
+    pub fn is_skipping(&self) -> bool {
+        let Scan {
+            output,
+            purpose,
+            is_skipping,
+            ..
+        } = &self.scan;
+        *is_skipping
+            && match purpose {
+                ReadPurpose::Peer => false,
+                ReadPurpose::Chain => !output.is_enough(),
+                _ => output.is_empty() || !output.is_enough() && Instant::now() < self.deadline,
+            }
+    }
+
+    /// Returns true if a read that [is skipping](Self::is_skipping) has its next batches. Before the deadline, the usual
+    /// fetches bring those of other nodes.
+    pub(super) async fn has_more_to_skip(&mut self) -> bool {
+        if !self.scan.has_updates() && Instant::now() >= self.deadline {
+            self.first_response_wait = self.first_response_wait.max(FIRST_RESPONSE_WAIT_MAX);
+            self.receive_first_responses().await;
+            self.scan.is_skipping = self.scan.has_updates();
+        }
+        self.scan.has_updates()
+    }
+
     /// Cancels the fetches and the waiter. Returns the partitions whose fetches failed, with the causes.
     pub fn stop(&mut self) -> BTreeMap<PartitionIndex, Outage> {
         self.waiter = None;

@@ -25,6 +25,9 @@ use wire::{Batch, BatchHeader, CompactedRange};
 
 use super::output::{BatchSource, Output};
 
+/// The bytes of markers and aborted batches after which a pass ends, so that other readers get their turn at the disk.
+const SKIPPED_BYTES_MAX: usize = 4 << 20;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadPurpose {
     /// A client that resumes by cursor. It skips control batches and duplicates, and sees missing records as gaps.
@@ -55,6 +58,10 @@ pub struct Scan<O> {
     pub(super) beyond_repair: Vec<PartitionIndex>,
     /// The leaders' responses since the last pass.
     fetched: BTreeMap<PartitionIndex, FetchedPartition>,
+    /// The bytes that the current pass has skipped.
+    skipped: usize,
+    /// True if the last pass ended among skipped batches, so that the next one need not wait for new ones.
+    pub(super) is_skipping: bool,
 }
 
 /// The result of a pass. Anything but `All` requires another pass.
@@ -80,6 +87,8 @@ pub struct Span<'a> {
     purpose: ReadPurpose,
     topic: &'a Topic,
     positions: &'a [(PartitionIndex, Offset)],
+    /// The bytes that the pass has skipped, in all partitions.
+    skipped: usize,
 }
 
 enum Stop {
@@ -112,6 +121,8 @@ impl<O: Output> Scan<O> {
             max_bytes,
             beyond_repair: Vec::new(),
             fetched: BTreeMap::new(),
+            skipped: 0,
+            is_skipping: false,
         }
     }
 
@@ -124,6 +135,7 @@ impl<O: Output> Scan<O> {
         let _reading = self.max_bytes.reading();
         let (before, ready) = (self.positions.clone(), self.ready());
         let mut damaged = Vec::new();
+        (self.skipped, self.is_skipping) = (0, false);
         for (served, &(slot, position)) in ready.iter().enumerate() {
             self.output
                 .begin(ready.len() - served, self.max_bytes.bytes());
@@ -142,6 +154,7 @@ impl<O: Output> Scan<O> {
             return Ok(ScanOutcome::Damaged(damaged));
         }
         O::complete(self, now);
+        self.is_skipping &= self.output.held().is_none();
         self.fetched.clear();
         Ok(ScanOutcome::All)
     }
@@ -278,6 +291,7 @@ impl<O: Output> Scan<O> {
             purpose: self.purpose,
             topic: &self.topic,
             positions: &self.positions,
+            skipped: self.skipped,
         };
         // A remote leader reports an error if the position is beyond its log.
         let may_lag = local.as_ref().map_or_else(
@@ -305,7 +319,13 @@ impl<O: Output> Scan<O> {
             (None, Some(part)) if output.wanted(&span).is_some() => span.read_fetched(output, part),
             (None, _) => Ok(()),
         };
-        let next = span.next;
+        let (next, skipped) = (span.next, span.skipped);
+        let is_cut_short = match local {
+            Some(_) => skipped >= SKIPPED_BYTES_MAX,
+            None => skipped > self.skipped && output.is_empty(),
+        };
+        self.is_skipping |= wanted < next && next < end && is_cut_short;
+        self.skipped = skipped;
         if let Some(position) = self.positions.get_mut(slot) {
             position.1 = next;
         }
@@ -336,16 +356,20 @@ impl Span<'_> {
             ReadPurpose::Cursor => duplicates.is_some_and(|it| it.is_passed(at, self.positions)),
         };
         if skips {
+            self.skipped += header.size;
             self.pass(header.last_offset);
         }
         skips
     }
 
     /// Returns the gap that moves another node past a batch, if the batch is aborted.
-    pub(super) fn gap_for_peer(&self, header: &BatchHeader) -> Option<Batch> {
+    pub(super) fn gap_for_peer(&mut self, header: &BatchHeader) -> Option<Batch> {
         let is_filtered =
             self.purpose == ReadPurpose::Peer && self.isolation == Isolation::Committed;
-        (is_filtered && self.replica?.withholds(header)).then(|| CompactedRange::replacing(header))
+        (is_filtered && self.replica?.withholds(header)).then(|| {
+            self.skipped += header.size;
+            CompactedRange::replacing(header)
+        })
     }
 
     pub(super) fn pass(&mut self, last: Offset) {
@@ -395,7 +419,7 @@ impl Span<'_> {
                     Err(error) => self.skip_missing(output, self.store_error(error, replica))?,
                 }
             }
-            if self.next == before {
+            if self.next == before || self.skipped >= SKIPPED_BYTES_MAX {
                 break;
             }
         }

@@ -41,14 +41,17 @@ impl Groups {
         let mut next_beat = Instant::now();
         let interrupt = pin!(ready(()));
         read = self.read.wait_for_records(read, memory, interrupt).await?;
-        let Some(deadline) = attempt.deadline else {
+        let Some(deadline) = attempt
+            .deadline
+            .or_else(|| read.is_skipping().then(Instant::now))
+        else {
             return Ok(Some(read));
         };
         while read.scan.output.is_empty() {
             // Created before the heartbeat, so that no rebalance is missed.
             let changed = attempt.slot.changed.notified();
             let now = Instant::now();
-            let is_over = self.node.is_closed() || now >= deadline;
+            let is_over = self.node.is_closed() || now >= deadline && !read.is_skipping();
             if !is_over || now >= next_beat || attempt.is_stale() {
                 next_beat = now + interval;
                 if attempt.has_changed().await? {
