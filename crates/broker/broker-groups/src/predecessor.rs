@@ -79,7 +79,7 @@ impl Groups {
             Some(first) => first,
             None if has_begun(&commits(&current)) => all.len(),
             None => {
-                let first = self.topics.predecessor_at(&current, &poll.start, None);
+                let first = Box::pin(self.read.predecessor_at(&current, &poll.start, None)).await;
                 let place = |first: Arc<Topic>| all.iter().position(|topic| topic.id == first.id);
                 first.and_then(place).unwrap_or(all.len())
             }

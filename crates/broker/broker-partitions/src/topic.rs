@@ -45,6 +45,8 @@ pub struct State {
     deleted: AtomicBool,
     /// True once a successor has taken over the name, so that this topic accepts no new records.
     pub superseded: Arc<AtomicBool>,
+    /// True once this superseded topic is known to have no open transaction.
+    pub is_decided: AtomicBool,
     /// The size from which a partition refuses publishes, instead of deleting records.
     pub bytes_max: Arc<AtomicU64>,
     /// True once the topic accepts records, which requires its predecessor to be closed.

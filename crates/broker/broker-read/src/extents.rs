@@ -1,7 +1,9 @@
-//! Describes the logs of a topic in leader mode, for counting the records between offsets.
+//! Describes the logs of a topic in leader mode, for counting records and finding open transactions.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use broker_api::Start;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::Topic;
 use broker_topics::log_extent::LogExtent;
@@ -30,6 +32,52 @@ impl ReadService {
         let local = self.local_extents(local, &offsets).await;
         logs.extend(local.into_iter().map(|it| (it.index, Ok(it))));
         logs
+    }
+
+    /// Returns the predecessor in which `start` lies, if it does not lie in `topic` itself. The latest position lies before the
+    /// oldest open transaction.
+    pub async fn predecessor_at(
+        &self,
+        topic: &Topic,
+        start: &Start,
+        partitions: Option<&[PartitionIndex]>,
+    ) -> Option<Arc<Topic>> {
+        if *start != Start::Latest || !rpc::has_transactions(&self.remote) {
+            return self.topics.predecessor_at(topic, start, partitions);
+        }
+        for link in self.topics.predecessors_of(topic).into_iter().rev() {
+            let may_be_held =
+                link.needs_leaders() && !link.state.is_decided.load(Ordering::Relaxed);
+            if may_be_held && Box::pin(self.holds_readers(&link, partitions)).await {
+                return Some(link);
+            }
+        }
+        None
+    }
+
+    /// Returns true if a leader reports an open transaction in one of these partitions of a predecessor.
+    async fn holds_readers(&self, link: &Topic, partitions: Option<&[PartitionIndex]>) -> bool {
+        let closed = self.topics.succession(link).filter(|it| it.is_complete());
+        let logs = self
+            .exact_extents(
+                link,
+                link.indexes().map(|index| (index, Offset::ZERO)).collect(),
+            )
+            .await;
+        let is_decided = |index| match (logs.get(&index), &closed) {
+            (Some(Ok(log)), Some(closed)) => {
+                log.held_from().is_none() && Some(log.extent.end) >= closed.end_of(index)
+            }
+            _ => false,
+        };
+        link.state
+            .is_decided
+            .fetch_or(link.indexes().all(is_decided), Ordering::Relaxed);
+        let mut held = logs
+            .values()
+            .flatten()
+            .filter(|it| it.held_from().is_some());
+        held.any(|log| partitions.is_none_or(|it| it.contains(&log.index)))
     }
 
     /// `offsets` is sorted.

@@ -178,7 +178,7 @@ impl ReadService {
         for topic in matched {
             if !reading.contains_key(&topic.name) {
                 let start = self.start_in(topic, cursor, is_first);
-                let first = self.topics.predecessor_at(topic, &start, None);
+                let first = self.predecessor_at(topic, &start, None).await;
                 let first = first.unwrap_or_else(|| Arc::clone(topic));
                 reading.insert(topic.name.clone(), Arc::clone(&first));
                 starts.push((first, start));

@@ -161,7 +161,7 @@ impl ReadService {
             self.topics.refresh_for(cursor).await?;
         }
         let topic = self.topic_to_read(name, mode).await?;
-        let Some(before) = self.topics.predecessor_at(&topic, start, partitions) else {
+        let Some(before) = self.predecessor_at(&topic, start, partitions).await else {
             return Ok(topic);
         };
         let mut link = self.with_subscription(before, mode).await;
