@@ -79,7 +79,7 @@ pub struct ChainPart {
     pub start: Offset,
     /// The high watermark of the partition's last link.
     pub end: Offset,
-    /// The last stable offset. If another node has the partition, it and `end` are both the end of the read's isolation.
+    /// The last stable offset of that link.
     pub stable_end: Offset,
 }
 

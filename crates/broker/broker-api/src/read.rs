@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use wire::Batch;
 use wire::cursor::Cursor;
 
-use super::{Isolation, ReadAllowance};
+use super::{Isolation, ReadAllowance, Watermarks};
 use crate::error::FetchError;
 
 /// A long-polling read of one topic.
@@ -156,6 +156,8 @@ pub struct FetchedPartition {
     pub start: Offset,
     /// The offset at which the read ends: the high watermark, or the last stable offset.
     pub end: Offset,
+    /// `None` unless the log has had a transaction, and its leader's release reports them.
+    pub watermarks: Option<Watermarks>,
     pub batches: Result<Vec<Batch>, FetchError>,
 }
 

@@ -20,6 +20,14 @@ pub enum Isolation {
     Uncommitted,
 }
 
+/// The two ends of a log that has had a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Watermarks {
+    /// The last stable offset.
+    pub stable: Offset,
+    pub high: Offset,
+}
+
 /// The transaction in which a client writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InTransaction {

@@ -257,6 +257,7 @@ impl Gossip {
             index: id.index,
             start,
             end,
+            watermarks: None,
             batches: read.await.and_then(|read| read),
         };
         Response::Fetched(vec![part])

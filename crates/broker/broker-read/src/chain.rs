@@ -190,7 +190,11 @@ impl ReadService {
     ) -> Vec<Result<ChainPart, FetchError>> {
         let mut bounds = Bounds::new(request.isolation);
         for reader in &readers {
-            if let Some((log, offsets)) = reader.log().zip(reader.part.bounds.clone()) {
+            if let Some((log, (offsets, watermarks))) = reader.log().zip(reader.part.bounds.clone())
+            {
+                bounds
+                    .watermarks
+                    .extend(watermarks.map(|it| (log.id(), it)));
                 bounds.insert(log.id(), offsets);
             } else if let Some(log) = reader
                 .log()

@@ -70,6 +70,7 @@ impl ReadService {
             index: part.index,
             start: part.start,
             end: part.end,
+            watermarks: topic.replica(part.index).and_then(|it| it.watermarks()),
             batches: match trim_to(&part) {
                 Some(records) => part.batches.map(|run| trim(&run, part.from, records)),
                 None => part.batches,

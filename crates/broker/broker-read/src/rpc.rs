@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker_api::error::FetchError;
 use broker_api::{
-    Delivered, Extent, FetchedPartition, Isolation, Poll, Polled, ReadRequest, Start,
+    Delivered, Extent, FetchedPartition, Isolation, Poll, Polled, ReadRequest, Start, Watermarks,
 };
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::partition::extent;
@@ -16,12 +16,13 @@ use broker_remote::message::fetched_size;
 use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
 use broker_topics::log_extent::LogExtent;
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 use model::{NodeId, Offset, PartitionIndex, TopicId};
 use wire::cursor::Cursor;
 
 pub use self::calls::{DESCRIBE_TIMEOUT, LogExtents, extents, log_extents, logs};
 pub(crate) use self::calls::{
-    fetch, has_transactions, last, log_extents_from, poll, resolve, search_key, visible_extents,
+    fetch, has_transactions, last, log_extents_from, poll, resolve, search_key, visible_offsets,
     watch,
 };
 use crate::{FetchSize, ReadService};
@@ -34,6 +35,8 @@ pub enum Request {
     Fetch(LogFetch),
     /// Like `Fetch`, up to the high watermark and with aborted batches. Supported from version 18 on.
     FetchUncommitted(LogFetch),
+    /// Like either of them, with the watermarks in the response. Supported from version 19 on.
+    FetchWithWatermarks(LogFetch, Isolation),
     /// Resolves a start position, which must not be a cursor, to offsets.
     Resolve {
         topic: TopicId,
@@ -85,6 +88,7 @@ pub struct LogFetch {
 pub enum Response {
     /// One part per requested position, in order.
     Fetched(Vec<FetchedPartition>),
+    FetchedWithWatermarks(Vec<(FetchedPartition, Option<Watermarks>)>),
     Resolved(Vec<(PartitionIndex, Result<Offset, FetchError>)>),
     Extents(Vec<(PartitionIndex, Extent)>),
     /// `None` if there is no matching record.
@@ -102,6 +106,7 @@ wire::coded! { Rpc:
     enum Request {
         2 => Fetch(fetch),
         180 => FetchUncommitted(fetch),
+        192 => FetchWithWatermarks(fetch, isolation),
         3 => Resolve { topic, partitions, start },
         4 => Extents { topic, partitions },
         5 => Last { topic, partitions },
@@ -114,6 +119,7 @@ wire::coded! { Rpc:
     struct LogFetch { topic, positions, max_bytes, max_records, wait }
     enum Response {
         4 => Fetched(parts),
+        192 => FetchedWithWatermarks(parts),
         5 => Resolved(positions),
         6 => Extents(extents),
         7 => Last(last),
@@ -122,6 +128,19 @@ wire::coded! { Rpc:
         22 => SearchBefore(before),
         130 => ReadyTopics(topics),
         21 => Logs(logs),
+    }
+}
+
+impl Response {
+    fn with_watermarks(self) -> Self {
+        let Self::Fetched(parts) = self else {
+            return self;
+        };
+        let with_own = |part: FetchedPartition| {
+            let watermarks = part.watermarks;
+            (part, watermarks)
+        };
+        Self::FetchedWithWatermarks(parts.into_iter().map(with_own).collect())
     }
 }
 
@@ -134,7 +153,9 @@ impl RpcRequest for Request {
 
     fn destination(&self) -> Destination {
         match self {
-            Self::Fetch(fetch) | Self::FetchUncommitted(fetch) => Destination::Leader(
+            Self::Fetch(fetch)
+            | Self::FetchUncommitted(fetch)
+            | Self::FetchWithWatermarks(fetch, _) => Destination::Leader(
                 fetch.topic,
                 fetch.positions.iter().map(|(led, _)| *led).collect(),
             ),
@@ -157,6 +178,7 @@ impl RpcRequest for Request {
         match self {
             Self::Fetch(LogFetch { wait, .. })
             | Self::FetchUncommitted(LogFetch { wait, .. })
+            | Self::FetchWithWatermarks(LogFetch { wait, .. }, _)
             | Self::Watch { wait, .. }
             | Self::Poll(Poll { wait, .. }) => Some(wait),
             _ => None,
@@ -166,6 +188,12 @@ impl RpcRequest for Request {
     fn response_size_hint(response: &Response) -> usize {
         match response {
             Response::Fetched(parts) => fetched_size(parts),
+            Response::FetchedWithWatermarks(parts) => {
+                let size = |(part, _): &(_, _)| {
+                    fetched_size(std::slice::from_ref(part)) + size_of::<Option<Watermarks>>()
+                };
+                parts.iter().map(size).sum()
+            }
             _ => 0,
         }
     }
@@ -188,6 +216,10 @@ impl RpcHandler for ReadService {
             Request::FetchUncommitted(fetch) => {
                 Box::pin(self.serve_fetch(fetch, Isolation::Uncommitted, memory))
             }
+            Request::FetchWithWatermarks(fetch, isolation) => Box::pin(
+                self.serve_fetch(fetch, isolation, memory)
+                    .map_ok(Response::with_watermarks),
+            ),
             Request::Resolve {
                 topic,
                 partitions,

@@ -217,6 +217,7 @@ impl Replication {
                 index,
                 start: replica.start(),
                 end,
+                watermarks: None,
                 batches: batches.map_err(|error| read_failed(error, &topic, &replica)),
             };
             Response::Outcomes { part, aborted }

@@ -14,7 +14,7 @@ mod recovery;
 use std::ops::Range;
 use std::sync::Arc;
 
-use broker_api::Isolation;
+use broker_api::{Isolation, Watermarks};
 use memory::Share;
 use model::Offset;
 use parking_lot::Mutex;
@@ -67,6 +67,14 @@ impl Replica {
         let end = self.end();
         let held = self.with_transactions(|it| it.table.held_from()).flatten();
         held.map_or(end, |first| first.max(self.start()).min(end))
+    }
+
+    /// Returns `None` if the replica has never had a transaction.
+    pub fn watermarks(&self) -> Option<Watermarks> {
+        self.has_transactions().then(|| Watermarks {
+            stable: self.stable_end(),
+            high: self.end(),
+        })
     }
 
     /// Returns the offset at which a read ends.

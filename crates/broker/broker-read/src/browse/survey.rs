@@ -59,7 +59,7 @@ impl ReadService {
             remote.remove(&away.partition);
         }
         let asked = remote.iter().copied().collect();
-        let mut extents = rpc::visible_extents(
+        let mut extents = rpc::visible_offsets(
             &self.remote,
             topic.id,
             asked,
@@ -68,8 +68,8 @@ impl ReadService {
         .await;
         for index in remote {
             match extents.remove(&index) {
-                Some(Ok(extent)) => {
-                    let (start, end, holes) = (extent.start, extent.end, Vec::new());
+                Some(Ok((offsets, _))) => {
+                    let (start, end, holes) = (offsets.start, offsets.end, Vec::new());
                     survey.logs.insert(index, LogBounds { start, end, holes });
                 }
                 Some(Err(reason)) => survey.unavailable.push(Unavailable {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{Isolation, ReadMode, map_of};
+use broker_api::{Isolation, ReadMode, Watermarks};
 use broker_partitions::topic::Topic;
 use broker_topics::chain::ChainLog;
 use futures_util::{StreamExt as _, stream};
@@ -20,16 +20,24 @@ const CALLS_AT_ONCE_MAX: usize = 64;
 /// The readable offsets of some logs, or the reasons why their leaders did not report them.
 #[derive(Debug)]
 pub(super) struct Bounds {
-    logs: Found,
+    logs: BTreeMap<PartitionId, Result<Range<Offset>, FetchError>>,
+    /// As remote leaders have reported them.
+    pub(super) watermarks: BTreeMap<PartitionId, Watermarks>,
     pub(super) isolation: Isolation,
 }
 
-type Found = BTreeMap<PartitionId, Result<Range<Offset>, FetchError>>;
+type Found = Vec<(
+    PartitionId,
+    Result<(Range<Offset>, Option<Watermarks>), FetchError>,
+)>;
 
 impl Bounds {
     pub(super) const fn new(isolation: Isolation) -> Self {
-        let logs = BTreeMap::new();
-        Self { logs, isolation }
+        Self {
+            logs: BTreeMap::new(),
+            watermarks: BTreeMap::new(),
+            isolation,
+        }
     }
 
     /// Returns the offset at which a reader of these logs has to wait: the end of the first one that it cannot finish yet.
@@ -116,7 +124,12 @@ impl ReadService {
             .collect();
         let mut responses = stream::iter(calls).buffer_unordered(CALLS_AT_ONCE_MAX);
         while let Some(found) = responses.next().await {
-            bounds.logs.extend(found);
+            for (log, found) in found {
+                bounds
+                    .watermarks
+                    .extend(found.iter().filter_map(|(_, it)| Some((log, (*it)?))));
+                bounds.logs.insert(log, found.map(|(offsets, _)| offsets));
+            }
         }
     }
 
@@ -128,15 +141,15 @@ impl ReadService {
     ) -> Found {
         let partitions = Vec::from_iter(partitions);
         let extents =
-            rpc::visible_extents(&self.remote, topic.id, partitions.clone(), isolation).await;
+            rpc::visible_offsets(&self.remote, topic.id, partitions.clone(), isolation).await;
         let found = partitions.into_iter().map(|index| {
             let offsets = match extents.get(&index) {
-                Some(Ok(extent)) => Ok(extent.start..extent.end),
+                Some(Ok(found)) => Ok(found.clone()),
                 _ => Err(FetchError::LeaderUnavailable(unanswered(topic, index))),
             };
             (topic.partition_id(index), offsets)
         });
-        map_of(found)
+        found.collect()
     }
 
     /// Subscribes this node to the gossip links among these logs, each with the position of its reader.

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use broker_api::error::FetchError;
-use broker_api::{FetchedPartition, GapReason};
+use broker_api::{FetchedPartition, GapReason, Watermarks};
 use broker_partitions::replica::tail::DecodedBatch;
 use model::{Offset, PartitionIndex};
 use wire::Batch;
@@ -45,7 +45,7 @@ pub(super) struct Collector {
     /// One for each of the scan's positions.
     pub(super) slots: Vec<Slot>,
     /// The log bounds that remote leaders have reported.
-    pub(super) bounds: BTreeMap<PartitionIndex, Range<Offset>>,
+    pub(super) bounds: BTreeMap<PartitionIndex, (Range<Offset>, Option<Watermarks>)>,
 }
 
 #[derive(Debug)]
@@ -204,7 +204,8 @@ impl Output for Collector {
     }
 
     fn note_bounds(&mut self, part: &FetchedPartition) {
-        self.bounds.insert(part.index, part.start..part.end);
+        self.bounds
+            .insert(part.index, (part.start..part.end, part.watermarks));
     }
 
     fn fetch_size(&self, max_bytes: usize) -> FetchSize {

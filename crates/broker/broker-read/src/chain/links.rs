@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Isolation, ReadAllowance};
+use broker_api::{Isolation, ReadAllowance, Watermarks};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
 use futures_util::FutureExt as _;
@@ -46,7 +46,7 @@ pub(super) struct LinkPart {
     pub(super) next: Offset,
     pub(super) error: Option<FetchError>,
     /// The log bounds, if a remote leader has reported them.
-    pub(super) bounds: Option<Range<Offset>>,
+    pub(super) bounds: Option<(Range<Offset>, Option<Watermarks>)>,
 }
 
 impl LinkRead {

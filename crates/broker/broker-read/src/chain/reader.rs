@@ -133,20 +133,20 @@ impl PartitionReader {
             Some((_, Err(error))) => Err(error),
             None => Ok(start),
         };
-        let local = self
-            .logs
-            .last()
-            .and_then(|it| it.topic.in_sync_replica(it.index));
+        let watermarks = self.logs.last().and_then(|last| {
+            let reported = bounds.watermarks.get(&last.id()).copied();
+            reported.or_else(|| last.topic.in_sync_replica(last.index)?.watermarks())
+        });
         let LinkPart { batches, next, .. } = self.part;
         match self.part.error {
             None => {
                 // The replica of an origin log may be behind a position that its reader reached on another node.
                 let visible = end?.max(next);
-                let (end, stable_end) = match local.filter(|it| it.has_transactions()) {
+                let (end, stable_end) = match watermarks {
                     Some(it) if bounds.isolation == Isolation::Committed => {
-                        (it.end().max(visible), visible)
+                        (it.high.max(visible), visible)
                     }
-                    Some(it) => (visible, it.stable_end().min(visible)),
+                    Some(it) => (visible, it.stable.min(visible)),
                     None => (visible, visible),
                 };
                 Ok(ChainPart {

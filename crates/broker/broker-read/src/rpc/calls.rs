@@ -1,10 +1,11 @@
 //! The calls of a read.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{Delivered, Extent, Isolation, Poll, Polled, Start};
+use broker_api::{Delivered, Extent, FetchedPartition, Isolation, Poll, Polled, Start, Watermarks};
 use broker_partitions::topic::lookup::SearchResult;
 use broker_remote::version::{
     VERSION_OF_BACKUPS, VERSION_OF_OUTCOMES, VERSION_OF_QUEUES, VERSION_OF_TRANSACTIONS,
@@ -36,10 +37,13 @@ pub(crate) async fn fetch(remote: &Remote, fetch: LeaderFetch) -> FetchResult {
         max_records: size.max_records.and_then(|it| u32::try_from(it).ok()),
         wait: fetch.wait,
     };
-    // Before the first transaction, both mean the same.
-    let request = match fetch.isolation == Isolation::Uncommitted && has_transactions(remote) {
-        true => Request::FetchUncommitted(request),
-        false => Request::Fetch(request),
+    let request = match fetch.isolation {
+        _ if !has_transactions(remote) => Request::Fetch(request),
+        isolation if remote.has_announced(leader, VERSION_OF_OUTCOMES) => {
+            Request::FetchWithWatermarks(request, isolation)
+        }
+        Isolation::Committed => Request::Fetch(request),
+        Isolation::Uncommitted => Request::FetchUncommitted(request),
     };
     let timeout = fetch.wait + remote.request_timeout(leader);
     match remote
@@ -47,6 +51,10 @@ pub(crate) async fn fetch(remote: &Remote, fetch: LeaderFetch) -> FetchResult {
         .await?
     {
         Response::Fetched(parts) => Ok(parts),
+        Response::FetchedWithWatermarks(parts) => Ok(parts
+            .into_iter()
+            .map(|(part, watermarks)| FetchedPartition { watermarks, ..part })
+            .collect()),
         Response::FetchFailed(error) => Err(RpcError::Unavailable(error.into())),
         _ => Err(unexpected_response(leader)),
     }
@@ -77,26 +85,50 @@ pub fn extents(
     })
 }
 
-/// Like [`extents`], with each end where a read would stop.
-pub(crate) async fn visible_extents(
+/// Returns the offsets that a read can get of each partition, and its watermarks if a transaction is open.
+pub(crate) async fn visible_offsets(
     remote: &Remote,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
     isolation: Isolation,
-) -> BTreeMap<PartitionIndex, Result<Extent, String>> {
-    if isolation == Isolation::Uncommitted || !has_transactions(remote) {
-        return extents(remote, topic, partitions).await;
-    }
-    let stable = resolve(remote, topic, partitions.clone(), &Start::Latest);
-    let (mut extents, mut stable) = join(extents(remote, topic, partitions), stable).await;
-    for (index, extent) in &mut extents {
-        match (extent, stable.remove(index)) {
-            (Ok(extent), Some(Ok(end))) => extent.end = end.max(extent.start),
-            (extent @ Ok(_), _) => *extent = Err(Outage::LeaderTimeout.to_string()),
-            (Err(_), _) => {}
-        }
-    }
+) -> BTreeMap<PartitionIndex, Result<(Range<Offset>, Option<Watermarks>), String>> {
+    let has_transactions = has_transactions(remote);
+    let mut held = BTreeMap::new();
+    let extents =
+        if has_transactions && remote.cluster.catalog().all_understand(VERSION_OF_OUTCOMES) {
+            let logs = log_extents(remote, topic, partitions).await;
+            held.extend(
+                logs.values()
+                    .flatten()
+                    .filter_map(|it| Some((it.index, Ok(it.held_from()?)))),
+            );
+            logs.into_iter()
+                .map(|(index, log)| (index, log.map(|it| it.extent)))
+                .collect()
+        } else if has_transactions && isolation == Isolation::Committed {
+            let stable = resolve(remote, topic, partitions.clone(), &Start::Latest);
+            let extents;
+            (extents, held) = join(self::extents(remote, topic, partitions), stable).await;
+            extents
+        } else {
+            extents(remote, topic, partitions).await
+        };
+    let mut visible = |index, Extent { start, end, .. }| {
+        let stable = held
+            .remove(&index)
+            .transpose()
+            .map_err(|_| Outage::LeaderTimeout.to_string())?;
+        let watermarks = stable.map(|it| Watermarks {
+            stable: it.max(start),
+            high: it.max(end),
+        });
+        let stable = watermarks.filter(|_| isolation == Isolation::Committed);
+        Ok((start..stable.map_or(end, |it| it.stable), watermarks))
+    };
     extents
+        .into_iter()
+        .map(|(index, extent)| (index, extent.and_then(|it| visible(index, it))))
+        .collect()
 }
 
 /// Returns true if any log may hold a transaction.

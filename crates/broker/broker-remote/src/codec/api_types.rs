@@ -45,7 +45,7 @@ coded! { Rpc:
     enum GapReason { 0 => Deleted, 1 => Damaged }
     struct Gap { partition, from, to, reason }
     struct Extent { start, end, bytes }
-    struct FetchedPartition { index, start, end, batches }
+    struct FetchedPartition { index, start, end, batches; watermarks: None }
     struct GroupSubscribe { group, consumer, topics, session_timeout }
     struct GroupReset { group, topic, start, partition, is_dry_run }
     struct GroupPoll { group, consumer, topic, done, start, auto_commit, max_records, wait, session_timeout }

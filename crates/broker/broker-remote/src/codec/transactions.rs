@@ -2,7 +2,8 @@
 
 use broker_api::error::TransactionError;
 use broker_api::{
-    ActiveProducer, InTransaction, TransactInput, TransactionDescription, TransactionList,
+    ActiveProducer, InTransaction, Isolation, TransactInput, TransactionDescription,
+    TransactionList, Watermarks,
 };
 use transactions::{
     Begin, End, EndProtocol, Enrol, Enrolment, Error, Participant, Phase, Producer, Reply, Request,
@@ -12,6 +13,8 @@ use transactions::{
 use super::Rpc;
 
 wire::coded! { Rpc:
+    enum Isolation { 0 => Committed, 1 => Uncommitted }
+    struct Watermarks { stable, high }
     enum Request {
         1 => Init { id, timeout, current },
         2 => Enrol(enrol),
