@@ -14,6 +14,7 @@ use broker_groups::message::staged::TransactionRequest;
 use broker_partitions::topic::Topic;
 use broker_publish::chain::ChainAppend;
 use broker_publish::transaction::NumberedBatch;
+use broker_remote::version::VERSION_OF_OUTCOMES;
 use futures_util::future::{join, try_join_all};
 use model::{PartitionIndex, Sequence};
 use tokio::sync::Notify;
@@ -222,7 +223,15 @@ impl Transactions {
 
 impl Attempt {
     async fn commit(mut self, receipts: Vec<Receipt>) -> Result<Transacted, TransactError> {
-        match self.finish(Some(receipts::encode(&receipts))).await {
+        let with_nodes = self
+            .service
+            .node
+            .catalog()
+            .all_understand(VERSION_OF_OUTCOMES);
+        match self
+            .finish(Some(receipts::encode(&receipts, with_nodes)))
+            .await
+        {
             // The commit is on disk, and a partition that is slow to take its marker gets it later.
             Ok(_) | Err(TransactionError::Refused(Error::Concurrent(_))) => Ok(Transacted {
                 receipts,

@@ -1,14 +1,15 @@
 //! The digest and the receipts that a coordinator keeps for repeats of a request.
 //!
-//! Receipts are a version byte (1), a count and, for each message, partition, offset, timestamp, leader epoch and copies, in
-//! the encoding of [`wire::codec`] with varints.
+//! Receipts are a version byte (2), a count and, for each message, partition, offset, timestamp, leader epoch and copies, in
+//! the encoding of [`wire::codec`] with varints. A list with the nodes of each follows, which version 1 lacks.
 
-use broker_api::{NodeSet, Receipt, Transact, TransactInput};
-use model::{LeaderEpoch, Mode, Offset, PartitionIndex, Timestamp};
+use broker_api::{Receipt, Transact, TransactInput};
+use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp};
 use ring::digest::{Context, SHA256};
 use wire::codec::{Format, Reader, Writer};
 
-const VERSION: u8 = 1;
+const VERSION_WITHOUT_NODES: u8 = 1;
+const VERSION: u8 = 2;
 
 #[derive(Debug)]
 struct Stored;
@@ -30,7 +31,7 @@ wire::coded! { Stored:
     struct StoredReceipt { partition, offset, timestamp, leader_epoch, copies }
 }
 
-pub(super) fn encode(receipts: &[Receipt]) -> Vec<u8> {
+pub(super) fn encode(receipts: &[Receipt], with_nodes: bool) -> Vec<u8> {
     let stored = receipts.iter().map(|it| StoredReceipt {
         partition: it.partition,
         offset: it.offset,
@@ -38,25 +39,34 @@ pub(super) fn encode(receipts: &[Receipt]) -> Vec<u8> {
         leader_epoch: it.leader_epoch,
         copies: it.copies,
     });
-    Writer::<Stored>::default()
-        .u8(VERSION)
-        .put(&Vec::from_iter(stored))
-        .finish()
+    let mut to = Writer::<Stored>::default();
+    to.u8(if with_nodes {
+        VERSION
+    } else {
+        VERSION_WITHOUT_NODES
+    })
+    .put(&Vec::from_iter(stored));
+    if with_nodes {
+        to.put(&Vec::from_iter(receipts.iter().map(|it| it.nodes.to_vec())));
+    }
+    to.finish()
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Receipt>> {
-    let stored: Vec<StoredReceipt> = Reader::<Stored>::new(bytes)
-        .version(VERSION)
-        .ok()?
-        .last()
-        .ok()?;
+    let from = Reader::<Stored>::new(bytes.get(1..)?);
+    let (stored, nodes): (Vec<StoredReceipt>, Vec<Vec<NodeId>>) = match *bytes.first()? {
+        VERSION_WITHOUT_NODES => (from.last().ok()?, Vec::new()),
+        VERSION => from.last().ok()?,
+        _ => return None,
+    };
+    let mut nodes = nodes.into_iter();
     let receipts = stored.into_iter().map(|it| Receipt {
         mode: Mode::Leader,
         partition: it.partition,
         offset: it.offset,
         leader_epoch: it.leader_epoch,
         copies: it.copies,
-        nodes: NodeSet::EMPTY,
+        nodes: nodes.next().into_iter().flatten().collect(),
         timestamp: it.timestamp,
         duplicate: true,
     });
@@ -104,4 +114,28 @@ pub(super) fn digest(request: &Transact) -> [u8; 16] {
         .first_chunk()
         .copied()
         .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn stored_receipts_stay_readable() {
+        test_support::check_golden("receipts", |kind, bytes| {
+            let receipts = super::decode(&bytes).unwrap();
+            let described = receipts.iter().map(|it| {
+                (
+                    it.partition.0,
+                    it.offset.get(),
+                    it.timestamp.as_millis(),
+                    it.leader_epoch.0,
+                    it.copies,
+                    it.nodes.to_vec(),
+                )
+            });
+            (
+                super::encode(&receipts, kind == "with_nodes"),
+                format!("{:?}", Vec::from_iter(described)),
+            )
+        });
+    }
 }

@@ -34,6 +34,7 @@ async fn a_repeat_gets_the_first_receipts_and_other_contents_are_refused() {
         (&again["duplicate"], &again["receipts"][2]["offset"]),
         (&json!(true), &json!(1))
     );
+    assert_eq!(again["receipts"][2]["nodes"], json!([0]));
     assert_error(
         &transact(&node, json!({"id": "1", "messages": output("x")})).await,
         409,
