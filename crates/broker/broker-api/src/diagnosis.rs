@@ -96,6 +96,7 @@ impl GroupCommit {
             end: None,
             lag: None,
             reason: None,
+            is_held: false,
         }
     }
 

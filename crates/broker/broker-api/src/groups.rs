@@ -165,4 +165,6 @@ pub struct GroupCommit {
     pub lag: Option<u64>,
     /// The reason why `end` is unknown.
     pub reason: Option<String>,
+    /// True if the group's next record lies in or behind an open transaction.
+    pub is_held: bool,
 }

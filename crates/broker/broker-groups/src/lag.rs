@@ -184,6 +184,8 @@ impl Groups {
                         .extent
                         .end
                         .min(self.topics.read_limit(&link.topic, index));
+                    let is_next = |held| lag + log.records(from..held) == 0;
+                    position.is_held |= log.held_from().is_some_and(is_next);
                     (end, lag) = (end.max(Some(until)), lag + log.records(from..until));
                 }
                 Some(Err(why)) => {

@@ -29,6 +29,7 @@ fn position(topic: &str, partition: u32) -> GroupCommit {
         end: Offset::new(10),
         lag: Some(3),
         reason: None,
+        is_held: false,
     }
 }
 

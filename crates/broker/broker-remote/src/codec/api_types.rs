@@ -80,7 +80,7 @@ coded! { Rpc:
     // The node that serves the client fills in the skipped fields.
     struct Polled { records, gaps, cursor; unavailable: Vec::new() }
     struct GroupMember { member_id, consumer, partitions; client: None, heard: None, is_shared: false }
-    struct GroupCommit { topic, partition, offset, lag; end: None, reason: None }
+    struct GroupCommit { topic, partition, offset, lag; end: None, reason: None, is_held: false }
 }
 
 /// The states of a group, indexed by their tags.

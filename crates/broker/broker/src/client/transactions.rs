@@ -249,13 +249,14 @@ impl Client {
         })
     }
 
-    /// Adds a finding to each report whose lag waits behind a transaction.
+    /// Adds a finding to each report whose next record waits for a transaction.
     pub(in crate::client) async fn diagnose_transactions(&self, reports: &mut [GroupReport]) {
-        let Some(services) = self
-            .authorize_login()
-            .ok()
-            .filter(|_| reports.iter().any(|it| it.group.lagging().next().is_some()))
-        else {
+        let Some(services) = self.authorize_login().ok().filter(|_| {
+            reports
+                .iter()
+                .flat_map(|it| it.group.lagging())
+                .any(|it| it.is_held)
+        }) else {
             return;
         };
         let (list, now) = (services.transactions.unfinished().await, self.now());
@@ -281,7 +282,12 @@ impl Client {
                     *holders.get(&(&it.topic, it.partition))?,
                 ))
             };
-            let Some((topic, index, transaction)) = report.group.lagging().find_map(holder) else {
+            let Some((topic, index, transaction)) = report
+                .group
+                .lagging()
+                .filter(|it| it.is_held)
+                .find_map(holder)
+            else {
                 continue;
             };
             let name = match self.may(Describe, resource(&transaction.id)) {

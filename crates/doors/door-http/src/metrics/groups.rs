@@ -127,6 +127,7 @@ mod tests {
 
     fn group(name: &str, lags: impl Iterator<Item = (u32, u64)>) -> GroupDescription {
         let commits = lags.map(|(partition, lag)| GroupCommit {
+            is_held: false,
             topic: "t".parse().unwrap(),
             partition: PartitionIndex(partition),
             offset: Offset::ZERO,
