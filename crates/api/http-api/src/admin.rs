@@ -242,8 +242,11 @@ pub struct PreviewAnswer {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct EmptiedAnswer {
     pub topic: String,
-    /// The number of records that the topic had just before.
+    /// The number of deleted records.
     pub records: u64,
+    /// The number of records that stay, from the oldest open transaction of each partition on. Omitted if none do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept: Option<u64>,
 }
 
 /// Deserializes a present field as `Some`, so that `null` can be told apart from an omitted field.

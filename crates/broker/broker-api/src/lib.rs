@@ -73,7 +73,7 @@ pub use self::share::ReadAllowance;
 pub use self::share_groups::*;
 pub use self::stats::*;
 pub use self::timestamps::*;
-pub use self::totals::{Predecessor, Totals};
+pub use self::totals::{Emptied, Predecessor, Totals};
 pub use self::transactions::*;
 use crate::error::{InvalidSetting, PublishError, TopicError};
 

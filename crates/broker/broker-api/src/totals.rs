@@ -24,6 +24,14 @@ pub struct Totals {
     pub bytes: u64,
 }
 
+/// The numbers of records that emptying a topic has found.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Emptied {
+    pub deleted: u64,
+    /// The records from the oldest open transaction of each partition on.
+    pub kept: u64,
+}
+
 impl Predecessor {
     pub fn totals(&self) -> Totals {
         sum(self.partitions.iter())

@@ -23,7 +23,14 @@ pub struct Unreadable {
     pub partition: PartitionId,
     /// The first offset that is missing.
     pub from: Offset,
-    pub why: String,
+    pub cause: Omission,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Omission {
+    Failed(String),
+    /// Only the messages of that transaction are missing.
+    OpenTransaction,
 }
 
 /// The identity of a batch of an idempotent producer.
@@ -128,8 +135,11 @@ impl PartitionScan<'_> {
             };
             table.settle(bounds.end);
             for open in table.open() {
-                let why = "a transaction was still open, so its records are left out";
-                self.record_unreadable(open.first, why.to_owned());
+                self.unreadable.push(Unreadable {
+                    partition: self.id,
+                    from: open.first,
+                    cause: Omission::OpenTransaction,
+                });
             }
             self.transactions = Some(table);
         }
@@ -185,7 +195,7 @@ impl PartitionScan<'_> {
         self.unreadable.push(Unreadable {
             partition: self.id,
             from,
-            why,
+            cause: Omission::Failed(why),
         });
     }
 }

@@ -29,7 +29,7 @@ pub use broker_groups::reread_progress;
 pub use broker_nodes::directory::{NodeNames, NodeSyntax, with_node_names};
 pub use broker_partitions::standalone::StandaloneCluster;
 pub use broker_partitions::storage_identity::bind;
-pub use broker_partitions::stored::{StoredTopic, Unreadable, stored_topics};
+pub use broker_partitions::stored::{Omission, StoredTopic, Unreadable, stored_topics};
 pub use broker_publish::check::check_records;
 pub use broker_schedule::entry::reread_scheduled;
 pub use catalog::{Encryption, NodeState};

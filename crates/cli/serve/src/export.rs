@@ -153,12 +153,18 @@ fn read(
             false => take(delivered),
         })?;
         for missing in unreadable {
+            let (index, from) = (missing.partition.index, missing.from);
+            let what = match missing.cause {
+                broker::Omission::Failed(why) => {
+                    format!("messages from offset {from} on cannot be read: {why}")
+                }
+                broker::Omission::OpenTransaction => format!(
+                    "the transaction that began at offset {from} was still open, so its own messages are left out"
+                ),
+            };
             note(&format!(
-                "hark: {}, partition {}: messages from offset {} on cannot be read: {}",
-                topic.name(),
-                missing.partition.index,
-                missing.from,
-                missing.why
+                "hark: {}, partition {index}: {what}",
+                topic.name()
             ));
         }
     }

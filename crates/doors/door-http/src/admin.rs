@@ -123,10 +123,11 @@ pub(crate) async fn empty(door: Door, Topic(topic): Topic, _: NoQuery, request: 
     refuse_body(&door, request)
         .await
         .map_err(|_| HttpError::invalid_request(why))?;
-    let records = door.client().empty_topic(&topic).await?;
+    let emptied = door.client().empty_topic(&topic).await?;
     reply::ok(&EmptiedAnswer {
         topic: topic.to_string(),
-        records,
+        records: emptied.deleted,
+        kept: Some(emptied.kept).filter(|it| *it > 0),
     })
 }
 

@@ -94,7 +94,10 @@ impl Admin {
     }
 
     /// Returns the partitions with their offset ranges, using one request per leader.
-    async fn describe_partitions(&self, topic: &Arc<Topic>) -> Vec<PartitionDescription> {
+    pub(super) async fn describe_partitions(
+        &self,
+        topic: &Arc<Topic>,
+    ) -> Vec<PartitionDescription> {
         if let Some(topic) = topic.as_gossip() {
             return self.describe_logs(&topic).await;
         }

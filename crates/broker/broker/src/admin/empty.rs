@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, TopicError};
-use broker_api::{Start, map_of};
+use broker_api::{Emptied, Start, map_of};
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_CONSUMPTION;
 use broker_topics::chain::Chain;
@@ -19,20 +19,25 @@ use super::logs::TRIMMED_AT_ONCE;
 use super::{Admin, rpc};
 
 impl Admin {
-    pub(crate) async fn empty(&self, name: &TopicName) -> Result<(), FetchError> {
+    pub(crate) async fn empty(&self, name: &TopicName) -> Result<Emptied, FetchError> {
         self.topics.refresh().await?;
         let chain = self.topics.chain(&self.topics.topic(name)?);
         // All ends are known before the first deletion, so that an unavailable partition deletes nothing.
         let (mut led, mut logs) = (Vec::new(), BTreeMap::new());
+        let mut emptied = Emptied::default();
         for link in chain.links() {
-            match link.needs_leaders() {
-                true => led.extend(
-                    self.led_ends(&chain, link)
-                        .await?
-                        .into_iter()
-                        .map(|end| (link, end)),
-                ),
-                false => raise(&mut logs, self.origin_ends(&chain, link).await),
+            if link.needs_leaders() {
+                let ends = self.led_ends(&chain, link).await?;
+                self.count_led(link, &ends, &mut emptied).await;
+                led.extend(ends.into_iter().map(|end| (link, end)));
+            } else {
+                emptied.deleted += self
+                    .describe_partitions(link)
+                    .await
+                    .iter()
+                    .filter_map(|it| it.records())
+                    .sum::<u64>();
+                raise(&mut logs, self.origin_ends(&chain, link).await);
             }
         }
         if !logs.is_empty() {
@@ -49,7 +54,7 @@ impl Admin {
                 .try_for_each(|it| it.map(drop))?;
         }
         self.trim_everywhere(chain.current().id).await;
-        Ok(())
+        Ok(emptied)
     }
 
     /// Makes the nodes that respond apply a deletion now. The others do when they learn of it.
@@ -70,6 +75,24 @@ impl Admin {
         self.read
             .all_positions(link, &indexes, &Start::Latest)
             .await
+    }
+
+    /// Counts the records before and after `ends`, which stop at open transactions.
+    async fn count_led(
+        &self,
+        link: &Topic,
+        ends: &[(PartitionIndex, Offset)],
+        emptied: &mut Emptied,
+    ) {
+        let logs = self.read.exact_extents(link, ends.to_vec()).await;
+        for (index, end) in ends {
+            if let Some(Ok(log)) = logs.get(index) {
+                emptied.deleted += log.records(Offset::ZERO..*end);
+                emptied.kept += log
+                    .held_from()
+                    .map_or(0, |_| log.records(*end..log.extent.end));
+            }
+        }
     }
 
     /// Returns the highest end of each origin log that a reachable node has.

@@ -3,8 +3,9 @@
 use broker_access::Right;
 use broker_api::error::{FetchError, InvalidSetting, TopicError};
 use broker_api::{
-    Deletion, LoginMode, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges,
-    TopicChanges, TopicDescription, TopicKind, TopicProgress, TopicSettings, check_settings,
+    Deletion, Emptied, LoginMode, NewTopic, PartitionDescription, Reconfiguration,
+    ReplicationChanges, TopicChanges, TopicDescription, TopicKind, TopicProgress, TopicSettings,
+    check_settings,
 };
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, NodeId, Offset, PartitionIndex, TopicName};
@@ -142,25 +143,11 @@ impl<'a> Client {
         )
     }
 
-    /// Deletes all records of a topic. Its settings, offsets and groups stay. Returns the number of records that it had.
-    pub fn empty_topic(&'a self, name: &'a TopicName) -> Call<'a, u64, FetchError> {
+    /// Deletes all records of a topic. Its settings, offsets and groups stay.
+    pub fn empty_topic(&'a self, name: &'a TopicName) -> Call<'a, Emptied, FetchError> {
         Box::pin(async move {
             let services = self.authorize_confirmed(Delete, Topic(name)).await?;
-            let count = async || {
-                Ok::<_, FetchError>(services.admin.topic_detailed(name).await?.totals().records)
-            };
-            let records = count().await?;
-            services.admin.empty(name).await?;
-            // The records from the oldest open transaction on stay.
-            let open = services.transactions.unfinished().await.transactions;
-            match open
-                .iter()
-                .flat_map(|it| &it.partitions)
-                .any(|(topic, _)| topic == name)
-            {
-                true => Ok(records.saturating_sub(count().await?)),
-                false => Ok(records),
-            }
+            services.admin.empty(name).await
         })
     }
 

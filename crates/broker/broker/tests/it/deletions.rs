@@ -45,7 +45,7 @@ async fn a_topic_is_emptied_on_all_nodes_whatever_modes_it_has_had() {
         nodes[1].send(&name, &["b"]).await;
         until_stored(&nodes[2].broker, &name, &["a", "b"]).await;
 
-        assert_eq!(nodes[2].empty_topic(&name).await.unwrap(), 2);
+        assert_eq!(nodes[2].empty_topic(&name).await.unwrap().deleted, 2);
         nodes[1].send(&name, &["c"]).await;
         for node in &nodes {
             until_stored(&node.broker, &name, &["c"]).await;

@@ -31,8 +31,17 @@ pub(super) async fn empty(args: &DeleteArgs, context: &mut Context) -> Outcome {
     confirm(args, &context.program, &empty_command(args.name.as_str()))?;
     let path = ["admin", "topics", args.name.as_str(), "empty"];
     let answer: EmptiedAnswer = context.client.call(&Request::post(&path)).await?;
+    let kept = answer
+        .kept
+        .map(|it| {
+            format!(
+                "; kept {} in and behind open transactions (see `hark transaction list`)",
+                counted(it, "record")
+            )
+        })
+        .unwrap_or_default();
     let line = format!(
-        "deleted {} of {}",
+        "deleted {} of {}{kept}",
         counted(answer.records, "record"),
         answer.topic
     );

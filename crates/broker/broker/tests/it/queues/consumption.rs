@@ -126,7 +126,7 @@ async fn the_policy_holds_across_changes_of_mode() {
         ack(broker, &job).await;
     }
     keeps(&nodes, &[]).await;
-    assert_eq!(broker.empty_topic(&name).await.unwrap(), 0);
+    assert_eq!(broker.empty_topic(&name).await.unwrap().deleted, 0);
 }
 
 #[tokio::test(start_paused = true)]
