@@ -251,9 +251,14 @@ impl Positions {
 }
 
 impl Polled {
-    /// Returns the position before the response's records and gaps.
+    /// Returns the position before the records and gaps of a group's response, in which each partition's records are adjacent.
     pub fn start(&self) -> Cursor {
-        let records = self.records.iter().map(|it| (it.partition, it.offset));
+        let mut rest = self.records.as_slice();
+        let records = std::iter::from_fn(|| {
+            let first = rest.first()?;
+            rest = rest.get(rest.partition_point(|it| it.partition == first.partition)..)?;
+            Some((first.partition, first.offset))
+        });
         let gaps = self.gaps.iter().map(|it| (it.partition, it.from));
         self.cursor.clone().before(records.chain(gaps))
     }

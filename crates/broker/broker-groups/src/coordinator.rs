@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker_api::error::QueueError;
 use broker_partitions::node::Node;
@@ -31,6 +32,8 @@ use crate::message::GroupRequest;
 #[derive(Debug)]
 pub struct Coordinator {
     pub(super) machine: Mutex<Machine>,
+    /// False while no transaction has staged a commit here, so that polls need not lock the machine to find out.
+    pub(super) may_have_staged: AtomicBool,
     pub(super) queues: QueueTable,
     pub(super) slots: ConsumerSlots,
     /// The records that consumers have received and not committed.
@@ -95,7 +98,9 @@ impl Coordinator {
     ) -> Self {
         usage.set(coordinator.group_count(), coordinator.bytes());
         let (writes, written) = mpsc::unbounded_channel();
+        let may_have_staged = coordinator.transactions().next().is_some().into();
         Self {
+            may_have_staged,
             machine: Mutex::new(Machine {
                 coordinator,
                 answers: BTreeMap::new(),
@@ -235,6 +240,9 @@ impl Coordinator {
         if creates.is_some_and(|group| self.queues.get(group).is_some()) {
             let _ = answer.send(Err(groups::Error::InconsistentProtocol));
             return receiver;
+        }
+        if matches!(request, Request::Stage(..)) {
+            self.may_have_staged.store(true, Ordering::SeqCst);
         }
         let is_new = creates.is_some_and(|group| !machine.coordinator.has_group(group));
         let totals = is_new.then(|| Arc::clone(&machine.usage.node));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError, Outage, QueueError};
@@ -43,6 +44,10 @@ impl Groups {
                     .flat_map(|it| it.transactions()),
             );
             let machine = coordinator.machine.lock();
+            let is_idle = machine.in_flight == 0 && machine.held.is_none();
+            if is_idle && machine.coordinator.transactions().next().is_none() {
+                coordinator.may_have_staged.store(false, Ordering::SeqCst);
+            }
             all.extend(
                 machine
                     .coordinator
@@ -235,7 +240,10 @@ impl Groups {
 impl Coordinator {
     /// Returns the partitions whose commit an open transaction may change.
     pub(crate) fn unstable_partitions(&self, group: &GroupName) -> BTreeSet<PartitionId> {
-        self.machine.lock().coordinator.unstable_partitions(group)
+        match self.may_have_staged.load(Ordering::SeqCst) {
+            true => self.machine.lock().coordinator.unstable_partitions(group),
+            false => BTreeSet::new(),
+        }
     }
 }
 

@@ -259,7 +259,10 @@ fn next_response(
 /// Returns the position before the records of a response. `None` if it has none, or is about several topics.
 fn start_of(response: &SubscribeResponse) -> Option<String> {
     response.records.first().filter(|it| it.topic.is_empty())?;
-    let firsts = response.records.iter().map(|it| (it.partition, it.offset));
+    let runs = response.records.chunk_by(|a, b| a.partition == b.partition);
+    let firsts = runs
+        .filter_map(<[_]>::first)
+        .map(|it| (it.partition, it.offset));
     let firsts = firsts.filter_map(|(index, at)| Some((PartitionIndex(index), Offset::new(at)?)));
     Some(
         door::parse_cursor(&response.cursor)
