@@ -242,7 +242,7 @@ impl Groups {
             Box::pin(self.commit_positions(coordinator, slot, attempt.membership, positions))
                 .await?;
         } else if let Some(unread) = unread.filter(|_| will_commit && polled.records.is_empty()) {
-            let positions = passed_without_messages(attempt, &unread, &polled);
+            let positions = Box::pin(self.passed_without_messages(attempt, &unread, &polled)).await;
             Box::pin(self.commit_positions(coordinator, slot, attempt.membership, positions))
                 .await?;
         }
@@ -254,6 +254,36 @@ impl Groups {
         }
         Ok(Some(polled))
     }
+
+    /// Returns the positions of an empty response before which no message remains after the group's commits. A member need
+    /// not commit an empty response, but the group reads a successor only once its commits are at the end.
+    async fn passed_without_messages(
+        &self,
+        attempt: &PollAttempt<'_>,
+        from: &[(PartitionIndex, Offset)],
+        polled: &Polled,
+    ) -> Vec<(PartitionId, Offset)> {
+        let (topic, granted) = (attempt.topic, &attempt.grant.partitions);
+        let commits = attempt
+            .coordinator
+            .commits(&attempt.slot.group, Some(granted.clone()));
+        let mut passed = Vec::new();
+        for (id, to) in positions_of(topic, &polled.cursor) {
+            let commit = commits.get(&id).copied();
+            // A member that reads ahead may have begun after messages that it has not finished.
+            let has_read_all = commit.map_or_else(
+                || attempt.claim.after.is_none(),
+                |at| from.contains(&(id.index, at)),
+            );
+            if commit < Some(to)
+                && granted.contains(&id)
+                && (has_read_all || self.continues(topic, id, commit, to).await == Ok(true))
+            {
+                passed.push((id, to));
+            }
+        }
+        passed
+    }
 }
 
 impl PollAttempt<'_> {
@@ -261,23 +291,6 @@ impl PollAttempt<'_> {
     fn is_withheld(&self) -> bool {
         self.grant.partitions.len() < self.claim.assigned.len() || self.grant.max_records == 0
     }
-}
-
-/// Returns the positions that an empty response has moved from their commits, past markers, aborted and deleted batches. A
-/// member need not commit an empty response, but the group reads a successor only once its commits are at the end.
-fn passed_without_messages(
-    attempt: &PollAttempt<'_>,
-    from: &[(PartitionIndex, Offset)],
-    polled: &Polled,
-) -> Vec<(PartitionId, Offset)> {
-    let (topic, granted) = (attempt.topic, Some(attempt.grant.partitions.clone()));
-    let commits = attempt.coordinator.commits(&attempt.slot.group, granted);
-    let mut positions = positions_of(topic, &polled.cursor);
-    positions.retain(|(id, to)| match commits.get(id) {
-        Some(at) => at < to && from.contains(&(id.index, *at)),
-        None => attempt.claim.after.is_none(),
-    });
-    positions
 }
 
 /// Returns the empty response for a group that is still rebalancing. A member that reads ahead keeps its cursor.

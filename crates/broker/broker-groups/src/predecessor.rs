@@ -100,10 +100,7 @@ impl Groups {
         let partitions = self.topics.succession(topic).map_or(0, |it| it.partitions);
         let positions = (0..partitions).map(PartitionIndex).map(|index| {
             let at = commits.get(&topic.partition_id(index));
-            (
-                index,
-                at.copied().unwrap_or_else(|| topic.first_offset(index)),
-            )
+            (index, at.copied().unwrap_or_default())
         });
         let positions = Vec::from_iter(positions);
         self.topics.next_after(topic, &positions).is_some()

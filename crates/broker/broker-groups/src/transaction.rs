@@ -148,7 +148,7 @@ impl Groups {
     }
 
     /// Returns true if a group at `stored` has finished exactly the messages before `from`.
-    async fn continues(
+    pub(crate) async fn continues(
         &self,
         topic: &Arc<Topic>,
         id: PartitionId,
