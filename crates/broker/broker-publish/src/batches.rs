@@ -15,9 +15,9 @@ use super::check::CheckedPublish;
 pub(super) type PartitionBatch = (PartitionIndex, Batch);
 
 pub(super) struct Entry {
-    batch: usize,
+    pub(super) batch: usize,
     index: u32,
-    timestamp: Timestamp,
+    pub(super) timestamp: Timestamp,
 }
 
 impl Entry {
@@ -53,14 +53,25 @@ pub(super) fn build(
     publish: &Publish,
     now: Timestamp,
 ) -> Result<(Vec<PartitionBatch>, Vec<Entry>), PublishError> {
+    let records = publish.records.iter().map(|it| (publish.partition, it));
+    pack(checked, records, now, |record| id_of(record).is_some())
+}
+
+/// Packs records, each with the partition that it asks for. Those for which `is_deduplicated` get batches of their own.
+pub(super) fn pack<'a>(
+    checked: &CheckedPublish<'_>,
+    records: impl ExactSizeIterator<Item = (Option<PartitionIndex>, &'a Record)>,
+    now: Timestamp,
+    is_deduplicated: impl Fn(&Record) -> bool,
+) -> Result<(Vec<PartitionBatch>, Vec<Entry>), PublishError> {
     let (max, mut spread) = (checked.topic.max_message_bytes(), checked.topic.spread());
-    let mut entries = Vec::with_capacity(publish.records.len());
+    let mut entries = Vec::with_capacity(records.len());
     let (mut open, mut full, mut alone) = (BTreeMap::new(), Vec::new(), Vec::new());
-    for record in &publish.records {
-        let partition = checked.choose(publish.partition, record, &mut spread)?;
+    for (requested, record) in records {
+        let partition = checked.choose(requested, record, &mut spread)?;
         let (size, number) = (size_at_most(record), open.len() + full.len() + alone.len());
         let timestamp = record.timestamp.unwrap_or(now);
-        if id_of(record).is_some() {
+        if is_deduplicated(record) {
             // Close the partition's open batch, so that later records cannot overtake this one.
             full.extend(open.remove(&partition).map(|it| (partition, it)));
             alone.push((number, partition, with_id(record, now, max)?));

@@ -108,14 +108,11 @@ impl PublishService {
 ///
 /// Sequence numbers count per partition of the chain. Where several share a log, each gets a producer id of its own.
 fn place(link: &Topic, partition: PartitionIndex, batch: &Batch) -> (PartitionIndex, Batch) {
-    let index = match link.needs_leaders() {
-        true if partition.0 < link.partition_count() => return (partition, batch.clone()),
-        true => PartitionIndex(partition.0 % link.partition_count().max(1)),
-        false => PartitionIndex(0),
-    };
+    let (index, is_own) = log_of(link, partition);
     let batch = match batch.header().transactional_producer() {
+        _ if is_own => batch.clone(),
         Some(producer) => {
-            let id = derived_transactional_id(link, partition, producer.id);
+            let id = stored_transactional_id(link, partition, producer.id);
             batch.clone().produced_by(Producer { id, ..producer })
         }
         None => with_derived_producer(link.partition_id(partition), batch.clone()),
@@ -123,29 +120,40 @@ fn place(link: &Topic, partition: PartitionIndex, batch: &Batch) -> (PartitionIn
     (index, batch)
 }
 
-/// Returns the log that takes a transaction's batches for a partition of the chain. A gossip topic has none.
+/// Returns the log in which [`place`] puts a transaction's batches. A gossip topic has none.
 pub fn participant(
     link: &Topic,
     partition: PartitionIndex,
     producer: ProducerId,
 ) -> Option<Participant> {
-    let index = PartitionIndex(partition.0 % link.partition_count().max(1));
     link.needs_leaders().then(|| Participant {
-        target: Target::Log(link.partition_id(index)),
-        producer: match index == partition {
-            true => producer,
-            false => derived_transactional_id(link, partition, producer),
-        },
+        target: Target::Log(link.partition_id(log_of(link, partition).0)),
+        producer: stored_transactional_id(link, partition, producer),
     })
 }
 
-fn derived_transactional_id(
+/// Returns the partition of `link` for a partition of the chain, and whether that is its own.
+fn log_of(link: &Topic, partition: PartitionIndex) -> (PartitionIndex, bool) {
+    match link.needs_leaders() {
+        true if partition.0 < link.partition_count() => (partition, true),
+        true => (
+            PartitionIndex(partition.0 % link.partition_count().max(1)),
+            false,
+        ),
+        false => (PartitionIndex(0), false),
+    }
+}
+
+fn stored_transactional_id(
     link: &Topic,
     partition: PartitionIndex,
     producer: ProducerId,
 ) -> ProducerId {
-    routed_like(
-        derived_id(link.partition_id(partition), producer),
-        coordinator_of(producer),
-    )
+    match log_of(link, partition) {
+        (_, true) => producer,
+        (_, false) => routed_like(
+            derived_id(link.partition_id(partition), producer),
+            coordinator_of(producer),
+        ),
+    }
 }

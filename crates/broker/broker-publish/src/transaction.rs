@@ -6,12 +6,11 @@ use std::sync::Arc;
 use broker_api::Acks;
 use broker_api::error::PublishError;
 use broker_partitions::topic::Topic;
-use model::limits::BATCH_RECORDS_MAX;
 use model::{PartitionIndex, Record, Timestamp};
-use wire::{Batch, BatchBuilder};
+use wire::Batch;
 
 use super::PublishService;
-use super::batches::{size_at_most, unfit};
+use super::batches::pack;
 
 /// A batch, with the caller's number and the timestamp of each of its records.
 pub type NumberedBatch = (Batch, Vec<(usize, Timestamp)>);
@@ -27,29 +26,23 @@ impl PublishService {
             return Err(PublishError::TransactionInGossip((&topic.name).into()));
         }
         let checked = self.check(topic, Acks::All).await?;
-        let (now, max, mut spread) = (self.node.time(), topic.max_message_bytes(), topic.spread());
-        let mut builders = BTreeMap::<_, Vec<(BatchBuilder, Vec<_>)>>::new();
-        for (number, requested, record) in messages {
-            let (size, partition) = (
-                size_at_most(record),
-                checked.choose(requested, record, &mut spread)?,
-            );
-            let batches = builders.entry(partition).or_default();
-            let has_room = |(it, numbers): &(BatchBuilder, Vec<_>)| {
-                numbers.len() < BATCH_RECORDS_MAX && it.size() + size <= max
-            };
-            if !batches.last().is_some_and(has_room) {
-                batches.push((BatchBuilder::with_capacity(now, size, max), Vec::new()));
-            }
-            if let Some((builder, numbers)) = batches.last_mut() {
-                builder.push(record).map_err(|error| unfit(error, max))?;
-                numbers.push((number, record.timestamp.unwrap_or(now)));
+        let records = messages
+            .iter()
+            .map(|(_, requested, record)| (*requested, *record));
+        let (batches, entries) = pack(&checked, records, self.node.time(), |_| false)?;
+        let mut numbers = vec![Vec::new(); batches.len()];
+        for ((number, ..), entry) in messages.iter().zip(entries) {
+            if let Some(numbers) = numbers.get_mut(entry.batch) {
+                numbers.push((*number, entry.timestamp));
             }
         }
-        let build = |(builder, numbers): (BatchBuilder, _)| Some((builder.build()?, numbers));
-        let built = builders
-            .into_iter()
-            .map(|(index, it)| (index, it.into_iter().filter_map(build).collect()));
-        Ok(built.collect())
+        let mut by_partition = BTreeMap::<_, Vec<_>>::new();
+        for ((index, batch), numbers) in batches.into_iter().zip(numbers) {
+            by_partition
+                .entry(index)
+                .or_default()
+                .push((batch, numbers));
+        }
+        Ok(by_partition)
     }
 }
