@@ -7,6 +7,7 @@ use std::marker::PhantomData;
 use model::limits::{
     BATCH_RECORDS_MAX, GROUPS_MAX, PARTITIONS_PER_CLUSTER_MAX, PARTITIONS_PER_TOPIC_MAX,
     PEERS_SOUGHT_MAX, PUBLISHERS_REMEMBERED_MAX, TAKE_RECORDS_MAX, TOPICS_EVER_MAX, TOPICS_MAX,
+    TRANSACTION_MESSAGES_MAX,
 };
 use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -36,7 +37,7 @@ list_fields! {
     Topics, "topics", TOPICS_MAX;
     Leases, "leases", TAKE_RECORDS_MAX;
     Acks, "ack", TAKE_RECORDS_MAX;
-    TransactionMessages, "messages", 10_000;
+    TransactionMessages, "messages", TRANSACTION_MESSAGES_MAX;
     Brokers, "brokers", PEERS_SOUGHT_MAX;
     Partitions, "partition", PARTITIONS_PER_TOPIC_MAX as usize;
 }

@@ -22,13 +22,13 @@ pub const MESSAGE_BYTES_LIMIT_MIN: usize = 128;
 pub const BATCH_DECOMPRESSED_BYTES_MAX: usize = 64 * MIB;
 pub const BATCH_RECORDS_MAX: usize = 1 << 20;
 pub const RECORD_HEADERS_MAX: usize = 1024;
+pub const TRANSACTION_MESSAGES_MAX: usize = 10_000;
 /// Batches remembered per producer and partition to deduplicate retries.
 pub const PRODUCER_BATCHES_REMEMBERED: usize = 5;
 /// Producers remembered per partition. The least recently active producer is evicted first.
 pub const PRODUCERS_PER_PARTITION_MAX: usize = 10_000;
 /// Approximate bytes of batches replayed at startup to rebuild the state of idempotent producers.
 pub const PRODUCER_REPLAY_BYTES_MAX: u64 = 256 << 20;
-/// Producer ids that a node reserves from the catalog at once.
 pub const PRODUCER_IDS_PER_BLOCK: u32 = 1_000;
 pub const PUBLISHERS_PER_TOPIC_MAX: usize = 32;
 /// Maximum publishers that a node tracks across all topics.

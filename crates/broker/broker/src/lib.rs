@@ -39,5 +39,4 @@ pub use rpc::Rpc;
 #[cfg(any(test, feature = "testing"))]
 pub use rpc::reread::reread;
 pub use seglog::{AppendWaits, DiskSpace, Health, WaitStats};
-pub use transactions::limits::REQUEST_MESSAGES_MAX;
 pub use transactions::{Phase as TransactionPhase, TransactionalId};

@@ -1,8 +1,8 @@
 //! The `Transact` method.
 
-use broker::{Transact, TransactInput, TransactMessage};
+use broker::{TransactInput, TransactMessage};
 use bytes::Bytes;
-use door::{Door, parse_cursor};
+use door::{Door, RequestedMessage, parse_cursor};
 use grpc_api::transact_request::Input;
 use grpc_api::{PublishRequest, TransactAck, TransactRequest, TransactResponse};
 
@@ -25,35 +25,25 @@ pub(crate) async fn transact(door: Door, payload: Payload) -> Result<Bytes, Grpc
         .into_iter()
         .map(message)
         .collect::<Result<_, _>>()?;
-    let topics = Vec::from_iter(messages.iter().map(|it| it.topic.clone()));
-    let (id, input) = (request.id, request.input.map(input).transpose()?);
-    let transacted = door
-        .client()
-        .transact(Transact {
-            id,
-            messages,
-            input,
-        })
-        .await?;
-    let receipts = topics.iter().zip(&transacted.receipts);
+    let input = request.input.map(input).transpose()?;
+    let transacted = door.transact(request.id, messages, input).await?;
+    let receipts = transacted.receipts.iter();
     Ok(frames::encode(&TransactResponse {
         receipts: receipts.map(|(topic, it)| receipt(topic, it)).collect(),
         duplicate: transacted.is_repeat,
     }))
 }
 
-fn message(request: PublishRequest) -> Result<TransactMessage, GrpcError> {
+fn message(request: PublishRequest) -> Result<RequestedMessage, GrpcError> {
     let has_options = !request.id.is_empty() || !request.acks.is_empty();
     let message = message_of(request)?;
-    if has_options || message.due.is_some() {
-        return Err(GrpcError::request(
-            "a message in a transaction cannot have an 'id', 'acks' or a delay",
-        ));
-    }
-    Ok(TransactMessage {
-        topic: message.topic,
-        partition: message.partition,
-        record: message.record,
+    Ok(RequestedMessage {
+        has_options: has_options || message.due.is_some(),
+        message: TransactMessage {
+            topic: message.topic,
+            partition: message.partition,
+            record: message.record,
+        },
     })
 }
 

@@ -1,10 +1,9 @@
 //! The routes that run, list and abort transactions.
 
 use broker::{
-    Transact, TransactInput, TransactMessage, TransactionDescription, TransactionPhase,
-    TransactionalId,
+    TransactInput, TransactMessage, TransactionDescription, TransactionPhase, TransactionalId,
 };
-use door::millis;
+use door::{RequestedMessage, millis};
 use http_api::{
     AbortTransaction, PublishRequest, TransactAck, TransactAnswer, TransactCommit, TransactRequest,
     TransactionAnswer, TransactionPartition, TransactionsAnswer,
@@ -29,17 +28,9 @@ pub(crate) async fn transact(
         .into_iter()
         .map(message)
         .collect::<Result<_, _>>()?;
-    let topics = Vec::from_iter(messages.iter().map(|it| it.topic.clone()));
     let (id, input) = (request.id, input(request.commit, request.ack)?);
-    let transacted = door
-        .client()
-        .transact(Transact {
-            id: id.clone(),
-            messages,
-            input,
-        })
-        .await?;
-    let receipts = topics.iter().zip(&transacted.receipts);
+    let transacted = door.transact(id.clone(), messages, input).await?;
+    let receipts = transacted.receipts.iter();
     reply::ok(&TransactAnswer {
         id,
         receipts: receipts.map(|(topic, it)| receipt(topic, it)).collect(),
@@ -74,15 +65,16 @@ pub(crate) async fn abort(
     reply::ok(&request)
 }
 
-fn message(request: PublishRequest) -> Result<TransactMessage, HttpError> {
-    if request.id.is_some() || request.delay_ms.is_some() || request.deliver_at.is_some() {
-        let message = "a message in a transaction cannot have an 'id' or a delay; the transaction's id makes a repeat safe";
-        return Err(HttpError::invalid_request(message));
-    }
-    Ok(TransactMessage {
-        topic: topic_name(&request.topic)?,
-        partition: request.partition.map(PartitionIndex),
-        record: request_record(request)?,
+fn message(request: PublishRequest) -> Result<RequestedMessage, HttpError> {
+    Ok(RequestedMessage {
+        has_options: request.id.is_some()
+            || request.delay_ms.is_some()
+            || request.deliver_at.is_some(),
+        message: TransactMessage {
+            topic: topic_name(&request.topic)?,
+            partition: request.partition.map(PartitionIndex),
+            record: request_record(request)?,
+        },
     })
 }
 

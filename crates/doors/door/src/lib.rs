@@ -11,6 +11,7 @@ mod read_options;
 mod refusal;
 pub mod round;
 mod subscription;
+mod transaction;
 mod visitor;
 
 use std::net::SocketAddr;
@@ -35,6 +36,7 @@ pub use forwarded::{TrustedProxy, forwarded_client};
 pub use read_options::ReadOptions;
 pub use refusal::{Refusal, RefusalDetails};
 pub use subscription::{Delivery, Encoding, MemberSettings, Subscription, memory_cost};
+pub use transaction::{RequestedMessage, TransactionReceipts};
 pub use visitor::IncomingClient;
 
 /// A handle to the node, with the rights of one client. Cheap to clone.

@@ -14,4 +14,3 @@ pub const HOLD_MAX: Duration = Duration::from_secs(1);
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which a repeat of such a request is recognised.
 pub const REQUEST_RETENTION: Duration = Duration::from_secs(5 * 60);
-pub const REQUEST_MESSAGES_MAX: usize = 10_000;

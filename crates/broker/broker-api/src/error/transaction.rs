@@ -3,8 +3,8 @@
 use thiserror::Error;
 use transactions::Error as Refusal;
 
+use model::limits::TRANSACTION_MESSAGES_MAX;
 use transactions::InvalidId;
-use transactions::limits::REQUEST_MESSAGES_MAX;
 
 use super::{Denied, GroupError, Outage, PublishError};
 
@@ -42,8 +42,12 @@ pub enum TransactError {
     InvalidId(#[from] InvalidId),
     #[error("a transaction needs a message, a commit or a lease")]
     Empty,
-    #[error("a transaction has at most {REQUEST_MESSAGES_MAX} messages (the limit is fixed)")]
+    #[error("a transaction has at most {TRANSACTION_MESSAGES_MAX} messages (the limit is fixed)")]
     TooManyMessages,
+    #[error(
+        "a message in a transaction cannot have an 'id', 'acks' or a delay; the transaction's id makes a repeat safe"
+    )]
+    MessageOptions,
     #[error("'from' must precede 'cursor' in the same topic; take both from the group's responses")]
     CursorsOutOfOrder,
     #[error(transparent)]
@@ -58,7 +62,7 @@ pub enum TransactError {
     OutcomeUnknown(Outage),
 }
 codes!(TransactError, Self::Transaction(inner) => inner, Self::Group(inner) => inner {
-    Self::InvalidId(_) | Self::TooManyMessages | Self::CursorsOutOfOrder => InvalidRequest;
+    Self::InvalidId(_) | Self::TooManyMessages | Self::MessageOptions | Self::CursorsOutOfOrder => InvalidRequest;
     Self::Empty => EmptyPublish;
     Self::Aborted(_) => Busy;
     Self::OutcomeUnknown(_) => OutcomeUnknown;

@@ -6,8 +6,8 @@ use broker_api::error::{GroupError, PublishError, TransactError};
 use broker_api::{FailedCopies, Transact, TransactInput, Transacted};
 use groups::GroupName;
 use model::Record;
+use model::limits::TRANSACTION_MESSAGES_MAX;
 use transactions::TransactionalId;
-use transactions::limits::REQUEST_MESSAGES_MAX;
 
 use super::Operation::{Read, Write};
 use super::Resource::{Group, Topic};
@@ -84,7 +84,7 @@ fn check_contents(request: &Transact) -> Result<(), TransactError> {
     };
     match request.messages.len() {
         0 if !has_input => Err(TransactError::Empty),
-        0..=REQUEST_MESSAGES_MAX => Ok(()),
+        0..=TRANSACTION_MESSAGES_MAX => Ok(()),
         _ => Err(TransactError::TooManyMessages),
     }
 }

@@ -1,0 +1,48 @@
+//! Runs the transaction of one request.
+
+use broker::{Receipt, Transact, TransactError, TransactInput, TransactMessage};
+use model::TopicName;
+
+use crate::Door;
+
+/// A message of a transaction, in the form that the doors have for a publish.
+#[derive(Debug)]
+pub struct RequestedMessage {
+    pub message: TransactMessage,
+    /// True if the client gave it an id, a delay or an acknowledgement level.
+    pub has_options: bool,
+}
+
+#[derive(Debug)]
+pub struct TransactionReceipts {
+    /// One for each message, in order.
+    pub receipts: Vec<(TopicName, Receipt)>,
+    pub is_repeat: bool,
+}
+
+impl Door {
+    pub async fn transact(
+        &self,
+        id: String,
+        messages: Vec<RequestedMessage>,
+        input: Option<TransactInput>,
+    ) -> Result<TransactionReceipts, TransactError> {
+        if messages.iter().any(|it| it.has_options) {
+            return Err(TransactError::MessageOptions);
+        }
+        let messages = Vec::from_iter(messages.into_iter().map(|it| it.message));
+        let topics = Vec::from_iter(messages.iter().map(|it| it.topic.clone()));
+        let transacted = self
+            .client()
+            .transact(Transact {
+                id,
+                messages,
+                input,
+            })
+            .await?;
+        Ok(TransactionReceipts {
+            receipts: topics.into_iter().zip(transacted.receipts).collect(),
+            is_repeat: transacted.is_repeat,
+        })
+    }
+}
