@@ -6,9 +6,10 @@
 //! ```
 //!
 //! A backup reads in that order, so that no commit lies beyond its records, and no delayed message slips between the list
-//! and the log. `copies.rs` handles the other kind of restore, from copied data directories.
+//! and the log. `cut.rs` keeps transactions whole. `copies.rs` handles the other kind of restore, from copied data directories.
 
 mod copies;
+mod cut;
 mod fill;
 mod read;
 mod restore;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 use archive::{ClusterSummary, Request, Response};
 use broker_access::Permit;
+use broker_api::Isolation;
 use broker_api::error::{BackupError, FetchError, Outage, TopicError};
 use broker_groups::Groups;
 use broker_partitions::node::Node;
@@ -26,6 +28,7 @@ use broker_remote::Remote;
 use broker_replication::Replication;
 use broker_schedule::Scheduler;
 use broker_topics::Topics;
+use broker_transactions::Transactions;
 use model::{PartitionId, PartitionIndex};
 
 pub use self::copies::DataDirectory;
@@ -38,6 +41,7 @@ pub struct Backups {
     pub replication: Arc<Replication>,
     pub groups: Arc<Groups>,
     pub scheduler: Arc<Scheduler>,
+    pub transactions: Arc<Transactions>,
     pub directory: DataDirectory,
 }
 
@@ -68,7 +72,15 @@ impl Backups {
             Request::ReadDelayed { topic, after } => {
                 self.read_delayed(&topic, after.as_deref()).await
             }
-            Request::DescribeTopic(name) => self.describe_topic(&name).await,
+            Request::DescribeTopic(name) => self.describe_topic(&name, Isolation::Committed).await,
+            Request::DescribePastOpen(name) => {
+                self.describe_topic(&name, Isolation::Uncommitted).await
+            }
+            Request::PauseCommits => self.pause_commits().await,
+            Request::Cut(pause) => self.cut(pause).await,
+            Request::ReadPastOpen(read) => {
+                self.at_leader(read.log, Request::ReadPastOpen(read)).await
+            }
             Request::Read(read) if read.holders.is_empty() => {
                 self.at_leader(read.log, Request::Read(read)).await
             }
@@ -106,7 +118,18 @@ impl Backups {
                 let (groups, has_more) = self.groups.save(partition, after.as_deref()).await?;
                 Ok(Response::Groups { groups, has_more })
             }
-            Request::Read(read) => Ok(Response::Batches(self.read(read, memory).await?)),
+            Request::Read(read) => Ok(Response::Batches(
+                self.read(read, Isolation::Committed, memory).await?,
+            )),
+            Request::ReadPastOpen(read) => {
+                let log = read.log;
+                let page = self.read(read, Isolation::Uncommitted, memory).await?;
+                let superseding_end = self.topics.replica(log).and_then(|it| it.superseding_end());
+                Ok(Response::BatchesPastOpen {
+                    page,
+                    superseding_end,
+                })
+            }
             Request::Append(append) => Ok(Response::Appended(self.append(append).await?)),
             Request::PutGroup(group) => {
                 self.groups

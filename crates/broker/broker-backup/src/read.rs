@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use archive::contents::{Access, DelayedMessage, Log};
 use archive::{BatchPage, Read, Request, Response};
-use broker_api::SCHEDULED_PAGE_MAX;
 use broker_api::error::{BackupError, FetchError, Outage, TopicError};
+use broker_api::{Isolation, SCHEDULED_PAGE_MAX};
+use broker_partitions::log_reader::Visibility;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::read_failed;
@@ -60,7 +61,11 @@ impl Backups {
         })
     }
 
-    pub(crate) async fn describe_topic(&self, name: &TopicName) -> Result<Response, BackupError> {
+    pub(crate) async fn describe_topic(
+        &self,
+        name: &TopicName,
+        isolation: Isolation,
+    ) -> Result<Response, BackupError> {
         self.topics.refresh().await?;
         let mut topic = self.topics.to_saved(&self.topics.topic(name)?);
         let mut unreachable = Vec::new();
@@ -73,7 +78,20 @@ impl Backups {
                 Some(gossip) => {
                     unreachable.extend(self.measure_origin_logs(&gossip, &mut link.logs).await);
                 }
-                None => self.measure_partitions(&open, &mut link.logs).await?,
+                None if isolation == Isolation::Committed => {
+                    self.measure_partitions(&open, &mut link.logs).await?;
+                }
+                None => {
+                    let logs = open
+                        .indexes()
+                        .take(link.logs.len())
+                        .map(|it| open.partition_id(it));
+                    for cut in self.cuts_of(logs.collect()).await? {
+                        if let Some(log) = link.logs.get_mut(cut.log.index.0 as usize) {
+                            (log.start, log.end) = (cut.start, cut.end);
+                        }
+                    }
+                }
             }
         }
         unreachable.sort_unstable();
@@ -123,7 +141,7 @@ impl Backups {
             until_committed(replica, end).await?;
         }
         let bounds = Vec::from_iter(replicas.iter().map(|it| it.start()..it.end()));
-        // Like any reader, a backup ends before the oldest open transaction. Most end soon.
+        // Without a cut, a backup ends before the oldest open transaction. Most end soon.
         let until = Instant::now() + TRANSACTION_WAIT;
         for (replica, bounds) in replicas.iter().zip(&bounds) {
             while replica.stable_end() < bounds.end && Instant::now() < until {
@@ -221,6 +239,7 @@ impl Backups {
     pub(crate) async fn read(
         &self,
         read: Read,
+        isolation: Isolation,
         memory: &mut ResponseMemory,
     ) -> Result<BatchPage, BackupError> {
         let index = read.log.index;
@@ -232,7 +251,7 @@ impl Backups {
         let limit = self.topics.read_limit(&topic, index);
         memory.take(&self.node.budget, PAGE_BYTES).await;
         loop {
-            let (start, end) = (replica.start(), replica.stable_end().min(limit));
+            let (start, end) = (replica.start(), replica.visible_end(isolation).min(limit));
             let (id, from) = (replica.id, read.from.max(start));
             let mut page = BatchPage {
                 start,
@@ -252,7 +271,11 @@ impl Backups {
                 Ok((mut batches, _pin)) => {
                     batches.retain(|it| it.header().base_offset < end);
                     page.next = batches.last().map_or(end, Batch::next_offset);
-                    batches.retain(|it| replica.delivers(&it.header()));
+                    // Below the last stable offset, every transaction that is not aborted is committed.
+                    batches.retain(|it| {
+                        Visibility::Published.includes(&it.header())
+                            && !replica.is_aborted(&it.header())
+                    });
                     page.batches = visible(&topic, &read, batches);
                 }
                 Err(ReadError::Damaged { at, .. }) if self.replication.repair(id, at).await => {

@@ -1,21 +1,24 @@
-//! The messages of backups between nodes. All need version 16.
+//! The messages of backups between nodes. They need version 16, unless they say otherwise.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use archive::LogCut;
 use broker_api::error::{BackupError, FetchError};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::Rpc;
-use broker_remote::version::VERSION_OF_BACKUPS;
+use broker_remote::version::{VERSION_OF_BACKUPS, VERSION_OF_OUTCOMES};
 use broker_remote::{Reply, RpcError, RpcHandler, RpcRequest, unexpected_response};
 use bytes::Bytes;
-use model::{NodeId, Offset, PartitionIndex, TopicId};
+use model::{NodeId, Offset, PartitionId, PartitionIndex, ProducerId, TopicId};
 
 use crate::Backups;
 
 /// Added to the usual timeout, because a call may wait for a commit, a repair, or a coordinator that is loading.
 const WAIT_MAX: Duration = Duration::from_secs(20);
+
+type OpenTransactions = Vec<(ProducerId, Offset)>;
 
 #[derive(Debug)]
 pub enum Request {
@@ -28,6 +31,8 @@ pub enum Request {
     },
     /// Asks whether the receiver's data directory is known to hold the cluster's present history.
     IsCurrent,
+    /// Like `Bounds`, past open transactions, which it lists. Supported from version 19 on.
+    Cuts(Vec<PartitionId>),
 }
 
 #[derive(Debug)]
@@ -37,11 +42,13 @@ pub enum Response {
     Bounds(Vec<(Offset, Offset)>),
     IsCurrent(bool),
     Failed(BackupError),
+    /// The start, the end and the open transactions of each log.
+    Cuts(Vec<((Offset, Offset), OpenTransactions)>),
 }
 
 wire::coded! { Rpc:
-    enum Request { 151 => Forward(call), 152 => Bounds { topic, partitions }, 153 => IsCurrent }
-    enum Response { 151 => Forwarded(answer), 152 => Bounds(bounds), 153 => IsCurrent(is_current), 154 => Failed(error) }
+    enum Request { 151 => Forward(call), 152 => Bounds { topic, partitions }, 153 => IsCurrent, 194 => Cuts(logs) }
+    enum Response { 151 => Forwarded(answer), 152 => Bounds(bounds), 153 => IsCurrent(is_current), 154 => Failed(error), 194 => Cuts(cuts) }
 }
 
 impl RpcRequest for Request {
@@ -74,6 +81,16 @@ impl RpcHandler for Backups {
                     let bounds = self.led_bounds(topic, &partitions).await;
                     bounds.map(|all| {
                         Response::Bounds(all.into_iter().map(|it| (it.start, it.end)).collect())
+                    })
+                }
+                Request::Cuts(logs) => {
+                    let cuts = self.led_cuts(&logs).await;
+                    cuts.map(|all| {
+                        Response::Cuts(
+                            all.into_iter()
+                                .map(|it| ((it.start, it.end), it.open))
+                                .collect(),
+                        )
                     })
                 }
                 Request::IsCurrent => Ok(Response::IsCurrent(self.is_current())),
@@ -119,6 +136,34 @@ impl Backups {
         {
             Response::Bounds(bounds) if bounds.len() == count => {
                 Ok(bounds.into_iter().map(|(start, end)| start..end).collect())
+            }
+            _ => Err(failed(unexpected_response(node))),
+        }
+    }
+
+    pub(crate) async fn cuts_at(
+        &self,
+        node: NodeId,
+        logs: Vec<PartitionId>,
+    ) -> Result<Vec<LogCut>, BackupError> {
+        if node == self.node.id() {
+            return self.led_cuts(&logs).await;
+        }
+        self.remote
+            .check_announced(node, VERSION_OF_OUTCOMES)
+            .map_err(failed)?;
+        let cut = |(log, ((start, end), open))| LogCut {
+            log,
+            start,
+            end,
+            open,
+        };
+        match self
+            .request(node, Request::Cuts(logs.clone()), WAIT_MAX)
+            .await?
+        {
+            Response::Cuts(cuts) if cuts.len() == logs.len() => {
+                Ok(logs.into_iter().zip(cuts).map(cut).collect())
             }
             _ => Err(failed(unexpected_response(node))),
         }

@@ -22,6 +22,8 @@ use transactions::{
     StateRecord, WriteId,
 };
 
+use crate::pause::Pauses;
+
 #[derive(Debug)]
 pub(crate) struct Coordinator {
     node: Arc<Node>,
@@ -107,13 +109,32 @@ impl Coordinator {
     }
 
     /// Submits a request and waits for the reply. Returns `None` if the coordinator stops first.
-    pub(crate) async fn call(&self, request: Request) -> Option<Result<Reply, Error>> {
-        let (answer, receiver) = oneshot::channel();
-        {
-            let mut machine = self.machine.lock();
-            if self.stopped.initialized() {
-                return None;
+    pub(crate) async fn call(
+        &self,
+        mut request: Request,
+        pauses: &Pauses,
+    ) -> Option<Result<Reply, Error>> {
+        loop {
+            match self.submit(request, pauses) {
+                Ok(receiver) => return receiver.await.ok(),
+                Err(paused) => request = *paused,
             }
+            pauses.wait().await;
+        }
+    }
+
+    /// Returns a commit during a pause. That is checked under the lock, so that the pause sees every commit before it.
+    fn submit(
+        &self,
+        request: Request,
+        pauses: &Pauses,
+    ) -> Result<oneshot::Receiver<Result<Reply, Error>>, Box<Request>> {
+        let (answer, receiver) = oneshot::channel();
+        let mut machine = self.machine.lock();
+        if request.is_commit() && pauses.until().is_some() {
+            return Err(Box::new(request));
+        }
+        if !self.stopped.initialized() {
             let room = Room {
                 new_ids: self.node.budget.transactions.unreserved(),
                 participants: machine.memory.room(),
@@ -131,7 +152,7 @@ impl Coordinator {
                 },
             );
         }
-        receiver.await.ok()
+        Ok(receiver)
     }
 
     pub(crate) fn query<T>(&self, read: impl FnOnce(&transactions::Coordinator) -> T) -> T {

@@ -12,6 +12,7 @@ mod admission;
 mod coordinator;
 mod markers;
 mod orphans;
+mod pause;
 mod query;
 mod route;
 pub mod rpc;
@@ -30,6 +31,7 @@ use broker_topics::Topics;
 use broker_topics::internal::TRANSACTIONS_ID;
 
 use self::coordinator::Coordinator;
+use self::pause::Pauses;
 
 static TRANSACTIONS: StateTopic = StateTopic {
     id: TRANSACTIONS_ID,
@@ -47,6 +49,7 @@ pub struct Transactions {
     publish: Arc<PublishService>,
     groups: Arc<Groups>,
     coordinators: Arc<Host<Coordinator>>,
+    pauses: Pauses,
 }
 
 impl Transactions {
@@ -72,6 +75,7 @@ impl Transactions {
             publish,
             groups,
             coordinators,
+            pauses: Pauses::default(),
         })
     }
 

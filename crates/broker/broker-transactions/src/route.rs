@@ -108,7 +108,7 @@ impl Transactions {
         request: Request,
     ) -> Result<Reply, TransactionError> {
         let coordinator = self.local_coordinator(index).await?;
-        let replied = timeout(REPLY_TIMEOUT, coordinator.call(request)).await;
+        let replied = timeout(REPLY_TIMEOUT, coordinator.call(request, &self.pauses)).await;
         let replied = replied.map_err(|_| unavailable(Outage::FollowersSilent))?;
         let replied = replied.ok_or(unavailable(Outage::TransactionsLoading))?;
         // Clients give up after these, and a deposed coordinator would send them for what its successor has allowed.

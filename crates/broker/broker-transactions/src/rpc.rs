@@ -38,6 +38,11 @@ pub enum Request {
         topic: TopicId,
         partitions: Vec<PartitionEpoch>,
     },
+    /// Begins or ends a pause of the receiver's commits. Supported from version 19 on.
+    Pause {
+        id: u64,
+        is_paused: bool,
+    },
 }
 
 #[derive(Debug)]
@@ -49,6 +54,8 @@ pub enum Response {
     /// True for each log that has its marker. Logs beyond the end of the list have none.
     Marked(Vec<bool>),
     Producers(Vec<(PartitionIndex, Vec<ActiveProducer>)>),
+    /// True if the pause has begun, or has lasted until its end.
+    Paused(bool),
 }
 
 wire::coded! { Rpc:
@@ -59,6 +66,7 @@ wire::coded! { Rpc:
         184 => Admit { topic, partition, producer, transaction },
         185 => Mark(markers),
         186 => Producers { topic, partitions },
+        193 => Pause { id, is_paused },
     }
     enum Response {
         181 => Replied(reply),
@@ -67,6 +75,7 @@ wire::coded! { Rpc:
         184 => Admitted(result),
         185 => Marked(marked),
         186 => Producers(producers),
+        193 => Paused(is_paused),
     }
     struct Markers { coordinator, serial, outcome, logs }
     struct MarkedLog { topic, partition, producer }
@@ -90,7 +99,7 @@ impl RpcRequest for Request {
             Self::Producers { topic, partitions } => {
                 Destination::Leader(*topic, partitions.clone())
             }
-            Self::Unfinished | Self::Mark(_) => Destination::Node,
+            Self::Unfinished | Self::Mark(_) | Self::Pause { .. } => Destination::Node,
         }
     }
 }
@@ -130,6 +139,9 @@ impl RpcHandler for Transactions {
                         .led(partition.index);
                     let replica = replica.ok_or_else(|| Rejection::not_leader(&self.node, None))?;
                     Response::Admitted(self.admit_locally(&replica, producer, &transaction).await)
+                }
+                Request::Pause { id, is_paused } => {
+                    Response::Paused(self.set_paused_locally(id, is_paused).await)
                 }
                 Request::Mark(markers) => Response::Marked(self.write_markers(&markers).await),
                 Request::Producers { topic, partitions } => {

@@ -153,6 +153,7 @@ impl Services {
             replication: replication.clone(),
             groups: groups.clone(),
             scheduler: scheduler.clone(),
+            transactions: transactions.clone(),
             directory: restored.directory,
         });
         let reconciler = Arc::new(Reconciler {

@@ -1,5 +1,6 @@
 //! `hark backup`: brings a directory up to date with a running cluster.
 
+mod cut;
 mod delayed;
 mod groups;
 mod log;
@@ -29,6 +30,7 @@ use terminal::units::Size;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
+use self::cut::Cut;
 use crate::calls::{call, describe_cluster, unexpected};
 use crate::directory::Directory;
 use crate::meter::Meter;
@@ -208,10 +210,11 @@ impl Run {
 
     async fn copy(&self, cluster: ClusterSummary) -> Outcome<Manifest> {
         // Groups come first, so that the records include every commit.
-        let groups = groups::read(&self.client).await?;
+        let (groups, cut) = cut::read_groups(&self.client).await?;
+        let cut = cut.as_ref();
         let access = self.read_access().await?;
         let copies = stream::iter(&cluster.topics).map(|name| async move {
-            let copied = Box::pin(self.copy_topic(name)).await;
+            let copied = Box::pin(self.copy_topic(name, cut)).await;
             self.meter.finish_topic();
             match copied {
                 Ok(topic) => Ok(Some(topic)),
@@ -240,20 +243,25 @@ impl Run {
         }
     }
 
-    async fn copy_topic(&self, name: &TopicName) -> Result<CopiedTopic, Stop> {
+    async fn copy_topic(&self, name: &TopicName, cut: Option<&Cut>) -> Result<CopiedTopic, Stop> {
         // A message that is delivered after this list was read lies before the ends, or is in the list.
         let mut delayed = self.copy_delayed(name).await?;
+        let describe = match cut {
+            Some(_) => Request::DescribePastOpen(name.clone()),
+            None => Request::DescribeTopic(name.clone()),
+        };
         let Response::Topic {
             mut topic,
             at,
             unreachable,
-        } = call(&self.client, &Request::DescribeTopic(name.clone())).await?
+        } = call(&self.client, &describe).await?
         else {
             return Err(unexpected().into());
         };
         self.unreachable.borrow_mut().extend(unreachable);
         self.keep_unlisted(topic.id(), &mut delayed).await?;
-        let copies = stream::iter(log::plans(&topic, at)).map(|plan| Box::pin(self.copy_log(plan)));
+        let copies =
+            stream::iter(log::plans(&topic, at, cut)).map(|plan| Box::pin(self.copy_log(plan)));
         let copies: Vec<_> = copies.buffered(AT_ONCE).try_collect().await?;
         let (logs, extents): (Vec<_>, Vec<_>) = copies.into_iter().unzip();
         for (log, extent) in topic

@@ -6,9 +6,10 @@ use alloc::vec::Vec;
 
 use catalog::ReplicationSettings;
 use model::{
-    ClusterId, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName,
+    ClusterId, NodeId, Offset, PartitionId, PartitionIndex, ProducerId, Timestamp, TopicId,
+    TopicName,
 };
-use wire::Batch;
+use wire::{Batch, BatchHeader};
 
 use crate::contents::{Access, DelayedMessage, SavedGroup, SavedTopic};
 
@@ -28,6 +29,15 @@ pub enum Request {
     /// Describes a topic, with ends that include every record that was acknowledged before the call.
     DescribeTopic(TopicName),
     Read(Read),
+    /// Pauses the commits of all transactions for a few seconds at most. Returns [`Response::Paused`], or [`Response::Done`]
+    /// if the cluster has had no transaction, or has nodes that cannot pause.
+    PauseCommits,
+    /// Notes which transactions are committed, and ends the pause. Returns [`Response::Cut`].
+    Cut(Pause),
+    /// Like `DescribeTopic`, with ends beyond open transactions.
+    DescribePastOpen(TopicName),
+    /// Like `Read` in leader mode, with the batches of open transactions. Returns [`Response::BatchesPastOpen`].
+    ReadPastOpen(Read),
     /// Creates a hidden topic with these links, or resumes the one that `backup` has begun.
     BeginTopic {
         topic: Box<SavedTopic>,
@@ -70,6 +80,15 @@ pub enum Response {
         unreachable: Vec<NodeId>,
     },
     Batches(BatchPage),
+    /// `None` if a coordinator or an earlier commit was too slow.
+    Paused(Option<Pause>),
+    /// `None` if the pause has not lasted.
+    Cut(Option<Vec<LogCut>>),
+    /// In a log that has had a transaction, compaction has removed records only in favour of those before `superseding_end`.
+    BatchesPastOpen {
+        page: BatchPage,
+        superseding_end: Option<Offset>,
+    },
     /// `links` has the new id of each link, and then that of the successor if the topic is in gossip mode.
     Begun {
         links: Vec<TopicId>,
@@ -92,6 +111,24 @@ pub struct ClusterSummary {
     pub restoring: Vec<(TopicName, String)>,
     /// The subset of `topics` that was restored from a backup.
     pub restored: Vec<TopicName>,
+}
+
+/// Identifies a pause of commits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Pause {
+    pub id: u64,
+    /// The sum of the coordinators' leader epochs.
+    pub epochs: u64,
+}
+
+/// The transactions that were committed in a log during a pause.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogCut {
+    pub log: PartitionId,
+    pub start: Offset,
+    pub end: Offset,
+    /// The producer and the first offset of each transaction that had no marker before `end`.
+    pub open: Vec<(ProducerId, Offset)>,
 }
 
 /// Reads the batches of a log from the one that contains `from`.
@@ -129,4 +166,26 @@ pub struct Append {
     pub until: Offset,
     /// The offset before which the log is deleted.
     pub start: Offset,
+}
+
+impl LogCut {
+    /// Returns true if a batch belongs to a transaction that was open during the pause, or began later.
+    pub fn excludes(&self, header: &BatchHeader) -> bool {
+        let at = header.base_offset;
+        let is_open = |id| {
+            self.open
+                .iter()
+                .any(|(producer, first)| *producer == id && *first <= at)
+        };
+        header
+            .transactional_producer()
+            .is_some_and(|it| at >= self.end || is_open(it.id))
+    }
+
+    /// Returns the offset before which nothing is excluded.
+    pub fn stable_end(&self) -> Offset {
+        self.open
+            .iter()
+            .fold(self.end, |end, (_, first)| end.min(*first))
+    }
 }

@@ -17,8 +17,8 @@ use crate::contents::{
     Access, DelayedMessage, GroupState, Link, Log, SavedCommit, SavedGroup, SavedTopic,
 };
 use crate::{
-    Append, BatchPage, Chunk, ClusterSummary, CopiedLog, CopiedTopic, DataFile, Manifest, Progress,
-    Read, Request, Response,
+    Append, BatchPage, Chunk, ClusterSummary, CopiedLog, CopiedTopic, DataFile, LogCut, Manifest,
+    Pause, Progress, Read, Request, Response,
 };
 
 const VERSION: u8 = 1;
@@ -112,6 +112,10 @@ wire::coded! { Archive:
         9 => PutGroup(group),
         10 => PutDelayed { topic, messages },
         11 => Finish { topics, access },
+        12 => PauseCommits,
+        13 => Cut(pause),
+        14 => DescribePastOpen(name),
+        15 => ReadPastOpen(read),
     }
     enum Response {
         0 => Done,
@@ -124,7 +128,12 @@ wire::coded! { Archive:
         7 => Begun { links, replication },
         8 => Appended(end),
         11 => Finished(kept),
+        12 => Paused(pause),
+        13 => Cut(logs),
+        15 => BatchesPastOpen { page, superseding_end },
     }
+    struct Pause { id, epochs }
+    struct LogCut { log, start, end, open }
     struct ClusterSummary { id, time, encrypts, topics, restoring, restored }
     struct Read { log, from, holders, ends }
     struct BatchPage { start, end, batches, next, is_damaged }

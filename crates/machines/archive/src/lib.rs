@@ -12,6 +12,6 @@ mod codec;
 pub mod contents;
 mod manifest;
 
-pub use calls::{Append, BatchPage, ClusterSummary, Read, Request, Response};
+pub use calls::{Append, BatchPage, ClusterSummary, LogCut, Pause, Read, Request, Response};
 pub use codec::{Archive, decode, encode, reread};
 pub use manifest::{Chunk, CopiedLog, CopiedTopic, DataFile, Manifest, Progress};

@@ -105,6 +105,19 @@ pub enum EndProtocol {
 }
 
 impl Request {
+    pub const fn is_commit(&self) -> bool {
+        matches!(
+            self,
+            Self::End(End {
+                outcome: Outcome::Commit,
+                ..
+            }) | Self::Finish {
+                receipts: Some(_),
+                ..
+            }
+        )
+    }
+
     /// Returns `None` for a request about several ids.
     pub const fn id(&self) -> Option<&TransactionalId> {
         match self {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use broker_api::{Isolation, Watermarks};
 use memory::Share;
-use model::Offset;
+use model::{Offset, ProducerId};
 use parking_lot::Mutex;
 use wire::{Batch, BatchHeader};
 
@@ -40,6 +40,8 @@ struct State {
     memory: Share,
     /// Each reader that is between reading batches and filtering them has a clone.
     pins: Arc<()>,
+    /// Compaction has removed no record in favour of one at or after this offset.
+    superseding_end: Offset,
 }
 
 impl Replica {
@@ -47,6 +49,7 @@ impl Replica {
     pub fn track_transactions(&self, table: TransactionTable, mut memory: Share) {
         memory.set(table.bytes());
         let state = State {
+            superseding_end: table.held_from().unwrap_or_else(|| self.synced_end()),
             table,
             admissions: Admissions::default(),
             memory,
@@ -102,6 +105,20 @@ impl Replica {
     /// Returns true if a committed read delivers the records of a batch.
     pub fn delivers(&self, header: &BatchHeader) -> bool {
         Visibility::Published.includes(header) && !self.withholds(header)
+    }
+
+    /// Returns the offset before which the markers are known, and the producer and first offset of each transaction that has
+    /// none there.
+    pub fn undecided_transactions(&self) -> (Offset, Vec<(ProducerId, Offset)>) {
+        let end = self.end();
+        let undecided = self.with_transactions(|State { table, .. }| {
+            let firsts = table.undecided().map(|(producer, it)| (producer, it.first));
+            (
+                table.damage.map_or(table.settled, |it| it.stable_end),
+                firsts.collect(),
+            )
+        });
+        undecided.unwrap_or((end, Vec::new()))
     }
 
     /// Returns the transactions without a marker, by producer.

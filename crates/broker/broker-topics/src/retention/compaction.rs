@@ -121,6 +121,7 @@ impl Retention {
             if end <= state.clean {
                 return Err("the scan of the log made no progress".to_owned());
             }
+            log.supersede_until(end);
             let pass = CompactionPass {
                 topic: Arc::clone(topic),
                 log: Arc::clone(log),

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use archive::contents::{Log, SavedTopic};
-use archive::{BatchPage, Chunk, CopiedLog, Read, Request, Response};
+use archive::{BatchPage, Chunk, CopiedLog, LogCut, Read, Request, Response};
 use model::{Mode, OFFSETS_PER_EPOCH, Offset, PartitionId, PartitionIndex, Timestamp, TopicName};
 use terminal::exit::{Failure, FailureContext as _};
 use terminal::output::note;
-use wire::Batch;
+use wire::{Batch, BatchHeader};
 
+use super::cut::Cut;
 use super::{FILE_BYTES, Run, Stop};
 use crate::calls::{call, unexpected};
 
@@ -29,6 +30,17 @@ pub(super) struct Plan {
     is_compacted: bool,
     /// The ends of all origin logs of a gossip link; `None` in leader mode.
     ends: Option<Arc<[Offset]>>,
+    cut: Option<LogCut>,
+}
+
+/// The copy of one log.
+struct Copying {
+    log: CopiedLog,
+    pending: Pending,
+    /// The offset up to which the log is in files.
+    written: Offset,
+    /// True once a batch was left out for its transaction. The next run continues there, and replaces the later files.
+    is_provisional: bool,
 }
 
 /// The batches that are not in a file yet.
@@ -38,20 +50,22 @@ struct Pending {
     bytes: usize,
 }
 
-pub(super) fn plans(topic: &SavedTopic, at: Timestamp) -> Vec<Plan> {
+pub(super) fn plans(topic: &SavedTopic, at: Timestamp, cut: Option<&Cut>) -> Vec<Plan> {
     let mut plans = Vec::new();
     for link in &topic.links {
         let ends = (link.mode == Mode::Gossip).then(|| link.logs.iter().map(|it| it.end).collect());
-        plans.extend((0..).zip(&link.logs).map(|(index, log)| Plan {
+        let id = |index| PartitionId {
+            topic: link.id,
+            index: PartitionIndex(index),
+        };
+        plans.extend((0..).map(id).zip(&link.logs).map(|(id, log)| Plan {
             topic: topic.name.clone(),
-            id: PartitionId {
-                topic: link.id,
-                index: PartitionIndex(index),
-            },
+            id,
             log: log.clone(),
             at,
             is_compacted: topic.is_compacted,
             ends: ends.clone(),
+            cut: cut.filter(|_| ends.is_none()).map(|it| it.of(id)),
         }));
     }
     plans
@@ -65,20 +79,18 @@ impl Run {
             .acquire()
             .await
             .while_doing("copy a log")?;
-        let mut copied = match self.earlier_copy(&plan).await? {
-            Some(earlier) => earlier,
-            None => plan.nothing_copied(),
-        };
+        let earlier = self.earlier_copy(&plan).await?;
+        let mut copying = Copying::after(earlier.unwrap_or_else(|| plan.nothing_copied()));
         let (mut start, mut end) = (plan.log.start, plan.log.end);
-        let (mut next, mut pending) = (copied.next.max(start), Pending::default());
+        let (mut next, mut superseding) = (copying.written.max(start), Offset::ZERO);
         while next < end {
-            let mut page = self.read(&plan, next).await?;
+            let (mut page, superseding_end) = self.read(&plan, next).await?;
             let overlaps = |it: &Batch| {
-                it.header().base_offset < next.min(pending.end().unwrap_or(copied.next))
+                it.header().base_offset < next.min(copying.pending.end().unwrap_or(copying.written))
             };
             if page.batches.first().is_some_and(overlaps) {
                 // Compaction has joined batches that the backup has in part.
-                (copied, pending, next) = (plan.nothing_copied(), Pending::default(), start);
+                (copying, next) = (Copying::after(plan.nothing_copied()), start);
                 continue;
             }
             if page.next <= next {
@@ -90,45 +102,75 @@ impl Run {
                     "hark: warning: no replica can read offsets {next} to {to} of '{topic}', partition {index}; the backup lacks them"
                 ));
             }
-            // The record that has replaced a compacted one may lie beyond the planned end.
+            // The record that has replaced a compacted one may lie beyond the planned end, and beyond the cut.
             if plan.is_compacted && records_in(&page.batches) < page.next.since(next) {
-                end = end.max(page.end);
+                superseding = superseding.max(superseding_end.unwrap_or_default());
+                end = end.max(superseding_end.unwrap_or(page.end));
             }
             if page.start > next {
                 start = page.start;
             }
             page.batches.retain(|it| it.header().base_offset < end);
-            pending.bytes += page
-                .batches
-                .iter()
-                .map(|it| it.bytes().len())
-                .sum::<usize>();
-            pending.batches.extend(page.batches);
-            next = page.next.min(end).max(pending.end().unwrap_or_default());
-            if pending.bytes >= FILE_BYTES {
-                self.write(&mut copied, std::mem::take(&mut pending), next)
-                    .await?;
+            let is_excluded = |it: &BatchHeader| {
+                it.base_offset >= superseding
+                    && plan.cut.as_ref().is_some_and(|cut| cut.excludes(it))
+            };
+            let read_until = page.batches.last().map(Batch::next_offset);
+            self.add(&mut copying, page.batches, is_excluded).await?;
+            next = page.next.min(end).max(read_until.unwrap_or_default());
+            if copying.pending.bytes >= FILE_BYTES {
+                self.write(&mut copying, next).await?;
             }
         }
-        self.write(&mut copied, pending, next).await?;
-        copied.chunks.retain(|it| it.end > start);
-        let end = copied.next.max(start);
+        self.write(&mut copying, next).await?;
+        if plan
+            .cut
+            .as_ref()
+            .is_some_and(|it| superseding > it.stable_end())
+        {
+            let (topic, index) = (&plan.topic, plan.id.index);
+            note(&format!(
+                "hark: warning: partition {index} of '{topic}' was compacted during the run, so the backup may have a part of a later transaction; run it again"
+            ));
+        }
+        copying.log.chunks.retain(|it| it.end > start);
+        let (end, holders) = (next.max(start), Vec::new());
         Ok((
-            copied,
+            copying.log,
             Log {
                 start,
                 end,
-                holders: Vec::new(),
+                holders,
             },
         ))
+    }
+
+    async fn add(
+        &self,
+        copying: &mut Copying,
+        batches: Vec<Batch>,
+        is_excluded: impl Fn(&BatchHeader) -> bool,
+    ) -> Result<(), Stop> {
+        for batch in batches {
+            let header = batch.header();
+            if !is_excluded(&header) {
+                copying.pending.bytes += header.size;
+                copying.pending.batches.push(batch);
+            } else if !copying.is_provisional {
+                self.write(copying, header.base_offset).await?;
+                copying.is_provisional = true;
+            }
+        }
+        Ok(())
     }
 
     /// Returns what earlier runs have copied, unless it must be copied again. Fails if the cluster has lost some of it.
     async fn earlier_copy(&self, plan: &Plan) -> Result<Option<CopiedLog>, Stop> {
         let changed = self.changed.borrow().get(&plan.id).cloned();
-        let Some(earlier) = changed.or_else(|| self.earlier.get(&plan.id).cloned()) else {
+        let Some(mut earlier) = changed.or_else(|| self.earlier.get(&plan.id).cloned()) else {
             return Ok(None);
         };
+        earlier.chunks.retain(|it| it.end <= earlier.next);
         if !self.is_continued(plan, &earlier).await? {
             return Err(Stop::Failed(Failure::refused(format!(
                 "the cluster has lost records of partition {} that only the backup still has; restore them, use another \
@@ -167,7 +209,7 @@ impl Run {
                 start >= RESTART_OFFSET_MIN && start.is_multiple_of(OFFSETS_PER_EPOCH);
             return Ok(is_origin_log || !has_restarted || plan.log.start <= earlier.next);
         }
-        let page = self.read(plan, base).await?;
+        let (page, _) = self.read(plan, base).await?;
         let there = page
             .batches
             .first()
@@ -178,7 +220,8 @@ impl Run {
         Ok(there.is_some_and(|it| checksum_of(it) == checksum) || is_removed || is_origin_log)
     }
 
-    async fn read(&self, plan: &Plan, from: Offset) -> Result<BatchPage, Stop> {
+    /// Returns a page, and its [`superseding_end`](Response::BatchesPastOpen).
+    async fn read(&self, plan: &Plan, from: Offset) -> Result<(BatchPage, Option<Offset>), Stop> {
         let ends = plan.ends.as_deref().unwrap_or_default().to_vec();
         let read = Read {
             log: plan.id,
@@ -186,24 +229,34 @@ impl Run {
             holders: plan.log.holders.clone(),
             ends,
         };
-        match call(&self.client, &Request::Read(read)).await? {
-            Response::Batches(page) => Ok(page),
+        let request = match plan.cut {
+            Some(_) => Request::ReadPastOpen(read),
+            None => Request::Read(read),
+        };
+        match call(&self.client, &request).await? {
+            Response::Batches(page) => Ok((page, None)),
+            Response::BatchesPastOpen {
+                page,
+                superseding_end,
+            } => Ok((page, superseding_end)),
             _ => Err(unexpected().into()),
         }
     }
 
     /// Adds a file with the pending batches, after which the log continues at `next`.
-    async fn write(
-        &self,
-        copied: &mut CopiedLog,
-        pending: Pending,
-        next: Offset,
-    ) -> Result<(), Stop> {
-        copied.next = next;
-        let (Some(end), Some(last)) = (pending.end(), pending.batches.last()) else {
+    async fn write(&self, copying: &mut Copying, next: Offset) -> Result<(), Stop> {
+        let (copied, pending) = (&mut copying.log, std::mem::take(&mut copying.pending));
+        copying.written = next;
+        if !copying.is_provisional {
+            let last = pending
+                .batches
+                .last()
+                .map(|it| (it.header().base_offset, checksum_of(it)));
+            (copied.next, copied.last) = (next, last.or(copied.last));
+        }
+        let Some(end) = pending.end() else {
             return Ok(());
         };
-        copied.last = Some((last.header().base_offset, checksum_of(last)));
         let records = records_in(&pending.batches);
         let file = self
             .directory
@@ -224,6 +277,17 @@ impl Plan {
             next: Offset::ZERO,
             last: None,
             chunks: Vec::new(),
+        }
+    }
+}
+
+impl Copying {
+    fn after(log: CopiedLog) -> Self {
+        Self {
+            written: log.next,
+            log,
+            pending: Pending::default(),
+            is_provisional: false,
         }
     }
 }

@@ -38,6 +38,19 @@ impl Replica {
         Some(self.transactions.get()?.rewrites.lock().await)
     }
 
+    /// Records that compaction is about to remove records in favour of those before `end`.
+    pub fn supersede_until(&self, end: Offset) {
+        self.with_transactions(|it| it.superseding_end = it.superseding_end.max(end));
+    }
+
+    /// Returns the offset before which records may have replaced older ones, or `None` if the log has had no transaction.
+    pub fn superseding_end(&self) -> Option<Offset> {
+        Some(
+            self.with_transactions(|it| it.superseding_end)?
+                .min(self.stable_end()),
+        )
+    }
+
     /// Forgets the aborted ranges before `end`. The caller has removed their batches under [`Self::lock_rewrites`].
     pub async fn forget_compacted(&self, end: Offset) {
         let end = end.min(self.cache.tail.start().unwrap_or(Offset::MAX));

@@ -1,0 +1,122 @@
+//! Notes which transactions a backup includes: those that are committed at one moment, in all logs.
+//!
+//! The client pauses commits, reads the groups, and asks for the cut, which ends the pause. It then reads past open
+//! transactions, and leaves out the batches that the cut excludes.
+
+use std::collections::BTreeMap;
+
+use archive::{LogCut, Pause, Response};
+use broker_api::error::{BackupError, FetchError, Outage, TopicError};
+use broker_partitions::topic::led_locally;
+use broker_remote::version::VERSION_OF_OUTCOMES;
+use broker_transactions::Transactions;
+use futures_util::future::try_join_all;
+use model::{NodeId, PartitionId};
+
+use crate::Backups;
+use crate::read::until_committed;
+
+const LOGS_PER_CALL: usize = 10_000;
+
+impl Backups {
+    pub(crate) async fn pause_commits(&self) -> Result<Response, BackupError> {
+        self.topics.refresh().await?;
+        let catalog = self.node.catalog();
+        let epochs = Transactions::coordinator_epochs(&catalog);
+        let Some(epochs) = epochs.filter(|_| catalog.all_understand(VERSION_OF_OUTCOMES)) else {
+            return Ok(Response::Done);
+        };
+        let id = u64::from_ne_bytes(self.node.random_bytes());
+        let is_paused = self.transactions.pause_commits(&catalog, id).await;
+        Ok(Response::Paused(is_paused.then_some(Pause { id, epochs })))
+    }
+
+    pub(crate) async fn cut(&self, pause: Pause) -> Result<Response, BackupError> {
+        let cuts = self.cut_all().await;
+        let has_lasted = self
+            .transactions
+            .resume_commits(&self.node.catalog(), pause.id)
+            .await;
+        let cuts = cuts?;
+        // A new coordinator knows nothing of the pause.
+        self.topics.refresh().await?;
+        let has_moved =
+            Transactions::coordinator_epochs(&self.node.catalog()) != Some(pause.epochs);
+        Ok(Response::Cut((has_lasted && !has_moved).then_some(cuts)))
+    }
+
+    /// Asks the leaders of these logs.
+    pub(crate) async fn cuts_of(&self, logs: Vec<PartitionId>) -> Result<Vec<LogCut>, BackupError> {
+        let (catalog, mut by_leader) = (self.node.catalog(), BTreeMap::<NodeId, Vec<_>>::new());
+        for log in logs {
+            let state = catalog
+                .partition(log)
+                .ok_or_else(|| crate::unknown_topic(log))?;
+            let leader = state
+                .leader
+                .ok_or(FetchError::LeaderUnavailable(Outage::NoLeader))?;
+            by_leader.entry(leader).or_default().push(log);
+        }
+        let mut calls = Vec::new();
+        for (node, logs) in &by_leader {
+            calls.extend(
+                logs.chunks(LOGS_PER_CALL)
+                    .map(|it| self.cuts_at(*node, it.to_vec())),
+            );
+        }
+        Ok(try_join_all(calls).await?.into_iter().flatten().collect())
+    }
+
+    /// Waits for the records that only this node has so far, because `acks=leader` has acknowledged them.
+    pub(crate) async fn led_cuts(&self, logs: &[PartitionId]) -> Result<Vec<LogCut>, BackupError> {
+        let mut replicas = Vec::with_capacity(logs.len());
+        for log in logs {
+            let topic = self
+                .topics
+                .by_id(log.topic)
+                .ok_or(TopicError::Unavailable(Outage::TopicNotOpen))?;
+            let replica = led_locally(&topic, log.index)?;
+            replicas.push((replica.synced_end(), replica));
+        }
+        let mut cuts = Vec::with_capacity(logs.len());
+        for (synced, replica) in replicas {
+            until_committed(&replica, synced).await?;
+            let (log, start, (end, open)) = (
+                replica.id,
+                replica.start(),
+                replica.undecided_transactions(),
+            );
+            cuts.push(LogCut {
+                log,
+                start,
+                end,
+                open,
+            });
+        }
+        Ok(cuts)
+    }
+
+    async fn cut_all(&self) -> Result<Vec<LogCut>, BackupError> {
+        self.topics.refresh().await?;
+        let catalog = self.node.catalog();
+        let mut logs = Vec::new();
+        for topic in self
+            .topics
+            .all()
+            .iter()
+            .filter(|it| catalog.restoring(it.id).is_none())
+        {
+            for link in self
+                .topics
+                .chain(topic)
+                .links()
+                .iter()
+                .filter(|it| it.needs_leaders())
+            {
+                logs.extend(link.indexes().map(|index| link.partition_id(index)));
+            }
+        }
+        logs.retain(|it| catalog.partition(*it).is_some());
+        self.cuts_of(logs).await
+    }
+}
