@@ -10,7 +10,7 @@ use wire::batch::Producer;
 use wire::transaction::{Marker, Outcome};
 use wire::{Batch, BatchBuilder};
 
-use super::{AbortedRange, TransactionTable};
+use super::{AbortedRange, RunBlock, TransactionTable};
 
 const PARTITION: PartitionId = PartitionId {
     topic: TopicId::from_bytes([7; 16]),
@@ -193,6 +193,20 @@ fn markers_and_states_of_version_1_stay_readable() {
             (
                 table.snapshot(PARTITION).state,
                 format!("{:?} {:?}", table.open, table.hidden.recent),
+            )
+        }
+        "runs" => {
+            let (formed_at, first, end) = (offset(30), offset(2), offset(20));
+            let block = RunBlock {
+                formed_at,
+                first,
+                end,
+                count: 4,
+                runs: bytes.clone(),
+            };
+            (
+                bytes,
+                format!("{:?}", [2, 3, 5, 19].map(|at| block.count_from(offset(at)))),
             )
         }
         _ => {
