@@ -297,7 +297,7 @@ async fn compaction_frees_space_on_a_full_disk() {
 }
 
 /// Overwrites a text in every file below a directory.
-fn corrupt(dir: &std::path::Path, text: &[u8]) {
+pub(crate) fn corrupt(dir: &std::path::Path, text: &[u8]) {
     use std::os::unix::fs::FileExt as _;
     for path in std::fs::read_dir(dir).unwrap().map(|it| it.unwrap().path()) {
         if path.is_dir() {

@@ -65,4 +65,5 @@ mod switching;
 mod threads;
 mod topics;
 mod totals;
+mod transactions;
 mod versions;
