@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError::{self, *};
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{
-    AddPartitionsToTxnRequest, EndTxnRequest, FetchRequest, GroupId, InitProducerIdRequest,
+    AddPartitionsToTxnRequest, DescribeProducersRequest, DescribeTransactionsRequest,
+    EndTxnRequest, FetchRequest, GroupId, InitProducerIdRequest, ListTransactionsRequest,
     OffsetFetchRequest, TransactionalId, TxnOffsetCommitRequest,
 };
 use model::{ProducerEpoch, ProducerId, Sequence};
@@ -295,5 +297,77 @@ async fn a_transaction_spans_a_new_partition_count_until_an_operator_aborts_it()
         )
         .await;
         assert!(read.0.len() <= 1 && !read.0.contains(&0), "{read:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_described_producer_has_its_last_sequence_and_the_start_of_its_transaction() {
+    let (server, mut tool) = start(1).await;
+    let mut producer = Producer::init(&server, true).await;
+    for value in ["a", "b", "c"] {
+        producer.send(value).await.unwrap();
+    }
+    let asked = TopicRequest::default()
+        .with_name(topic("news"))
+        .with_partition_indexes(vec![0]);
+    let response = tool
+        .call(
+            0,
+            &DescribeProducersRequest::default().with_topics(vec![asked]),
+        )
+        .await;
+    let state = &response.topics[0].partitions[0].active_producers[0];
+    assert_eq!(
+        (state.last_sequence, state.current_txn_start_offset),
+        (2, 0)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_request_needs_its_right_on_the_transactional_id() {
+    const DENIED: ResponseError = TransactionalIdAuthorizationFailed;
+    for is_second_version in [false, true] {
+        let (server, _) = start(1).await;
+        let mut producer = Producer::init(&server, is_second_version).await;
+        producer.send("a").await.unwrap();
+        server.add_rule("allow ann write topic news").await;
+        server
+            .add_rule("allow ann write transactional-id other")
+            .await;
+        let server = server.with_users().await;
+        producer.connection = server.connect_as("ann").await;
+        let seen = async |connection: &mut Connection| {
+            let listed = connection
+                .call(0, &ListTransactionsRequest::default())
+                .await
+                .transaction_states
+                .len();
+            let describe =
+                DescribeTransactionsRequest::default().with_transactional_ids(vec![id()]);
+            (
+                listed,
+                result(connection.call(0, &describe).await.transaction_states[0].error_code),
+            )
+        };
+        assert_eq!(seen(&mut producer.connection).await, (0, Err(DENIED)));
+        server
+            .add_rule("allow ann describe transactional-id id")
+            .await;
+        assert_eq!(seen(&mut producer.connection).await, (1, Ok(())));
+
+        let init = InitProducerIdRequest::default()
+            .with_transactional_id(Some(id()))
+            .with_transaction_timeout_ms(1000);
+        assert_eq!(
+            result(producer.connection.call(4, &init).await.error_code),
+            Err(DENIED)
+        );
+        assert_eq!(producer.send("added").await, Err(DENIED));
+        assert_eq!(producer.produce("appended").await, Err(DENIED));
+        assert_eq!(producer.end(false).await, Err(DENIED));
+
+        server.add_rule("allow ann write transactional-id i*").await;
+        assert_eq!(producer.send("b").await, Ok(1));
+        assert_eq!(producer.end(true).await, Ok(()));
     }
 }
