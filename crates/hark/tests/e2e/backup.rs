@@ -3,6 +3,7 @@
 mod copies;
 mod files;
 mod state;
+mod transactions;
 
 use std::path::Path;
 

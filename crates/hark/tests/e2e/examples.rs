@@ -1,6 +1,7 @@
 //! Runs every consumer program in the manual through a rebalance and two restarts of its node.
 
 mod scripts;
+mod transactions;
 mod worker;
 
 use std::collections::BTreeSet;
