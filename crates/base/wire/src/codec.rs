@@ -36,6 +36,8 @@ pub trait Format {
     const STRING_BYTES_MAX: usize = usize::MAX;
     /// A longer list is refused when read.
     const LIST_MAX: usize = usize::MAX;
+    /// If true, a set is refused unless it has the order in which it is written. Each set then has only one encoding.
+    const SORTED_SETS: bool = false;
 }
 
 /// A type with an encoding of at least one byte in the format `F`.

@@ -23,6 +23,7 @@ impl Format for Rpc {
     const STRING_BYTES_MAX: usize = 16 * 1024;
     /// More than any message needs. Some items take forty times as much memory as their encoding.
     const LIST_MAX: usize = 1 << 20;
+    const SORTED_SETS: bool = true;
 }
 
 pub type Reader<'a> = wire::codec::Reader<'a, Rpc>;

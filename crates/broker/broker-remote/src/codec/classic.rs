@@ -18,6 +18,7 @@ wire::coded! { Rpc:
     struct Join {
         group, member, instance, client, host, session_timeout, rebalance_timeout, subscription, member_id_required,
     }
+    enum MemberSubscription { 1 => ByClient { protocol_type, protocols, topics }, 2 => ByServer { topics } }
     struct groups::Sync { group, fence, protocol, assignments }
     struct MemberFence { member, instance, generation }
     struct Leave { group, members }
@@ -114,39 +115,5 @@ impl<T: Coded<Rpc>> Coded<Rpc> for PartitionMap<T> {
             all.insert(topic, partitions);
         }
         Ok(Self(all))
-    }
-}
-
-/// Reads a set. Unlike the general decoder of sets, accepts only the order in which it is written.
-pub(super) fn sorted_set<T: Coded<Rpc> + Ord>(
-    from: &mut Reader<'_>,
-) -> Result<BTreeSet<T>, DecodeError> {
-    let items: Vec<T> = from.get()?;
-    from.check(items.is_sorted_by(|a, b| a < b), "set")?;
-    Ok(items.into_iter().collect())
-}
-
-impl Coded<Rpc> for MemberSubscription {
-    fn write(&self, to: &mut Writer) {
-        match self {
-            Self::ByClient {
-                protocol_type,
-                protocols,
-                topics,
-            } => to.u8(1).put(protocol_type).put(protocols).put(topics),
-            Self::ByServer { topics } => to.u8(2).put(topics),
-        };
-    }
-
-    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        match from.u8()? {
-            1 => Ok(Self::ByClient {
-                protocol_type: from.get()?,
-                protocols: from.get()?,
-                topics: sorted_set(from)?,
-            }),
-            2 => sorted_set(from).map(|topics| Self::ByServer { topics }),
-            tag => Err(from.unknown("MemberSubscription", tag)),
-        }
     }
 }
