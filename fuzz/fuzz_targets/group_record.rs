@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groups::{
-    Assigner, Assignment, CallId, Commit, Coordinator, CoordinatorLoader, GroupName, Input, Join,
-    HeldPartition, MemberSubscription, Membership, Options, Output, ReconcilingMember, Request, StateRecord, StoredMember,
+    Assigner, Assignment, CallId, Commit, Coordinator, CoordinatorLoader, GroupName, HeldPartition,
+    Input, Join, MemberSubscription, Membership, Options, Output, ReconcilingMember, Request,
+    StateRecord, StoredMember,
 };
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
