@@ -221,7 +221,7 @@ impl Coordinator {
             } => self.on_reconcile(token, &heartbeat, handed_over.as_ref()),
             Request::Rematch(rematch) => {
                 self.dispatch(token, &rematch.group, Error::UnknownMember, |g, cx| {
-                    g.rematch(cx, token, &rematch)
+                    g.rematch(cx, token, &rematch);
                 });
             }
             Request::SetTimings(name, changes) => match self.ensure_group(&name) {
@@ -297,7 +297,7 @@ impl Coordinator {
             return self.out.refuse(token, error);
         }
         self.dispatch(token, &request.group, Error::UnknownMember, |g, cx| {
-            g.reconcile(cx, token, request, handed_over)
+            g.reconcile(cx, token, request, handed_over);
         });
     }
 

@@ -200,7 +200,9 @@ fn chains(member: &Member, topics: &Topics) -> BTreeSet<TopicId> {
 /// Returns a member's assignment, or its target.
 fn assigned_chains(member: &Member, topics: &Topics) -> BTreeSet<PartitionId> {
     let target = member.state().map(|it| &it.target);
-    let assigned = target.or(member.assignment.partitions()).into_iter();
+    let assigned = target
+        .or_else(|| member.assignment.partitions())
+        .into_iter();
     assigned
         .flat_map(|it| it.iter())
         .map(|it| topics.in_newest(*it))

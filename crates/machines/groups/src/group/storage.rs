@@ -193,10 +193,10 @@ impl Group {
                         .end_write(transaction, |it| it.confirm(partition, value));
                 }
                 StateRecord::Member { member, value, .. } => {
-                    self.records.end_write(&member, (ticket, true), value)
+                    self.records.end_write(&member, (ticket, true), value);
                 }
                 StateRecord::Timing { timing, value, .. } => {
-                    self.timings.end_write(timing, |it| it.confirm(value))
+                    self.timings.end_write(timing, |it| it.confirm(value));
                 }
                 StateRecord::Membership { value, .. } => {
                     self.stored.confirm(value);
@@ -226,7 +226,7 @@ impl Group {
                         .end_write(transaction, |it| it.abandon(partition));
                 }
                 StateRecord::Member { member, value, .. } => {
-                    is_void |= self.revert_member(cx, (&member, ticket), value)
+                    is_void |= self.revert_member(cx, (&member, ticket), value);
                 }
                 StateRecord::Timing { timing, .. } => self.timings.end_write(timing, Slot::abandon),
                 StateRecord::Membership { .. } => {

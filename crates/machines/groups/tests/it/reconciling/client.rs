@@ -130,7 +130,7 @@ impl Client {
             }
             Some(Ok(_)) => self.renewed = Some(sent),
             None | Some(Err(Error::NotPersisted | Error::UnreleasedInstance)) => {
-                self.reported = None
+                self.reported = None;
             }
             Some(Err(error)) => {
                 if self.index >= RECONCILING && error == Error::UnknownMember {
