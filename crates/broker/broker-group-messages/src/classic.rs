@@ -101,7 +101,7 @@ impl ClassicRequest {
     }
 
     /// Returns the time that the coordinator may hold the request. A rebalance lasts as long as any member allows.
-    pub(crate) const fn wait(&self) -> Duration {
+    pub const fn wait(&self) -> Duration {
         match self {
             Self::Join(_) | Self::Sync(_) => REBALANCE_TIMEOUT_MAX,
             _ => Duration::ZERO,

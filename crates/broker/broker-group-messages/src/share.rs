@@ -76,21 +76,21 @@ impl ShareRequest {
         }
     }
 
-    pub(super) const fn may_create_group(&self) -> bool {
+    pub const fn may_create_group(&self) -> bool {
         matches!(
             self,
             Self::Heartbeat { .. } | Self::Seek { .. } | Self::Configure { .. }
         )
     }
 
-    pub(super) const fn prepare_retry(&mut self, waited: Duration) {
+    pub const fn prepare_retry(&mut self, waited: Duration) {
         if let Self::Fetch(fetch, id) = self {
             fetch.wait = fetch.wait.saturating_sub(waited);
             id.retries += 1;
         }
     }
 
-    pub(super) fn wait(&self) -> Duration {
+    pub fn wait(&self) -> Duration {
         match self {
             Self::Fetch(fetch, _) => fetch.wait.min(POLL_TIMEOUT_MAX),
             _ => Duration::ZERO,

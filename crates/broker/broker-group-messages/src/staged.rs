@@ -14,7 +14,7 @@ pub enum TransactionRequest {
 }
 
 impl TransactionRequest {
-    pub(crate) fn group(&self) -> &str {
+    pub fn group(&self) -> &str {
         match self {
             Self::Stage(_, input) => input.group(),
             Self::End(_, group, _) => group.as_str(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_api::GroupDescription;
+use broker_api::{GroupDescription, map_of};
 use broker_remote::codec::Rpc;
 use broker_topics::log_extent::LogExtent;
 use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
@@ -77,6 +77,25 @@ pub struct StalledPartition {
     pub age: Duration,
     /// True if another member is waiting to take the partition over.
     pub is_awaited: bool,
+}
+
+impl Consumption {
+    /// Adds a reader. It has finished nothing in the partitions that lack a position.
+    pub fn add_reader(&mut self, positions: impl IntoIterator<Item = (PartitionIndex, Offset)>) {
+        let mut positions = map_of(positions);
+        if let Some(before) = &self.finished {
+            let lower = |(index, at): &(_, Offset)| Some((*index, *at.min(positions.get(index)?)));
+            positions = map_of(before.iter().filter_map(lower));
+        }
+        self.finished = Some(positions.into_iter().collect());
+    }
+
+    pub fn add(&mut self, other: Self) {
+        self.is_failed_topic |= other.is_failed_topic;
+        if let Some(positions) = other.finished {
+            self.add_reader(positions);
+        }
+    }
 }
 
 wire::coded! { Rpc:

@@ -8,33 +8,11 @@ use broker_remote::version::VERSION_OF_CONSUMPTION;
 use broker_topics::chain::Chain;
 use catalog::RETENTION_POLICY;
 use futures_util::future::join_all;
-use model::{Offset, PartitionIndex, TopicId, TopicName};
+use model::{PartitionIndex, TopicId, TopicName};
 
 use super::coordinator::Coordinator;
 use super::{GROUPS, Groups};
 use crate::message::survey::{Consumption, SurveyRequest, SurveyResponse};
-
-impl Consumption {
-    /// Adds a reader. It has finished nothing in the partitions that lack a position.
-    pub(crate) fn add_reader(
-        &mut self,
-        positions: impl IntoIterator<Item = (PartitionIndex, Offset)>,
-    ) {
-        let mut positions = map_of(positions);
-        if let Some(before) = &self.finished {
-            let lower = |(index, at): &(_, Offset)| Some((*index, *at.min(positions.get(index)?)));
-            positions = map_of(before.iter().filter_map(lower));
-        }
-        self.finished = Some(positions.into_iter().collect());
-    }
-
-    fn add(&mut self, other: Self) {
-        self.is_failed_topic |= other.is_failed_topic;
-        if let Some(positions) = other.finished {
-            self.add_reader(positions);
-        }
-    }
-}
 
 impl Groups {
     /// Asks every coordinator about these topics. Returns `None` unless all have answered, because any group may be the last.

@@ -28,7 +28,6 @@ mod list;
 mod log;
 mod member;
 mod member_commit;
-pub mod message;
 mod missing_topic;
 mod multi_topic;
 mod poll;
@@ -51,6 +50,7 @@ use std::sync::Arc;
 
 use broker_coordinator::{Host, StateTopic};
 use broker_gossip::Gossip;
+pub use broker_group_messages as message;
 use broker_partitions::node::Node;
 use broker_publish::PublishService;
 use broker_read::ReadService;

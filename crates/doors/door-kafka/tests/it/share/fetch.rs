@@ -121,7 +121,7 @@ async fn a_redriven_dead_letter_reaches_only_a_session_of_its_partition() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_backlog_of_a_partition_that_nobody_fetches_holds_up_no_other() {
+async fn the_backlog_of_a_partition_that_no_member_fetches_holds_up_no_other() {
     let (server, _) = Server::with_topic(2).await;
     let mut member = Member::join(&server, "a").await;
     member.partitions = vec![1];
