@@ -177,15 +177,17 @@ impl Groups {
                 Box::pin(self.queues.serve(&groups, *request, memory)).await?
             }
             GroupRequest::Share(request) => self.serve_share(&groups, *request, memory).await?,
-            GroupRequest::Poll(poll) => {
-                self.answer_poll(&groups, poll, None.into(), memory).await?
-            }
-            GroupRequest::PollAfter(poll, after) => {
-                self.answer_poll(&groups, poll, Some(after).into(), memory)
+            GroupRequest::Poll(mut poll) => {
+                self.answer_poll(&groups, &mut poll, &mut None.into(), memory)
                     .await?
             }
-            GroupRequest::PollWith(poll, options) => {
-                self.answer_poll(&groups, poll, options, memory).await?
+            GroupRequest::PollAfter(mut poll, after) => {
+                self.answer_poll(&groups, &mut poll, &mut Some(after).into(), memory)
+                    .await?
+            }
+            GroupRequest::PollWith(mut poll, mut options) => {
+                self.answer_poll(&groups, &mut poll, &mut options, memory)
+                    .await?
             }
             GroupRequest::PollTopics(poll) => {
                 let polled = Box::pin(self.answer_topics_poll(&groups, &poll, memory)).await?;
@@ -252,11 +254,12 @@ impl Groups {
         Ok(groups)
     }
 
+    /// Borrows the request, because a future would store an owned argument twice for as long as the poll waits.
     async fn answer_poll(
         &self,
         coordinator: &Arc<Coordinator>,
-        mut poll: GroupPoll,
-        mut options: MemberOptions,
+        poll: &mut GroupPoll,
+        options: &mut MemberOptions,
         memory: &mut ResponseMemory,
     ) -> Result<GroupResponse, GroupError> {
         let until = deadline(poll.wait);
@@ -267,7 +270,7 @@ impl Groups {
             let is_gone = || topic.as_ref().is_none_or(|topic| topic.is_deleted());
             let answer = {
                 // Pass the future by reference, so that a waiting poll stores it only once.
-                let answer = pin!(self.group_poll(coordinator, &mut poll, &options, memory));
+                let answer = pin!(self.group_poll(coordinator, poll, options, memory));
                 coordinator
                     .watch_poll((&group, &consumer, &name), answer)
                     .await
