@@ -105,6 +105,8 @@ final class Loads {
                 for (int message = 0; message < 2; message++) {
                     producer.send(new ProducerRecord<>(topic.name, next++ % topic.partitions, null, new byte[topic.size]));
                 }
+                // Otherwise the client's sender thread may, rarely, send the commit before the messages.
+                producer.flush();
                 producer.commitTransaction();
             }
             return count;
