@@ -69,7 +69,7 @@ impl<O: Output> Read<O> {
             && topic.partition_count() > self.partitions
     }
 
-    /// Returns true if the read stands among markers and aborted batches, and must go on. An empty response would claim that
+    /// Returns true if the read stands among markers and aborted batches, and must continue. An empty response would claim that
     /// no message follows, so that holds even after the deadline.
     pub fn is_skipping(&self) -> bool {
         let Scan {

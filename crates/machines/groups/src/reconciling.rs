@@ -134,7 +134,7 @@ pub struct HeldPartition {
     pub partition: PartitionId,
     /// The epoch in which the member received the partition. Commits of earlier epochs are refused (KIP-1251).
     pub since: u32,
-    /// True once the member was told to give it up.
+    /// True once the member was asked to revoke it.
     pub is_revoked: bool,
 }
 

@@ -175,7 +175,7 @@ impl QueueService {
     ) -> Result<Arc<QueueHost>, GroupError> {
         self.require_share_groups().await?;
         let ShareSettings { queue, sharing } = main.share_settings();
-        // The main queue's own failed topic is not inherited: whoever chose it may lack the right to read this topic.
+        // The main queue's own failed topic is not inherited: the user who chose it may lack the right to read this topic.
         let settings = Settings {
             failed_topic: None,
             paused: false,

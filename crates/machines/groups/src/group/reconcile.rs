@@ -1,6 +1,6 @@
 //! Moves each reconciling member towards its target, one heartbeat at a time (KIP-848).
 //!
-//! 1. A member that holds partitions outside its target is told to give them up. It keeps its epoch until it reports that
+//! 1. A member that holds partitions outside its target must revoke them. It keeps its epoch until it reports that
 //!    it has, and is removed if that takes longer than its rebalance timeout.
 //! 2. It then gets the group's generation as its epoch, and each partition of its target as soon as that is free.
 //!
