@@ -10,9 +10,11 @@
 mod growth;
 mod host;
 mod log;
+mod ordered;
 mod topic;
 
 pub use self::growth::LogGrowth;
 pub use self::host::{Absence, Coordinator, Driver, Host, LOCAL_PARTITION, Loading, Service};
 pub use self::log::{Chunk, PendingAppend, Replayed, StateLog, batches};
+pub use self::ordered::{LogOwner, OrderedLog, PendingWrites};
 pub use self::topic::{Location, StateTopic};

@@ -1,14 +1,23 @@
 //! Creates a state topic, and finds the coordinator of a key in it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_api::NewTopic;
 use broker_api::environment::ProposeError;
+use broker_api::error::{Outage, TopicError};
 use broker_partitions::node::Node;
-use broker_remote::{PartitionEpoch, Rejection};
+use broker_remote::{PartitionEpoch, Rejection, Remote};
+use broker_topics::Topics;
 use broker_topics::change::creation;
 use catalog::{Catalog, PartitionState, Refusal};
+use model::limits::GROUPS_LOG_SEGMENT_BYTES;
 use model::{NodeId, PartitionId, PartitionIndex, TopicId};
+use seglog::PartitionSettings;
+use tokio::time::timeout;
+
+/// The time that the creation of a local log waits for the cluster version to be raised.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An internal topic whose partition leaders are coordinators.
 #[derive(Debug)]
@@ -107,6 +116,53 @@ impl StateTopic {
             }
             state => Err(Rejection::not_leader(node, state.and_then(|it| it.leader))),
         }
+    }
+
+    /// Raises the cluster to `version`, and creates the topic unless it exists.
+    pub async fn ensure(
+        &self,
+        node: &Node,
+        remote: &Remote,
+        topics: &Topics,
+        version: u8,
+    ) -> Result<(), TopicError> {
+        if self.exists_in(&node.catalog()) {
+            return Ok(());
+        }
+        node.registration.check()?;
+        remote.require_version(version).await?;
+        let places = topics.places(self.id, self.partitions, None).await?;
+        let created = self.create(node, places, None).await;
+        created.map_err(|error| TopicError::Unavailable(error.into()))?;
+        topics.refresh().await
+    }
+
+    /// Creates the local log unless it exists. Without a majority, it is enough that all nodes have announced `version`.
+    pub async fn ensure_local_log(
+        &self,
+        node: &Node,
+        remote: &Remote,
+        version: u8,
+    ) -> Result<(), TopicError> {
+        let Some(log) = self.local_log.filter(|it| node.store.bounds(*it).is_err()) else {
+            return Ok(());
+        };
+        let no_majority = Err(TopicError::Unavailable(Outage::NoMajority));
+        let raised = match node.can_propose() {
+            true => timeout(VERSION_TIMEOUT, remote.require_version(version))
+                .await
+                .unwrap_or(no_majority),
+            false => no_majority,
+        };
+        if !node.catalog().all_understand(version) {
+            raised?;
+        }
+        let settings = PartitionSettings {
+            segment_bytes: GROUPS_LOG_SEGMENT_BYTES,
+            ..PartitionSettings::default()
+        };
+        let create = move |store: &dyn seglog::Store| store.create_partitions(&[log], settings);
+        node.change_store(create).await
     }
 
     /// Creates the topic with the replicas of `places`, or else with one replica of each partition, all on `sole_leader`

@@ -8,20 +8,16 @@ use broker_api::{SCHEDULED_PAGE_MAX, ScheduleReceipt, ScheduledMessage};
 use broker_partitions::topic::Topic;
 use broker_remote::RpcError;
 use broker_remote::version::VERSION_OF_QUEUES;
-use model::limits::GROUPS_LOG_SEGMENT_BYTES;
 use model::{NodeId, TopicId};
-use seglog::PartitionSettings;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::shard::COMMIT_TIMEOUT;
-use super::{LOCAL_LOG, SCHEDULED, Scheduler};
+use super::{SCHEDULED, Scheduler};
 use crate::rpc::{
     Request, Response, ScheduleLog, ScheduleOperation, ScheduleRequest, ScheduleResponse, Target,
 };
 
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time that a gossip publish waits for the cluster version to be raised.
-const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for which a request is repeated while its log changes its leader.
 pub(super) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -56,11 +52,15 @@ impl Scheduler {
             is_transfer,
         };
         let response = if is_local {
-            self.create_local_log().await?;
+            SCHEDULED
+                .ensure_local_log(&self.node, &self.remote, VERSION_OF_QUEUES)
+                .await?;
             let me = self.node.id();
             self.call(me, ScheduleLog::Local, target, operation).await?
         } else {
-            let created = timeout(CREATE_TIMEOUT, self.create_topic()).await;
+            let create =
+                SCHEDULED.ensure(&self.node, &self.remote, &self.topics, VERSION_OF_QUEUES);
+            let created = timeout(CREATE_TIMEOUT, create).await;
             created.unwrap_or(Err(TopicError::Unavailable(Outage::NoMajority)))?;
             let called = self.call_leader(target, &operation, FAILOVER_TIMEOUT);
             called.await?
@@ -218,47 +218,6 @@ impl Scheduler {
             return Err(PublishError::LeaderUnavailable(Outage::Drained).into());
         }
         Ok(())
-    }
-
-    /// Creates `__scheduled` unless it exists.
-    async fn create_topic(&self) -> Result<(), TopicError> {
-        if SCHEDULED.exists_in(&self.node.catalog()) {
-            return Ok(());
-        }
-        self.node.registration.check()?;
-        self.remote.require_version(VERSION_OF_QUEUES).await?;
-        let places = self.topics.places(SCHEDULED.id, SCHEDULED.partitions, None);
-        let created = SCHEDULED.create(&self.node, places.await?, None).await;
-        created.map_err(|error| TopicError::Unavailable(error.into()))?;
-        self.remote.refresh().await;
-        Ok(())
-    }
-
-    /// Creates the local log unless it exists. Without a majority, it is enough that all nodes have announced the
-    /// version.
-    async fn create_local_log(&self) -> Result<(), TopicError> {
-        if self.shards.has_local_log() {
-            return Ok(());
-        }
-        let no_majority = Err(TopicError::Unavailable(Outage::NoMajority));
-        let raised = match self.node.can_propose() {
-            true => {
-                let raised = self.remote.require_version(VERSION_OF_QUEUES);
-                let raised = timeout(VERSION_TIMEOUT, raised).await;
-                raised.unwrap_or(no_majority)
-            }
-            false => no_majority,
-        };
-        if !self.node.catalog().all_understand(VERSION_OF_QUEUES) {
-            raised?;
-        }
-        let settings = PartitionSettings {
-            segment_bytes: GROUPS_LOG_SEGMENT_BYTES,
-            ..PartitionSettings::default()
-        };
-        let create =
-            move |store: &dyn seglog::Store| store.create_partitions(&[LOCAL_LOG], settings);
-        self.node.change_store(create).await
     }
 }
 

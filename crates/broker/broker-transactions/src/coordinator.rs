@@ -1,19 +1,15 @@
 //! Drives the state machine for one partition of `__transactions`.
-//!
-//! Requests enter under one lock, and their records are appended under it, each at its expected offset. So the log never has a
-//! record without all earlier ones. A failed write ends the coordinator, and the host replays the log.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 
-use broker_api::error::PublishError;
-use broker_coordinator::{LogGrowth, PendingAppend, StateLog, batches};
+use broker_coordinator::{LogOwner, OrderedLog, PendingWrites, StateLog};
 use broker_partitions::node::Node;
 use broker_remote::PartitionEpoch;
 use memory::Share;
-use model::{LeaderEpoch, Offset, Record};
+use model::LeaderEpoch;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, SetOnce, mpsc, oneshot};
 use tokio::time::sleep;
@@ -27,8 +23,7 @@ use crate::pause::Pauses;
 #[derive(Debug)]
 pub(crate) struct Coordinator {
     node: Arc<Node>,
-    pub(crate) log: StateLog,
-    growth: LogGrowth,
+    pub(crate) log: OrderedLog,
     machine: Mutex<Machine>,
     deadline_moved: Notify,
     stopped: SetOnce<()>,
@@ -39,32 +34,15 @@ struct Machine {
     coordinator: transactions::Coordinator,
     answers: BTreeMap<CallId, oneshot::Sender<Result<Reply, Error>>>,
     last_token: u64,
-    /// The offset of the next record.
-    next: Offset,
     id_memory: Share,
     /// A share of its own, which stays small enough for the pool's reserve when ids fill the rest.
     participant_memory: Share,
-    writes: mpsc::UnboundedSender<Write>,
     decisions: mpsc::UnboundedSender<Decision>,
-}
-
-/// The appends of one write, which succeeds if all of them are committed.
-#[derive(Debug)]
-pub(crate) struct Write {
-    purpose: Purpose,
-    appends: Result<Vec<PendingAppend>, PublishError>,
-}
-
-#[derive(Debug)]
-enum Purpose {
-    Change(WriteId),
-    /// The whole state, which replaces the records before this offset.
-    Rewrite(Offset),
 }
 
 type Loaded = (
     Arc<Coordinator>,
-    mpsc::UnboundedReceiver<Write>,
+    PendingWrites,
     mpsc::UnboundedReceiver<Decision>,
 );
 
@@ -77,24 +55,21 @@ impl Coordinator {
                 .map_err(|it| it.to_string())
         });
         let replayed = replayed.await?;
+        let (log, written) = OrderedLog::new(Arc::clone(&node), log, &replayed);
         let seed = u64::from_ne_bytes(node.random_bytes());
         let coordinator = replayed
             .state
             .start(node.now(), Options::new(log.index()), seed);
-        let ((writes, written), (decisions, decided)) =
-            (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let (decisions, decided) = mpsc::unbounded_channel();
         let this = Arc::new(Self {
             machine: Mutex::new(Machine {
                 coordinator,
                 answers: BTreeMap::new(),
                 last_token: 0,
-                next: replayed.offsets.end,
                 id_memory: node.budget.transactions.share(),
                 participant_memory: node.budget.transactions.share(),
-                writes,
                 decisions,
             }),
-            growth: LogGrowth::new(replayed.bytes),
             deadline_moved: Notify::new(),
             stopped: SetOnce::new(),
             node,
@@ -170,16 +145,6 @@ impl Coordinator {
         self.stopped.wait().await;
     }
 
-    /// Reports committed writes to the machine, and rewrites a log that has grown. Ends with the first failure.
-    pub(crate) async fn report_writes(&self, mut writes: mpsc::UnboundedReceiver<Write>) -> String {
-        while let Some(write) = writes.recv().await {
-            if let Err(why) = self.report(write).await {
-                return why;
-            }
-        }
-        pending().await
-    }
-
     pub(crate) async fn run_timers(&self) -> Infallible {
         loop {
             let deadline = self.query(transactions::Coordinator::deadline);
@@ -197,32 +162,6 @@ impl Coordinator {
         }
     }
 
-    async fn report(&self, write: Write) -> Result<(), String> {
-        for append in write.appends.map_err(|it| it.to_string())? {
-            append.committed().await.map_err(|it| it.to_string())?;
-        }
-        match write.purpose {
-            Purpose::Change(id) => self.feed(Input::Persisted(id)),
-            Purpose::Rewrite(start) => match self.log.delete_before(start).await {
-                Ok(()) => self.growth.end_rewrite(),
-                Err(why) => {
-                    self.growth.fail_rewrite(self.node.now());
-                    tracing::warn!(
-                        why,
-                        "could not trim the log of transactions; trying again later"
-                    );
-                }
-            },
-        }
-        if !self.growth.is_rewriting() && self.growth.wants_rewrite(self.node.now()) {
-            let mut machine = self.machine.lock();
-            self.growth.begin_rewrite();
-            let (start, live) = (machine.next, machine.coordinator.live_records().collect());
-            self.write(&mut machine, Purpose::Rewrite(start), live);
-        }
-        Ok(())
-    }
-
     fn step(&self, machine: &mut Machine, input: Input) {
         if self.stopped.initialized() {
             return;
@@ -237,7 +176,8 @@ impl Coordinator {
                     }
                 }
                 Output::Persist { write, records } => {
-                    self.write(machine, Purpose::Change(write), records);
+                    self.log
+                        .write(write.0, &mut records.iter().map(StateRecord::encode));
                 }
                 Output::Mark(decision) => drop(machine.decisions.send(decision)),
             }
@@ -251,22 +191,17 @@ impl Coordinator {
             self.deadline_moved.notify_one();
         }
     }
+}
 
-    fn write(&self, machine: &mut Machine, purpose: Purpose, records: Vec<StateRecord>) {
-        let records = records.into_iter().map(|record| Record {
-            value: Some(record.encode().into()),
-            ..Record::default()
-        });
-        let append = |batch: wire::Batch| {
-            // The offsets stay used if the append is refused, so that all later ones are refused too.
-            let at = machine.next;
-            machine.next = at.saturating_add(batch.header().record_count.into());
-            self.growth.add(batch.bytes().len() as u64);
-            self.log.append(batch, Some(at), ())
-        };
-        let appends = batches(self.node.time(), records).map_err(PublishError::from);
-        let appends = appends.and_then(|it| it.into_iter().map(append).collect());
-        let _ = machine.writes.send(Write { purpose, appends });
+impl LogOwner for Coordinator {
+    fn on_committed(&self, write: u64) {
+        self.feed(Input::Persisted(WriteId(write)));
+    }
+
+    fn rewrite(&self) {
+        let machine = self.machine.lock();
+        self.log
+            .rewrite(&mut machine.coordinator.live_records().map(|it| it.encode()));
     }
 }
 

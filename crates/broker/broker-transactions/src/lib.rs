@@ -100,7 +100,7 @@ impl Service<Coordinator> for Transactions {
                 tokio::select! {
                     biased;
                     () = running.until_stopped() => Ok(()),
-                    failed = running.report_writes(writes) => Err(failed),
+                    failed = running.log.report_writes(writes, &*running) => Err(failed),
                     () = self.send_markers(&running, decisions) => Ok(()),
                     never = running.run_timers() => match never {},
                 }

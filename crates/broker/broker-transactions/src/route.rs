@@ -50,7 +50,13 @@ impl Transactions {
         if TRANSACTIONS.exists_in(&self.node.catalog()) {
             return Ok(false);
         }
-        let created = timeout(CREATE_TIMEOUT, Box::pin(self.create_topic())).await;
+        let create = TRANSACTIONS.ensure(
+            &self.node,
+            &self.remote,
+            &self.topics,
+            VERSION_OF_TRANSACTIONS,
+        );
+        let created = timeout(CREATE_TIMEOUT, Box::pin(create)).await;
         created
             .map_err(|_| unavailable(Outage::NoMajority))?
             .map_err(|error| {
@@ -196,17 +202,6 @@ impl Transactions {
             self.remote.refresh().await;
         }
         response.map_err(failed)
-    }
-
-    async fn create_topic(&self) -> Result<(), TopicError> {
-        self.node.registration.check()?;
-        self.remote.require_version(VERSION_OF_TRANSACTIONS).await?;
-        let places = self
-            .topics
-            .places(TRANSACTIONS.id, TRANSACTIONS.partitions, None);
-        let created = TRANSACTIONS.create(&self.node, places.await?, None).await;
-        created.map_err(|error| TopicError::Unavailable(error.into()))?;
-        self.topics.refresh().await
     }
 }
 

@@ -1,0 +1,136 @@
+//! The log of a state machine that writes under one lock.
+//!
+//! Each batch is appended at its expected offset, so the log never has a record without all earlier ones. A failed write ends the
+//! coordinator, and the host replays the log.
+
+use std::future::pending;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use broker_api::error::PublishError;
+use broker_partitions::node::Node;
+use model::{Offset, Record};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+
+use crate::{LogGrowth, PendingAppend, Replayed, StateLog, batches};
+
+#[derive(Debug)]
+pub struct OrderedLog {
+    node: Arc<Node>,
+    log: StateLog,
+    growth: LogGrowth,
+    /// The offset of the next record.
+    next: Mutex<Offset>,
+    writes: mpsc::UnboundedSender<Write>,
+}
+
+/// The writes in flight, in their order.
+#[derive(Debug)]
+pub struct PendingWrites(mpsc::UnboundedReceiver<Write>);
+
+/// The owner of an [`OrderedLog`].
+pub trait LogOwner: Sync {
+    fn on_committed(&self, write: u64);
+
+    /// Passes the whole state to [`OrderedLog::rewrite`], under the lock of all other writes.
+    fn rewrite(&self);
+}
+
+/// The appends of one write, which succeeds if all of them are committed.
+#[derive(Debug)]
+struct Write {
+    purpose: Purpose,
+    appends: Result<Vec<PendingAppend>, PublishError>,
+}
+
+#[derive(Debug)]
+enum Purpose {
+    Change(u64),
+    /// The whole state, which replaces the records before this offset.
+    Rewrite(Offset),
+}
+
+type Values<'a> = &'a mut dyn Iterator<Item = Vec<u8>>;
+
+impl OrderedLog {
+    pub fn new<S>(node: Arc<Node>, log: StateLog, replayed: &Replayed<S>) -> (Self, PendingWrites) {
+        let (writes, pending) = mpsc::unbounded_channel();
+        let this = Self {
+            node,
+            log,
+            growth: LogGrowth::new(replayed.bytes),
+            next: Mutex::new(replayed.offsets.end),
+            writes,
+        };
+        (this, PendingWrites(pending))
+    }
+
+    /// Appends a record for each value. [`LogOwner::on_committed`] gets the number `write`.
+    pub fn write(&self, write: u64, values: Values<'_>) {
+        self.append(Purpose::Change(write), values);
+    }
+
+    pub fn rewrite(&self, values: Values<'_>) {
+        self.growth.begin_rewrite();
+        let start = *self.next.lock();
+        self.append(Purpose::Rewrite(start), values);
+    }
+
+    /// Reports committed writes, and has a log that has grown rewritten. Ends with the first failure.
+    pub async fn report_writes(&self, mut writes: PendingWrites, owner: &dyn LogOwner) -> String {
+        while let Some(write) = writes.0.recv().await {
+            if let Err(why) = self.report(write, owner).await {
+                return why.to_string();
+            }
+            if !self.growth.is_rewriting() && self.growth.wants_rewrite(self.node.now()) {
+                owner.rewrite();
+            }
+        }
+        pending().await
+    }
+
+    async fn report(&self, write: Write, owner: &dyn LogOwner) -> Result<(), PublishError> {
+        for append in write.appends? {
+            append.committed().await?;
+        }
+        match write.purpose {
+            Purpose::Change(write) => owner.on_committed(write),
+            Purpose::Rewrite(start) => match self.log.delete_before(start).await {
+                Ok(()) => self.growth.end_rewrite(),
+                Err(why) => {
+                    self.growth.fail_rewrite(self.node.now());
+                    let log = self.log.id();
+                    tracing::warn!(%log, why, "could not trim the log of a coordinator; trying again later");
+                }
+            },
+        }
+        Ok(())
+    }
+
+    fn append(&self, purpose: Purpose, values: Values<'_>) {
+        let records = values.map(|value| Record {
+            value: Some(value.into()),
+            ..Record::default()
+        });
+        let mut next = self.next.lock();
+        let append = |batch: wire::Batch| {
+            // The offsets stay used if the append is refused, so that all later ones are refused too.
+            let at = *next;
+            *next = at.saturating_add(batch.header().record_count.into());
+            self.growth.add(batch.bytes().len() as u64);
+            self.log.append(batch, Some(at), ())
+        };
+        let appends = batches(self.node.time(), records).map_err(PublishError::from);
+        let appends = appends.and_then(|it| it.into_iter().map(append).collect());
+        let _ = self.writes.send(Write { purpose, appends });
+    }
+}
+
+impl Deref for OrderedLog {
+    type Target = StateLog;
+
+    fn deref(&self) -> &StateLog {
+        &self.log
+    }
+}
