@@ -195,7 +195,7 @@ impl Groups {
         Ok(())
     }
 
-    pub fn note_commit(&self, group: &str, consumer: Option<&str>) {
+    pub(crate) fn note_commit(&self, group: &str, consumer: Option<&str>) {
         let now = self.node.time();
         self.visits
             .update(group, consumer.unwrap_or_default(), true, |known| {

@@ -230,6 +230,7 @@ impl Groups {
         if outcome == Outcome::Commit && !staged.is_empty() {
             self.progress.set(&group, &self.in_gossip_topics(&set));
             self.node.counts.commits.add(1);
+            self.note_commit(group.as_str(), None);
             coordinator.finish_deliveries(&group, &set);
         }
         coordinator.slots.notify(&group);

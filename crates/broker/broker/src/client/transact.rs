@@ -49,14 +49,7 @@ impl Client {
                     .await;
                 topics.push(topic.map_err(PublishError::from)?);
             }
-            let group = match &request.input {
-                Some(TransactInput::Commit { group, .. }) => Some(group.clone()),
-                _ => None,
-            };
             let transacted = Box::pin(services.transactions.transact(id, request, topics)).await?;
-            if let Some(group) = group.filter(|_| !transacted.is_repeat) {
-                services.groups.note_commit(&group, None);
-            }
             for (name, count) in counts.iter().filter(|_| !transacted.is_repeat) {
                 self.record_publish(services, name, None, *count);
             }

@@ -176,7 +176,7 @@ impl Client {
             Ok(staged.and_then(|response| match response {
                 ClassicResponse::Failures(failed) => {
                     if failed.0.len() < topics {
-                        self.note_member(&group, member.as_ref(), true);
+                        self.note_member(&group, member.as_ref(), false);
                     }
                     failures.0.extend(failed.0);
                     Ok(failures)

@@ -267,6 +267,21 @@ async fn offsets_are_unstable_until_their_transaction_ends() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_a_committed_transaction_counts_as_a_commit_of_its_group() {
+    let (server, mut consumer) = start(1).await;
+    let mut producer = Producer::init(&server, true).await;
+    for commits in [false, true] {
+        producer.stage(1).await;
+        producer.end(commits).await.unwrap();
+        until(async || stable_offset(&mut consumer).await, Result::is_ok)
+            .await
+            .unwrap();
+        let group = server.door.client().group("g").await;
+        assert_eq!(group.is_ok_and(|it| it.committed.is_some()), commits);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_transaction_spans_a_new_partition_count_until_an_operator_aborts_it() {
     for is_second_version in [false, true] {
         let (server, mut other) = start(2).await;
