@@ -1,6 +1,6 @@
-# Four nodes, A to D, with HTTP, gRPC and Kafka on localhost:8000 to 8003:
+# Four nodes, A to D, with HTTP, gRPC, Kafka and MQTT on localhost:8000 to 8003:
 #     docker compose up --build
-# Kafka clients in other containers of this network connect to a:9092.
+# Kafka clients in other containers of this network connect to a:9092, and MQTT clients to a:1883.
 # New topics are in leader mode. For gossip:
 #     HARK_DEFAULT_MODE=gossip docker compose up --build
 # The cluster has no user, so its ports are published on loopback only. See docs/deploy.md.

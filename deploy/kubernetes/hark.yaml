@@ -13,6 +13,7 @@ spec:
   ports:
     - { name: http, port: 7070, targetPort: http }
     - { name: kafka, port: 9092, targetPort: kafka }
+    - { name: mqtt, port: 1883, targetPort: mqtt }
 ---
 # A headless service that gives each node a DNS name, even before it is ready: nodes must find each other first.
 apiVersion: v1
@@ -97,6 +98,7 @@ spec:
             - { name: HARK_PEER_ADDRESS, value: "0.0.0.0:7946" }
             # The second port is for `kubectl port-forward`: its clients send all requests through one node.
             - { name: HARK_KAFKA, value: "0.0.0.0:9092,127.0.0.1:9094=localhost:9094" }
+            - { name: HARK_MQTT, value: "0.0.0.0:1883" }
             - { name: HARK_DATA, value: /var/lib/hark/data }
             - { name: HARK_CLUSTER_DIR, value: /etc/hark/keys }
             - { name: HARK_TLS_CERT, value: /etc/hark/tls/tls.crt }
@@ -107,6 +109,7 @@ spec:
           ports:
             - { name: http, containerPort: 7070 }
             - { name: kafka, containerPort: 9092 }
+            - { name: mqtt, containerPort: 1883 }
             - { name: peer, containerPort: 7946 }
             - { name: gossip, containerPort: 7946, protocol: UDP }
           # A rolling update continues only when this node's replicas have caught up, which may take up to an hour.

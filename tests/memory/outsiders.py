@@ -30,7 +30,7 @@ def provisional_topics(node: Node) -> Check:
     """The two other voters are down while first messages create gossip topics."""
     directory, program = node.log.parent, str(node.program)
     commands = [
-        [program, "serve", "--data", str(directory / name), "--peers", node.peer_address, "--kafka", "off"]
+        [program, "serve", "--data", str(directory / name), "--peers", node.peer_address, "--kafka", "off", "--mqtt", "off"]
         + ["--http", processes.free_address(), "--peer-address", processes.free_address()]
         for name in "ab"
     ]

@@ -5,6 +5,7 @@ mod access;
 mod cluster;
 mod copy;
 mod gossip;
+mod mqtt;
 mod new_topics;
 mod offsets;
 mod plant;
@@ -27,7 +28,7 @@ use anyhow::{Result, bail, ensure};
 use crate::say;
 
 /// The simulator's scenarios, and the mutants that each must find.
-const SCENARIOS: [(&str, &[Mutant]); 11] = [
+const SCENARIOS: [(&str, &[Mutant]); 12] = [
     ("quick", storage::MUTANTS),
     ("quick-cluster", cluster::MUTANTS),
     ("replicas", replicas::MUTANTS),
@@ -39,13 +40,18 @@ const SCENARIOS: [(&str, &[Mutant]); 11] = [
     ("scheduled", scheduled::MUTANTS),
     ("transactions", transactions::MUTANTS),
     ("rare-faults", rare_faults::MUTANTS),
+    (MQTT, mqtt::MUTANTS),
 ];
+/// Not a scenario of the simulator, but a test of the crate `mqtt`.
+const MQTT: &str = "simulation::invariants_hold_under_faults";
 /// The processor time of a run. A mutant that hangs the simulator counts as not caught.
 const CPU_SECONDS_MAX: u32 = 600;
 /// Ends a deadlock. It is long because a run may get little of the processor while the tests run.
 const RUN_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The most seeds to try for one mutant. A run ends at the first violation.
 const SEEDS_MAX: u64 = 400;
+/// The exit code of a test binary after a failure.
+const TEST_FAILED: i32 = 101;
 
 /// A planted bug.
 struct Mutant {
@@ -80,14 +86,16 @@ pub(crate) fn run(root: &Path, names: &[String]) -> Result<()> {
         names.join(" or ")
     );
     let started = Instant::now();
-    let binary = copy::build(root, all().filter_map(|check| check.mutant))?;
+    let binaries = copy::build(root, all().filter_map(|check| check.mutant))?;
     say(&format!("built in {:.0?}", started.elapsed()));
     let controls = SCENARIOS.map(|(scenario, _)| Check {
         scenario,
         mutant: None,
     });
+    // A control of the MQTT test would only repeat the seeds of `cargo xtask test`.
+    let controls = controls.into_iter().filter(|it| it.scenario != MQTT);
     let count = chosen.len();
-    let survivors = check_all(&binary, &[&controls[..], &chosen].concat());
+    let survivors = check_all(&binaries, &Vec::from_iter(controls.chain(chosen)));
     ensure!(survivors.is_empty(), "{}", survivors.join("\n"));
     say(&format!(
         "{count} mutants, all caught, in {:.0?}",
@@ -107,11 +115,15 @@ fn all() -> impl Iterator<Item = Check> {
 }
 
 /// Runs the checks on all cores, and returns their failures.
-fn check_all(binary: &Path, checks: &[Check]) -> Vec<String> {
+fn check_all(binaries: &copy::Binaries, checks: &[Check]) -> Vec<String> {
     let next = AtomicUsize::new(0);
     let work = || {
         let mut survivors = Vec::new();
         while let Some(check) = checks.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let binary = match check.scenario {
+                MQTT => &binaries.mqtt_tests,
+                _ => &binaries.simulator,
+            };
             survivors.extend(check.run(binary).err().map(|error| format!("{error:#}")));
         }
         survivors
@@ -162,7 +174,10 @@ impl Check {
     }
 
     fn arguments(&self, seeds: u64) -> String {
-        format!("{} --seed 1 --seeds {seeds}", self.scenario)
+        match self.scenario {
+            MQTT => format!("--exact {MQTT}"),
+            scenario => format!("{scenario} --seed 1 --seeds {seeds}"),
+        }
     }
 }
 
@@ -173,7 +188,7 @@ impl Mutant {
         let first = report.lines().find(|line| line.contains("is broken"));
         let first = first.unwrap_or_default();
         ensure!(
-            output.status.code() == Some(1) && !first.is_empty(),
+            matches!(output.status.code(), Some(1 | TEST_FAILED)) && !first.is_empty(),
             "{}: NOT CAUGHT ({})\n{report}",
             self.name,
             self.why

@@ -96,6 +96,9 @@ pub(crate) enum Command {
     /// List and abort the transactions that hold readers back.
     #[command(subcommand)]
     Transaction(crate::commands::transaction::TransactionCommand),
+    /// Show MQTT sessions and retained messages, and delete sessions.
+    #[command(subcommand)]
+    Mqtt(crate::commands::mqtt::MqttCommand),
     /// List, add, drain, replace, remove and recover nodes of the cluster.
     #[command(subcommand)]
     Node(node::NodeCommand),

@@ -4,6 +4,7 @@ pub(crate) mod acl;
 pub(crate) mod completions;
 pub(crate) mod group;
 pub(crate) mod init;
+pub(crate) mod mqtt;
 pub(crate) mod node;
 pub(crate) mod ready;
 pub(crate) mod status;
@@ -43,6 +44,7 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ServeOptions) -> 
         Command::Transaction(command) => {
             with_client(&settings, |context| transaction::run(command, context))
         }
+        Command::Mqtt(command) => with_client(&settings, |context| mqtt::run(command, context)),
         Command::Node(command) => node::run(command, &settings, serve.data),
         Command::User(command) => with_client(&settings, |context| user::run(command, context)),
         Command::Token(command) => with_client(&settings, |context| token::run(command, context)),

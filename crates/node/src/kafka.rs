@@ -1,16 +1,10 @@
-//! The extra ports for Kafka clients, which can also use the client port. A node starts without a port that it cannot open.
+//! The settings for Kafka clients: their extra ports, and the addresses that they are given.
 
-use std::net::SocketAddr;
 use std::str::FromStr;
 
-use door::ExtraPorts;
-use door_kafka::{OwnHost, Port};
-use tokio::net::TcpListener;
+use door_kafka::OwnHost;
 
-use crate::error::{Result, StartError};
-use crate::listen::{BoundPort, ListenError};
 use crate::plan::NodePlan;
-use crate::ports::NodeAddresses;
 use crate::{ListenAddress, PeerAddress};
 
 /// One value of `--kafka`: `BIND[=ADVERTISED]`.
@@ -19,20 +13,6 @@ pub struct KafkaListener {
     pub bind: ListenAddress,
     /// The address at which clients of this listener reach the node.
     pub advertised: Option<PeerAddress>,
-}
-
-/// The listeners of a plan, in its order. Nodes match their listeners by position, so one that is closed keeps its place.
-#[derive(Debug)]
-pub(crate) struct KafkaPorts {
-    ports: Vec<Option<OpenPort>>,
-    warnings: Vec<String>,
-}
-
-#[derive(Debug)]
-struct OpenPort {
-    listener: KafkaListener,
-    local: SocketAddr,
-    sockets: Vec<TcpListener>,
 }
 
 impl FromStr for KafkaListener {
@@ -64,84 +44,6 @@ fn parse_advertised(text: &str) -> Result<PeerAddress, String> {
     })
 }
 
-impl KafkaPorts {
-    /// Opens the ports. Call it after the node's client port and peer port listen, so that they win a conflict. `own` has
-    /// their numbers.
-    pub(crate) async fn open(listeners: &[KafkaListener], own: [u16; 2]) -> Self {
-        let (mut ports, mut warnings) = (Vec::<Option<OpenPort>>::new(), Vec::new());
-        for listener in listeners {
-            let opened = OpenPort::open(listener).await;
-            if let Err(error) = &opened {
-                let kafka = ports.iter().flatten().map(|it| (it.local.port(), "Kafka"));
-                let mut taken = own.into_iter().zip(["client", "peer"]).chain(kafka);
-                let rival = taken.find(|(port, _)| *port == listener.bind.port());
-                let warning = warning(error, rival.map(|(_, name)| name));
-                tracing::warn!("{warning}");
-                warnings.push(warning);
-            }
-            ports.push(opened.ok());
-        }
-        Self { ports, warnings }
-    }
-
-    /// Returns the advertised address of each listener, for the other nodes.
-    pub(crate) fn advertised(&self) -> Vec<Option<String>> {
-        let advertised = |port: &OpenPort| Some(port.listener.advertised.as_ref()?.to_string());
-        let ports = self.ports.iter();
-        ports.map(|it| it.as_ref().and_then(advertised)).collect()
-    }
-
-    pub(crate) fn summary(&self) -> ExtraPorts {
-        ExtraPorts {
-            addresses: self.ports.iter().flatten().map(|it| it.local).collect(),
-            warnings: self.warnings.clone(),
-        }
-    }
-
-    /// Returns the address to give to Kafka clients: that of the first open port, or else of the client port.
-    pub(crate) fn bootstrap_address(&self, own: &NodeAddresses) -> String {
-        let main = &own.addresses.http;
-        let Some(port) = self.ports.iter().flatten().next() else {
-            return main.clone();
-        };
-        match (&port.listener.advertised, &port.listener.bind) {
-            (Some(advertised), _) => advertised.to_string(),
-            (None, bind) if bind.is_unspecified() => {
-                let peer = PeerAddress::new(own.peer.host(), port.local.port());
-                peer.map_or_else(|| main.clone(), |it| it.to_string())
-            }
-            (None, bind) => bind.with_port(port.local.port()).to_string(),
-        }
-    }
-
-    pub(crate) fn sockets(&self) -> impl Iterator<Item = &TcpListener> {
-        self.ports.iter().flatten().flat_map(|port| &port.sockets)
-    }
-
-    pub(crate) fn into_sockets(self) -> Vec<(Port, TcpListener)> {
-        let open = self.ports.into_iter().enumerate();
-        let open = open.filter_map(|(index, port)| Some((index, port?.sockets)));
-        open.flat_map(|(index, sockets)| {
-            sockets.into_iter().map(move |it| (Port::Extra(index), it))
-        })
-        .collect()
-    }
-}
-
-impl OpenPort {
-    async fn open(listener: &KafkaListener) -> Result<Self> {
-        let bound = BoundPort::bind("kafka", &listener.bind).await?;
-        let local = bound.local;
-        let sockets = bound.listen()?;
-        tracing::info!(address = %local, "listening for Kafka clients");
-        Ok(Self {
-            listener: listener.clone(),
-            local,
-            sockets,
-        })
-    }
-}
-
 /// Returns the node's configured host names, which a cluster of one gives to Kafka clients.
 pub(crate) fn own_host(plan: &NodePlan) -> OwnHost {
     let name = |bind: &ListenAddress| bind.name().map(str::to_owned);
@@ -150,22 +52,6 @@ pub(crate) fn own_host(plan: &NodePlan) -> OwnHost {
         advertised: plan.cluster.advertise.clone(),
         of_main_port: name(&plan.http),
         of_extra_ports: plan.kafka.iter().map(|it| name(&it.bind)).collect(),
-    }
-}
-
-/// `rival` names the port of this node that has the same number, if there is one.
-fn warning(error: &StartError, rival: Option<&str>) -> String {
-    let by = rival.map_or_else(String::new, |it| format!(" as this node's {it} port"));
-    match error {
-        StartError::Listen {
-            address,
-            cause: ListenError::InUse,
-            ..
-        } => format!(
-            "{address} is in use{by}, so Kafka clients must use the port for HTTP. Choose another with --kafka HOST:PORT, or none \
-             with --kafka off"
-        ),
-        error => format!("{error}. Kafka clients must use the port for HTTP"),
     }
 }
 

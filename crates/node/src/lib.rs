@@ -12,6 +12,7 @@ pub mod discovery;
 mod edge;
 mod encryption;
 mod error;
+mod extra_ports;
 #[cfg(test)]
 mod fixtures;
 mod identity;
@@ -32,6 +33,7 @@ pub mod testing;
 mod transport;
 
 pub use error::StartError;
+pub use extra_ports::PortProtocol;
 use http_api::PeerAddress;
 pub use join::JoinOutcome;
 pub use kafka::KafkaListener;

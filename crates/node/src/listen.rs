@@ -11,7 +11,8 @@ use tokio::net::{TcpListener, TcpSocket};
 use crate::PeerAddress;
 use crate::error::{Result, StartError};
 
-const BACKLOG: u32 = 1024;
+/// Large, because a fleet of devices reconnects at once. The kernel may lower it.
+const BACKLOG: u32 = 4096;
 /// Attempts to find a port that is free on all addresses of a name.
 const FREE_PORT_ATTEMPTS: usize = 32;
 

@@ -11,23 +11,25 @@ use broker::Broker;
 use control::{Control, ControlDeps, LoadedControl, Member};
 use door::Door;
 use door_http::{BrokerMapListener, ServerOptions};
+use door_mqtt::MqttDoor;
 use futures_util::future::LocalBoxFuture;
 use http_api::BrokerMap;
 use listener::{Limits, Listener};
-use listener_http::Handler;
 use model::NodeId;
 use peer::membership::Gossip;
 use system::{OsEntropy, SystemClock};
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::PeerAddress;
-use crate::client_ports::ClientPorts;
+use crate::client_ports::{ClientPorts, MqttOverWebSocket};
 use crate::cluster::{NodeCluster, notices};
 use crate::error::rejoin_advice;
 use crate::error::{Result, StartError};
+use crate::extra_ports::{ExtraPorts, PortProtocol};
 use crate::join::{Join, JoinOutcome};
-use crate::kafka::{KafkaPorts, own_host};
+use crate::kafka::own_host;
 use crate::membership::{self, Membership};
 use crate::open_files::FileBudget;
 use crate::plan::NodePlan;
@@ -67,8 +69,6 @@ struct Registration {
 pub struct Node {
     pub own: NodeAddresses,
     pub member: Member,
-    /// The address to give to Kafka clients.
-    pub kafka_address: String,
     links: Links,
     control: Control,
     registration: Registration,
@@ -138,23 +138,21 @@ impl Node {
         let broker = storage::open_broker(plan, store, cluster.clone(), clock).await?;
         drop(opened.send((broker.rpc(), broker.monitor())));
 
-        let (main, kafka) = http.listen(plan).await?;
-        broker.advertise_listeners(kafka.advertised());
-        let door = door(plan, own.http, &broker, &kafka).with_node_certificates(security.report());
+        let (main, extra) = http.listen(plan).await?;
+        broker.advertise_listeners(extra.advertised_for_kafka(plan));
+        let door = door(plan, own.http, &broker, &extra).with_node_certificates(security.report());
         let on_map = map_listener(&control, &links);
-        let kafka_address = kafka.bootstrap_address(&own);
         tracing::info!(address = %own.http, data = %plan.data.display(), "started");
         if let Some(discovery) = join.sources.discovery.clone() {
             tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, on_map.clone()));
         }
         plan.access.spawn_tasks(&mut tasks, &broker, clock);
         spawn_cluster_tasks(&mut tasks, cluster, join);
-        let handler = handler(plan, &door, &kafka_address, on_map);
+        let client_ports = client_ports(plan, &own, &door, (main, extra), on_map);
         Ok(Self {
             own,
             member,
-            kafka_address,
-            client_ports: ClientPorts::new(main, handler, kafka, own_host(plan)),
+            client_ports,
             door,
             links,
             control,
@@ -164,9 +162,14 @@ impl Node {
         })
     }
 
-    /// Returns the local addresses of the extra ports for Kafka clients.
-    pub fn kafka_ports(&self) -> Vec<SocketAddr> {
-        self.client_ports.kafka.summary().addresses
+    /// Returns the address to give to the clients of a protocol.
+    pub fn address_for(&self, protocol: PortProtocol) -> String {
+        self.client_ports.extra.address_for(protocol, &self.own)
+    }
+
+    /// Returns the local addresses of a protocol's extra ports.
+    pub fn extra_ports(&self, protocol: PortProtocol) -> Vec<SocketAddr> {
+        self.client_ports.extra.local_addresses(protocol)
     }
 
     /// Serves until `stop` completes, then finishes open requests and closes all parts. If `on_event` breaks, the node
@@ -310,10 +313,12 @@ impl Registration {
     }
 }
 
-fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker, kafka: &KafkaPorts) -> Door {
-    let memory = plan.broker.memory;
+fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker, extra: &ExtraPorts) -> Door {
+    let (memory, files) = (plan.broker.memory, FileBudget::now());
     let limits = Limits {
-        connections_max: FileBudget::now().clients.min(memory.connections),
+        connections_max: files.clients.min(memory.connections),
+        mqtt_connections_max: files.mqtt_clients().min(memory.mqtt_connections),
+        sockets_max: files.clients,
         memory,
         ..Limits::default()
     };
@@ -323,18 +328,22 @@ fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker, kafka: &KafkaPort
     broker.list_connections_with(door::ListenerConnections(counted));
     let proxies = plan.trusted_proxies.clone();
     Door::behind(proxies, plan.name.clone(), address, client, listener)
-        .with_extra_ports(kafka.summary())
+        .with_extra_ports(extra.summary())
 }
 
-fn handler(
+fn client_ports(
     plan: &NodePlan,
+    own: &NodeAddresses,
     door: &Door,
-    kafka_address: &str,
+    (main, extra): (Vec<TcpListener>, ExtraPorts),
     on_map: impl Fn(BrokerMap) + Send + Sync + 'static,
-) -> Arc<dyn Handler> {
+) -> ClientPorts {
+    let mqtt = MqttDoor::new(door.clone());
     let options = ServerOptions {
         on_broker_map: Some(BrokerMapListener::new(on_map)),
-        kafka_address: Some(kafka_address.to_owned()),
+        kafka_address: Some(extra.address_for(PortProtocol::Kafka, own)),
+        mqtt_address: Some(extra.address_for(PortProtocol::Mqtt, own)),
+        mqtt_service: Some(Arc::new(MqttOverWebSocket(Arc::clone(&mqtt)))),
         hosts: plan.hosts.clone(),
         origins: plan.origins.clone(),
         serves_console: plan.serves_console,
@@ -346,7 +355,13 @@ fn handler(
             .and_then(|dir| std::path::absolute(dir).ok()),
         ..ServerOptions::default()
     };
-    door_grpc::handler(door.clone(), door_http::handler(door.clone(), options))
+    ClientPorts {
+        main,
+        extra,
+        handler: door_grpc::handler(door.clone(), door_http::handler(door.clone(), options)),
+        mqtt,
+        own_host: own_host(plan),
+    }
 }
 
 /// Returns a callback that adds the addresses in a discovery map to the address book.

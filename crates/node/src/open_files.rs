@@ -1,5 +1,6 @@
 //! Divides the process's limit on open files among clients, segment files and peer connections.
 
+use memory::MQTT_CONNECTIONS_MAX;
 use model::limits::{HTTP_CONNECTIONS_MAX, SEGMENT_FILES_OPEN_MAX};
 use rustix::process::{Resource, getrlimit};
 
@@ -15,6 +16,7 @@ const SEGMENTS_MIN: usize = 4;
 /// The number of descriptors for each use. The remainder is for peer connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FileBudget {
+    /// For the clients of all protocols together.
     pub(crate) clients: usize,
     pub(crate) segments: usize,
 }
@@ -25,11 +27,16 @@ impl FileBudget {
         Self::of(usize::try_from(limit).unwrap_or(usize::MAX))
     }
 
+    /// Returns the descriptors that MQTT clients may use. Devices stay connected, and must not lock out the operator.
+    pub(crate) const fn mqtt_clients(self) -> usize {
+        self.clients - self.clients / 16
+    }
+
     /// Gives clients up to three quarters of the limit, so that they are refused before the store runs out.
     fn of(limit: usize) -> Self {
         let own = RESERVED_MIN.max(limit / 4);
         let clients = limit.saturating_sub(own);
-        let clients = clients.clamp(CLIENTS_MIN, HTTP_CONNECTIONS_MAX);
+        let clients = clients.clamp(CLIENTS_MIN, HTTP_CONNECTIONS_MAX + MQTT_CONNECTIONS_MAX);
         let left = limit.saturating_sub(clients + OVERHEAD);
         Self {
             clients,
@@ -50,8 +57,10 @@ mod tests {
             (512, 256, 84),
             (1024, 768, 84),
             (4096, 3072, 596),
-            (65_536, 16_000, 16_384),
-            (usize::MAX, 16_000, 16_384),
+            (16_384, 12_288, 2644),
+            (65_536, 49_152, 10_836),
+            (131_072, 96_000, 16_384),
+            (usize::MAX, 96_000, 16_384),
         ];
         for (limit, clients, segments) in rows {
             assert_eq!(
@@ -60,5 +69,6 @@ mod tests {
                 "{limit}"
             );
         }
+        assert_eq!(FileBudget::of(16_384).mqtt_clients(), 11_520);
     }
 }

@@ -28,6 +28,8 @@ pub struct NodePlan {
     pub advertised_http: Option<PeerAddress>,
     /// The ports for Kafka clients besides `http`.
     pub kafka: Vec<KafkaListener>,
+    /// The ports for MQTT clients besides `http`.
+    pub mqtt: Vec<ListenAddress>,
     /// The host names that clients may use in requests.
     pub hosts: Vec<HostName>,
     pub origins: Vec<Origin>,
@@ -69,6 +71,7 @@ impl NodePlan {
             http: any_port.clone(),
             advertised_http: None,
             kafka: Vec::new(),
+            mqtt: Vec::new(),
             hosts: Vec::new(),
             origins: Vec::new(),
             serves_console: true,

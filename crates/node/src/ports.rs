@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use crate::PeerAddress;
 use crate::error::{Result, StartError};
+use crate::extra_ports::{ExtraPorts, WantedPort};
 use crate::join::Join;
-use crate::kafka::KafkaPorts;
 use crate::listen::BoundPort;
 use crate::plan::NodePlan;
 use crate::port_plan::PortPlan;
@@ -37,7 +37,7 @@ pub(crate) enum HttpPort {
         http: BoundPort,
         peer_port: u16,
     },
-    Listening(Vec<TcpListener>, KafkaPorts),
+    Listening(Vec<TcpListener>, ExtraPorts),
 }
 
 #[derive(Debug, Clone)]
@@ -85,33 +85,38 @@ impl HttpPort {
         {
             return Ok((done, self));
         }
-        let (main, kafka) = self.listen(plan).await?;
+        let (main, extra) = self.listen(plan).await?;
         let (origins, waits_for) = (plan.origins.clone(), join.waits_for());
         let http = door_http::waiting_handler(origins, plan.serves_console, waits_for.clone());
         let handler = door_grpc::waiting_handler(waits_for, http);
-        // An HTTP connection serves one request, so only Kafka clients could stay when the real doors take over.
+        // An HTTP or MQTT connection serves one request, so only Kafka clients could stay when the real doors take over.
         let waiting = Arc::new(WaitingService::default());
         let answer_on = |port| {
             let (tls, handler) = (plan.access.tls.clone(), Arc::clone(&handler));
-            door_http::serve_short_requests(port, tls, handler, Arc::clone(&waiting))
+            let mqtt = Arc::new(door_mqtt::WaitingService);
+            door_http::serve_short_requests(port, tls, handler, Arc::clone(&waiting), mqtt)
         };
+        let sockets = main.iter().chain(extra.sockets().map(|(_, socket)| socket));
         let done = tokio::select! {
             done = &mut ready => done,
-            _ = join_all(main.iter().chain(kafka.sockets()).map(answer_on)) => ready.await,
+            _ = join_all(sockets.map(answer_on)) => ready.await,
         };
         waiting.close();
-        Ok((done, Self::Listening(main, kafka)))
+        Ok((done, Self::Listening(main, extra)))
     }
 
-    /// Starts listening unless it already does, also on the ports for Kafka clients. Fails if another process bound the
+    /// Starts listening unless it already does, also on the extra ports. Fails if another process bound the
     /// same address and listened first.
-    pub(crate) async fn listen(self, plan: &NodePlan) -> Result<(Vec<TcpListener>, KafkaPorts)> {
+    pub(crate) async fn listen(self, plan: &NodePlan) -> Result<(Vec<TcpListener>, ExtraPorts)> {
         match self {
             Self::Bound { http, peer_port } => {
                 let own = [http.local.port(), peer_port];
-                Ok((http.listen()?, KafkaPorts::open(&plan.kafka, own).await))
+                Ok((
+                    http.listen()?,
+                    ExtraPorts::open(WantedPort::all(plan), own).await,
+                ))
             }
-            Self::Listening(main, kafka) => Ok((main, kafka)),
+            Self::Listening(main, extra) => Ok((main, extra)),
         }
     }
 }

@@ -11,7 +11,7 @@ use seglog::seal::verify_keys;
 use tempfile::TempDir;
 
 use crate::error::{Result, StartError};
-use crate::kafka::KafkaPorts;
+use crate::extra_ports::{ExtraPorts, WantedPort};
 use crate::listen::{BoundPort, ListenError};
 use crate::plan::NodePlan;
 use crate::port_plan::PortPlan;
@@ -47,13 +47,13 @@ pub fn check<'a>(
 
 async fn check_ports(plan: &NodePlan, is_released: impl Fn(u16) -> bool) -> Result<Vec<String>> {
     let ports = PortPlan::resolve(plan).await?;
-    // Keep both open, so that a Kafka port meets them as it would at a start.
+    // Keep both open, so that an extra port meets them as it would at a start.
     let _http = unless_released(ports.bind_http().and_then(BoundPort::listen), &is_released)?;
     let _peer = unless_released(ports.bind_peer().await, &is_released)?;
     let own = [plan.http.port(), ports.peer.port()];
-    let mut kafka = plan.kafka.clone();
-    kafka.retain(|it| own.contains(&it.bind.port()) || !is_released(it.bind.port()));
-    Ok(KafkaPorts::open(&kafka, own).await.summary().warnings)
+    let mut extra = WantedPort::all(plan);
+    extra.retain(|it| own.contains(&it.bind.port()) || !is_released(it.bind.port()));
+    Ok(ExtraPorts::open(extra, own).await.summary().warnings)
 }
 
 fn unless_released<T>(bound: Result<T>, is_released: impl Fn(u16) -> bool) -> Result<Option<T>> {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Mutant, plant, text};
+use super::{Mutant, plant};
 use crate::cargo_command;
 
 /// The copy's simulator. It shares the target directory with the real one, so it needs another name.
@@ -17,12 +17,19 @@ const FOLDER: &str = "planted";
 /// An empty test target. Building a test makes cargo resolve features as for `cargo test --workspace`, so that it
 /// reuses the dependencies built for that.
 const TEST: &str = "none";
+/// The copy's name for the tests of `mqtt`, because most crates have a test target `it`.
+const MQTT_TESTS: &str = "mqtt_mutant";
 
-/// Copies the code, plants all mutants, and builds the simulator. Returns the binary's path.
+pub(super) struct Binaries {
+    pub(super) simulator: PathBuf,
+    pub(super) mqtt_tests: PathBuf,
+}
+
+/// Copies the code, plants all mutants, and builds the simulator and the tests of `mqtt`.
 pub(super) fn build(
     root: &Path,
     mutants: impl Iterator<Item = (u32, &'static Mutant)>,
-) -> Result<PathBuf> {
+) -> Result<Binaries> {
     // target/PROFILE/xtask
     let here = std::env::current_exe()?;
     let target = here.ancestors().nth(2).context("where cargo builds")?;
@@ -36,6 +43,8 @@ pub(super) fn build(
         Ok(renamed(text))
     })?;
     fs::write(crates.join(format!("testing/sim/tests/{TEST}.rs")), "")?;
+    let tests = crates.join("machines/mqtt/tests");
+    fs::rename(tests.join("it"), tests.join(MQTT_TESTS))?;
     change(&crates.join("base/model/src/lib.rs"), |text| {
         Ok(text.to_owned() + &plant::switch())
     })?;
@@ -44,8 +53,10 @@ pub(super) fn build(
     fs::write(copy.join("Cargo.toml"), moved(&manifest))?;
     symlink(root.join("patches"), copy.join("patches"))?;
     fs::copy(root.join("Cargo.lock"), copy.join("Cargo.lock"))?;
-    compile(&copy, target)?;
-    Ok(target.join("debug").join(BINARY))
+    Ok(Binaries {
+        mqtt_tests: compile(&copy, target)?,
+        simulator: target.join("debug").join(BINARY),
+    })
 }
 
 fn plant_all(crates: &Path, mutants: &[(u32, &Mutant)]) -> Result<()> {
@@ -60,7 +71,8 @@ fn plant_all(crates: &Path, mutants: &[(u32, &Mutant)]) -> Result<()> {
     Ok(())
 }
 
-fn compile(copy: &Path, target: &Path) -> Result<()> {
+/// Returns the path of the tests of `mqtt`, which ends with a hash.
+fn compile(copy: &Path, target: &Path) -> Result<PathBuf> {
     let output = cargo_command()
         .args([
             "build",
@@ -71,6 +83,9 @@ fn compile(copy: &Path, target: &Path) -> Result<()> {
             BINARY,
             "--test",
             TEST,
+            "--test",
+            MQTT_TESTS,
+            "--message-format=json-render-diagnostics",
         ])
         // Most mutants need a single seed, so optimising the simulator would cost more than it saves.
         .arg("--config=profile.dev.package.sim.opt-level=0")
@@ -82,9 +97,15 @@ fn compile(copy: &Path, target: &Path) -> Result<()> {
     ensure!(
         output.status.success(),
         "the copy with the mutants does not build:\n{}",
-        text(&output)
+        String::from_utf8_lossy(&output.stderr)
     );
-    Ok(())
+    let messages = String::from_utf8_lossy(&output.stdout);
+    let fields = messages.split(r#""executable":""#).skip(1);
+    let mut paths = fields.filter_map(|rest| rest.split('"').next());
+    let path = paths.find(|path| path.contains(MQTT_TESTS));
+    Ok(path
+        .context("cargo has not built the tests of mqtt")?
+        .into())
 }
 
 fn change(path: &Path, how: impl FnOnce(&str) -> Result<String>) -> Result<()> {

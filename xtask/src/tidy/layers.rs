@@ -16,9 +16,10 @@ const LAYERS: &str = "hark cli client node doors api broker cluster storage mach
 const INDEPENDENT: &[(&str, &str)] = &[
     ("pubsub local fleet terminal hark-client", SERVER),
     ("door listener", "http-api grpc-api listener-http"),
-    ("door-http", "door-grpc door-kafka"),
-    ("door-grpc", "door-http door-kafka"),
-    ("door-kafka", "door-http door-grpc listener-http"),
+    ("door-http", "door-grpc door-kafka door-mqtt"),
+    ("door-grpc", "door-http door-kafka door-mqtt"),
+    ("door-kafka", "door-http door-grpc door-mqtt listener-http"),
+    ("door-mqtt", "door-http door-grpc door-kafka listener-http"),
     ("listener listener-http", "broker*"),
     ("broker", "control peer"),
     ("control", "peer"),
@@ -36,6 +37,7 @@ const CONFINED: &[(&str, &str)] = &[
     ("prost", "grpc-api door-grpc"),
     ("tonic", ""),
     ("proto-kafka", "door-kafka"),
+    ("rmqtt-codec", "door-mqtt"),
     ("hyper", "listener-http door-http door-grpc"),
     ("h2", "listener-http"),
     (
@@ -63,7 +65,7 @@ const EXCLUDED: &[(&str, &str)] = &[
 ];
 
 /// Crates that cannot use files, sockets, clocks or threads.
-const NO_STD: &str = "model wire overlay catalog replica groups queue transactions archive";
+const NO_STD: &str = "model wire overlay catalog replica groups queue transactions archive mqtt";
 
 struct Package<'a> {
     name: &'a str,

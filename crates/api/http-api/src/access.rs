@@ -150,9 +150,10 @@ pub struct Acl {
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::operations))]
     pub operation: String,
     /// The resource type.
-    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["topic", "group", "cluster", "transactional-id"])))]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["topic", "group", "cluster", "transactional-id", "mqtt"])))]
     pub resource: String,
-    /// The resource name, or a prefix followed by `*`. Omitted for the cluster.
+    /// The resource name, or a prefix followed by `*`. Omitted for the cluster. For `mqtt`, an MQTT filter, in which a
+    /// level may be `{user}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
 }

@@ -18,7 +18,7 @@ pub enum ModeName {
     Gossip,
 }
 
-/// The body of `POST /admin/topics`. All fields except `config` may be sent as query parameters instead.
+/// The body of `POST /admin/topics`. All fields except `config` and `mqtt_filter` may be sent as query parameters instead.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -38,6 +38,10 @@ pub struct CreateTopicRequest {
     pub mode: Option<ModeName>,
     #[serde(default)]
     pub config: TopicConfig,
+    /// An MQTT filter. Messages with matching MQTT names go to this topic instead of `mqtt`. It is fixed at creation,
+    /// must not overlap that of another topic, and needs `alter` on the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mqtt_filter: Option<String>,
 }
 
 /// A topic's settings. An omitted or null setting has its default value.

@@ -72,6 +72,9 @@ pub struct TopicAnswer {
     /// The settings in effect, including the node's defaults. An omitted limit means unlimited.
     #[serde(deserialize_with = "known_settings")]
     pub effective: TopicConfig,
+    /// The MQTT names that the topic claims, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mqtt_filter: Option<String>,
     /// The partitions, sorted by index.
     #[serde(deserialize_with = "list::<AllPartitions, _, _>")]
     pub partitions: Vec<PartitionAnswer>,
@@ -373,6 +376,9 @@ pub struct StatusAnswer {
     /// An address at which Kafka clients reach the node, as `host:port`. Omitted by earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka: Option<String>,
+    /// An address at which MQTT clients reach the node, as `host:port`. Omitted by earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mqtt: Option<String>,
     /// The absolute path of the node's `--cluster-dir`. Omitted if connections between nodes are not protected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_dir: Option<String>,

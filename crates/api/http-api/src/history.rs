@@ -86,7 +86,7 @@ pub struct ConnectionAnswer {
     pub node: u16,
     /// The client's address and port.
     pub client: String,
-    /// `http`, `grpc` or `kafka`. Omitted before the first request.
+    /// `http`, `grpc`, `kafka` or `mqtt`. Omitted before the first request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protocol: Option<String>,
     /// The user of the latest request. Other users' names need the right to manage users.

@@ -72,6 +72,8 @@ list_fields! {
     Groups, "groups", GROUPS_MAX * NODES;
     Members, "members", NODES;
     Users, "users", 1 << 20;
+    MqttSessions, "sessions", 1 << 16;
+    MqttSubscriptions, "subscriptions", 1 << 16;
     Tokens, "tokens", 1 << 16;
     Acls, "acls", 1 << 20;
     Findings, "diagnosis", 1 << 10;

@@ -158,6 +158,7 @@ fn unknown_settings_in_a_response_are_ignored() {
         integrity: Some(IntegrityName::Signed),
     };
     let answer = TopicAnswer {
+        mqtt_filter: None,
         name: "t".to_owned(),
         id: String::new(),
         mode: ModeName::Leader,

@@ -9,10 +9,15 @@ const MIB: usize = 1 << 20;
 /// From this limit on, every subsystem gets its maximum budget.
 pub(crate) const ALL: u64 = 4096 << 20;
 
+/// The MQTT connections of a node with ample memory.
+pub const MQTT_CONNECTIONS_MAX: usize = 80_000;
+
 const GROUP_BYTES_MAX: usize = 512 * MIB;
 const PRODUCER_BYTES_MAX: usize = 384 * MIB;
 const TRANSACTION_BYTES_MAX: usize = 512 * MIB;
 const DUPLICATE_BYTES_MAX: usize = 128 * MIB;
+const SESSION_BYTES_MAX: usize = 512 * MIB;
+const DELIVERY_BYTES_MAX: usize = 256 * MIB;
 
 /// The minimum with which a node can serve messages of every size under any client behaviour.
 const REQUIRED_BYTES: u64 = 512 << 20;
@@ -50,10 +55,16 @@ pub struct MemoryPlan {
     pub transactions: usize,
     /// The batches that a gossip topic may have in two origin logs.
     pub duplicates: usize,
+    /// MQTT sessions, their subscriptions, and the index of retained messages.
+    pub sessions: usize,
+    /// Messages that wait for MQTT subscribers.
+    pub deliveries: usize,
     /// The number of concurrent disk reads. Each may load a whole batch.
     pub disk_reads: usize,
     /// The number of client connections. Each uses memory outside the pools, most of all when the client stops reading.
     pub connections: usize,
+    /// The number of MQTT connections, which need less memory than the others.
+    pub mqtt_connections: usize,
     /// Unsent response data in the kernel's socket buffer, per connection.
     pub unsent: usize,
 }
@@ -84,8 +95,12 @@ impl MemoryPlan {
             producers: part(PRODUCER_BYTES_MAX, 48 * MIB),
             transactions: part(TRANSACTION_BYTES_MAX, 80 * MIB),
             duplicates: part(DUPLICATE_BYTES_MAX, 16 * MIB),
+            sessions: part(SESSION_BYTES_MAX, 64 * MIB),
+            deliveries: part(DELIVERY_BYTES_MAX, 32 * MIB),
             disk_reads: part(limits::DISK_READS_MAX, 2),
             connections: part(limits::HTTP_CONNECTIONS_MAX, 500),
+            // The minimum holds 10,000 devices, and some that reconnect before their old connection has ended.
+            mqtt_connections: part(MQTT_CONNECTIONS_MAX, 10_500),
             unsent: part(limits::HTTP_SOCKET_UNSENT_BYTES_MAX, 32 * 1024),
         }
     }

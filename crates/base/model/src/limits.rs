@@ -214,7 +214,7 @@ pub const TOPICS_EVER_MAX: usize = 1_000_000;
 pub const TOPIC_CHANGES_REMEMBERED_MAX: usize = 4096;
 pub const PARTITIONS_PER_CLUSTER_MAX: usize = 1_000_000;
 pub const REPLICAS_MAX: usize = 16;
-pub const USERS_MAX: usize = 10_000;
+pub const USERS_MAX: usize = 100_000;
 pub const USER_NAME_BYTES_MAX: usize = 249;
 /// Maximum size of a user's credential: the password-derived keys and the tokens.
 pub const CREDENTIAL_BYTES_MAX: usize = 16 * KIB;

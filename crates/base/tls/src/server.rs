@@ -139,7 +139,7 @@ impl ServerFiles {
         };
         let config = builder.with_single_cert(own.certificates(), own.key);
         let mut config = config.map_err(about(&self.identity.certificate))?;
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
+        config.alpn_protocols = ["h2", "http/1.1", "http/1.0", "mqtt"].map(Vec::from).into();
         Ok(LoadedConfig {
             config: Arc::new(config),
             chain: own.chain,

@@ -16,6 +16,7 @@ pub mod cursor;
 mod epoch;
 mod gap;
 pub mod index;
+pub mod mqtt;
 pub mod murmur2;
 mod reader;
 pub mod segment;

@@ -160,7 +160,7 @@ impl Access {
 
     pub fn rules(&self, catalog: &Arc<Catalog>) -> Arc<Rules> {
         let of_catalog = |(of, rules): &(Arc<Catalog>, Arc<Rules>)| {
-            of.shares_access_with(catalog).then(|| Arc::clone(rules))
+            of.shares_rules_with(catalog).then(|| Arc::clone(rules))
         };
         if let Some(rules) = of_catalog(&self.rules.read()) {
             return rules;

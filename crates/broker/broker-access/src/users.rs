@@ -6,9 +6,9 @@ use broker_api::environment::ProposeError;
 use broker_api::error::{AccessError, Denied, Limit, Outage};
 use broker_api::{TokenDescription, UserChanges, UserDescription};
 use broker_partitions::blocking::unblock;
-use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_USERS};
-use catalog::{Catalog, Command, Refusal, User};
-use login::{Account, AclEntry, PasswordKeys, Secret, Token, TokenEntry};
+use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_MQTT, VERSION_OF_USERS};
+use catalog::{Catalog, Command, EARLIER_USERS_MAX, Refusal, User};
+use login::{Account, AclEntry, PasswordKeys, Pattern, Secret, Token, TokenEntry};
 use model::Timestamp;
 use model::limits::TOKENS_PER_USER_MAX;
 
@@ -140,12 +140,16 @@ impl Access {
     pub async fn add_rule(&self, rule: AclEntry, permit: Permit<'_>) -> Result<(), AccessError> {
         login::check_rule(&rule)?;
         self.catalog_to_change(permit).await?;
+        if matches!(rule.resource, Pattern::Mqtt(_)) {
+            let known = self.remote.require_version(VERSION_OF_MQTT).await;
+            known.map_err(unavailable)?;
+        }
         Ok(self.propose(Command::PutAcl(rule), permit).await??)
     }
 
     pub async fn remove_rule(&self, rule: AclEntry, permit: Permit<'_>) -> Result<(), AccessError> {
         let catalog = self.catalog_to_change(permit).await?;
-        if !catalog.acls().any(|it| *it == rule) {
+        if !catalog.rules_of(&rule.principal).any(|it| *it == rule) {
             return Err(AccessError::UnknownRule);
         }
         Ok(self.propose(Command::DeleteAcl(rule), permit).await??)
@@ -173,12 +177,21 @@ impl Access {
                 let known = self.remote.require_version(VERSION_OF_KAFKA).await;
                 known.map_err(unavailable)?;
             }
+            if is_new && catalog.user_count() >= EARLIER_USERS_MAX {
+                let known = self.remote.require_version(VERSION_OF_MQTT).await;
+                known.map_err(unavailable)?;
+            }
             let credential = account.encode();
             let user = User { name, credential };
             let before = before.map(|user| user.credential.clone());
             let command = Command::SwapUser { user, before };
             match self.propose(command, permit).await? {
                 Err(ProposeError::Refused(Refusal::Stale)) => {}
+                // Concurrent additions have reached the limit of earlier versions.
+                Err(ProposeError::Refused(Refusal::Limit(_)))
+                    if catalog.version() < VERSION_OF_MQTT
+                        && catalog.user_count() < EARLIER_USERS_MAX
+                        && self.node.catalog().user_count() >= EARLIER_USERS_MAX => {}
                 swapped => return Ok(swapped.map(|()| account)?),
             }
         }

@@ -19,6 +19,7 @@ mod access;
 mod backup;
 mod causes;
 mod denied;
+mod mqtt;
 mod node;
 mod outage;
 mod queue;
@@ -35,6 +36,7 @@ pub use self::denied::{
     COPY_SOURCES_MAX, Denied, LoginError, MissingRight, OwnedResource, PermissionError,
     RequiredRight,
 };
+pub use self::mqtt::MqttError;
 pub use self::node::{Corruption, ForeignData, NodeError, NodeNameError, OpenError};
 pub use self::outage::Outage;
 pub use self::queue::QueueError;

@@ -112,4 +112,5 @@ pub enum ListOf {
     Topics,
     Groups,
     GroupNames,
+    Users,
 }

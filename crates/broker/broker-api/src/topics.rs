@@ -5,6 +5,7 @@ use std::time::Duration;
 use catalog::{ReplicationChanges, ReplicationSettings, TopicChanges, TopicSettings};
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 use replica::Lag;
+use wire::mqtt::Filter;
 
 use crate::error::{InvalidSetting, TopicError};
 use crate::{Predecessor, Publisher, TopicHealth};
@@ -34,6 +35,8 @@ pub struct NewTopic {
     pub kind: TopicKind,
     /// True to delete records once all groups and queues have finished them, and no earlier.
     pub deletes_consumed: bool,
+    /// The MQTT names whose messages go to this topic. Validated at creation, and fixed from then on.
+    pub mqtt_filter: Option<String>,
 }
 
 /// A request to change a topic. Fields that are `None` or default stay unchanged.
@@ -79,6 +82,7 @@ impl NewTopic {
             settings: TopicSettings::default(),
             kind: TopicKind::Plain,
             deletes_consumed: false,
+            mqtt_filter: None,
         }
     }
 }
@@ -99,6 +103,8 @@ pub struct TopicDescription {
     /// Applies only while the topic is in gossip mode.
     pub is_signed: bool,
     pub deletes_consumed: bool,
+    /// The MQTT names that the topic claims.
+    pub mqtt_filter: Option<Filter>,
     /// The number of replicas that the settings ask for, capped by the nodes that can hold one. In gossip mode these are
     /// the assigned replicas, which store the topic even without a subscription.
     pub homes: usize,

@@ -9,7 +9,7 @@ use broker_api::environment::ProposeError;
 use broker_api::error::{BackupError, Outage, PublishError, TopicError};
 use broker_partitions::replica::{Replica, bytes_of};
 use broker_partitions::topic::{Topic, led_locally};
-use catalog::{Command, Refusal};
+use catalog::{Command, EARLIER_USERS_MAX, Refusal, Resource, VERSION_OF_MQTT};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, TopicId};
 use seglog::Store;
@@ -104,6 +104,11 @@ impl Backups {
             self.remote
                 .require_version(broker_remote::version::VERSION_OF_BACKUPS)
                 .await?;
+        }
+        let has_mqtt_rules =
+            (access.rules.iter()).any(|it| matches!(it.resource, Resource::Mqtt(_)));
+        if has_mqtt_rules || catalog.user_count() + new.len() > EARLIER_USERS_MAX {
+            self.remote.require_version(VERSION_OF_MQTT).await?;
         }
         // An interruption must leave a cluster that an administrator can log in to, and no user without its deny rules.
         let is_admin = |user: &catalog::User| {

@@ -71,8 +71,8 @@ pub(crate) use self::member::check_name;
 pub(crate) use self::progress::Progress;
 use self::progress::ProgressExchange;
 pub use self::progress::reread_progress;
-pub use self::queues::QueueClient;
 use self::queues::QueueService;
+pub use self::queues::{QueueClient, shared_queue_name};
 
 static GROUPS: StateTopic = StateTopic {
     id: GROUPS_ID,

@@ -285,6 +285,7 @@ impl Topic {
             is_compacted: false,
             is_signed: false,
             deletes_consumed: false,
+            mqtt_filter: None,
             partitions: self.known_partitions().map(Partition::describe).collect(),
             predecessors: Vec::new(),
             publishers: Vec::new(),

@@ -65,6 +65,8 @@ pub const VERSION_OF_OUTCOMES: u8 = 19;
 pub const VERSION_OF_RECONCILING: u8 = 19;
 /// Adds share groups (KIP-932).
 pub const VERSION_OF_SHARE_GROUPS: u8 = 19;
+/// Adds MQTT: sessions, rules for MQTT names, and topics that claim such names.
+pub const VERSION_OF_MQTT: u8 = catalog::VERSION_OF_MQTT;
 pub const VERSION_OF_CLOCKS: u8 = 8;
 
 pub const VERSION_OF_AGES: u8 = 8;

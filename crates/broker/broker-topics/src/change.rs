@@ -14,11 +14,11 @@ use broker_api::{
 use broker_partitions::topic::Topic;
 use broker_remote::version::{
     VERSION_OF_COMPACTION, VERSION_OF_CONSUMPTION, VERSION_OF_GOSSIP, VERSION_OF_KAFKA,
-    VERSION_OF_REPLICA_SETTINGS, VERSION_OF_SIGNING, VERSION_OF_UNDERSCORES,
+    VERSION_OF_MQTT, VERSION_OF_REPLICA_SETTINGS, VERSION_OF_SIGNING, VERSION_OF_UNDERSCORES,
 };
 use catalog::{
-    CONSUMED, Command, Outcome, RETENTION_POLICY, Refusal, ReplicationChanges, ReplicationSettings,
-    TopicDefinition, TopicUpdate, check_retention_policy,
+    CONSUMED, Command, MQTT_CLAIM_PROPERTY, Outcome, RETENTION_POLICY, Refusal, ReplicationChanges,
+    ReplicationSettings, TopicDefinition, TopicUpdate, check_retention_policy,
 };
 use futures_util::future::BoxFuture;
 use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
@@ -81,6 +81,19 @@ impl Topics {
         Ok(())
     }
 
+    /// Raises the version for a claim of MQTT names. Checks the claim first, so that a mistake does not close the way
+    /// back to the last release. The catalog decides between claims that race.
+    async fn prepare_claim(&self, name: &TopicName, filter: &str) -> Result<(), TopicError> {
+        self.refresh().await?;
+        let catalog = self.node.catalog();
+        if catalog.topic(name).is_some() {
+            return Err(TopicError::Exists(name.into()));
+        }
+        let checked = catalog.check_mqtt_claim(name, filter);
+        checked.map_err(|refusal| refused(refusal.into(), name))?;
+        self.remote.require_version(VERSION_OF_MQTT).await
+    }
+
     pub async fn create_topic(
         &self,
         new: NewTopic,
@@ -106,6 +119,12 @@ impl Topics {
             properties
                 .get_or_insert_default()
                 .insert(RETENTION_POLICY.into(), CONSUMED.into());
+        }
+        if let Some(filter) = &new.mqtt_filter {
+            self.prepare_claim(&new.name, filter).await?;
+            properties
+                .get_or_insert_default()
+                .insert(MQTT_CLAIM_PROPERTY.into(), filter.clone());
         }
         if properties.is_some() {
             self.remote.require_version(VERSION_OF_KAFKA).await?;

@@ -23,6 +23,7 @@ pub const PROGRESS_ID: TopicId = TopicId::from_bytes(*b"hark-__progress-");
 pub const GROUPS_ID: TopicId = TopicId::from_bytes(*b"hark-__groups-at");
 pub const SCHEDULED_ID: TopicId = TopicId::from_bytes(*b"hark-__scheduled");
 pub const TRANSACTIONS_ID: TopicId = TopicId::from_bytes(*b"hark-__transacts");
+pub const MQTT_SESSIONS_ID: TopicId = TopicId::from_bytes(*b"hark-__sessions-");
 
 impl Topics {
     /// Creates a gossip topic that every node replicates. Idempotent.

@@ -264,6 +264,7 @@ impl Topics {
         described.created = created.fold(described.created, Ord::min);
         described.is_compacted = self.node.catalog().is_compacted(topic.id);
         described.deletes_consumed = self.node.catalog().deletes_consumed(topic.id);
+        described.mqtt_filter = self.node.catalog().mqtt_claim_of(topic.id).cloned();
         described.homes = self.assigned_replicas(topic).len();
         if !topic.needs_leaders() {
             described.is_signed = self.node.catalog().is_signed(topic.id);

@@ -12,9 +12,9 @@ use broker_access::Permit;
 use broker_api::error::{Outage, TopicError};
 use broker_partitions::topic::Topic;
 use catalog::{
-    Catalog, Command, FINAL_OFFSETS_MAX, FinalOffset, OWN_PROPERTY_PREFIX, Properties,
-    RESTORED_PROPERTY, RESTORING_PROPERTY, ReplicationChanges, ReplicationSettings, TopicChanges,
-    TopicDefinition, TopicUpdate, VERSION_OF_DENSE_OFFSETS,
+    Catalog, Command, FINAL_OFFSETS_MAX, FinalOffset, MQTT_CLAIM_PROPERTY, OWN_PROPERTY_PREFIX,
+    Properties, RESTORED_PROPERTY, RESTORING_PROPERTY, ReplicationChanges, ReplicationSettings,
+    TopicChanges, TopicDefinition, TopicUpdate, VERSION_OF_DENSE_OFFSETS, VERSION_OF_MQTT,
 };
 use model::{
     Mode, NodeId, OFFSETS_PER_EPOCH, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId,
@@ -43,13 +43,17 @@ impl Topics {
             initial_partitions: catalog.initial_partitions(link.id),
             logs: vec![Default::default(); chain.partitions_in(link) as usize],
         });
+        let mut properties = public_properties(&catalog, topic.id);
+        if let Some(filter) = catalog.mqtt_claim_of(topic.id) {
+            properties.insert(MQTT_CLAIM_PROPERTY.into(), filter.to_string());
+        }
         SavedTopic {
             name: topic.name.clone(),
             settings: topic.agreed().settings.clone(),
             replication: catalog.replication_of(topic.id),
             is_compacted: catalog.is_compacted(topic.id),
             is_signed: catalog.is_signed(topic.id),
-            properties: public_properties(&catalog, topic.id).into_iter().collect(),
+            properties: properties.into_iter().collect(),
             links: links.collect(),
         }
     }
@@ -69,6 +73,9 @@ impl Topics {
         self.remote
             .require_version(VERSION_OF_DENSE_OFFSETS)
             .await?;
+        if (saved.properties.iter()).any(|(name, _)| name == MQTT_CLAIM_PROPERTY) {
+            self.remote.require_version(VERSION_OF_MQTT).await?;
+        }
         self.refresh().await?;
         let replication = self.fitted(saved.replication);
         if saved.links.last().is_some_and(|it| it.mode == Mode::Gossip) {
@@ -261,7 +268,7 @@ fn close_predecessor(catalog: &Catalog, saved: &SavedTopic, links: &[TopicId]) -
     })
 }
 
-/// Returns a topic's properties without the marks of a restore.
+/// Returns a topic's properties without Hark's own, such as the marks of a restore.
 pub(crate) fn public_properties(catalog: &Catalog, topic: TopicId) -> Properties {
     let mut properties = catalog.properties_of(topic).clone();
     properties.retain(|name, _| !name.starts_with(OWN_PROPERTY_PREFIX));

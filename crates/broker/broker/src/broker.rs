@@ -105,11 +105,13 @@ impl Broker {
                 retention,
                 ..
             } = &*self.services;
+            self.services.mqtt.finish().await;
             groups.share_last_progress().await;
             node.begin_close();
             topics.applied.stop();
             groups.stop_coordinators();
             self.services.transactions.stop_coordinators();
+            self.services.mqtt.stop_coordinators();
             let all = topics.with_internal();
             all.iter().for_each(|topic| topic.waiters.notify_all());
             topics.expected.notify_all();

@@ -26,6 +26,9 @@ pub use broker_access::Principal;
 pub use broker_api::error::*;
 pub use broker_api::*;
 pub use broker_groups::reread_progress;
+pub use broker_mqtt::{
+    MqttConnect, MqttConnection, MqttRetainedList, MqttSession, MqttSessionList, MqttStats,
+};
 pub use broker_nodes::directory::{NodeNames, NodeSyntax, with_node_names};
 pub use broker_partitions::standalone::StandaloneCluster;
 pub use broker_partitions::storage_identity::bind;
@@ -35,6 +38,7 @@ pub use broker_schedule::entry::reread_scheduled;
 pub use catalog::{Encryption, NodeState};
 pub use client::*;
 pub use login::{Operation, Resource};
+pub use mqtt::coordinator::SessionSummary as MqttSessionSummary;
 pub use rpc::Rpc;
 #[cfg(any(test, feature = "testing"))]
 pub use rpc::reread::reread;

@@ -241,7 +241,8 @@ impl Reconciler {
     async fn log_unknown_topics(&self, catalog: &Catalog) {
         let inventory = self.topics.applied.inventory.lock().await;
         let stored = self.node.store.partitions().into_iter();
-        let stored = stored.filter(|id| ![legacy_log(), LOCAL_LOG].contains(id));
+        let stored =
+            stored.filter(|id| ![legacy_log(), LOCAL_LOG, broker_mqtt::LOCAL_LOG].contains(id));
         let stored = stored.map(|id| id.topic);
         let stored: BTreeSet<TopicId> = stored.chain(inventory.rows.keys().copied()).collect();
         for id in stored.iter().filter(|id| !catalog.is_id_used(**id)) {

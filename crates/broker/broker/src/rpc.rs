@@ -32,6 +32,7 @@ static ROUTES: &[&dyn Route] = &[
     &To(|it| &it.groups),
     &To(|it| &it.transactions),
     &To(|it| &it.scheduler),
+    &To(|it| &it.mqtt),
     &To(|it| &it.backups),
     &To(|it| &it.admin),
 ];

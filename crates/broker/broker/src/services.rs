@@ -12,6 +12,7 @@ use broker_api::error::OpenError;
 use broker_backup::Backups;
 use broker_gossip::Gossip;
 use broker_groups::{Groups, QueueClient};
+use broker_mqtt::Mqtt;
 use broker_nodes::directory::Directory;
 use broker_nodes::watchdog::Watchdog;
 use broker_partitions::node::{Environment, Node};
@@ -53,6 +54,7 @@ pub(crate) struct Services {
     pub(crate) queues: QueueClient,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) scheduler: Arc<Scheduler>,
+    pub(crate) mqtt: Arc<Mqtt>,
     pub(crate) backups: Arc<Backups>,
     pub(crate) admin: Arc<Admin>,
 }
@@ -146,6 +148,12 @@ impl Services {
             groups.clone(),
         );
         let scheduler = Scheduler::new(watchdog.clone(), publish.clone(), read.clone());
+        let mqtt = Mqtt::new(
+            access.clone(),
+            publish.clone(),
+            read.clone(),
+            groups.clone(),
+        );
         let backups = Arc::new(Backups {
             node: node.clone(),
             remote: remote.clone(),
@@ -204,6 +212,7 @@ impl Services {
             groups,
             transactions,
             scheduler,
+            mqtt,
             backups,
             admin,
         });
@@ -249,6 +258,8 @@ impl Services {
         tasks.spawn(&self.transactions, Transactions::run_coordinators);
         tasks.spawn(&self.transactions, Transactions::abort_orphans);
         tasks.spawn(&self.scheduler, Scheduler::run_shards);
+        tasks.spawn(&self.mqtt, Mqtt::run_coordinators);
+        tasks.spawn(&self.mqtt, Mqtt::maintain);
         tasks.spawn(&self.admin, Admin::record_history);
         tasks.spawn(&self.backups, Backups::check_copy);
         tasks

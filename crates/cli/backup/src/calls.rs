@@ -11,6 +11,9 @@ use terminal::exit::{Failure, Outcome};
 const RETRY_FOR: Duration = Duration::from_secs(60);
 /// Allows for a node that waits for a commit or a repair, or reveals many topics.
 const TIMEOUT: Duration = Duration::from_secs(90);
+/// Added to the timeout for each user or rule to restore. That call cannot be split or always be retried, because the
+/// first users may lock this client out.
+const TIMEOUT_PER_COMMAND: Duration = Duration::from_millis(20);
 
 /// Sends a call, and returns its response.
 pub(crate) async fn call(client: &Client, request: &Request) -> Result<Response, CallError> {
@@ -46,9 +49,13 @@ pub(crate) fn unexpected() -> Failure {
 }
 
 fn to_http(request: &Request) -> hark_client::Request {
+    let commands = match request {
+        Request::Finish { access, .. } => access.users.len() + access.rules.len(),
+        _ => 0,
+    };
     let post = hark_client::Request::post(&["admin", "backup"])
         .harmless()
-        .with_timeout(TIMEOUT);
+        .with_timeout(TIMEOUT + TIMEOUT_PER_COMMAND * u32::try_from(commands).unwrap_or(u32::MAX));
     post.body("application/octet-stream", archive::encode(request))
 }
 

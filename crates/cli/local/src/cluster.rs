@@ -13,7 +13,7 @@ use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use terminal::text::{counted, joined, quoted};
 
-use super::{DIR_DEFAULT, kafka, variables};
+use super::{DIR_DEFAULT, extra_ports, variables};
 
 const FILE: &str = "local.json";
 const NODES_DEFAULT: u16 = 3;
@@ -137,7 +137,7 @@ impl LocalCluster {
         let mut program = Program::current()?;
         let is_first = self.nodes().next() == Some(node);
         let mut inherited = variables::inherited();
-        inherited.retain(|name| is_first || name != kafka::VARIABLE);
+        inherited.retain(|name| is_first || !extra_ports::is_variable(name));
         node.warn_of_missing(&inherited);
         program.variables = inherited.iter().map(Into::into).collect();
         let peers = joined(self.nodes().map(|node| node.peer), ",");
@@ -146,7 +146,7 @@ impl LocalCluster {
         serve.options(&self.content.serve);
         if is_first {
             let (nodes, options) = (&self.content.nodes, &self.content.serve);
-            serve.options(kafka::default_options(nodes, options, &inherited));
+            serve.options(extra_ports::default_options(nodes, options, &inherited));
         }
         let process = DetachedProcess::start(&mut serve.command(), &self.output_file(node))?;
         self.update(id, |node| {

@@ -4,8 +4,8 @@
 //! are reused, so a process is signalled only if its start time also matches.
 
 mod cluster;
+mod extra_ports;
 pub mod forming;
-mod kafka;
 mod show;
 mod variables;
 
@@ -84,7 +84,8 @@ pub struct UpArgs {
     timeout: Span,
     /// Options for `hark serve` on every node, after `--`. Variables such as HARK_RETENTION reach
     /// the nodes too; those for a single node, such as HARK_HTTP, do not. The first node opens
-    /// port 9092 for Kafka clients if it is free, or the ports in HARK_KAFKA.
+    /// port 9092 for Kafka clients and 1883 for MQTT clients if they are free, or the ports in
+    /// HARK_KAFKA and HARK_MQTT.
     #[arg(last = true, value_name = "SERVE-OPTION")]
     serve: Vec<String>,
 }

@@ -39,6 +39,8 @@ struct LocalNodeAnswer {
     http: String,
     /// The address for Kafka clients, if the node responded.
     kafka: Option<String>,
+    /// The address for MQTT clients, if the node responded.
+    mqtt: Option<String>,
     peer: String,
     data: String,
     controller: bool,
@@ -59,8 +61,7 @@ pub(crate) async fn formed(
     let took = begun.elapsed();
     let first = cluster.nodes().next().map(|node| ask(cluster, node));
     let status = OptionFuture::from(first).await.flatten();
-    let kafka = status.and_then(|status| status.kafka);
-    out.line(&try_out(cluster, kafka.as_deref(), took))
+    out.line(&try_out(cluster, status.as_ref(), took))
 }
 
 /// Waits until a node responds, and briefly for its registration. Then reports the start.
@@ -106,6 +107,7 @@ pub(crate) async fn status(cluster: &LocalCluster, out: &mut Out) -> Outcome {
         pid: node.pid(),
         http: format!("http://{}", node.http),
         kafka: statuses.get(&node.id().0).and_then(|it| it.kafka.clone()),
+        mqtt: statuses.get(&node.id().0).and_then(|it| it.mqtt.clone()),
         peer: node.peer.to_string(),
         data: cluster.data(node).display().to_string(),
         controller: controller == Some(node.id().0),
@@ -190,8 +192,8 @@ pub(crate) fn ended(cluster: &LocalCluster, node: &LocalNode) -> Failure {
     ))
 }
 
-/// Lists the nodes of a newly formed cluster, and commands to try on it.
-pub fn try_out(cluster: &LocalCluster, kafka: Option<&str>, took: Duration) -> String {
+/// Lists the nodes of a newly formed cluster, and commands to try on it. `status` is that of the first node.
+pub fn try_out(cluster: &LocalCluster, status: Option<&StatusAnswer>, took: Duration) -> String {
     let mut servers = cluster.nodes().map(|node| node.http.to_string());
     let first = servers.next().unwrap_or_default();
     let others: Vec<String> = servers.collect();
@@ -203,8 +205,11 @@ pub fn try_out(cluster: &LocalCluster, kafka: Option<&str>, took: Duration) -> S
     for node in cluster.nodes() {
         let _ = writeln!(text, "  node {}  http://{}", node.id(), node.http);
     }
-    if let Some(address) = kafka {
+    if let Some(address) = status.and_then(|it| it.kafka.as_ref()) {
         let _ = writeln!(text, "Kafka clients connect to {address}.");
+    }
+    if let Some(address) = status.and_then(|it| it.mqtt.as_ref()) {
+        let _ = writeln!(text, "MQTT clients connect to {address}.");
     }
     let last = others.last().unwrap_or(&first);
     let id = cluster.nodes().next().map_or(NodeId(0), LocalNode::id);
@@ -227,7 +232,7 @@ pub fn try_out(cluster: &LocalCluster, kafka: Option<&str>, took: Duration) -> S
 
 fn table(answer: &LocalAnswer) -> Table {
     let mut table = Table::new(&[
-        "NODE", "PROCESS", "HTTP", "LIVENESS", "ROLE", "KAFKA", "DATA",
+        "NODE", "PROCESS", "HTTP", "LIVENESS", "ROLE", "KAFKA", "MQTT", "DATA",
     ]);
     for node in &answer.nodes {
         let process = match node.pid {
@@ -247,6 +252,7 @@ fn table(answer: &LocalAnswer) -> Table {
             view(|it| &it.liveness),
             role,
             or_dash(node.kafka.as_ref()),
+            or_dash(node.mqtt.as_ref()),
             node.data.clone(),
         ]);
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use files::data_directory::ADMIN_TOKEN;
 use listener::Tls;
 use model::NodeId;
-use node::{Event, JoinOutcome, Node, NodePlan, local_url};
+use node::{Event, JoinOutcome, Node, NodePlan, PortProtocol, local_url};
 use serde::Serialize;
 use terminal::advice;
 use terminal::exit::{Exit, Outcome};
@@ -33,6 +33,10 @@ pub(crate) struct Banner {
     kafka: String,
     /// The extra ports for Kafka clients that are open.
     kafka_ports: Vec<SocketAddr>,
+    /// The address to give to MQTT clients.
+    mqtt: String,
+    /// The extra ports for MQTT clients that are open.
+    mqtt_ports: Vec<SocketAddr>,
     /// `off`, `optional` or `required`.
     tls: String,
     /// `off`, `optional` or `required`.
@@ -74,8 +78,10 @@ impl Banner {
             address: own.http,
             console: plan.serves_console.then(|| format!("{http}/ui/")),
             http,
-            kafka: node.kafka_address.clone(),
-            kafka_ports: node.kafka_ports(),
+            kafka: node.address_for(PortProtocol::Kafka),
+            kafka_ports: node.extra_ports(PortProtocol::Kafka),
+            mqtt: node.address_for(PortProtocol::Mqtt),
+            mqtt_ports: node.extra_ports(PortProtocol::Mqtt),
             tls: Tls::mode(plan.access.tls.as_ref()).to_owned(),
             login: String::new(),
             data: std::path::absolute(&plan.data).unwrap_or_else(|_| plan.data.clone()),
@@ -154,7 +160,8 @@ impl Banner {
 Hark {version}{name}
   listens on  {everywhere}{http}{advertised}{console}
   Kafka at    {kafka}
-  clients     HTTP, gRPC and Kafka, TLS {tls}, login {login}
+  MQTT at     {mqtt}
+  clients     HTTP, gRPC, Kafka and MQTT, TLS {tls}, login {login}
   data in     {data} ({store}, {encrypted})
   node        {id} ({binary}) of cluster {cluster}, {entry}
   peers       {peer} ({protected})
@@ -167,7 +174,8 @@ Hark {version}{name}
                 .map_or_else(String::new, |url| format!("\n  reached at  {url}")),
             console = (self.console.as_ref())
                 .map_or_else(String::new, |_| format!("\n  console     {url}/ui/")),
-            kafka = self.kafka_text(),
+            kafka = self.or_client_port(&self.kafka),
+            mqtt = self.or_client_port(&self.mqtt),
             tls = self.tls,
             login = self.login,
             advice = self.advice(),
@@ -199,12 +207,12 @@ Hark {version}{name}
         self.advertised_http.as_ref().unwrap_or(&self.http)
     }
 
-    /// Returns the addresses to give to Kafka clients. They can also use the advertised client port.
-    fn kafka_text(&self) -> String {
+    /// Returns the addresses to give to Kafka or MQTT clients. They can also use the advertised client port.
+    fn or_client_port(&self, address: &str) -> String {
         let advertised = self.advertised_http.as_ref();
         match advertised.and_then(|url| url.split_once("://")) {
-            Some((_, main)) if main != self.kafka => format!("{} or {main}", self.kafka),
-            _ => self.kafka.clone(),
+            Some((_, main)) if main != address => format!("{address} or {main}"),
+            _ => address.to_owned(),
         }
     }
 
@@ -274,6 +282,8 @@ mod tests {
             console: Some(format!("{}/ui/", local_url(address, false))),
             kafka: "localhost:9092".to_owned(),
             kafka_ports: Vec::new(),
+            mqtt: "localhost:1883".to_owned(),
+            mqtt_ports: Vec::new(),
             tls: "off".to_owned(),
             login: "off".to_owned(),
             data: "/data".into(),
@@ -304,6 +314,7 @@ mod tests {
             reached at  http://hark.example:8000
             console     http://hark.example:8000/ui/
             Kafka at    localhost:9092 or hark.example:8000
+            MQTT at     localhost:1883 or hark.example:8000
             publish     curl http://hark.example:8000/publish -d '{"topic":"hello","message":"world"}'
             follow      curl -N 'http://hark.example:8000/topics/hello/stream?from=earliest'
             look        curl http://hark.example:8000/status"#]]
@@ -317,7 +328,8 @@ mod tests {
               listens on  http://127.0.0.1:7070
               console     http://127.0.0.1:7070/ui/
               Kafka at    localhost:9092
-              clients     HTTP, gRPC and Kafka, TLS off, login off
+              MQTT at     localhost:1883
+              clients     HTTP, gRPC, Kafka and MQTT, TLS off, login off
               data in     /data (log, not encrypted)
               node        3 (011) of cluster 01234567, founded now, alone
               peers       127.0.0.1:7946 (not protected: this machine only)

@@ -9,15 +9,15 @@ use door_http::{HostName, Origin};
 use hark_client::url::UrlText;
 use http_api::PeerAddress;
 use model::{NodeId, Site};
-use node::ListenAddress;
 use node::storage::Engine;
+use node::{KafkaListener, ListenAddress};
 use serde::{Deserialize, Deserializer};
 use terminal::list::{self, List};
 use terminal::mode::ModeArg;
 use terminal::units::{Size, Span};
 
 use crate::Sources;
-use crate::kafka_option::{self, KafkaArg};
+use crate::port_options::{self, PortArg};
 
 /// Headings in the help text.
 const SECURITY: &str = "TLS and users";
@@ -31,7 +31,7 @@ pub struct ServeOptions {
     /// Directory for records, control data and log files; created if missing [default: ./hark-data].
     #[arg(long, env = "HARK_DATA", value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Address for clients (HTTP, gRPC and Kafka); port 0 chooses a free port [default:
+    /// Address for clients (HTTP, gRPC, Kafka and MQTT); port 0 chooses a free port [default:
     /// 127.0.0.1:7070].
     #[arg(long, env = "HARK_HTTP", value_name = "HOST:PORT")]
     pub http: Option<ListenAddress>,
@@ -45,8 +45,19 @@ pub struct ServeOptions {
         value_delimiter = ',',
         num_args = 1..
     )]
-    #[serde(deserialize_with = "kafka_option::deserialize")]
-    pub kafka: Vec<List<KafkaArg>>,
+    #[serde(deserialize_with = "port_options::deserialize")]
+    pub kafka: Vec<List<PortArg<KafkaListener>>>,
+    /// Extra port for MQTT clients, as in 0.0.0.0:1883, or `off` for none. Can be repeated [default:
+    /// localhost:1883, or off with --http].
+    #[arg(
+        long,
+        env = "HARK_MQTT",
+        value_name = "HOST:PORT",
+        value_delimiter = ',',
+        num_args = 1..
+    )]
+    #[serde(deserialize_with = "port_options::deserialize")]
+    pub mqtt: Vec<List<PortArg<ListenAddress>>>,
     /// Host name that clients may use for this node besides names without a dot, IP addresses and
     /// --advertise; `*.example.com` allows all names below, `*` every name. Can be repeated.
     #[arg(
@@ -260,6 +271,7 @@ impl ServeOptions {
             data: self.data.or(fallback.data),
             http: self.http.or(fallback.http),
             kafka: list_or(self.kafka, fallback.kafka),
+            mqtt: list_or(self.mqtt, fallback.mqtt),
             allow_host: list_or(self.allow_host, fallback.allow_host),
             allow_origin: list_or(self.allow_origin, fallback.allow_origin),
             no_ui: self.no_ui || fallback.no_ui,

@@ -23,7 +23,7 @@ use terminal::peers_file;
 use terminal::units::Span;
 use zeroize::Zeroizing;
 
-use crate::{EngineArg, ServeOptions, kafka_option};
+use crate::{EngineArg, ServeOptions, port_options};
 
 /// The variable that may hold the encryption key. There is no option for it, because every user can read a command
 /// line.
@@ -55,7 +55,8 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     let sealer = read_keys(options.encryption_key_file, key_text)?;
     let advertised_http = options.advertise_http.as_deref().map(client_address);
     let advertised_http = advertised_http.transpose()?;
-    let kafka = kafka_option::listeners(&elements(&options.kafka), options.http.is_some())?;
+    let kafka = port_options::kafka(&elements(&options.kafka), options.http.is_some())?;
+    let mqtt = port_options::mqtt(&elements(&options.mqtt), options.http.is_some())?;
     let default_http = ListenAddress::Ip(SocketAddr::from(([127, 0, 0, 1], 7070)));
     let http = options.http.unwrap_or(default_http);
     let advertised = [
@@ -74,6 +75,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
         http,
         advertised_http,
         kafka,
+        mqtt,
         origins: elements(&options.allow_origin),
         serves_console: !options.no_ui,
         trusted_proxies: elements(&options.trusted_proxy),

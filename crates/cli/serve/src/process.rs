@@ -11,7 +11,7 @@ const UNCONNECTED: &str = "07";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProcessPorts {
-    /// The addresses for clients, in the order of their file descriptors: usually the client port, then the Kafka ports.
+    /// The addresses for clients, in the order of their file descriptors: usually the client port, then the extra ports.
     /// Empty early during startup.
     pub clients: Vec<SocketAddr>,
     pub peer: SocketAddr,

@@ -47,6 +47,7 @@ mod error;
 mod hedge;
 mod liveness;
 mod message;
+mod mqtt;
 mod overview;
 pub mod producer;
 mod proxy;
@@ -80,12 +81,14 @@ pub use error::Error;
 pub use http_api::{
     BrowseAnswer as BrowsePage, CleanupName as Cleanup, ConfigRequest as TopicUpdate,
     CreateTopicRequest as NewTopic, GapAnswer as Gap, GroupAnswer as GroupDescription,
-    MessagePosition, ModeName as Mode, PartitionAnswer as PartitionDescription,
-    ProgressAnswer as TopicProgress, QueueConfigRequest as QueueSettings,
-    QueueMessagesAnswer as QueueMessagePage, Receipt, RedriveAnswer as Redriven,
-    RetentionPolicyName as RetentionPolicy, ScheduleReceipt, ScheduledAnswer as ScheduledPage,
-    StatsAnswer as ClusterStats, TopicAnswer as TopicDescription, TopicConfig, TopicSummary,
-    TransactAnswer as Transacted,
+    MessagePosition, ModeName as Mode, MqttDeletedAnswer as MqttSessionDeleted,
+    MqttRetainedAnswer as MqttRetainedPage, MqttRetainedRequest, MqttSessionAnswer as MqttSession,
+    MqttSessionsAnswer as MqttSessionPage, MqttSessionsRequest,
+    PartitionAnswer as PartitionDescription, ProgressAnswer as TopicProgress,
+    QueueConfigRequest as QueueSettings, QueueMessagesAnswer as QueueMessagePage, Receipt,
+    RedriveAnswer as Redriven, RetentionPolicyName as RetentionPolicy, ScheduleReceipt,
+    ScheduledAnswer as ScheduledPage, StatsAnswer as ClusterStats, TopicAnswer as TopicDescription,
+    TopicConfig, TopicSummary, TransactAnswer as Transacted,
 };
 pub use message::{Message, ReceivedMessage};
 pub use model::{ErrorCode, Header};

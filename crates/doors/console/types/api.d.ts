@@ -59,6 +59,12 @@ declare namespace Api {
 	type Transactions = Get<"/admin/transactions">;
 	type Transaction = Transactions["transactions"][number];
 
+	type MqttSessions = Schemas["MqttSessionsAnswer"];
+	type MqttSessionSummary = Schemas["MqttSessionSummary"];
+	type MqttSession = Schemas["MqttSessionAnswer"];
+	type MqttDeleted = Schemas["MqttDeletedAnswer"];
+	type MqttRetained = Schemas["MqttRetainedAnswer"];
+
 	type Users = Schemas["UsersAnswer"];
 	type User = Schemas["User"];
 	type Token = Schemas["Token"];

@@ -37,6 +37,7 @@ pub(crate) async fn create(door: &Door, request: CreateTopicRequest) -> Result<T
             &config.retention_policy,
             RETENTION_POLICY,
         )? == Some(true),
+        mqtt_filter: non_empty(&request.mqtt_filter).map(str::to_owned),
     };
     Ok(topic(door, &client.create_topic(new).await?))
 }
@@ -190,6 +191,11 @@ fn topic(door: &Door, topic: &TopicDescription) -> Topic {
         created: topic.created.as_millis(),
         config: Some(config),
         effective: Some(effective),
+        mqtt_filter: topic
+            .mqtt_filter
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
         partitions: topic.partitions.iter().map(partition).collect(),
         unavailable: silent(topic),
         node_names: fields::node_names(door),

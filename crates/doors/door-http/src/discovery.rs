@@ -56,8 +56,12 @@ pub async fn serve_discovery(
     names: &[HostName],
     shutdown: impl Future<Output = ()>,
 ) {
+    let (handler, closing) = (
+        handler_of(router(registry, names)),
+        Arc::new(ClosingService),
+    );
     tokio::select! {
-        () = serve_short_requests(&listener, None, handler_of(router(registry, names)), Arc::new(ClosingService)) => {}
+        () = serve_short_requests(&listener, None, handler, Arc::clone(&closing), closing) => {}
         () = shutdown => {}
     }
 }

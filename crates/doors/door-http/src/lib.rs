@@ -28,6 +28,7 @@ mod leases;
 mod lists;
 mod log_in;
 mod metrics;
+mod mqtt;
 mod nodes;
 #[cfg(test)]
 mod openapi;

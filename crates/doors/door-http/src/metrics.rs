@@ -3,6 +3,7 @@
 mod cluster;
 mod format;
 mod groups;
+mod mqtt;
 mod page;
 mod queues;
 mod transactions;
@@ -35,6 +36,7 @@ pub(crate) async fn metrics(door: Door, headers: HeaderMap, _: NoQuery) -> Reply
     publishers(&mut page, &monitor);
     scheduled(&mut page, &monitor);
     transactions::write(&mut page, &monitor.transactions(), door.client().now());
+    mqtt::write(&mut page, &monitor.mqtt());
     repairs(&mut page, monitor.repairs());
     logins(&mut page, &door, &counters);
     cluster::write(&mut page, &monitor);

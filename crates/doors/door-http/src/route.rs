@@ -12,7 +12,7 @@ use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
     access, admin, backup, batches, brokers, browse, cors, fetch, groups, history, leases, lists,
-    metrics, nodes, poll, progress, publish, queues, scheduled, stats, status, stream,
+    metrics, mqtt, nodes, poll, progress, publish, queues, scheduled, stats, status, stream,
     subscriptions, transactions, ws,
 };
 
@@ -103,6 +103,18 @@ pub(crate) const ROUTES: &[Route] = &[
     }),
     route("DELETE", "/admin/groups/{group}/failed", || {
         delete(queues::discard)
+    }),
+    route("GET", "/admin/mqtt/sessions", || get(mqtt::sessions)),
+    route("POST", "/admin/mqtt/sessions", || {
+        post(mqtt::sessions_by_body)
+    }),
+    route("POST", "/admin/mqtt/sessions/describe", || {
+        post(mqtt::describe)
+    }),
+    route("POST", "/admin/mqtt/sessions/delete", || post(mqtt::delete)),
+    route("GET", "/admin/mqtt/retained", || get(mqtt::retained)),
+    route("POST", "/admin/mqtt/retained", || {
+        post(mqtt::retained_by_body)
     }),
     route("GET", "/admin/nodes", || get(nodes::list)),
     route("DELETE", "/admin/nodes/{node}", || delete(nodes::remove)),

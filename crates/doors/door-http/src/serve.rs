@@ -16,6 +16,7 @@ use http_body_util::BodyExt as _;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use listener::{Budget, LimitError, UNCOUNTED_BYTES};
+use listener_http::websocket::BinaryService;
 use listener_http::{Connection, Handler};
 
 use crate::cors::{self, is_by_link};
@@ -23,6 +24,7 @@ use crate::door::Door;
 use crate::error::HttpError;
 use crate::event_source::{accepts_only_events, as_retry_event};
 use crate::hosts::Hosts;
+use crate::ws::mqtt;
 use crate::{BrokerMapListener, HostName, Origin, console, log_in, route};
 
 /// The settings of the HTTP door. The defaults are those of a node.
@@ -42,6 +44,10 @@ pub struct ServerOptions {
     pub shared_settings: Vec<String>,
     /// The address for Kafka clients, which `GET /status` reports.
     pub kafka_address: Option<String>,
+    /// The address for MQTT clients, which `GET /status` reports.
+    pub mqtt_address: Option<String>,
+    /// Serves the connections that upgrade to MQTT over WebSocket.
+    pub mqtt_service: Option<Arc<dyn BinaryService>>,
     /// Receives each broker map that a discovery service pushes.
     pub on_broker_map: Option<BrokerMapListener>,
 }
@@ -56,6 +62,8 @@ impl Default for ServerOptions {
             cluster_dir: None,
             shared_settings: Vec::new(),
             kafka_address: None,
+            mqtt_address: None,
+            mqtt_service: None,
             on_broker_map: None,
         }
     }
@@ -86,6 +94,14 @@ impl Handler for Routes {
         let hosts = Some(&self.hosts).filter(|_| !from.is_encrypted);
         if let Err(refusal) = route::check(&parts, hosts, &self.door.options().origins) {
             return Box::pin(ready(self.refused(label, refusal, &parts.headers)));
+        }
+        if let Some(service) = &self.door.options().mqtt_service
+            && mqtt::is_requested(&parts)
+        {
+            let response = mqtt::upgrade(&mut parts, from, service)
+                .inspect(|it| self.door.count_request(mqtt::PATH, it.status()))
+                .unwrap_or_else(|refusal| self.refused(mqtt::PATH, refusal, &parts.headers));
+            return Box::pin(ready(response));
         }
         if self.door.options().serves_console
             && let Some(response) = console::respond(&parts)

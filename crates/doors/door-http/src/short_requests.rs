@@ -17,12 +17,14 @@ use tokio::net::TcpListener;
 use crate::error::HttpError;
 use crate::route;
 
-/// Serves one small request per connection, until the future is dropped. `kafka` gets the connections of Kafka clients.
+/// Serves one small request per connection, until the future is dropped. `kafka` and `mqtt` get the connections of
+/// those protocols.
 pub async fn serve_short_requests(
     port: &TcpListener,
     tls: Option<Tls>,
     handler: Arc<dyn Handler>,
     kafka: Arc<impl Service>,
+    mqtt: Arc<impl Service>,
 ) {
     let limits = Limits {
         connections_max: DISCOVERY_CONNECTIONS_MAX,
@@ -30,7 +32,9 @@ pub async fn serve_short_requests(
     };
     let listener = Listener::new(limits, tls);
     let http = HttpService::new(handler, ConnectionReuse::SingleRequest);
-    listener.accept(port, SharedPort::new(http, kafka)).await;
+    listener
+        .accept(port, SharedPort::new(http, kafka, mqtt))
+        .await;
 }
 
 pub(crate) fn handler_of(router: Router) -> Arc<dyn Handler> {

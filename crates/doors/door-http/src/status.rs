@@ -57,6 +57,7 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
         login: Some(door.client().login_mode().as_str().to_owned()),
         tls: Some(door.tls_mode().to_owned()),
         kafka: options.kafka_address.clone(),
+        mqtt: options.mqtt_address.clone(),
         cluster_dir: options
             .cluster_dir
             .as_ref()

@@ -8,8 +8,8 @@
 //! read. Large records are sent as fragments, so that a slow client does not pin them in memory.
 
 mod decoder;
-mod frame;
 mod handshake;
+pub(crate) mod mqtt;
 mod publishes;
 mod socket;
 
@@ -24,6 +24,7 @@ use futures_util::future::maybe_done;
 use http_api::SocketFrame;
 use listener::{Keepalive, LimitError, PIECE_BYTES};
 use listener_http::Connection;
+use listener_http::websocket::frame::{self, FrameError, FrameKind};
 use model::{ErrorCode, TopicName};
 use system::panics::contain;
 use tokio::time::{Instant, sleep_until};
@@ -41,7 +42,6 @@ use crate::reply::Reply;
 #[cfg(feature = "testing")]
 pub(crate) use self::decoder::Decoder;
 use self::decoder::Message;
-use self::frame::{FrameError, FrameKind};
 use self::handshake::Handshake;
 use self::publishes::{Progress, Publishes};
 use self::socket::{ReadError, Socket};

@@ -112,13 +112,15 @@ impl Filter {
     }
 }
 
-/// Returns the bindings of a rule, each with its operation. Only a rule for `admin` has several.
+/// Returns the bindings of a rule, each with its operation. Only a rule for `admin` has several. A rule for MQTT names
+/// has none, so Kafka clients neither see nor delete it.
 pub(crate) fn bindings(rule: &AclEntry) -> Vec<(Operation, Binding)> {
     let (resource_type, pattern) = match &rule.resource {
         Pattern::Cluster => (CLUSTER, CLUSTER_NAME),
         Pattern::Topic(pattern) => (TOPIC, pattern.as_str()),
         Pattern::Group(pattern) => (GROUP, pattern.as_str()),
         Pattern::TransactionalId(pattern) => (TRANSACTIONAL_ID, pattern.as_str()),
+        Pattern::Mqtt(_) => return Vec::new(),
     };
     let (pattern_type, name) = match NameScope::of(pattern) {
         NameScope::Prefix("") => (LITERAL, WILDCARD.to_owned()),

@@ -1,9 +1,9 @@
 //! The protocol-neutral error of a request. Each door maps its code to a status of its own protocol.
 
 use broker::{
-    AccessError, BackupError, Denied, FetchError, GroupError, LeaseError, MultiCursorError,
-    NodeError, PublishError, ScheduleError, SelectionError, TopicError, TransactError,
-    TransactionError, lease_error_code,
+    AccessError, BackupError, Denied, FetchError, GroupError, LeaseError, MqttError,
+    MultiCursorError, NodeError, PublishError, ScheduleError, SelectionError, TopicError,
+    TransactError, TransactionError, lease_error_code,
 };
 use listener::LimitError;
 use model::{ErrorCode, Offset, PartitionIndex};
@@ -70,6 +70,7 @@ macro_rules! from_broker_errors {
 from_broker_errors!(
     AccessError,
     BackupError,
+    MqttError,
     NodeError,
     PublishError,
     ScheduleError,
@@ -162,6 +163,7 @@ impl From<LimitError> for Refusal {
             }
             PlainText => ErrorCode::TlsRequired,
             Closing => ErrorCode::ShuttingDown,
+            Starting => ErrorCode::NotRegistered,
         };
         Self::new(code, error)
     }

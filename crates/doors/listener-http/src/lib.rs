@@ -1,7 +1,8 @@
 //! HTTP/1 and HTTP/2 on the connections of a [`listener`], for the HTTP and gRPC doors.
 //!
 //! [`HttpService`] detects a connection's [`Protocol`] and passes its requests to a door's [`Handler`]. [`BodyReader`] receives
-//! request bodies within the listener's memory budget. This crate knows neither routes nor the broker.
+//! request bodies within the listener's memory budget. [`websocket`] has the framing of upgraded connections. This crate knows
+//! neither routes nor the broker.
 
 mod body;
 pub mod client_headers;
@@ -14,6 +15,7 @@ mod parking;
 mod protocol;
 mod service;
 mod socket;
+pub mod websocket;
 
 pub use body::{BodyReader, ContentCoding, gunzip};
 pub use connection::Connection;

@@ -70,6 +70,11 @@ impl Socket {
         self.ahead = [bytes, &self.ahead].concat();
     }
 
+    /// Returns the stream without HTTP's timeouts, and the bytes that were received ahead.
+    pub(crate) fn into_parts(self) -> (Stream, Vec<u8>) {
+        (self.stream, self.ahead)
+    }
+
     /// Switches an idle connection to the header timeout. Called when bytes arrive.
     fn begin_head(&mut self) {
         if self.timed == Phase::Idle {

@@ -8,16 +8,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::Either;
-use model::limits::HTTP_CONNECTIONS_RESERVED;
 use system::panics::contain;
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::refusal::Refuser;
 use crate::registry::{Activity, Registry};
+use crate::slots::{Slot, SlotKind, Slots};
 use crate::transport::Transport;
-use crate::{Connection, LimitError, Limits, Service, Stream, Tls};
+use crate::{Clients, Connection, LimitError, Limits, Service, Stream, Tls};
 
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Maximum number of queued connections to refuse before the loop reopens its spare descriptor.
@@ -36,9 +36,7 @@ pub struct Listener(Arc<ListenerState>);
 struct ListenerState {
     limits: Limits,
     tls: Option<Tls>,
-    slots: Arc<Semaphore>,
-    /// Extra slots in which the service can refuse connections beyond the limit, or respond to their health checks.
-    reserve: Arc<Semaphore>,
+    slots: Arc<Slots>,
     registry: Registry,
     closing: watch::Sender<bool>,
     cut_off: AtomicU64,
@@ -58,8 +56,7 @@ impl Listener {
         Self(Arc::new(ListenerState {
             limits,
             tls,
-            slots: Arc::new(Semaphore::new(limits.connections_max)),
-            reserve: Arc::new(Semaphore::new(HTTP_CONNECTIONS_RESERVED)),
+            slots: Slots::new(&limits),
             registry: Registry::default(),
             closing: watch::Sender::new(false),
             cut_off: AtomicU64::new(0),
@@ -72,7 +69,7 @@ impl Listener {
         let (mut spare, mut refuser) = (spare_descriptor(), Refuser::new());
         loop {
             if service.lifetime_max().is_some() {
-                drop(self.0.slots.acquire().await);
+                self.0.slots.until_ordinary_is_free().await;
             }
             match port.accept().await {
                 Ok((tcp, client)) => {
@@ -107,8 +104,10 @@ impl Listener {
     /// Signals shutdown to all connections, and waits up to the drain timeout for them to end.
     pub async fn close(&self) {
         self.0.closing.send_replace(true);
-        let all = u32::try_from(self.limits().connections_max).unwrap_or(u32::MAX);
-        let drained = timeout(self.limits().drain_timeout, self.0.slots.acquire_many(all));
+        let drained = timeout(
+            self.limits().drain_timeout,
+            self.0.slots.until_no_connections(),
+        );
         if drained.await.is_err() {
             let left = self.connections();
             tracing::warn!(
@@ -136,7 +135,7 @@ impl Listener {
     }
 
     pub fn connections(&self) -> u64 {
-        (self.limits().connections_max - self.0.slots.available_permits()) as u64
+        self.0.slots.connections() as u64
     }
 
     pub fn activities(&self) -> Vec<Arc<Activity>> {
@@ -172,8 +171,18 @@ impl Listener {
         client: SocketAddr,
         service: Arc<impl Service>,
     ) -> Result<(), (Transport, LimitError)> {
-        let full = LimitError::Connections(self.limits().connections_max);
-        if let Ok(slot) = Arc::clone(&self.0.slots).try_acquire_owned() {
+        let (slots, limits) = (&self.0.slots, self.limits());
+        let (ordinary, mqtt) = (
+            || slots.take(SlotKind::Ordinary),
+            || slots.take(SlotKind::Mqtt),
+        );
+        let (slot, connections_max) = match service.clients() {
+            Clients::Ordinary => (ordinary(), limits.connections_max),
+            Clients::Mqtt => (mqtt(), limits.mqtt_connections_max),
+            Clients::Mixed => (ordinary().or_else(mqtt), limits.connections_max),
+        };
+        let full = LimitError::Connections(connections_max);
+        if let Some(slot) = slot {
             let lifetime = service.lifetime_max();
             // Boxed, because a task keeps the size of its largest step for as long as the connection lives.
             let opening =
@@ -191,7 +200,7 @@ impl Listener {
                 None => drop(tokio::spawn(contain(served))),
                 Some(lifetime) => drop(tokio::spawn(contain(timeout(lifetime, served)))),
             }
-        } else if let Ok(slot) = Arc::clone(&self.0.reserve).try_acquire_owned() {
+        } else if let Some(slot) = slots.take(SlotKind::Reserve) {
             let time = OVER_LIMIT_HANDSHAKE_TIMEOUT.min(self.limits().header_timeout);
             let opening = self.clone().open(transport, client, slot, time);
             tokio::spawn(contain(async move {
@@ -210,7 +219,7 @@ impl Listener {
         self,
         transport: Transport,
         client: SocketAddr,
-        slot: OwnedSemaphorePermit,
+        slot: Slot,
         handshake_timeout: Duration,
     ) -> Option<(Stream, Connection)> {
         if let Some(tcp) = transport.tcp() {
@@ -220,7 +229,7 @@ impl Listener {
         let transport = match (transport, self.tls()) {
             (Transport::Plain(tcp), Some(tls)) => tokio::select! {
                 biased;
-                accepted = Box::pin(timeout(handshake_timeout, Transport::accept(tcp, tls, &self))) => accepted.ok()?.ok()?,
+                accepted = Box::pin(timeout(handshake_timeout, Transport::accept(tcp, tls, &self, &slot))) => accepted.ok()?.ok()?,
                 () = self.closing() => return None,
             },
             (transport, _) => transport,
@@ -233,7 +242,7 @@ impl Listener {
             opened: Instant::now(),
             is_encrypted: transport.is_encrypted(),
             certificate: transport.certificate(),
-            _slot: slot,
+            slot,
         };
         Some((Stream::new(transport, self, activity), connection))
     }

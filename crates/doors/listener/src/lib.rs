@@ -2,7 +2,7 @@
 //!
 //! A [`Listener`] accepts connections, performs the [`Tls`] handshake, and passes each [`Stream`] with its [`Connection`]
 //! to a [`Service`], which speaks the protocol. Requests and responses take their memory from a shared [`Budget`].
-//! [`SharedPort`] serves two protocols on one port.
+//! [`SharedPort`] serves three protocols on one port.
 
 mod accept;
 mod blocks;
@@ -14,6 +14,7 @@ mod refusal;
 mod registry;
 mod service;
 mod shared_port;
+mod slots;
 mod stream;
 mod timer;
 mod transport;
@@ -26,7 +27,7 @@ pub use keepalive::Keepalive;
 pub use limits::{LimitError, Limits};
 pub use readers::{ReaderSlot, ReaderSlots};
 pub use registry::{Activity, Sender};
-pub use service::{Connection, Service};
+pub use service::{Clients, Connection, Service};
 pub use shared_port::{ClosingService, SharedPort};
 pub use stream::{LINGER, Stream};
 pub use timer::Timer;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use memory::MemoryPlan;
+use memory::{MQTT_CONNECTIONS_MAX, MemoryPlan};
 use model::limits::{HTTP_BODY_BYTES_MAX, HTTP_CONNECTIONS_MAX, HTTP_HEADER_TIMEOUT};
 use thiserror::Error;
 
@@ -28,8 +28,12 @@ pub struct Limits {
     pub drain_timeout: Duration,
     /// Maximum size of a request body, and of one message within a stream.
     pub body_bytes_max: usize,
-    /// At least 1.
+    /// The limit for connections other than those of MQTT. At least 1.
     pub connections_max: usize,
+    /// The limit for MQTT connections. One with TLS counts as three.
+    pub mqtt_connections_max: usize,
+    /// The limit for all connections together, each of which needs a file descriptor.
+    pub sockets_max: usize,
     pub memory: MemoryPlan,
 }
 
@@ -90,6 +94,8 @@ pub enum LimitError {
     PlainText,
     #[error("the node is shutting down; use another node, or try again")]
     Closing,
+    #[error("the node has not joined its cluster yet; use another node, or try again")]
+    Starting,
 }
 
 impl Limits {
@@ -113,6 +119,8 @@ impl Default for Limits {
             drain_timeout: Duration::from_secs(10),
             body_bytes_max: HTTP_BODY_BYTES_MAX,
             connections_max: HTTP_CONNECTIONS_MAX,
+            mqtt_connections_max: MQTT_CONNECTIONS_MAX,
+            sockets_max: HTTP_CONNECTIONS_MAX + MQTT_CONNECTIONS_MAX,
             memory: MemoryPlan::default(),
         }
     }

@@ -11,7 +11,7 @@ use crate::{LimitError, Service};
 /// Total time per [`PERIOD`] that the loop waits for first bytes, so that silent clients cannot stall it.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 const PERIOD: Duration = Duration::from_secs(1);
-const RECEIVED_BYTES_MAX: usize = 4096;
+pub(crate) const RECEIVED_BYTES_MAX: usize = 4096;
 
 #[derive(Debug)]
 pub(crate) struct Refuser {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tls::Subject;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
+use crate::slots::{Slot, SlotKind};
 use crate::{Activity, LimitError, Listener, Stream};
 
 /// A protocol that a [`Listener`] serves. The listener runs each connection in its own task.
@@ -45,6 +45,22 @@ pub trait Service: Send + Sync + 'static {
     fn lifetime_max(&self) -> Option<Duration> {
         None
     }
+
+    /// Returns the kinds of clients that the service has, which decide the slot in which a connection starts.
+    fn clients(&self) -> Clients {
+        Clients::Ordinary
+    }
+}
+
+/// The kinds of clients on a port. Those of MQTT have their own connection limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Clients {
+    Ordinary,
+    /// The service calls [`Connection::count_as_mqtt`] for each connection.
+    Mqtt,
+    /// Both. While the ordinary slots are taken, a connection waits for its first byte in an MQTT slot, so that more
+    /// devices can connect at once than there are ordinary slots.
+    Mixed,
 }
 
 /// A client's identity and its connection slot. Keep it as long as the [`Stream`]: dropping it frees the slot, and shutdown
@@ -59,12 +75,22 @@ pub struct Connection {
     /// The subject of the client certificate, verified in the TLS handshake.
     pub certificate: Option<Subject>,
     pub activity: Arc<Activity>,
-    pub(crate) _slot: OwnedSemaphorePermit,
+    pub(crate) slot: Slot,
 }
 
 impl Connection {
     pub fn lacks_required_tls(&self) -> bool {
         !self.is_encrypted && self.listener.tls().is_some_and(|tls| tls.is_required)
+    }
+
+    /// Moves the connection into an MQTT slot, and frees the one that it had. Fails if no MQTT slot is free.
+    pub fn count_as_mqtt(&self) -> Result<(), LimitError> {
+        let kind = match self.is_encrypted {
+            true => SlotKind::MqttWithTls,
+            false => SlotKind::Mqtt,
+        };
+        let full = LimitError::Connections(self.listener.limits().mqtt_connections_max);
+        self.slot.change_to(kind).then_some(()).ok_or(full)
     }
 }
 

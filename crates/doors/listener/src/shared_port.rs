@@ -1,52 +1,88 @@
-//! Serves a text protocol and a binary protocol on one port. The client's first byte, after TLS, selects one.
+//! Serves a text protocol, a binary protocol and MQTT on one port. The client's first byte, after TLS, selects one.
 
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::Either;
-use tokio::time::timeout_at;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Either};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::{timeout, timeout_at};
 
-use crate::{Connection, LimitError, Service, Stream, TLS_HANDSHAKE};
+use crate::refusal::RECEIVED_BYTES_MAX;
+use crate::slots::SlotKind;
+use crate::{Clients, Connection, LimitError, Service, Stream, TLS_HANDSHAKE};
 
 /// The largest first byte of a binary request, which starts with its big-endian 32-bit length: below 48 MiB.
 const BINARY_FIRST_BYTE_MAX: u8 = 2;
+/// The first byte of MQTT's CONNECT packet.
+const MQTT_CONNECT: u8 = 0x10;
 /// Time in which a connection beyond the limit must send its first byte.
 const OVER_LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Two services on one port. Nothing is sent to a client whose protocol is unknown: a client of the binary protocol would
+/// Three services on one port. Nothing is sent to a client whose protocol is unknown: a client of the binary protocol would
 /// read text as a huge length.
 #[derive(Debug)]
-pub struct SharedPort<T, B> {
+pub struct SharedPort<T, B, M> {
     text: Arc<T>,
     binary: Arc<B>,
+    mqtt: Arc<M>,
 }
 
 /// A service that closes every connection without a response.
 #[derive(Debug)]
 pub struct ClosingService;
 
-impl<T: Service, B: Service> SharedPort<T, B> {
-    pub fn new(text: Arc<T>, binary: Arc<B>) -> Arc<Self> {
-        Arc::new(Self { text, binary })
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Branch {
+    Text,
+    Binary,
+    Mqtt,
+}
+
+impl<T: Service, B: Service, M: Service> SharedPort<T, B, M> {
+    pub fn new(text: Arc<T>, binary: Arc<B>, mqtt: Arc<M>) -> Arc<Self> {
+        Arc::new(Self { text, binary, mqtt })
     }
 
     /// Not an `async fn`, which would keep the arguments in the task.
     fn dispatch(
-        &self,
-        first: u8,
+        self: &Arc<Self>,
+        branch: Branch,
         stream: Stream,
         connection: Connection,
-    ) -> impl Future<Output = ()> + use<T, B> {
-        match is_binary(first) {
-            // Boxed, so that the binary service does not enlarge the tasks of idle text connections.
-            true => Either::Left(Box::pin(Arc::clone(&self.binary).serve(stream, connection))),
-            false => Either::Right(Arc::clone(&self.text).serve(stream, connection)),
+    ) -> impl Future<Output = ()> + use<T, B, M> {
+        // Boxed, so that the other branches do not enlarge the tasks of idle text connections.
+        let boxed: BoxFuture<'static, ()> = match branch {
+            Branch::Mqtt => Box::pin(Arc::clone(&self.mqtt).serve(stream, connection)),
+            // The connection may have started in an MQTT slot.
+            _ if !connection.slot.change_to(SlotKind::Ordinary) => {
+                Box::pin(Arc::clone(self).refuse_in_mqtt_slot(stream, connection))
+            }
+            Branch::Binary => Box::pin(Arc::clone(&self.binary).serve(stream, connection)),
+            Branch::Text => return Either::Right(Arc::clone(&self.text).serve(stream, connection)),
+        };
+        Either::Left(boxed)
+    }
+
+    /// Refuses a client of another protocol, as the listener would have done without a free MQTT slot.
+    async fn refuse_in_mqtt_slot(self: Arc<Self>, mut stream: Stream, connection: Connection) {
+        let why = LimitError::Connections(connection.listener.limits().connections_max);
+        if connection.slot.change_to(SlotKind::Reserve) {
+            return Box::pin(self.refuse(stream, connection, why)).await;
         }
+        let mut received = Vec::with_capacity(RECEIVED_BYTES_MAX);
+        let _ = stream.read_buf(&mut received).now_or_never();
+        let refusal = self.refusal(why, &received);
+        let sent = async {
+            stream.write_all(&refusal).await?;
+            stream.flush().await
+        };
+        let _ = timeout(OVER_LIMIT_TIMEOUT, sent).await;
     }
 }
 
-impl<T: Service, B: Service> Service for SharedPort<T, B> {
+impl<T: Service, B: Service, M: Service> Service for SharedPort<T, B, M> {
     fn serve(self: Arc<Self>, stream: Stream, connection: Connection) -> impl Future<Output = ()> {
         let time = connection.listener.limits().header_timeout;
         // Boxed outside the `async` block, which would otherwise store both arguments for the connection's lifetime.
@@ -55,7 +91,7 @@ impl<T: Service, B: Service> Service for SharedPort<T, B> {
             let Some((first, stream, connection)) = peeked.await else {
                 return;
             };
-            self.dispatch(first, stream, connection).await;
+            self.dispatch(Branch::of(first), stream, connection).await;
         }
     }
 
@@ -65,24 +101,36 @@ impl<T: Service, B: Service> Service for SharedPort<T, B> {
         else {
             return;
         };
-        let (text, binary) = (Arc::clone(&self.text), Arc::clone(&self.binary));
-        match is_binary(first) {
-            true => binary.refuse(stream, connection, why).await,
-            false => text.refuse(stream, connection, why).await,
+        match Branch::of(first) {
+            Branch::Text => Arc::clone(&self.text).refuse(stream, connection, why).await,
+            Branch::Binary => {
+                let binary = Arc::clone(&self.binary);
+                binary.refuse(stream, connection, why).await;
+            }
+            Branch::Mqtt => Arc::clone(&self.mqtt).refuse(stream, connection, why).await,
         }
     }
 
     fn refusal(&self, why: LimitError, received: &[u8]) -> Vec<u8> {
-        match received.first() {
-            None | Some(&TLS_HANDSHAKE) => Vec::new(),
-            Some(first) if is_binary(*first) => self.binary.refusal(why, received),
-            Some(_) => self.text.refusal(why, received),
+        let first = received.first().filter(|first| **first != TLS_HANDSHAKE);
+        match first.copied().map(Branch::of) {
+            None => Vec::new(),
+            Some(Branch::Text) => self.text.refusal(why, received),
+            Some(Branch::Binary) => self.binary.refusal(why, received),
+            Some(Branch::Mqtt) => self.mqtt.refusal(why, received),
         }
     }
 
     fn lifetime_max(&self) -> Option<Duration> {
-        let both = self.text.lifetime_max().zip(self.binary.lifetime_max());
-        both.map(|(text, binary)| text.max(binary))
+        let others = self.binary.lifetime_max()?.max(self.mqtt.lifetime_max()?);
+        Some(self.text.lifetime_max()?.max(others))
+    }
+
+    fn clients(&self) -> Clients {
+        match self.mqtt.clients() {
+            Clients::Ordinary => Clients::Ordinary,
+            Clients::Mqtt | Clients::Mixed => Clients::Mixed,
+        }
     }
 }
 
@@ -96,8 +144,14 @@ impl Service for ClosingService {
     }
 }
 
-const fn is_binary(first: u8) -> bool {
-    first <= BINARY_FIRST_BYTE_MAX
+impl Branch {
+    const fn of(first: u8) -> Self {
+        match first {
+            ..=BINARY_FIRST_BYTE_MAX => Self::Binary,
+            MQTT_CONNECT => Self::Mqtt,
+            _ => Self::Text,
+        }
+    }
 }
 
 /// Peeks at the first byte. Returns `None` if the client disconnects or stays silent for `time`, or the listener closes.

@@ -10,6 +10,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, rustls};
 
 use crate::Listener;
+use crate::slots::Slot;
 use crate::stream::linger;
 
 /// The content type of the first TLS record.
@@ -55,11 +56,19 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 impl Transport {
     /// Peeks at the first byte, and performs the TLS handshake if the client starts one.
-    pub(crate) async fn accept(tcp: TcpStream, tls: &Tls, listener: &Listener) -> io::Result<Self> {
+    pub(crate) async fn accept(
+        tcp: TcpStream,
+        tls: &Tls,
+        listener: &Listener,
+        slot: &Slot,
+    ) -> io::Result<Self> {
         let mut first = [0];
         tcp.peek(&mut first).await?;
         if first != [TLS_HANDSHAKE] {
             return Ok(Self::Plain(tcp));
+        }
+        if !slot.cover_tls() {
+            return Err(io::ErrorKind::QuotaExceeded.into());
         }
         let acceptor = TlsAcceptor::from(tls.server.config());
         let limit = |it: &mut rustls::ServerConnection| it.set_buffer_limit(Some(UNSENT_BYTES_MAX));

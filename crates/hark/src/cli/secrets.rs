@@ -23,7 +23,15 @@ const DATA: [&str; 6] = ["message", "key", "header", "exec", "command", "words"]
 /// Options whose commands reject a secret with a more specific message.
 const CHECKED_LATER: [&str; 3] = ["token-file", "open", "seal"];
 /// Arguments whose ordinary values may look like `NAME:PASSWORD`.
-const WITH_COLONS: [&str; 3] = ["group", "consumer", "transactional-id"];
+const WITH_COLONS: [&str; 7] = [
+    "group",
+    "consumer",
+    "transactional-id",
+    "mqtt",
+    "mqtt-filter",
+    "client_id",
+    "prefix",
+];
 /// Commands that must accept any name that an earlier release stored, even one that looks like a secret.
 const REMOVALS: [&str; 3] = ["delete", "remove", "revoke"];
 

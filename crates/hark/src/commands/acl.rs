@@ -51,6 +51,9 @@ pub(crate) struct RuleArgs {
     /// A transactional id, or a prefix and `*`; can be repeated.
     #[arg(long, env = "HARK_ACL_TRANSACTIONAL_ID", value_name = "ID")]
     transactional_id: Vec<String>,
+    /// An MQTT filter, in which a level may be `{user}`, as in 'devices/{user}/#'; can be repeated.
+    #[arg(long, env = "HARK_ACL_MQTT", value_name = "FILTER")]
+    mqtt: Vec<String>,
 }
 
 #[derive(Debug, Clone)]
@@ -183,7 +186,9 @@ impl RuleArgs {
         let ids = self.transactional_id.iter().cloned();
         let ids = ids.map(Pattern::TransactionalId);
         let cluster = self.cluster.then_some(Pattern::Cluster);
-        topics.chain(groups).chain(ids).chain(cluster).collect()
+        let filters = self.mqtt.iter().cloned().map(Pattern::Mqtt);
+        let named = topics.chain(groups).chain(ids).chain(filters);
+        named.chain(cluster).collect()
     }
 }
 

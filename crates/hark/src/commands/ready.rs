@@ -112,7 +112,7 @@ async fn probe_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, 
     for address in ports.clients {
         let urls = [false, true].map(|it| node::local_url(address, it));
         match probe_local(&urls, in_sync).await? {
-            // A Kafka port closes the connection without a response.
+            // A Kafka or MQTT port closes the connection without an HTTP response.
             Err(error) if error.code().is_none() => first_error = first_error.or(Some(error)),
             answer => return Ok(answer),
         }

@@ -53,11 +53,13 @@ fn table(status: &StatusAnswer) -> Table {
     let counters = &status.counters;
     let uptime = rough(Duration::from_millis(status.uptime_ms));
     let kafka = status.kafka.as_deref().unwrap_or("not supported");
-    let rows: [(&str, String); 22] = [
+    let mqtt = status.mqtt.as_deref().unwrap_or("not supported");
+    let rows: [(&str, String); 23] = [
         ("version", status.version.clone()),
         ("health", health(status)),
         ("clients", protection(status)),
         ("kafka", kafka.to_owned()),
+        ("mqtt", mqtt.to_owned()),
         ("store", format!("{}, {}", status.store, status.storage_id)),
         ("disk", disk(status)),
         (

@@ -123,6 +123,9 @@ pub(crate) struct CreateArgs {
     /// link].
     #[arg(long, env = "HARK_TOPIC_CREATE_INTEGRITY", value_name = "HOW")]
     integrity: Option<IntegrityArg>,
+    /// MQTT names whose messages go to this topic instead of `mqtt`, such as 'devices/+/cmd/#'; fixed at creation.
+    #[arg(long, env = "HARK_TOPIC_CREATE_MQTT_FILTER", value_name = "FILTER")]
+    mqtt_filter: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -252,6 +255,7 @@ async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
         partitions: args.partitions,
         replication_factor: args.replication_factor,
         mode: args.mode.map(ModeArg::name),
+        mqtt_filter: args.mqtt_filter,
         config: TopicConfig {
             retention_ms: args.retention.map(|span| millis(span.0)),
             retention_bytes: args.retention_bytes.map(|size| size.0),

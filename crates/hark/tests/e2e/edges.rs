@@ -16,7 +16,7 @@ const EDGES: usize = 30;
 fn edge(hubs: &Cluster, id: usize) -> Node {
     let mut edge = node(&hubs.path(&format!("edge{id}")));
     edge.join(id, &hubs.peers());
-    edge.options(["--edge", "--kafka", "off"]);
+    edge.options(["--edge", "--kafka", "off", "--mqtt", "off"]);
     edge
 }
 

@@ -23,6 +23,7 @@ mod kafka_clients;
 mod library;
 mod login;
 mod memory;
+mod mqtt;
 mod proxy;
 
 use std::time::{Duration, Instant};

@@ -14,8 +14,8 @@ pub(crate) struct Local<'a>(pub(crate) &'a Path);
 impl Local<'_> {
     pub(crate) fn run(&self, arguments: &str) -> Answer {
         let mut command = hark(&format!("local {arguments}"));
-        // Tests run concurrently, so none may take the usual port.
-        command.env("HARK_KAFKA", "127.0.0.1:0");
+        // Tests run concurrently, so none may take the usual ports.
+        command.envs(["HARK_KAFKA", "HARK_MQTT"].map(|name| (name, "127.0.0.1:0")));
         command.envs([FAILURE_TIMEOUT]);
         run(command.arg("--dir").arg(self.0))
     }
@@ -41,6 +41,7 @@ fn a_formed_cluster_survives_the_loss_of_its_first_node() {
     up.prints("3 nodes, formed in");
     let down = format!("hark local down --dir {}", directory.path().display());
     up.prints(&down);
+    up.prints("MQTT clients connect to 127.0.0.1:");
     let (_, kafka) = up.stdout.split_once("Kafka clients connect to ").unwrap();
     let (kafka, _) = kafka.split_once(".\n").unwrap();
     let http_ports = [0, 1, 2].map(|id| format!("127.0.0.1 {}", base + id));
@@ -104,7 +105,7 @@ fn no_setting_of_serve_is_dropped_silently() {
         std::fs::write(&config, format!("[serve]\n{settings}")).unwrap();
         let mut up = hark(&format!("local up --nodes 1 --base-port {base}"));
         up.arg("--dir").arg(local.0).arg("--config").arg(&config);
-        up.env("HARK_KAFKA", "off");
+        up.env("HARK_KAFKA", "off").env("HARK_MQTT", "off");
         run(up.envs(variables.iter().copied()))
     };
     up("", &[("HARK_TLS_ONLY", "1")])

@@ -29,6 +29,8 @@ mod load;
 mod local;
 mod lossy;
 mod minority;
+mod mqtt_commands;
+mod mqtt_ports;
 mod names;
 mod node;
 mod nonexistent_topic;

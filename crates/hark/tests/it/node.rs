@@ -19,7 +19,7 @@ fn the_banner_shows_the_addresses_and_example_commands() {
         .stdout(std::process::Stdio::piped());
     let mut child = command.spawn().unwrap();
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(child.stdout.take().unwrap()));
-    let banner: Vec<String> = lines.by_ref().take(13).map(Result::unwrap).collect();
+    let banner: Vec<String> = lines.by_ref().take(14).map(Result::unwrap).collect();
     child.kill().unwrap();
     child.wait().unwrap();
     let text = banner.join("\n");

@@ -8,11 +8,22 @@ pub const EVERYBODY: &str = "*";
 /// The principal that matches clients that have not logged in.
 pub const ANONYMOUS: &str = "anonymous";
 
+/// The limit on users before [`VERSION_OF_MQTT`](crate::VERSION_OF_MQTT). Nodes of earlier releases refuse more, and all
+/// nodes must apply a command alike.
+pub const EARLIER_USERS_MAX: usize = 10_000;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct User {
     pub name: String,
     /// Keys and hashes for verifying a login. Never a plain password or token.
     pub credential: Vec<u8>,
+}
+
+impl User {
+    /// Returns the bytes of the name and the credential.
+    pub const fn size(&self) -> usize {
+        self.name.len() + self.credential.len()
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +69,8 @@ pub enum Resource {
     Topic(String),
     Group(String),
     TransactionalId(String),
+    /// An MQTT filter, in which a level may be `{user}`. A `*` has no special meaning here.
+    Mqtt(String),
 }
 
 /// The effect of a rule. `Deny` takes precedence over `Allow`.

@@ -19,6 +19,7 @@ mod edge;
 mod encryption;
 mod guard;
 mod load;
+mod mqtt;
 mod node;
 mod offsets;
 mod properties;
@@ -33,7 +34,6 @@ mod touched;
 mod version;
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
 use alloc::sync::Arc;
 
 use load::Loads;
@@ -41,7 +41,9 @@ use model::{ClusterId, NodeId, PartitionIndex, Slot, TopicId};
 use properties::PropertyTable;
 use touched::RecentChanges;
 
-pub use access::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource, User};
+pub use access::{
+    ANONYMOUS, AclEntry, EARLIER_USERS_MAX, EVERYBODY, Effect, Operation, Resource, User,
+};
 pub use admit::PeerIdentity;
 pub use codec::{decode_result, encode_result};
 pub use command::{Command, Outcome, PartitionChange, Registration, TopicDefinition, TopicUpdate};
@@ -53,6 +55,7 @@ pub use edge::{VERSION_OF_EDGES, edge_boot_id, is_edge_boot, knows_edges};
 pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
 pub use guard::{AuthorizationBasis, GuardedCommand};
 pub use load::ReplicaLoad;
+pub use mqtt::{MQTT_CLAIM_PROPERTY, VERSION_OF_MQTT, parse_mqtt_filter};
 pub use node::{Addresses, Node, NodeState, RaftId};
 pub use offsets::{FINAL_OFFSETS_MAX, FinalOffset, VERSION_OF_DENSE_OFFSETS};
 pub use properties::Properties;
@@ -66,8 +69,8 @@ pub use topic::{
 pub use version::{NEWEST_VERSION, new_boot_id};
 pub use wire::codec::DecodeError;
 
-/// A persistent map, for data that grows with the number of topics. Clones share their entries and a write copies only
-/// the path to one entry, so creating a topic stays cheap with a hundred thousand topics.
+/// A persistent map, for data that grows with the number of topics or users. Clones share their entries and a write copies
+/// only the path to one entry, so creating a topic stays cheap with a hundred thousand topics.
 type Map<K, V> = rpds::RedBlackTreeMapSync<K, V>;
 type Set<T> = rpds::RedBlackTreeSetSync<T>;
 
@@ -88,7 +91,9 @@ pub struct Catalog {
     deleted: Set<TopicId>,
     next_slot: u32,
     next_producer_id: u64,
-    users: Arc<BTreeMap<String, Arc<User>>>,
+    users: Map<Arc<str>, Arc<User>>,
+    /// The total [size](User::size) of the users, derived from them.
+    user_bytes: usize,
     acls: Arc<BTreeSet<AclEntry>>,
     version: u8,
     /// Replication settings, only for topics that override a default.

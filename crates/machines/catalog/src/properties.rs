@@ -1,4 +1,4 @@
-//! Topic properties: further settings, which the catalog stores as text and does not interpret.
+//! Topic properties: further settings, which the catalog stores as text. It interprets only a few of its own.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -6,8 +6,9 @@ use alloc::string::String;
 use alloc::sync::Arc;
 
 use model::TopicId;
+use wire::mqtt::Filter;
 
-use crate::{Catalog, ExceededLimit, Map, Refusal};
+use crate::{Catalog, ExceededLimit, MQTT_CLAIM_PROPERTY, Map, Refusal};
 
 /// The maximum size of one topic's property names and values.
 const TOPIC_BYTES_MAX: usize = 2 << 10;
@@ -23,6 +24,9 @@ pub(crate) struct PropertyTable {
     pub(crate) by_topic: Map<TopicId, Arc<Properties>>,
     /// The total size, derived from `by_topic`.
     bytes: usize,
+    /// The values of [`MQTT_CLAIM_PROPERTY`], derived from `by_topic`. Every change of a claiming topic's properties
+    /// writes to this map.
+    pub(crate) mqtt_claims: Arc<BTreeMap<TopicId, Filter>>,
 }
 
 impl PropertyTable {
@@ -51,6 +55,9 @@ impl PropertyTable {
 
     pub(crate) fn put(&mut self, topic: TopicId, properties: Properties) {
         self.take(topic);
+        if let Some(Ok(filter)) = properties.get(MQTT_CLAIM_PROPERTY).map(|it| it.parse()) {
+            Arc::make_mut(&mut self.mqtt_claims).insert(topic, filter);
+        }
         if !properties.is_empty() {
             self.bytes += size(&properties);
             self.by_topic.insert_mut(topic, Arc::new(properties));
@@ -62,6 +69,9 @@ impl PropertyTable {
         let taken = taken.unwrap_or_default();
         self.by_topic.remove_mut(&topic);
         self.bytes -= size(&taken);
+        if self.mqtt_claims.contains_key(&topic) {
+            Arc::make_mut(&mut self.mqtt_claims).remove(&topic);
+        }
         taken
     }
 }

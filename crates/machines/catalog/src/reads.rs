@@ -138,6 +138,10 @@ impl Catalog {
         !self.users.is_empty()
     }
 
+    pub fn user_count(&self) -> usize {
+        self.users.size()
+    }
+
     pub fn users(&self) -> impl Iterator<Item = &Arc<User>> {
         self.users.values()
     }
@@ -153,7 +157,12 @@ impl Catalog {
     /// Returns true if both catalogs have the same users and rules. Compares pointers only, so it may return false for
     /// equal contents.
     pub fn shares_access_with(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.users, &other.users) && Arc::ptr_eq(&self.acls, &other.acls)
+        self.users.ptr_eq(&other.users) && self.shares_rules_with(other)
+    }
+
+    /// Like [`Self::shares_access_with`], for the rules alone.
+    pub fn shares_rules_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.acls, &other.acls)
     }
 }
 

@@ -8,7 +8,7 @@ use model::BootId;
 
 use crate::{Catalog, Encryption, Node};
 
-pub const NEWEST_VERSION: u8 = 19;
+pub const NEWEST_VERSION: u8 = 20;
 
 /// The position in a boot id of the node's [`Encryption`], and of the mark of an edge node.
 pub(crate) const FLAGS_POSITION: usize = 8;

@@ -1,6 +1,7 @@
 //! Warns about valid rules that will not have their obvious effect.
 
 use catalog::Catalog;
+use wire::mqtt::Filter;
 
 use crate::Operation::{
     Admin, All, Alter, AlterConfigs, Describe, DescribeConfigs, IdempotentWrite,
@@ -61,6 +62,9 @@ fn about_name(resource: &Pattern) -> Option<&'static str> {
             if name.trim_end_matches('*').contains(['*', '?', ',']) || name.ends_with("**") =>
         {
             "only a final '*' is a wildcard; any other '*', '?' or ',' matches itself in the name of one group"
+        }
+        Pattern::Mqtt(filter) if filter.contains('*') => {
+            "in an MQTT filter '*' matches itself; the wildcards are '+' and '#'"
         }
         Pattern::Group(name) if name.trim() != name => {
             "the group's name begins or ends with a space, which must match too"
@@ -129,6 +133,9 @@ fn about_other_rules(
 fn covers(outer: &Pattern, inner: &Pattern) -> bool {
     match (outer, inner) {
         (Pattern::Cluster, Pattern::Cluster) => true,
+        (Pattern::Mqtt(outer), Pattern::Mqtt(inner)) => {
+            matches!((outer.parse::<Filter>(), inner.parse()), (Ok(a), Ok(b)) if a.covers(&b))
+        }
         (Pattern::Topic(outer), Pattern::Topic(inner))
         | (Pattern::Group(outer), Pattern::Group(inner)) => match NameScope::of(outer) {
             NameScope::Prefix(prefix) => NameScope::of(inner).text().starts_with(prefix),
@@ -175,6 +182,7 @@ mod tests {
         let present = [
             "deny ann write topic secret.*",
             "deny * delete group g",
+            "deny * write mqtt d/+/cmd/#",
             "allow anonymous read topic public.*",
         ];
         let catalog = catalog(&[("root", true), ("ann", false)], &present);
@@ -196,6 +204,9 @@ mod tests {
             ("allow ann read group *-workers", "wildcard"),
             ("allow ann read group a,b", "wildcard"),
             ("allow ann write transactional-id t", ""),
+            ("allow * write mqtt d/{user}/#", ""),
+            ("allow * write mqtt d/{user}/cmd", "denial always wins"),
+            ("allow ann read mqtt d/*", "matches itself"),
             ("allow ann admin cluster", "every other right"),
             ("allow ann alter-configs cluster", "no more than"),
             ("deny ann alter-configs group g", "no effect"),

@@ -6,6 +6,7 @@
 
 mod account;
 mod advice;
+mod mqtt;
 mod names;
 mod proof;
 mod rejected;

@@ -63,6 +63,7 @@ pub fn pattern_parts(pattern: &Pattern) -> (&'static str, Option<&str>) {
         Pattern::Topic(name) => ("topic", Some(name)),
         Pattern::Group(name) => ("group", Some(name)),
         Pattern::TransactionalId(name) => ("transactional-id", Some(name)),
+        Pattern::Mqtt(filter) => ("mqtt", Some(filter)),
     }
 }
 
@@ -72,15 +73,18 @@ pub fn parse_pattern(kind: &str, name: Option<String>) -> Result<Pattern, Valida
         ("topic", Some(name)) => return Ok(Pattern::Topic(name)),
         ("group", Some(name)) => return Ok(Pattern::Group(name)),
         ("transactionalid", Some(name)) => return Ok(Pattern::TransactionalId(name)),
+        ("mqtt", Some(filter)) => return Ok(Pattern::Mqtt(filter)),
+        ("mqtt", None) => "the rule needs an MQTT filter as its 'name'; '#' is any",
         ("cluster", Some(_)) => "a rule for the cluster has no 'name'",
         ("topic" | "group" | "transactionalid", None) => "the rule needs a 'name'; '*' is any",
-        _ => "a resource is one of topic, group, cluster, transactional-id",
+        _ => "a resource is one of topic, group, cluster, transactional-id, mqtt",
     };
     Err(ValidationError(why.to_owned()))
 }
 
 pub const fn applies_to(operation: Operation, pattern: &Pattern) -> bool {
     match pattern {
+        Pattern::Mqtt(_) => matches!(operation, Read | Write | All),
         _ if matches!(operation, Describe | Admin | All) => true,
         Pattern::Cluster => !matches!(operation, Read | Write | Delete),
         Pattern::Topic(_) => !matches!(operation, ClusterAction | IdempotentWrite),
@@ -115,9 +119,12 @@ pub fn check_rule(rule: &AclEntry) -> Result<(), ValidationError> {
         check_user_name(&rule.principal)?;
     }
     if !applies_to(rule.operation, &rule.resource) {
+        let (article, kind) = match &rule.resource {
+            Pattern::Mqtt(_) => ("an", "MQTT filter"),
+            other => ("a", pattern_parts(other).0),
+        };
         return Err(ValidationError(format!(
-            "a {} has no operation '{}', but {}",
-            pattern_parts(&rule.resource).0,
+            "{article} {kind} has no operation '{}', but {}",
             operation_name(rule.operation),
             listed(|it| applies_to(it, &rule.resource))
         )));
@@ -125,6 +132,7 @@ pub fn check_rule(rule: &AclEntry) -> Result<(), ValidationError> {
     match &rule.resource {
         Pattern::Cluster => Ok(()),
         Pattern::Topic(pattern) => check_topics(pattern),
+        Pattern::Mqtt(pattern) => crate::mqtt::check_pattern(pattern),
         Pattern::Group(name) | Pattern::TransactionalId(name) => {
             // Allow one extra byte for a prefix's star, or for the backslash of a literal star.
             let max = GROUP_NAME_BYTES_MAX + usize::from(name.ends_with('*'));

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::fmt;
 
 use model::TopicName;
+use wire::mqtt::Filter;
 
 use crate::Operation::{
     Admin, All, Alter, AlterConfigs, Create, Describe, DescribeConfigs, IdempotentWrite, Read,
@@ -34,6 +35,7 @@ struct Rights {
     topics: NameIndex,
     groups: NameIndex,
     transactional_ids: NameIndex,
+    mqtt: Vec<(Filter, Operation, Effect)>,
 }
 
 #[derive(Debug, Default)]
@@ -63,14 +65,20 @@ impl Rules {
         let mut index = HashMap::<String, Rights>::new();
         for rule in rules {
             let rights = index.entry(rule.principal.clone()).or_default();
+            rights.has_allowance |= rule.effect == Effect::Allow;
             let verdict = match &rule.resource {
                 Pattern::Cluster => &mut rights.cluster,
                 Pattern::Topic(pattern) => rights.topics.entry(pattern),
                 Pattern::Group(pattern) => rights.groups.entry(pattern),
                 Pattern::TransactionalId(pattern) => rights.transactional_ids.entry(pattern),
+                Pattern::Mqtt(pattern) => {
+                    // The catalog accepts only valid filters.
+                    let parsed = pattern.parse().map(|it| (it, rule.operation, rule.effect));
+                    rights.mqtt.extend(parsed);
+                    continue;
+                }
             };
             *verdict = verdict.and(Verdict::of(rule));
-            rights.has_allowance |= rule.effect == Effect::Allow;
         }
         Self(index)
     }
@@ -85,6 +93,21 @@ impl Rules {
     #[must_use]
     pub fn deny(&self, user: Option<&str>, operation: Operation, resource: Resource<'_>) -> bool {
         self.verdict_on(user, operation, resource).denied & bit(operation) != 0
+    }
+
+    /// Returns the filters of the MQTT rules with this effect that apply to a user, with `{user}` replaced. If the name
+    /// cannot be one literal level, or there is no user, an allowance with `{user}` is omitted and a denial gets `+`.
+    pub fn mqtt_filters(
+        &self,
+        user: Option<&str>,
+        operation: Operation,
+        effect: Effect,
+    ) -> Vec<Filter> {
+        let rules = self.rights_of(user).flat_map(|rights| &rights.mqtt);
+        rules
+            .filter(|(_, named, its)| *its == effect && covered_by(*named) & bit(operation) != 0)
+            .filter_map(|(pattern, ..)| crate::mqtt::filter_for(pattern, user, effect))
+            .collect()
     }
 
     /// Returns whether any `allow` rule applies to clients that have not logged in.
@@ -338,6 +361,7 @@ pub(crate) mod tests {
                 Pattern::Group(name) => Resource::Group(name),
                 Pattern::TransactionalId(id) => Resource::TransactionalId(id),
                 Pattern::Cluster => Resource::Cluster,
+                Pattern::Mqtt(_) => panic!("{line}"),
             };
             let user = Some(&*asked.principal).filter(|name| *name != "-");
             let may = rules.allow(user, asked.operation, resource);

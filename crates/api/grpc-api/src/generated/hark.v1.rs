@@ -549,6 +549,10 @@ pub struct CreateTopicRequest {
     pub mode: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "5")]
     pub config: ::core::option::Option<TopicConfig>,
+    /// An MQTT filter. Messages with matching MQTT names go to this topic instead of "mqtt". It is fixed at creation,
+    /// must not overlap that of another topic, and needs `alter` on the cluster.
+    #[prost(string, tag = "6")]
+    pub mqtt_filter: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicConfig {
@@ -632,6 +636,9 @@ pub struct Topic {
     pub predecessors: ::prost::alloc::vec::Vec<Predecessor>,
     #[prost(message, repeated, tag = "13")]
     pub node_names: ::prost::alloc::vec::Vec<NodeName>,
+    /// The MQTT names that the topic claims; empty if it claims none.
+    #[prost(string, tag = "14")]
+    pub mqtt_filter: ::prost::alloc::string::String,
 }
 /// The part of a topic from before a change of its mode or partition count.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -17,6 +17,7 @@ use queue::{Queue, Request, Settings, SettingsChange, Sharing};
 use wire::Cursor;
 
 use super::host::{HostState, PendingReply, stored_reply};
+use super::key_filter::initial_settings;
 use super::{QueueHost, QueueService};
 use crate::coordinator::Coordinator;
 use crate::error::stopping;
@@ -61,7 +62,7 @@ impl QueueService {
                     self.check_unknown_to_fallback(&group, &take.start)?;
                 }
                 let start = self.resolve(&take.topic, take.start.clone()).await?;
-                (Settings::default(), start)
+                (initial_settings(&take.group), start)
             }
         };
         let host = self.add_queue(coordinator, group, settings, None).await?;
@@ -103,7 +104,7 @@ impl QueueService {
         new: NewQueue,
     ) -> Result<Arc<QueueHost>, GroupError> {
         let topic = new.topic.as_ref().map(|(topic, _)| topic);
-        let settings = Settings::default().changed(&new.settings, topic)?;
+        let settings = initial_settings(&new.name).changed(&new.settings, topic)?;
         self.check_failed_topic(settings.failed_topic.as_ref())?;
         let mut requests = Vec::new();
         if let Some((topic, start)) = new.topic {

@@ -15,10 +15,12 @@ use queue::{Input, KeyHash, Message, Parking};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use wire::Cursor;
+use wire::mqtt::name_of;
 
 use super::QueueHost;
 use super::cache::RecordCache;
 use super::host::HostState;
+use super::key_filter::key_filter;
 
 const READ_RECORDS_MIN: usize = 32;
 const POLL_WAIT: Duration = Duration::from_secs(30);
@@ -258,7 +260,13 @@ impl QueueHost {
         })
     }
 
-    fn prepare(&self, polled: Polled) -> Found {
+    fn prepare(&self, mut polled: Polled) -> Found {
+        if let Some(filter) = key_filter(self.name.as_str()) {
+            let matches = |key: &[u8]| name_of(key).is_some_and(|it| filter.matches(it));
+            polled
+                .records
+                .retain(|it| it.record.key.as_deref().is_some_and(matches));
+        }
         let (topic, records) = (polled.cursor.topic(), polled.records.iter());
         let may_cache = self.may_cache();
         Found {

@@ -36,6 +36,7 @@ pub struct Budget {
     pub duplicates: Arc<FairPool>,
     pub queues: Arc<FairPool>,
     pub groups: Arc<FairPool>,
+    pub sessions: Arc<FairPool>,
 }
 
 /// A byte budget shared by all peers, with a lower limit per peer.
@@ -82,6 +83,7 @@ impl Budget {
             duplicates: FairPool::new(plan.duplicates),
             queues: FairPool::new(plan.queues),
             groups: FairPool::new(plan.groups),
+            sessions: FairPool::new(plan.sessions),
             remote: PeerBudget::new(plan.peer_appends, PEER_APPEND_BYTES_PER_NODE_MAX),
             answers: PeerBudget::new(plan.peer_answers, PEER_ANSWER_BYTES_PER_NODE_MAX),
             reader_queues: PerNode::new(1),
@@ -121,13 +123,14 @@ impl Budget {
     }
 
     /// Returns the pools for state, with their names in the metrics.
-    pub fn state_pools(&self) -> [(&'static str, &FairPool); 5] {
+    pub fn state_pools(&self) -> [(&'static str, &FairPool); 6] {
         [
             ("producers", &self.producers),
             ("duplicates", &self.duplicates),
             ("queues", &self.queues),
             ("groups", &self.groups),
             ("transactions", &self.transactions),
+            ("sessions", &self.sessions),
         ]
     }
 

@@ -108,6 +108,10 @@ impl Monitor {
         }
     }
 
+    pub fn mqtt(&self) -> broker_mqtt::MqttStats {
+        self.0.mqtt.stats()
+    }
+
     pub fn scheduled(&self) -> broker_api::ScheduleStats {
         self.0.scheduler.stats()
     }

@@ -3,6 +3,7 @@
 mod chains;
 mod facts;
 mod lists;
+mod mqtt;
 mod routes;
 
 use std::net::IpAddr;

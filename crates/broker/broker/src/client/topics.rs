@@ -11,7 +11,7 @@ use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, NodeId, Offset, PartitionIndex, TopicName};
 
 use super::Operation::{Alter, AlterConfigs, Create, Delete, Describe};
-use super::Resource::{Group, Topic};
+use super::Resource::{Cluster, Group, Topic};
 use super::{Call, Client, call};
 use crate::services::Services;
 
@@ -22,6 +22,11 @@ impl<'a> Client {
         Box::pin(async move {
             let name = topic.name.clone();
             let (services, permit) = self.authorize_change(Right::To(Create, Topic(&name)))?;
+            // A claim diverts the messages of other users.
+            let permit = match topic.mqtt_filter {
+                Some(_) => self.authorize_change(Right::To(Alter, Cluster))?.1,
+                None => permit,
+            };
             match topic.kind {
                 TopicKind::Plain => services.topics.create_topic(topic, permit).await,
                 TopicKind::Compacted => services.topics.create_compacted(topic, permit).await,

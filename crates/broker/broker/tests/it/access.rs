@@ -261,3 +261,52 @@ async fn a_shared_consumer_name_and_a_foreign_cursor_reveal_no_hidden_topic() {
     let refusal = client.try_commit("g", None, cursor).await.unwrap_err();
     assert!(refusal.code() == ErrorCode::NotAuthorized && !refusal.to_string().contains("hidden"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_first_valid_rule_for_mqtt_names_raises_the_version() {
+    let (hub, nodes) = cluster(true).await;
+    let owner = &nodes[0].broker;
+    let invalid = owner.add_rule(&rule("allow * read mqtt a/%c")).await;
+    assert!(invalid.is_err() && hub.catalog().version() < catalog::VERSION_OF_MQTT);
+    let client = ann(owner, owner, &["allow * all mqtt #"]).await;
+    assert_eq!(hub.catalog().version(), catalog::VERSION_OF_MQTT);
+    let denied = client.create_topic(NewTopic::named(topic("mqtt"))).await;
+    assert_eq!(denied.unwrap_err().code(), ErrorCode::NotAuthorized);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_of_mqtt_names_needs_alter_on_the_cluster() {
+    let (hub, nodes) = cluster(true).await;
+    let owner = &nodes[0].broker;
+    let claim = |name: &str, filter: &str| NewTopic {
+        mqtt_filter: Some(filter.to_owned()),
+        ..NewTopic::named(topic(name))
+    };
+    let client = ann(owner, owner, &["allow ann all topic *"]).await;
+    let denied = client.create_topic(claim("commands", "d/+/cmd")).await;
+    assert_eq!(denied.unwrap_err().code(), ErrorCode::NotAuthorized);
+    owner
+        .add_rule(&rule("allow ann alter cluster"))
+        .await
+        .unwrap();
+    client
+        .create_topic(claim("commands", "d+"))
+        .await
+        .unwrap_err();
+    assert!(hub.catalog().version() < catalog::VERSION_OF_MQTT);
+
+    let (one, other) = tokio::join!(
+        client.create_topic(claim("commands", "d/+/cmd")),
+        nodes[1].broker.create_topic(claim("devices", "d/#")),
+    );
+    let ((Ok(created), Err(refused)) | (Err(refused), Ok(created))) = (one, other) else {
+        panic!("exactly one of two overlapping claims must succeed");
+    };
+    assert!(
+        refused.to_string().contains(created.name.as_str()),
+        "{refused}"
+    );
+    let claims = [(created.name, created.mqtt_filter.unwrap())];
+    assert_eq!(hub.catalog().mqtt_claims(), claims);
+    assert_eq!(hub.catalog().version(), catalog::VERSION_OF_MQTT);
+}

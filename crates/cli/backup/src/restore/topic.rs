@@ -76,6 +76,10 @@ impl Run {
     /// Creates the hidden topic, which reserves its name, and returns the ids of its links.
     pub(super) async fn begin(&self, selected: &Selected<'_>) -> Outcome<Vec<TopicId>> {
         let mut topic = Box::new(selected.copied.topic.clone());
+        if topic.name != selected.name {
+            // The claim would overlap that of the original.
+            (topic.properties).retain(|(name, _)| name != catalog::MQTT_CLAIM_PROPERTY);
+        }
         topic.name = selected.name.clone();
         let (saved, backup) = (topic.replication, self.backup.clone());
         let Response::Begun { links, replication } =

@@ -31,6 +31,7 @@ pub(super) async fn create(
             false => Some(args.replication_factor.unwrap_or(factor)),
         },
         mode: Some(args.mode.name()),
+        mqtt_filter: None,
         // Override the cluster's defaults, so that retention deletes nothing.
         config: TopicConfig {
             retention_ms: Some(RETENTION_MS),

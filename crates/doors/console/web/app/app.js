@@ -13,6 +13,7 @@ import { ClusterPage } from "../views/cluster/page.js";
 import { GroupsPage } from "../views/groups/list.js";
 import { GroupPage } from "../views/groups/page.js";
 import { LivePage } from "../views/live/page.js";
+import { MqttPage } from "../views/mqtt/page.js";
 import { OverviewPage } from "../views/overview/page.js";
 import { TopicsPage } from "../views/topics/list.js";
 import { TopicPage } from "../views/topics/page.js";
@@ -37,7 +38,7 @@ export function App() {
 function Frame() {
 	const { path } = useStore(route);
 	const main = useRef(/** @type {HTMLElement | null} */ (null));
-	const page = JSON.stringify(path.slice(0, path[0] === "access" ? 1 : 2));
+	const page = JSON.stringify(path.slice(0, path[0] === "access" || path[0] === "mqtt" ? 1 : 2));
 	const shown = useRef(page);
 	useEffect(() => {
 		if (shown.current === page) return;
@@ -69,6 +70,8 @@ function View() {
 			return h(LivePage, null);
 		case "groups":
 			return name ? h(GroupPage, { name, tab }) : h(GroupsPage, null);
+		case "mqtt":
+			return h(MqttPage, { tab: name });
 		case "cluster":
 			return h(ClusterPage, null);
 		case "access":

@@ -15,6 +15,7 @@ const SECTIONS = /** @type {const} */ ([
 	["topics", "Topics", "layers"],
 	["live", "Live", "play"],
 	["groups", "Groups", "people"],
+	["mqtt", "MQTT", "send"],
 	["cluster", "Cluster", "cube"],
 	["access", "Access", "key"],
 ]);

@@ -43,6 +43,7 @@ pub(crate) fn new_topic(
         name,
         kind,
         deletes_consumed: config.retention_policy == Some(RetentionPolicyName::Consumed),
+        mqtt_filter: request.mqtt_filter.clone(),
     })
 }
 
@@ -97,6 +98,7 @@ pub(crate) fn topic_answer(topic: &TopicDescription, client: &Client) -> TopicAn
         created: topic.created.as_millis(),
         config: config(topic),
         effective: effective(topic),
+        mqtt_filter: topic.mqtt_filter.as_ref().map(ToString::to_string),
         partitions: partitions
             .map(|partition| partition_answer(partition, &addresses))
             .collect(),

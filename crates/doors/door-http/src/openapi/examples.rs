@@ -18,6 +18,7 @@ pub(super) fn all() -> Components {
         groups,
         queues,
         topics,
+        mqtt,
         cluster,
         monitoring,
         users,
@@ -223,6 +224,32 @@ fn monitoring(schemas: &mut Components) {
         "topic": "orders", "mode": "gossip", "time": TIME, "node": 0, "logs": [log], "nodes": [node],
         "converged": false, "switch": switch, "node_names": {"0": "A", "1": "B"},
     }));
+}
+
+#[rustfmt::skip]
+fn mqtt(schemas: &mut Components) {
+    let session = json!({
+        "client_id": "pump-7", "user": "pumps", "online": true, "node": 1, "since": TIME, "expiry_ms": 3_600_000,
+        "subscription_count": 1,
+    });
+    let outage = json!({"partition": 3, "reason": "its leader has not answered in time"});
+    let (subscription, lag) = (json!({"filter": "plant/7/#", "qos": 1}), json!({"topic": "mqtt", "lag": 12}));
+    let message = json!({"name": "plant/7/temp", "topic": "mqtt", "bytes": 48, "timestamp": TIME});
+    schemas.add::<MqttSessionsRequest>(&json!({"prefix": "pump", "after": "pump-6", "max": 1}));
+    schemas.add::<MqttSessionSummary>(&session);
+    schemas.add::<MqttCoordinatorOutage>(&outage);
+    schemas.add::<MqttSessionsAnswer>(&json!({"sessions": [session], "next": "pump-7", "unavailable": [outage]}));
+    schemas.add::<MqttSessionRequest>(&json!({"client_id": "pump-7"}));
+    schemas.add::<MqttSubscription>(&subscription);
+    schemas.add::<MqttTopicLag>(&lag);
+    schemas.add::<MqttSessionAnswer>(&json!({
+        "session": session, "will_topic": "plant/7/state", "subscriptions": [subscription], "open_outgoing": 2,
+        "open_incoming": 0, "topics": [lag],
+    }));
+    schemas.add::<MqttDeletedAnswer>(&json!({"deleted": "pump-7", "confirmed": true}));
+    schemas.add::<MqttRetainedRequest>(&json!({"filter": "plant/+/temp", "after": "plant/6/temp", "max": 1}));
+    schemas.add::<MqttRetainedMessage>(&message);
+    schemas.add::<MqttRetainedAnswer>(&json!({"messages": [message], "next": "plant/7/temp", "unavailable": []}));
 }
 
 #[rustfmt::skip]

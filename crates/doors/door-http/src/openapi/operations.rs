@@ -23,13 +23,14 @@ use crate::status::ReadyQuery;
 
 const OCTETS: &str = "application/octet-stream";
 
-pub(super) fn by_tag() -> [(&'static str, Vec<Operation>); 8] {
+pub(super) fn by_tag() -> [(&'static str, Vec<Operation>); 9] {
     [
         ("publish", publish()),
         ("read", read()),
         ("groups", groups()),
         ("queues", queues()),
         ("topics", topics()),
+        ("mqtt", mqtt()),
         ("cluster", cluster()),
         ("node", node()),
         ("users", users()),
@@ -228,6 +229,26 @@ fn topics() -> Vec<Operation> {
         op("POST /admin/topics/{topic}/preview", "previewSettings", "Find out whether a change of settings would delete messages")
             .body::<ConfigRequest>().ok::<PreviewAnswer>("The warnings. Nothing was changed."),
         op("GET /replicas/{topic}", "replicas", "List the replicas of a topic").ok::<ReplicasAnswer>("The replicas."),
+    ]
+}
+
+#[rustfmt::skip]
+fn mqtt() -> Vec<Operation> {
+    let in_body = "Takes the parameters in the body, which allows longer values.";
+    let (sessions, retained) = ("One page of sessions.", "One page of messages, without their payloads.");
+    vec![
+        op("GET /admin/mqtt/sessions", "listMqttSessions", "List MQTT sessions")
+            .query::<MqttSessionsRequest>().ok::<MqttSessionsAnswer>(sessions),
+        op("POST /admin/mqtt/sessions", "listMqttSessionsWithBody", "List MQTT sessions, with a body")
+            .describe(&[in_body]).body::<MqttSessionsRequest>().ok::<MqttSessionsAnswer>(sessions),
+        op("POST /admin/mqtt/sessions/describe", "describeMqttSession", "Describe an MQTT session")
+            .body::<MqttSessionRequest>().ok::<MqttSessionAnswer>("The session."),
+        op("POST /admin/mqtt/sessions/delete", "deleteMqttSession", "Delete an MQTT session without its will")
+            .body::<MqttSessionRequest>().ok::<MqttDeletedAnswer>("The session has ended."),
+        op("GET /admin/mqtt/retained", "listMqttRetained", "List retained MQTT messages")
+            .query::<MqttRetainedRequest>().ok::<MqttRetainedAnswer>(retained),
+        op("POST /admin/mqtt/retained", "listMqttRetainedWithBody", "List retained MQTT messages, with a body")
+            .describe(&[in_body]).body::<MqttRetainedRequest>().ok::<MqttRetainedAnswer>(retained),
     ]
 }
 

@@ -3,8 +3,7 @@
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use listener::BlockBuffer;
-
-use super::frame::{
+use listener_http::websocket::frame::{
     BINARY, CLOSE, CONTINUATION, Frame, FrameError, PING, PONG, TEXT, head, unmask,
 };
 
@@ -187,10 +186,10 @@ fn close(code: u16, reason: &[u8]) -> Result<Message, FrameError> {
 
 #[cfg(test)]
 mod tests {
+    use listener_http::websocket::frame::{FrameKind, write};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::ws::frame::{FrameKind, write};
 
     const MAX: usize = 300_000;
 

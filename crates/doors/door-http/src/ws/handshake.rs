@@ -37,12 +37,8 @@ impl Handshake {
     pub(super) fn into_parts(self) -> (HeaderValue, OnUpgrade) {
         (self.accept, self.connection)
     }
-}
 
-impl<S: Send + Sync> FromRequestParts<S> for Handshake {
-    type Rejection = HttpError;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
+    pub(super) fn of(parts: &mut Parts) -> Result<Self, HttpError> {
         let refused = |message: &str| HttpError::new(ErrorCode::WebsocketRequired, message);
         let headers = &parts.headers;
         if !names(headers, &header::CONNECTION, "upgrade")
@@ -65,6 +61,14 @@ impl<S: Send + Sync> FromRequestParts<S> for Handshake {
             refused("a WebSocket needs HTTP/1.1, and this connection uses another version")
         })?;
         Ok(Self { accept, connection })
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Handshake {
+    type Rejection = HttpError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
+        Self::of(parts)
     }
 }
 

@@ -5,11 +5,11 @@ use std::io;
 use bytes::BytesMut;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use listener_http::websocket::frame::{self, FrameError, FrameKind};
 use memory::{PoolFull, UploadReservation};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::decoder::{Decoder, Message};
-use super::frame::{self, FrameError, FrameKind};
 use crate::door::Door;
 
 /// The read size between messages, and within a partly received message.

@@ -19,7 +19,7 @@ const MANY_HEADERS: &str = r#"{"topic":"t","message":1,"headers":{"h":["h","h","
 type Case = (&'static str, [&'static str; 3]);
 
 #[rustfmt::skip]
-const CASES: [Case; 66] = [
+const CASES: [Case; 70] = [
     ("POST /subscribe", [r#"{"topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"group":"g","consumer":"c","topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"consumer":"c","topic":"t","group":""#, "g", r#""}"#]),
@@ -57,6 +57,10 @@ const CASES: [Case; 66] = [
     ("POST /transactions", [r#"{"id":"5","messages":["#, MANY_HEADERS, "{}]}"]),
     ("POST /transactions", [r#"{"id":""#, "4", r#""}"#]),
     ("POST /admin/transactions/abort", [r#"{"id":""#, "t", r#""}"#]),
+    ("POST /admin/mqtt/sessions", [r#"{"prefix":""#, "c", r#""}"#]),
+    ("POST /admin/mqtt/sessions/describe", [r#"{"client_id":""#, "c", r#""}"#]),
+    ("POST /admin/mqtt/sessions/delete", [r#"{"client_id":""#, "c", r#""}"#]),
+    ("POST /admin/mqtt/retained", [r#"{"filter":""#, "c", r#""}"#]),
     ("POST /admin/topics", [r#"{"name":""#, "t", r#""}"#]),
     ("POST /admin/topics", [r#"{"name":"t","config":{""#, "t", r#"":1}}"#]),
     // Floats that the parser rewrites as integers.

@@ -102,6 +102,12 @@ GET /admin/stats | | see the status
 GET /admin/history | | see the status
 GET /admin/connections | | see the status
 GET /admin/nodes | | see the status
+GET /admin/mqtt/sessions | | see MQTT sessions
+POST /admin/mqtt/sessions | {} | see MQTT sessions
+POST /admin/mqtt/sessions/describe | {"client_id":"c"} | see MQTT sessions
+GET /admin/mqtt/retained | | see MQTT sessions
+POST /admin/mqtt/retained | {} | see MQTT sessions
+POST /admin/mqtt/sessions/delete | {"client_id":"c"} | delete an MQTT session
 POST /admin/nodes/{node}/drain | | drain
 POST /admin/nodes/{node}/activate | | drain
 POST /admin/nodes/{node}/replace | | drain

@@ -118,6 +118,16 @@ async fn acls_and_rules_are_the_same_in_every_version() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rules_for_mqtt_names_are_neither_shown_nor_deleted() {
+    let server = Server::start().await;
+    server.add_rule("allow * all mqtt devices/{user}/#").await;
+    let client = &mut server.connect();
+    assert!(describe(client, 3, EVERYTHING).await.unwrap().is_empty());
+    assert_eq!(delete(client, 3, &[EVERYTHING]).await, [(0, 0)]);
+    assert_eq!(server.broker.rules().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_acl_without_an_equivalent_rule_is_refused() {
     let acls = [
         "topic a literal User:ann read allow 192.0.2.1",

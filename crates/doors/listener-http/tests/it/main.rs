@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod http2;
+mod websocket;
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -234,6 +234,9 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
     let is_shown = |name: &str| name != "min-isr" || topic.mode == ModeName::Leader;
     let rows = rows.into_iter().filter(|(name, _)| is_shown(name));
     rows.for_each(|(name, value)| table.row([name, &value]));
+    if let Some(filter) = &topic.mqtt_filter {
+        table.row(["mqtt-filter", filter]);
+    }
     if let Some((records, bytes)) = topic.records.zip(topic.bytes) {
         let more = incomplete(&topic.unavailable);
         table.row(["records", &format!("{records}{more}")]);

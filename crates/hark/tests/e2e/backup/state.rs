@@ -166,6 +166,30 @@ async fn users_and_rules_return_and_only_an_administrator_may_back_up() {
 }
 
 #[tokio::test]
+async fn claims_and_rules_for_mqtt_names_return() {
+    let (temp, source) = single(&[]).await;
+    let (server, dir) = (source.url(), temp.path().join("backup"));
+    run(&server, "topic create commands --mqtt-filter d/+/cmd/#").ok();
+    run(&server, "topic config commands --partitions 3").ok();
+    run(&server, "acl allow * read,write --mqtt d/{user}/#").ok();
+    run(&server, "acl remove * write --mqtt d/{user}/#").ok();
+    run(&server, "acl deny * all --mqtt d/%u").fails(2, "Mosquitto");
+    summary(&source, "backup", &dir, "");
+
+    let (_temp, target) = single(&[]).await;
+    summary(&target, "restore", &dir, "");
+    summary(&target, "restore", &dir, "--topic commands --as old");
+    let described = |topic| run(&target.url(), &format!("topic describe {topic}")).ok();
+    assert!(described("commands").contains("d/+/cmd/#"));
+    assert!(!described("old").contains("d/+/cmd/#"));
+    let rule = json!({"principal": "*", "effect": "allow", "operation": "read", "resource": "mqtt", "name": "d/{user}/#"});
+    assert_eq!(
+        target.get("/admin/acls").await.unwrap()["acls"],
+        json!([rule])
+    );
+}
+
+#[tokio::test]
 async fn a_run_keeps_the_delayed_messages_of_a_node_that_is_down() {
     let mut source = Cluster::form(3).await;
     let dir = source.path("backup");

@@ -248,7 +248,7 @@ fn query_parameter(name: &str, cursor: &str) -> String {
         "truncate" => "10",
         "subscribe" => "true",
         "mode" => "gossip",
-        "contains" => "r",
+        "contains" | "prefix" | "filter" => "r",
         "degraded" | "failed" | "topic_ids" => "true",
         "sort" => "lag",
         // These would commit offsets.

@@ -55,6 +55,7 @@ fn a_node_starts_with_the_manifest_settings_and_the_documented_secrets() {
     let kafka = kafka.unwrap()["value"].as_str().unwrap();
     let on_free_ports = kafka.replace("0.0.0.0:9092", "127.0.0.1:0");
     shell.set("HARK_KAFKA", on_free_ports.replace(":9094=", ":0="));
+    shell.set("HARK_MQTT", "127.0.0.1:0");
     let manual = include_str!("../../../../../docs/deploy.md");
     let secrets = manual
         .split("```")

@@ -56,6 +56,15 @@ fn the_two_modes_example_completes() {
     );
 }
 
+#[test]
+fn the_mqtt_site_example_completes() {
+    check(
+        "mqtt-site.sh",
+        &["mosquitto_pub", "mosquitto_sub"],
+        &["plant/1/temp=21\nplant/1/temp=22\nplant/1/door=open\n"],
+    );
+}
+
 /// Docker is not on the script's path, so it uses processes. `deploy::compose` tests the containers.
 #[test]
 fn the_containers_example_completes_without_docker() {

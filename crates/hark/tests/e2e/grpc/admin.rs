@@ -47,6 +47,7 @@ async fn topics_are_created_changed_and_deleted() {
     let new = CreateTopicRequest {
         name: "t".to_owned(),
         partitions: Some(2),
+        mqtt_filter: "d/#".to_owned(),
         config: Some(TopicConfig {
             retention_ms: Some(60_000),
             ..TopicConfig::default()
@@ -61,6 +62,7 @@ async fn topics_are_created_changed_and_deleted() {
         ),
         (2, Some(60_000))
     );
+    assert_eq!(created.mqtt_filter, "d/#");
     let again = hark.call::<Topic>("CreateTopic", new).await.unwrap_err();
     assert_eq!(again.code(), Code::AlreadyExists);
 

@@ -75,7 +75,8 @@ fn the_advice_for_an_existing_local_cluster_works() {
     let directory = shell.at("nodes");
     let _stopped = Local(&directory);
     let base = free_base(7);
-    let up = format!("hark local up --nodes 1 --base-port {base} --dir nodes -- --kafka off");
+    let up =
+        format!("hark local up --nodes 1 --base-port {base} --dir nodes -- --kafka off --mqtt off");
     shell.ok(&up);
     let printed = shell.refused(&up);
     shell.ok(&between(&printed, "look with `", "`"));
@@ -85,6 +86,6 @@ fn the_advice_for_an_existing_local_cluster_works() {
     let printed = shell.refused("hark local status --dir nodes");
     let again = between(&printed, "start one with `", "`");
     shell.ok(&format!(
-        "{again} --nodes 1 --base-port {base} -- --kafka off"
+        "{again} --nodes 1 --base-port {base} -- --kafka off --mqtt off"
     ));
 }

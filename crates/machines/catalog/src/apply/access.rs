@@ -9,8 +9,14 @@ use model::limits::{
     USER_NAME_BYTES_MAX, USERS_MAX,
 };
 
-use super::{check_count, check_name};
-use crate::{AclEntry, Catalog, EVERYBODY, Outcome, Refusal, Resource, User};
+use super::{check_count, check_name, limit};
+use crate::{
+    AclEntry, Catalog, EARLIER_USERS_MAX, EVERYBODY, Outcome, Refusal, Resource, User,
+    VERSION_OF_MQTT, parse_mqtt_filter,
+};
+
+/// The maximum total size of the users, which keeps a snapshot below its own limit.
+const USER_BYTES_MAX: usize = 48 << 20;
 
 impl Catalog {
     pub(super) fn put_user(&mut self, user: &User) -> Result<Outcome, Refusal> {
@@ -23,20 +29,33 @@ impl Catalog {
             let message = format!("a credential has at most {CREDENTIAL_BYTES_MAX} bytes");
             return Err(Refusal::Invalid(message));
         }
-        match self.user(&user.name) {
+        let (count_max, bytes_max) = match self.version >= VERSION_OF_MQTT {
+            true => (USERS_MAX, USER_BYTES_MAX),
+            false => (EARLIER_USERS_MAX, usize::MAX),
+        };
+        let replaced = match self.user(&user.name) {
             Some(present) if **present == *user => return Ok(Outcome::Done),
-            Some(_) => {}
-            None => check_count("users", self.users.len(), USERS_MAX)?,
+            Some(present) => present.size(),
+            None => check_count("users", self.user_count(), count_max).map(|()| 0)?,
+        };
+        let bytes = self.user_bytes - replaced + user.size();
+        // A token can be revoked even in a cluster that exceeded the limit before it applied.
+        if bytes > bytes_max.max(self.user_bytes) {
+            return Err(limit(format!(
+                "the users of a cluster have at most {bytes_max} bytes of names, keys and tokens; delete users or revoke tokens that are no longer needed"
+            )));
         }
-        let user = Arc::new(user.clone());
-        Arc::make_mut(&mut self.users).insert(user.name.clone(), user);
+        self.user_bytes = bytes;
+        let name = user.name.as_str().into();
+        self.users.insert_mut(name, Arc::new(user.clone()));
         self.changed();
         Ok(Outcome::Done)
     }
 
     pub(super) fn delete_user(&mut self, name: &str) -> Result<Outcome, Refusal> {
-        if self.users.contains_key(name) {
-            Arc::make_mut(&mut self.users).remove(name);
+        if let Some(size) = self.user(name).map(|it| it.size()) {
+            self.user_bytes -= size;
+            self.users.remove_mut(name);
             self.changed();
         }
         Ok(Outcome::Done)
@@ -62,11 +81,13 @@ impl Catalog {
         if !self.users.contains_key(name) {
             return Ok(Outcome::Done);
         }
-        if self.users.len() == 1 && !may_be_last {
+        if self.user_count() == 1 && !may_be_last {
             return Err(Refusal::LastUser);
         }
         // A later user of the same name must not inherit these rules.
-        Arc::make_mut(&mut self.acls).retain(|rule| rule.principal != name);
+        if self.rules_of(name).next().is_some() {
+            Arc::make_mut(&mut self.acls).retain(|rule| rule.principal != name);
+        }
         self.delete_user(name)
     }
 
@@ -85,6 +106,7 @@ impl Catalog {
             Resource::Group(name) | Resource::TransactionalId(name) => {
                 check_name("the name in a rule", name, GROUP_NAME_BYTES_MAX + 1)
             }
+            Resource::Mqtt(filter) => parse_mqtt_filter(filter).map(drop),
         }?;
         if !self.acls.contains(entry) {
             check_count("rules", self.acls.len(), ACLS_MAX)?;

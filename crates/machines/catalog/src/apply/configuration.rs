@@ -11,8 +11,8 @@ use super::set_membership;
 use super::topics::{NewTopic, Placement, initial_state};
 use crate::deletions::raise_emptied;
 use crate::{
-    Catalog, EMPTIED_PROPERTY, Outcome, Refusal, ReplicationSettings, Topic, TopicDefinition,
-    TopicUpdate, check_retention_policy,
+    Catalog, EMPTIED_PROPERTY, MQTT_CLAIM_PROPERTY, Outcome, Refusal, ReplicationSettings, Topic,
+    TopicDefinition, TopicUpdate, check_retention_policy,
 };
 
 impl Catalog {
@@ -22,6 +22,11 @@ impl Catalog {
         self.check_compaction(new.id, new.is_compacted)?;
         check_retention_policy(&new.properties, new.is_compacted)?;
         self.properties.check(new.id, &new.properties)?;
+        // If the id or the name is in use, `create` gives the response.
+        let is_new = !self.is_id_used(new.id) && self.topic(&new.name).is_none();
+        if let Some(filter) = new.properties.get(MQTT_CLAIM_PROPERTY).filter(|_| is_new) {
+            self.check_mqtt_claim(&new.name, filter)?;
+        }
         let created = self.create(&NewTopic {
             id: new.id,
             name: &new.name,
@@ -57,6 +62,10 @@ impl Catalog {
                 Some(value) => properties.insert(name.clone(), value.clone()),
                 None => properties.remove(name),
             };
+        }
+        if properties.get(MQTT_CLAIM_PROPERTY) != self.properties_of(id).get(MQTT_CLAIM_PROPERTY) {
+            let message = "a topic's MQTT filter is fixed at creation";
+            return Err(Refusal::Invalid(message.to_string()));
         }
         settings.check()?;
         replication.check()?;

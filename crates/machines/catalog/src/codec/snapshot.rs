@@ -48,7 +48,7 @@ impl Coded<Compact> for Catalog {
         let topics = ascending(from, |topic: &Arc<Topic>| &topic.name)?;
         let mut loads = Loads::default();
         topics.as_slice().iter().for_each(|topic| loads.add(topic));
-        let catalog = Self {
+        let mut catalog = Self {
             cluster,
             revision,
             nodes: Arc::new(nodes.map(|node| (node.id, node)).collect()),
@@ -61,8 +61,9 @@ impl Coded<Compact> for Catalog {
             next_producer_id: from.get()?,
             users: {
                 let users = ascending(from, |user: &Arc<User>| &user.name)?;
-                Arc::new(users.map(|user| (user.name.clone(), user)).collect())
+                users.map(|it| (it.name.as_str().into(), it)).collect()
             },
+            user_bytes: 0,
             acls: Arc::new(read_set(from)?.collect()),
             version: 0,
             copies: Map::default(),
@@ -77,6 +78,7 @@ impl Coded<Compact> for Catalog {
             rolled_back: None,
             touched: RecentChanges::after(revision),
         };
+        catalog.user_bytes = catalog.users().map(|it| it.size()).sum();
         from.check(catalog.is_valid(), "catalog")?;
         Ok(catalog)
     }

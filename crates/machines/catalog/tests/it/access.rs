@@ -156,3 +156,34 @@ fn invalid_names_and_credentials_are_refused() {
         );
     }
 }
+
+#[test]
+fn the_limit_on_users_rises_with_the_version() {
+    let (mut catalog, version) = (rules(), catalog::VERSION_OF_MQTT);
+    let first = catalog.clone();
+    for limit in [catalog::EARLIER_USERS_MAX, model::limits::USERS_MAX] {
+        for n in catalog.user_count()..limit {
+            // A node keeps the previous catalog, so each command works on a shared one.
+            let _previous = catalog.clone();
+            catalog
+                .apply(&swap(&format!("device-{n}"), None, &[0; 400]))
+                .unwrap();
+        }
+        let why = catalog.apply(&swap("more", None, b"")).unwrap_err();
+        assert!(why.to_string().contains(&format!("{limit} users")), "{why}");
+        catalog.apply(&Command::RaiseVersion { version }).unwrap();
+    }
+    assert!(catalog.shares_rules_with(&first));
+    assert!(Catalog::decode(&catalog.encode()).unwrap() == catalog);
+}
+
+#[test]
+fn users_fit_in_a_snapshot() {
+    let (mut catalog, version) = (cluster(1), catalog::VERSION_OF_MQTT);
+    applied(&mut catalog, &Command::RaiseVersion { version });
+    let large = [0; model::limits::CREDENTIAL_BYTES_MAX];
+    let why = (0..4000).find_map(|n| catalog.apply(&swap(&n.to_string(), None, &large)).err());
+    assert!(why.unwrap().to_string().contains("revoke tokens"));
+    catalog.apply(&swap("0", Some(&large), b"")).unwrap();
+    catalog.apply(&swap("more", None, &large)).unwrap();
+}

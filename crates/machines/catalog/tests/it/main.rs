@@ -15,6 +15,7 @@ mod encryption;
 mod guard;
 mod identity;
 mod loss;
+mod mqtt;
 mod nodes;
 mod provisional;
 mod recovery;

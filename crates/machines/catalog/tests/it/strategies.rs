@@ -335,6 +335,7 @@ fn rule() -> impl Strategy<Value = AclEntry> {
         "[ab]?\\*?".prop_map(Resource::Topic),
         "[ab]?\\*?".prop_map(Resource::Group),
         "[ab]?\\*?".prop_map(Resource::TransactionalId),
+        "[ab+]/?#?".prop_map(Resource::Mqtt),
     ];
     let effect = prop_oneof![Just(Effect::Allow), Just(Effect::Deny)];
     ("[ab*]", operation, resource, effect).prop_map(|(principal, operation, resource, effect)| {

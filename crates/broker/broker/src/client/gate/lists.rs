@@ -21,6 +21,8 @@ use crate::client::{Call, Operation, Resource, call};
 
 /// The memory of a partition in a list: its description, its form in the door, and its encoding.
 const LISTED_PARTITION_BYTES: usize = 1024;
+/// The memory for a listed user with one token: its description, and that as JSON.
+const LISTED_USER_BYTES: usize = 600;
 
 impl Client {
     /// Returns a page of the topic names in the local catalog.
@@ -61,6 +63,10 @@ impl Client {
             ListOf::Topics => catalog.partition_count() * LISTED_PARTITION_BYTES,
             ListOf::Groups => 2 * groups,
             ListOf::GroupNames => groups / 4,
+            ListOf::Users if self.may(Operation::Alter, Resource::Cluster) => {
+                catalog.user_count() * LISTED_USER_BYTES
+            }
+            ListOf::Users => 0,
         };
         Box::pin(node.budget.reserve_list(bytes))
     }

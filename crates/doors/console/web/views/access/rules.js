@@ -26,7 +26,15 @@ const OPERATIONS = {
 	all: "all",
 };
 /** @type {Record<Api.Rule["resource"], string>} */
-const RESOURCES = { topic: "topic", group: "group", cluster: "the cluster", "transactional-id": "transactional id" };
+const RESOURCES = {
+	topic: "topic",
+	group: "group",
+	cluster: "the cluster",
+	"transactional-id": "transactional id",
+	mqtt: "MQTT names",
+};
+/** The most user names that the form suggests. A cluster can have 100,000. */
+const SUGGESTIONS_MAX = 100;
 
 /** @param {Api.Rule} rule */
 const target = ({ resource, name }) => [RESOURCES[resource], " ", name !== undefined && h("code", null, plain(name))];
@@ -78,7 +86,12 @@ export function AddRule({ users }) {
 			/** @type {Api.Rule} */ ({ ...values, principal, name: isNamed ? required(values.name, "a name") : undefined }),
 		);
 	}
-	const suggestions = [...users.map((user) => user.name), "*", "anonymous"].map((value) => h("option", { value }));
+	const names = users.map((user) => user.name).filter((name) => name.includes(values.principal));
+	const suggestions = [...names.slice(0, SUGGESTIONS_MAX), "*", "anonymous"].map((value) => h("option", { value }));
+	const hint =
+		values.resource === "mqtt"
+			? "An MQTT filter, in which a level may be {user}, such as devices/{user}/#"
+			: "A name, or a prefix followed by *, such as orders.*";
 	return form(
 		{ verb: "Add rule", call, done: "Added the rule" },
 		h(Input, {
@@ -94,7 +107,6 @@ export function AddRule({ users }) {
 			h(Select, { label: "Operation", options: OPERATIONS, ...bind("operation") }),
 			h(Select, { label: "On", options: RESOURCES, ...bind("resource") }),
 		),
-		isNamed &&
-			h(Input, { label: "Name", hint: "A name, or a prefix followed by *, such as orders.*", ...bind("name") }),
+		isNamed && h(Input, { label: "Name", hint, ...bind("name") }),
 	);
 }

@@ -53,6 +53,7 @@ export function Settings({ topic }) {
 				definitions("facts", [
 					["Created", localTime(topic.created).slice(0, 19)],
 					["Id", h("code", null, topic.id)],
+					topic.mqtt_filter != null && ["MQTT names", h("code", null, plain(topic.mqtt_filter))],
 					topic.mode === "gossip" && ["Integrity", topic.effective.integrity ?? "link"],
 				]),
 			),

@@ -2,17 +2,19 @@
 
 use bytes::BufMut;
 
+/// The length of the longest frame header.
+pub const HEAD_BYTES_MAX: usize = 14;
 const CONTROL_BYTES_MAX: u64 = 125;
 
-pub(super) const CONTINUATION: u8 = 0;
-pub(super) const TEXT: u8 = 1;
-pub(super) const BINARY: u8 = 2;
-pub(super) const CLOSE: u8 = 8;
-pub(super) const PING: u8 = 9;
-pub(super) const PONG: u8 = 10;
+pub const CONTINUATION: u8 = 0;
+pub const TEXT: u8 = 1;
+pub const BINARY: u8 = 2;
+pub const CLOSE: u8 = 8;
+pub const PING: u8 = 9;
+pub const PONG: u8 = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FrameError {
+pub enum FrameError {
     TooLarge,
     NotUtf8,
     /// Holds the protocol rule that was violated.
@@ -20,16 +22,16 @@ pub(crate) enum FrameError {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Frame {
-    pub(super) is_final: bool,
-    pub(super) opcode: u8,
-    pub(super) mask: [u8; 4],
+pub struct Frame {
+    pub is_final: bool,
+    pub opcode: u8,
+    pub mask: [u8; 4],
     /// The number of payload bytes that have not arrived yet.
-    pub(super) left: u64,
+    pub left: u64,
 }
 
 /// Parses a frame header, and returns it with its length. Returns `None` if it is incomplete.
-pub(super) fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, FrameError> {
+pub fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, FrameError> {
     let Some(([first, second], rest)) = input.split_first_chunk::<2>() else {
         return Ok(None);
     };
@@ -75,7 +77,8 @@ pub(super) fn head(input: &[u8]) -> Result<Option<(Frame, usize)>, FrameError> {
     Ok(Some((frame, input.len() - rest.len())))
 }
 
-pub(super) fn unmask(payload: &mut [u8], mask: [u8; 4]) {
+#[inline]
+pub fn unmask(payload: &mut [u8], mask: [u8; 4]) {
     let [a, b, c, d] = mask;
     let wide = u64::from_ne_bytes([a, b, c, d, a, b, c, d]);
     let (words, rest) = payload.as_chunks_mut::<8>();
@@ -88,8 +91,9 @@ pub(super) fn unmask(payload: &mut [u8], mask: [u8; 4]) {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FrameKind {
+pub enum FrameKind {
     Text,
+    Binary,
     Continuation,
     Ping,
     Pong,
@@ -97,9 +101,10 @@ pub(crate) enum FrameKind {
 }
 
 /// Writes an unmasked frame. `is_final` marks the last frame of a message.
-pub(crate) fn write(out: &mut impl BufMut, kind: FrameKind, is_final: bool, payload: &[u8]) {
+pub fn write(out: &mut impl BufMut, kind: FrameKind, is_final: bool, payload: &[u8]) {
     let opcode = match kind {
         FrameKind::Text => TEXT,
+        FrameKind::Binary => BINARY,
         FrameKind::Continuation => CONTINUATION,
         FrameKind::Ping => PING,
         FrameKind::Pong => PONG,

@@ -1,0 +1,246 @@
+//! MQTT topic names and topic filters (MQTT 5, section 4.7). An MQTT topic name is the key of a record, and is called a
+//! *name* here to tell it from the name of a Hark topic.
+
+use alloc::sync::Arc;
+use core::borrow::Borrow;
+use core::fmt;
+use core::str::{FromStr, Split};
+
+use thiserror::Error;
+
+const LEVELS_MAX: usize = 128;
+
+/// Matches one level.
+pub const ONE_LEVEL: &str = "+";
+/// Matches its parent and any number of levels. Only valid as the last level.
+pub const ALL_LEVELS: &str = "#";
+
+/// A valid topic filter. Cheap to clone.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Filter(Arc<str>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum NameError {
+    #[error("an MQTT topic has 1 to 65535 bytes")]
+    Length,
+    #[error("an MQTT topic cannot contain the character U+0000")]
+    Null,
+    #[error("an MQTT topic has at most {LEVELS_MAX} levels (the limit is fixed)")]
+    Levels,
+    #[error("an MQTT topic name cannot contain the wildcards '+' and '#'")]
+    WildcardInName,
+    #[error(
+        "in an MQTT filter, '+' and '#' fill a whole level, and '#' comes last, as in plant/+/temp or plant/#"
+    )]
+    MisplacedWildcard,
+}
+
+pub fn check_name(name: &str) -> Result<(), NameError> {
+    check_text(name)?;
+    match name.bytes().any(|it| matches!(it, b'+' | b'#')) {
+        true => Err(NameError::WildcardInName),
+        false => Ok(()),
+    }
+}
+
+/// Returns a record's key as a name, if it is a valid one.
+pub fn name_of(key: &[u8]) -> Option<&str> {
+    let name = str::from_utf8(key).ok()?;
+    check_name(name).is_ok().then_some(name)
+}
+
+/// Returns true if a wildcard in the first level does not match this name or filter.
+pub fn is_reserved(name: &str) -> bool {
+    name.starts_with('$')
+}
+
+impl Filter {
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    pub fn levels(&self) -> Split<'_, char> {
+        self.0.split('/')
+    }
+
+    pub fn matches(&self, name: &str) -> bool {
+        covers(&self.0, name)
+    }
+
+    /// Returns true if this filter matches every name that `other` matches.
+    pub fn covers(&self, other: &Self) -> bool {
+        covers(&self.0, &other.0)
+    }
+
+    /// Returns true if some name matches both filters.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        if is_reserved(&self.0) != is_reserved(&other.0) {
+            return false;
+        }
+        let (mut ours, mut theirs) = (self.levels(), other.levels());
+        loop {
+            match (ours.next(), theirs.next()) {
+                (Some(ALL_LEVELS), _) | (_, Some(ALL_LEVELS)) | (None, None) => return true,
+                (Some(a), Some(b)) if a == b || a == ONE_LEVEL || b == ONE_LEVEL => {}
+                _ => return false,
+            }
+        }
+    }
+
+    /// Returns the text with which all matching names begin.
+    pub fn prefix(&self) -> &str {
+        match self.0.split_once(['+', '#']) {
+            Some((before, _)) => before.strip_suffix('/').unwrap_or(before),
+            None => &self.0,
+        }
+    }
+}
+
+impl FromStr for Filter {
+    type Err = NameError;
+
+    fn from_str(text: &str) -> Result<Self, NameError> {
+        check_text(text)?;
+        let mut levels = text.split('/').peekable();
+        while let Some(level) = levels.next() {
+            let is_wildcard = level == ONE_LEVEL || level == ALL_LEVELS && levels.peek().is_none();
+            if !is_wildcard && level.contains(['+', '#']) {
+                return Err(NameError::MisplacedWildcard);
+            }
+        }
+        Ok(Self(text.into()))
+    }
+}
+
+impl Borrow<str> for Filter {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for Filter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+fn check_text(text: &str) -> Result<(), NameError> {
+    if text.is_empty() || text.len() > u16::MAX.into() {
+        Err(NameError::Length)
+    } else if text.as_bytes().contains(&0) {
+        Err(NameError::Null)
+    } else if text.len() >= LEVELS_MAX && text.split('/').count() > LEVELS_MAX {
+        Err(NameError::Levels)
+    } else {
+        Ok(())
+    }
+}
+
+/// A name counts as a filter without wildcards.
+fn covers(wide: &str, narrow: &str) -> bool {
+    if is_reserved(wide) != is_reserved(narrow) {
+        return false;
+    }
+    let (mut wide, mut narrow) = (wide.split('/'), narrow.split('/'));
+    loop {
+        match (wide.next(), narrow.next()) {
+            (Some(ALL_LEVELS), _) | (None, None) => return true,
+            (Some(a), Some(b)) if a == b || a == ONE_LEVEL && b != ALL_LEVELS => {}
+            _ => return false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::format;
+    use alloc::string::String;
+    use alloc::vec::Vec;
+
+    use super::*;
+
+    fn filter(text: &str) -> Filter {
+        text.parse().unwrap()
+    }
+
+    /// Returns all paths of up to `depth` of these levels.
+    fn paths(levels: &[&str], depth: usize) -> Vec<String> {
+        let mut all = Vec::from_iter(levels.iter().map(|it| String::from(*it)));
+        if depth > 1 {
+            let parents = paths(levels, depth - 1);
+            let children = |parent: String| levels.iter().map(move |it| format!("{parent}/{it}"));
+            all.extend(parents.into_iter().flat_map(children));
+        }
+        all
+    }
+
+    #[test]
+    fn wildcards_fill_whole_levels() {
+        let deep = "a/".repeat(LEVELS_MAX);
+        let rows = [
+            ("plant 1/a.b//", Ok(()), Ok(())),
+            ("/", Ok(()), Ok(())),
+            (&deep[..deep.len() - 1], Ok(()), Ok(())),
+            ("+/a/#", Err(NameError::WildcardInName), Ok(())),
+            (
+                "a+",
+                Err(NameError::WildcardInName),
+                Err(NameError::MisplacedWildcard),
+            ),
+            (
+                "#/a",
+                Err(NameError::WildcardInName),
+                Err(NameError::MisplacedWildcard),
+            ),
+            ("", Err(NameError::Length), Err(NameError::Length)),
+            ("a\0", Err(NameError::Null), Err(NameError::Null)),
+            (&deep, Err(NameError::Levels), Err(NameError::Levels)),
+        ];
+        for (text, as_name, as_filter) in rows {
+            assert_eq!(check_name(text), as_name, "{text}");
+            assert_eq!(text.parse::<Filter>().map(drop), as_filter, "{text}");
+        }
+    }
+
+    #[test]
+    fn filters_match_as_the_standard_says() {
+        let rows = [
+            ("a/#", "a", true),
+            ("a/#", "a/b/c", true),
+            ("a/#", "ab", false),
+            ("a/+", "a", false),
+            ("a/+", "a/", true),
+            ("a/+", "a/b/c", false),
+            ("+/+", "/a", true),
+            ("+", "/a", false),
+            ("A", "a", false),
+            ("#", "$a/b", false),
+            ("+/b", "$a/b", false),
+            ("$a/#", "$a/b", true),
+            ("+/+", "a/$b", true),
+        ];
+        for (text, name, matches) in rows {
+            assert_eq!(filter(text).matches(name), matches, "{text} {name}");
+        }
+    }
+
+    #[test]
+    fn relations_of_filters_agree_with_their_names() {
+        let names = paths(&["a", "b", "c", "$a"], 3);
+        let filters = paths(&["a", "b", "$a", "+", "#"], 2);
+        let filters = Vec::from_iter(filters.iter().filter_map(|it| it.parse::<Filter>().ok()));
+        for one in &filters {
+            let matched = Vec::from_iter(names.iter().filter(|it| one.matches(it)));
+            assert!(matched.iter().all(|it| it.starts_with(one.prefix())));
+            for other in &filters {
+                let shared = matched.iter().filter(|it| other.matches(it)).count();
+                assert_eq!(one.overlaps(other), shared > 0, "{one} {other}");
+                assert!(
+                    !other.covers(one) || shared == matched.len(),
+                    "{one} {other}"
+                );
+            }
+        }
+        assert!(filter("a/#").covers(&filter("a/+/#")) && filter("+/b").covers(&filter("a/b")));
+    }
+}

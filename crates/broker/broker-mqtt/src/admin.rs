@@ -1,0 +1,196 @@
+//! Shows sessions and retained messages to operators, and deletes sessions. Nothing here creates a log or a topic.
+//!
+//! In gossip mode a session has two copies: one in the local log of its node, and one at its coordinator in the cluster.
+
+mod deletion;
+mod lists;
+mod page;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use broker_api::error::{MqttError, Outage};
+use broker_api::{ReadMode, Start, is_unresolved};
+use broker_coordinator::LOCAL_PARTITION;
+use futures_util::future::BoxFuture;
+use model::{Mode, PartitionIndex, Timestamp, TopicName};
+use mqtt::coordinator::{COORDINATORS, Reply, Request, SessionSummary};
+use mqtt::limits::{LIST_BYTES_MAX, LIST_MAX};
+use mqtt::{ByteString, ClientId, StoredSession, Subscription};
+use tokio::time::{Instant, timeout, timeout_at};
+use wire::Cursor;
+
+pub use self::lists::{MqttRetainedList, MqttSessionList};
+use crate::route::partition_of;
+use crate::{Mqtt, SESSIONS};
+
+/// The time that an operator's request waits for a coordinator or a leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+/// The same on a node without a majority, which rarely gets a reply.
+const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A session as it was last stored. A connected client may be further.
+#[derive(Debug, Clone)]
+pub struct MqttSession {
+    pub summary: SessionSummary,
+    pub will_name: Option<ByteString>,
+    /// The first subscriptions by filter, within the limits of a list.
+    pub subscriptions: Vec<Arc<Subscription>>,
+    /// The open publishes towards the client.
+    pub outgoing: usize,
+    /// The client's QoS 2 messages that wait for PUBREL.
+    pub incoming: usize,
+    /// The offsets after the session's cursor in each topic, if they are known.
+    pub lags: Vec<(TopicName, Option<u64>)>,
+}
+
+/// The figures of one node.
+#[derive(Debug, Clone, Copy)]
+pub struct MqttStats {
+    pub connections: usize,
+    pub sessions: usize,
+    pub local_sessions: usize,
+    pub lagging_subscribers: usize,
+    pub retained_messages: usize,
+    pub delivery_bytes: usize,
+    pub received: u64,
+    pub sent: u64,
+    pub unnamed: u64,
+    pub missed: u64,
+}
+
+#[derive(Debug)]
+struct SessionCopy {
+    session: Box<StoredSession>,
+    is_local: bool,
+}
+
+impl Mqtt {
+    pub fn describe_session(
+        &self,
+        client: ClientId,
+    ) -> BoxFuture<'_, Result<MqttSession, MqttError>> {
+        Box::pin(async move {
+            check_length(&client)?;
+            let (copies, outage) = self.copies_of(&client).await;
+            let latest = copies.into_iter().max_by_key(|it| {
+                self.precedence(&SessionSummary::of(&client, &it.session), it.is_local)
+            });
+            let session = latest.ok_or_else(|| missing(outage))?.session;
+            let (until, mut lags) = (Instant::now() + REQUEST_TIMEOUT, Vec::new());
+            for (topic, cursor) in &session.progress.cursors {
+                let lag = timeout_at(until, self.lag_of(topic, cursor)).await;
+                lags.push((topic.clone(), lag.ok().flatten()));
+            }
+            let will = session.header.will.as_ref();
+            Ok(MqttSession {
+                summary: SessionSummary::of(&client, &session),
+                will_name: will.map(|it| it.message.name.clone()),
+                subscriptions: first_subscriptions(&session),
+                outgoing: session.progress.outgoing.len(),
+                incoming: session.progress.received.len(),
+                lags,
+            })
+        })
+    }
+
+    pub fn stats(&self) -> MqttStats {
+        let sessions_in = |index: PartitionIndex| {
+            let coordinator = self.coordinators.get(index);
+            coordinator.map_or(0, |it| it.query(|table| table.count()))
+        };
+        MqttStats {
+            connections: self.connections.count(),
+            sessions: (0..COORDINATORS).map(PartitionIndex).map(sessions_in).sum(),
+            local_sessions: sessions_in(LOCAL_PARTITION),
+            lagging_subscribers: self.feeds.lagging(),
+            retained_messages: self.retained.messages(),
+            delivery_bytes: self.meter.used(),
+            received: self.counts.received.load(Relaxed),
+            sent: self.counts.sent.load(Relaxed),
+            unnamed: self.counts.unnamed.load(Relaxed),
+            missed: self.counts.missed.load(Relaxed),
+        }
+    }
+
+    /// Returns the copies in this node's local log and in the cluster, and the reason if one of them did not respond.
+    async fn copies_of(&self, client: &ClientId) -> (Vec<SessionCopy>, Option<Outage>) {
+        let (mut copies, mut outage) = (Vec::new(), None);
+        for index in [LOCAL_PARTITION, partition_of(client)] {
+            let is_local = index == LOCAL_PARTITION;
+            match self
+                .call_if_exists(index, Request::Export(client.clone()))
+                .await
+            {
+                Ok(Reply::Session(session)) => copies.push(SessionCopy { session, is_local }),
+                Ok(_) => {}
+                Err(why) => outage = Some(why),
+            }
+        }
+        (copies, outage)
+    }
+
+    /// Ranks the copies of a session. The latest connection wins, and its own node knows it best.
+    fn precedence(&self, summary: &SessionSummary, is_local: bool) -> (Timestamp, bool) {
+        let is_own = summary.node == self.node.id();
+        (summary.connected_at, is_local == is_own)
+    }
+
+    /// Calls a coordinator with a short timeout. A log that does not exist replies `Missing`.
+    async fn call_if_exists(
+        &self,
+        index: PartitionIndex,
+        request: Request,
+    ) -> Result<Reply, Outage> {
+        let exists = match index {
+            LOCAL_PARTITION => self.coordinators.has_local_log(),
+            _ => SESSIONS.exists_in(&self.node.catalog()),
+        };
+        if !exists {
+            return Ok(Reply::Missing);
+        }
+        let (limit, why) = match index == LOCAL_PARTITION || self.node.cluster.has_majority() {
+            true => (REQUEST_TIMEOUT, Outage::LeaderTimeout),
+            false => (CUT_OFF_TIMEOUT, Outage::NoMajority),
+        };
+        let replied = timeout(limit, self.call(index, request)).await;
+        replied.map_err(|_| why)?
+    }
+
+    /// Returns `None` for a gossip topic, whose offsets may jump, and for a cursor in a predecessor.
+    async fn lag_of(&self, topic: &TopicName, cursor: &Cursor) -> Option<u64> {
+        if self.topics.by_name(topic)?.mode() != Mode::Leader {
+            return None;
+        }
+        let end = self.read.resolve(topic, Start::Latest, ReadMode::Passive);
+        let end = end.await.ok().filter(|it| it.topic() == cursor.topic())?;
+        let lags = end.positions().iter().map(|(partition, end)| {
+            let at = cursor.position(*partition).unwrap_or_default();
+            (!is_unresolved(*end)).then(|| end.since(at))
+        });
+        lags.sum()
+    }
+}
+
+fn first_subscriptions(session: &StoredSession) -> Vec<Arc<Subscription>> {
+    let mut bytes = 0;
+    let first = session.subscriptions.values().take_while(|it| {
+        let has_room = bytes < LIST_BYTES_MAX;
+        bytes += it.filter.as_str().len();
+        has_room
+    });
+    first.take(LIST_MAX).cloned().collect()
+}
+
+/// Refuses a text that no MQTT packet can carry, before it is copied for each coordinator.
+fn check_length(text: &str) -> Result<(), MqttError> {
+    u16::try_from(text.len())
+        .map(drop)
+        .map_err(|_| MqttError::TooLong)
+}
+
+/// Returns the error for a session of which no copy was found.
+fn missing(outage: Option<Outage>) -> MqttError {
+    outage.map_or(MqttError::UnknownSession, MqttError::from)
+}

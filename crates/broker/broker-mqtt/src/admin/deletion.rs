@@ -1,0 +1,106 @@
+//! Deletes a session. All its copies end before its connection is closed, so that no will is published and a client that
+//! reconnects at once finds nothing to resume.
+
+use broker_api::error::{MqttError, Outage};
+use broker_coordinator::LOCAL_PARTITION;
+use futures_util::future::BoxFuture;
+use mqtt::coordinator::{Reply, Request};
+use mqtt::{ClientId, ConnectionId};
+
+use super::{REQUEST_TIMEOUT, SessionCopy, check_length, missing};
+use crate::registry::Eviction;
+use crate::route::partition_of;
+use crate::{Mqtt, rpc};
+
+/// A client may resume its session between the lookup and the deletion.
+const ATTEMPTS_MAX: usize = 3;
+
+impl Mqtt {
+    /// Ends a session without its will. Returns false if a node that may have its connection or a copy did not confirm that.
+    pub fn delete_session(&self, client: ClientId) -> BoxFuture<'_, Result<bool, MqttError>> {
+        Box::pin(async move {
+            check_length(&client)?;
+            let (mut copies, mut outage) = self.copies_of(&client).await;
+            if copies.is_empty() {
+                return Err(missing(outage));
+            }
+            let lineages = Vec::from_iter(copies.iter().map(|it| it.session.header.lineage));
+            let mut is_confirmed = true;
+            for _ in 0..ATTEMPTS_MAX {
+                copies.dedup_by_key(|it| it.session.header.connection);
+                for copy in &copies {
+                    is_confirmed &= self.delete_copy(&client, copy).await?;
+                }
+                if outage.is_some() || !is_confirmed {
+                    return Ok(false);
+                }
+                (copies, outage) = self.copies_of(&client).await;
+                copies.retain(|it| lineages.contains(&it.session.header.lineage));
+                if copies.is_empty() {
+                    return Ok(true);
+                }
+            }
+            Err(MqttError::Resumed)
+        })
+    }
+
+    /// Ends the session of one of this node's present or past connections, for the node that an operator has asked.
+    pub(crate) async fn delete_own(&self, id: ConnectionId) -> Result<(), Outage> {
+        let client = match self.connections.get(id) {
+            Some(handle) => Some(handle.client.clone()),
+            None => self.local_client_of(id),
+        };
+        match client {
+            Some(client) => self.delete_stored(&client, id).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    async fn delete_copy(&self, client: &ClientId, copy: &SessionCopy) -> Result<bool, Outage> {
+        let id = copy.session.header.connection;
+        let node = id.owner.node;
+        if node == self.node.id() {
+            let is_confirmed = self.delete_stored(client, id).await?;
+            self.evict_own(id, Eviction::Deleted).await;
+            return Ok(is_confirmed);
+        }
+        let request = rpc::Request::Evict {
+            boot: id.owner.boot,
+            number: id.number,
+            is_deleted: true,
+        };
+        let asked = self.remote.request(node, 0, request, REQUEST_TIMEOUT);
+        let has_responded = asked.await.is_ok();
+        let is_involved = copy.session.header.is_online() || self.works_alone();
+        Ok(self.delete_stored(client, id).await? && (has_responded || !is_involved))
+    }
+
+    /// Deletes a connection's session from the local log and from the cluster. Returns false if only the former has succeeded;
+    /// the mirror then retries the latter.
+    async fn delete_stored(&self, client: &ClientId, id: ConnectionId) -> Result<bool, Outage> {
+        let request = Request::Delete {
+            client: client.clone(),
+            connection: Some(id),
+        };
+        let local = self
+            .call_if_exists(LOCAL_PARTITION, request.clone())
+            .await?;
+        let was_local = local != Reply::Missing;
+        if was_local {
+            self.mirror.mark(client, Some(id));
+        }
+        match self.call_if_exists(partition_of(client), request).await {
+            Ok(_) => Ok(true),
+            Err(_) if was_local => Ok(false),
+            Err(why) => Err(why),
+        }
+    }
+
+    fn local_client_of(&self, id: ConnectionId) -> Option<ClientId> {
+        self.coordinators.get(LOCAL_PARTITION)?.query(|table| {
+            let mut sessions = table.sessions(None);
+            let found = sessions.find(|(_, it)| it.header.connection == id);
+            found.map(|(client, _)| client.clone())
+        })
+    }
+}

@@ -1,0 +1,188 @@
+//! Opens a connection's session, and takes it from an earlier connection (MQTT 5, section 3.1.4).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use model::Mode;
+use mqtt::coordinator::{Connect, Farewell, Reply, Request};
+use mqtt::session::Options;
+use mqtt::{ClientId, Expiry, Reason, Refusal, Starts, StoredSession, Will};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::lookup::local_end;
+use crate::registry::{Eviction, Handle, Registration};
+use crate::route::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
+use crate::{Mqtt, MqttCaller, MqttConnection, memory_exhausted, unavailable};
+
+/// The first pause while the previous connection's will is published.
+const WILL_PAUSE: Duration = Duration::from_millis(2);
+/// The time after which a will that cannot be stored is cancelled, so that its client is not locked out.
+const WILL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that a resumed session waits for the ends of its topics. Without them it also gets the QoS 0 messages that it missed.
+const ENDS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The contents of a CONNECT packet.
+#[derive(Debug, Clone)]
+pub struct MqttConnect {
+    /// `None` lets the node choose one.
+    pub client: Option<ClientId>,
+    pub is_clean: bool,
+    /// `None` for a persistent session of MQTT 3, which expires like a group's commits.
+    pub expiry: Option<Expiry>,
+    pub will: Option<Will>,
+    pub options: Options,
+    /// True if the protocol cannot refuse a single publish. Those that follow one are then not stored, because the client will
+    /// repeat them.
+    pub stops_at_refusal: bool,
+}
+
+impl Mqtt {
+    pub fn connect(
+        self: &Arc<Self>,
+        caller: MqttCaller,
+        request: MqttConnect,
+    ) -> BoxFuture<'_, Result<MqttConnection, Refusal>> {
+        Box::pin(async move {
+            let rights = self.rights_of(&caller)?;
+            if let Some(Will { message, .. }) = &request.will {
+                rights.check_write(self.routes().topic_of(&message.name), &message.name)?;
+            }
+            let client = request.client.unwrap_or_else(|| self.new_client_id());
+            let registration = Registration::new(self, client, self.works_alone());
+            let handle = &*registration.handle;
+            self.prepare(handle.home).await.map_err(unavailable)?;
+            if handle.is_local() {
+                Box::pin(self.download(handle, caller.principal.user(), request.is_clean)).await?;
+            }
+            let connect = Connect {
+                client: handle.client.clone(),
+                user: caller.principal.user().map(Arc::from),
+                connection: handle.id,
+                is_clean: request.is_clean,
+                expiry: request.expiry.unwrap_or_else(|| self.default_expiry()),
+                will: request.will.map(Arc::new),
+                evicted: None,
+            };
+            let mut stored = self.take_session(handle, connect).await?;
+            handle.is_established.store(true, SeqCst);
+            if handle.is_local() {
+                self.mirror.mark(&handle.client, None);
+            }
+            let ends = timeout(ENDS_TIMEOUT, self.ends_of_session(&stored))
+                .await
+                .unwrap_or_default();
+            let read = stored
+                .progress
+                .cursors
+                .iter()
+                .filter_map(|(_, it)| self.topics.by_id(it.topic()));
+            for topic in Vec::from_iter(read.filter(|it| it.mode() == Mode::Gossip)) {
+                stored.progress.rewind_to(&local_end(&topic));
+            }
+            Ok(MqttConnection::new(
+                registration,
+                (caller, rights),
+                *stored,
+                (request.options, request.stops_at_refusal),
+                ends,
+            ))
+        })
+    }
+
+    async fn take_session(
+        &self,
+        handle: &Handle,
+        mut connect: Connect,
+    ) -> Result<Box<StoredSession>, Refusal> {
+        let (began, mut pause) = (Instant::now(), WILL_PAUSE);
+        while began.elapsed() < FAILOVER_TIMEOUT {
+            // A later connection has the session already, and must not be evicted in turn.
+            handle.eviction().map_or(Ok(()), |it| Err(it.refusal()))?;
+            match self
+                .call(handle.home, Request::Connect(Box::new(connect.clone())))
+                .await
+                .map_err(unavailable)?
+            {
+                Reply::Session(session) => return Ok(session),
+                Reply::Occupied(earlier) => {
+                    Box::pin(self.evict(earlier, Eviction::TakenOver)).await;
+                    connect.evicted = Some(earlier);
+                }
+                Reply::WillPending if began.elapsed() >= WILL_TIMEOUT => {
+                    Box::pin(self.cancel_will(handle)).await;
+                }
+                Reply::WillPending => {
+                    sleep(pause).await;
+                    pause = RETRY_INTERVAL.min(pause * 2);
+                }
+                Reply::OtherUser => return Err(other_user()),
+                Reply::Full => return Err(memory_exhausted()),
+                _ => return Err(Eviction::Outdated.refusal()),
+            }
+        }
+        Err(unavailable(
+            "the previous connection of this client id has not ended, or its will is not published yet",
+        ))
+    }
+
+    async fn cancel_will(&self, handle: &Handle) {
+        let client = handle.client.clone();
+        if let Ok(Reply::Session(earlier)) = self
+            .call(handle.home, Request::Export(client.clone()))
+            .await
+            && !earlier.header.is_online()
+        {
+            tracing::warn!(%client, "cancelling an MQTT will that cannot be stored, because its client has returned");
+            let (connection, farewell) = (
+                earlier.header.connection,
+                Farewell {
+                    discards_will: true,
+                    expiry: None,
+                },
+            );
+            let _ = self
+                .call(
+                    handle.home,
+                    Request::Disconnect {
+                        client,
+                        connection,
+                        update: None,
+                        farewell,
+                    },
+                )
+                .await;
+        }
+        sleep(WILL_PAUSE).await;
+    }
+
+    async fn ends_of_session(&self, stored: &StoredSession) -> Starts {
+        let mut ends = Starts::new();
+        for (name, _) in &stored.progress.cursors {
+            if let Some(topic) = self.topics.by_name(name) {
+                self.keep_stored(&topic).await;
+                ends.extend(self.end_of(name).await.ok().map(|end| (name.clone(), end)));
+            }
+        }
+        ends
+    }
+
+    /// Returns 23 letters and digits, which every client accepts.
+    fn new_client_id(&self) -> ClientId {
+        let random = u128::from_ne_bytes(self.node.random_bytes());
+        format!("hark{:019x}", random >> 52).into()
+    }
+
+    fn default_expiry(&self) -> Expiry {
+        let seconds = self.node.options.commit_retention.as_secs().max(1);
+        u32::try_from(seconds).map_or(Expiry::NEVER, Expiry)
+    }
+}
+
+pub(crate) fn other_user() -> Refusal {
+    Refusal::new(
+        Reason::NotAuthorized,
+        "the session of this client id belongs to another user; choose another id",
+    )
+}

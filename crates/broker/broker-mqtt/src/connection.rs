@@ -1,0 +1,351 @@
+//! Drives one client's session for a door. It has no task of its own: the door polls it together with the socket.
+
+mod backlog;
+mod jobs;
+mod membership;
+mod sources;
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, join};
+use model::{Instant, Timestamp};
+use mqtt::coordinator::{Farewell, Request};
+use mqtt::session::{Inbound, Input, Options, Outbound, Output, Session};
+use mqtt::{Refusal, Starts, StoredSession};
+use tokio::time::{Sleep, sleep};
+
+use self::jobs::Jobs;
+use self::membership::Memberships;
+use self::sources::Sources;
+use crate::registry::{EVICTION_TIMEOUT, Eviction, Handle, Registration};
+use crate::rights::Rights;
+use crate::store::Publisher;
+use crate::{Mqtt, MqttCaller};
+
+const SURVEY_INTERVAL: Duration = Duration::from_secs(300);
+
+#[derive(Debug)]
+pub struct MqttConnection {
+    session: Session,
+    jobs: Jobs,
+    sources: Sources,
+    memberships: Memberships,
+    caller: MqttCaller,
+    publisher: Publisher,
+    login_expires: Option<Instant>,
+    /// The time from which an evicted connection must not publish, because its successor may.
+    gives_up_at: Option<Instant>,
+    /// The time at which the session learns how far its feeds have come without a message for it.
+    next_survey: Instant,
+    timer: Option<(Instant, Pin<Box<Sleep>>)>,
+    is_resumed: bool,
+    state: State,
+    /// Dropped last, because it shows that the connection has ended.
+    registration: Registration,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Open,
+    /// Finishes the packets that it has received.
+    Closing,
+    /// A job has failed, so later packets must not take effect.
+    Failed,
+}
+
+impl MqttConnection {
+    pub(crate) fn new(
+        registration: Registration,
+        (caller, rights): (MqttCaller, Rights),
+        stored: StoredSession,
+        (options, stops_at_refusal): (Options, bool),
+        ends: Starts,
+    ) -> Self {
+        let (service, handle) = (&registration.service, &registration.handle);
+        let mut this = Self {
+            is_resumed: stored.header.is_resumed,
+            session: Session::new(service.node.now(), stored, options),
+            jobs: Jobs::default(),
+            sources: Sources::new(service, ends),
+            memberships: Memberships::default(),
+            publisher: Publisher {
+                client: Bytes::copy_from_slice(handle.client.as_bytes()),
+                rights,
+                address: caller.address,
+                stops_at_refusal,
+            },
+            caller,
+            login_expires: None,
+            gives_up_at: None,
+            next_survey: service.node.now().after(SURVEY_INTERVAL),
+            timer: None,
+            state: State::Open,
+            registration,
+        };
+        this.feed(Input::Behind(this.sources.backlog.is_behind()));
+        this.attach_all();
+        this
+    }
+
+    pub fn client_id(&self) -> &str {
+        &self.handle().client
+    }
+
+    pub const fn is_resumed(&self) -> bool {
+        self.is_resumed
+    }
+
+    /// Returns the size of the largest message that any topic takes.
+    pub fn message_bytes_max(&self) -> usize {
+        self.service().message_bytes_max()
+    }
+
+    /// Returns the time against which messages expire.
+    pub fn time(&self) -> Timestamp {
+        self.service().node.time()
+    }
+
+    /// Returns true if a client that does not read must give up the message that it is being sent.
+    pub fn is_memory_short(&self) -> bool {
+        self.service().shed_if_short()
+    }
+
+    pub const fn session(&self) -> &Session {
+        &self.session
+    }
+
+    pub fn receive(&mut self, packet: Inbound) {
+        self.feed(Input::Packet(packet));
+    }
+
+    /// Does all work that is possible now. An error ends the connection: the door must then [begin to close](Self::begin_closing).
+    pub fn drive(&mut self, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        if self.state == State::Failed {
+            return Ok(());
+        }
+        self.handle().task.register(cx.waker());
+        if self.gives_up_at.is_none() && self.handle().eviction().is_some() {
+            self.gives_up_at = Some(self.service().node.now().after(EVICTION_TIMEOUT));
+        }
+        if self.state == State::Open {
+            self.handle()
+                .eviction()
+                .map_or(Ok(()), |it| Err(it.refusal()))?;
+            if self.handle().is_outdated.swap(false, SeqCst) {
+                self.refresh()?;
+            }
+        }
+        let driven = self.run(cx);
+        if driven.is_err() {
+            (self.state, self.jobs) = (State::Failed, Jobs::default());
+        }
+        driven
+    }
+
+    /// Returns the next packet to send. [`Self::drive`] takes more messages once all have been returned.
+    pub fn next_packet(&mut self) -> Option<Outbound> {
+        let packet = self.session.poll_packet()?;
+        if matches!(packet, Outbound::Publish(_)) {
+            self.service().counts.sent.fetch_add(1, Relaxed);
+        }
+        Some(packet)
+    }
+
+    /// Stops deliveries. The packets received so far are still handled and answered.
+    pub fn begin_closing(&mut self) {
+        if self.state == State::Open {
+            self.state = State::Closing;
+            self.memberships.stop_taking();
+            self.feed(Input::Closing);
+        }
+    }
+
+    /// Returns true once nothing is left to handle.
+    pub fn is_settled(&self) -> bool {
+        self.state == State::Failed || self.session.is_settled()
+    }
+
+    /// Finishes the received packets, and stores the session. After a failure the coordinator learns of the end from a heartbeat.
+    pub fn close(mut self, mut farewell: Farewell) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.begin_closing();
+            let settled = |cx: &mut Context<'_>| {
+                let is_done = self.drive(cx).is_err() || self.is_settled();
+                if is_done {
+                    Poll::Ready(())
+                } else {
+                    Poll::Pending
+                }
+            };
+            poll_fn(settled).await;
+            self.note_cursors();
+            self.jobs = Jobs::default();
+            let (service, handle) = (
+                Arc::clone(self.service()),
+                Arc::clone(&self.registration.handle),
+            );
+            farewell.discards_will |= handle
+                .eviction()
+                .is_some_and(|it| it != Eviction::TakenOver);
+            let (client, connection, update) =
+                (handle.client.clone(), handle.id, self.session.last_update());
+            let disconnect = service.call(
+                handle.home,
+                Request::Disconnect {
+                    client,
+                    connection,
+                    update,
+                    farewell,
+                },
+            );
+            if let (Err(why), ()) = join(disconnect, self.memberships.release(&service)).await {
+                tracing::debug!(client = %handle.client, %why, "could not store an MQTT session at its disconnect");
+            }
+        })
+    }
+
+    fn run(&mut self, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        loop {
+            while let Some(output) = self.session.poll() {
+                self.perform(output)?;
+            }
+            let mut has_progressed = self.poll_timer(cx)?;
+            while let Some(input) = self.jobs.poll(cx)? {
+                let refusal = match &input {
+                    Input::Stored(outcomes) => outcomes.iter().find_map(|it| it.clone().err()),
+                    _ => None,
+                };
+                self.feed(input);
+                if let Some(refusal) = refusal.filter(|_| self.publisher.stops_at_refusal) {
+                    return Err(refusal);
+                }
+                has_progressed = true;
+            }
+            has_progressed |= self.check_backlog() || self.take_messages();
+            has_progressed |= self.poll_memberships(cx);
+            if !has_progressed {
+                return Ok(());
+            }
+        }
+    }
+
+    fn perform(&mut self, output: Output) -> Result<(), Refusal> {
+        match output {
+            Output::Attach(subscription) => self.attach(&subscription),
+            Output::Detach(subscription) => self.detach(&subscription),
+            Output::Settle(lease) => self.memberships.settle(lease),
+            job => {
+                // A revoked right must end with the next packet, although idle connections learn of it a moment later.
+                if matches!(job, Output::Store(_) | Output::Locate(_)) {
+                    self.check_rights()?;
+                }
+                self.start_job(job);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adapts to a change of users, rules or claims.
+    fn refresh(&mut self) -> Result<(), Refusal> {
+        self.check_rights()?;
+        let left = self.caller.principal.time_left(self.time());
+        self.login_expires = left.map(|it| self.service().node.now().after(it));
+        if self.sources.update_routes(&self.registration.service) {
+            self.attach_all();
+        }
+        Ok(())
+    }
+
+    /// Fails if the login has ended, or if a subscription that was allowed no longer is.
+    fn check_rights(&mut self) -> Result<(), Refusal> {
+        let Some(rights) = self
+            .registration
+            .service
+            .changed_rights(&self.caller, &self.publisher.rights)?
+        else {
+            return Ok(());
+        };
+        let (before, routes) = (
+            std::mem::replace(&mut self.publisher.rights, rights),
+            self.service().routes(),
+        );
+        for share in Vec::from_iter(
+            self.session
+                .subscriptions()
+                .filter(|it| it.is_shared())
+                .cloned(),
+        ) {
+            self.join_share(&share);
+        }
+        let mut filters = self.session.subscriptions().map(|it| &it.filter);
+        filters.try_for_each(|filter| match before.check_subscription(&routes, filter) {
+            Ok(()) => self.publisher.rights.check_subscription(&routes, filter),
+            Err(_) => Ok(()),
+        })
+    }
+
+    /// Returns true if the timer has fired.
+    fn poll_timer(&mut self, cx: &mut Context<'_>) -> Result<bool, Refusal> {
+        let login = self.login_expires.filter(|_| self.state == State::Open);
+        let survey =
+            Some(self.next_survey).filter(|_| self.session.is_persistent() && self.has_feeds());
+        let Some(at) = [
+            self.session.deadline(),
+            self.backlog_deadline(),
+            login,
+            survey,
+            self.gives_up_at,
+            self.memberships.deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .min() else {
+            return Ok(false);
+        };
+        let node = &self.registration.service.node;
+        self.timer.take_if(|(set, _)| at < *set);
+        let (_, timer) = self
+            .timer
+            .get_or_insert_with(|| (at, Box::pin(sleep(at.since(node.now())))));
+        if timer.as_mut().poll(cx).is_pending() {
+            return Ok(false);
+        }
+        self.timer = None;
+        let now = node.now();
+        if let Some(why) = self
+            .handle()
+            .eviction()
+            .filter(|_| self.gives_up_at.is_some_and(|it| it <= now))
+        {
+            return Err(why.refusal());
+        }
+        if login.is_some_and(|it| it <= now) {
+            self.refresh()?;
+        }
+        if self.next_survey <= now {
+            self.next_survey = now.after(SURVEY_INTERVAL);
+            self.note_cursors();
+        }
+        self.feed(Input::Tick);
+        Ok(true)
+    }
+
+    fn feed(&mut self, input: Input) {
+        self.session
+            .handle(self.registration.service.node.now(), input);
+    }
+
+    const fn service(&self) -> &Arc<Mqtt> {
+        &self.registration.service
+    }
+
+    fn handle(&self) -> &Handle {
+        &self.registration.handle
+    }
+}

@@ -1,0 +1,124 @@
+//! Keeps the messages of each name in order across their sources. A session first gets its backlog, and only then the retained
+//! messages, or those of a topic that has claimed its names since.
+
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use model::{Instant, TopicName};
+use mqtt::Starts;
+use mqtt::fanout::has_reached;
+use mqtt::session::Input;
+use wire::Cursor;
+
+use super::MqttConnection;
+use crate::lookup::local_end;
+
+/// A feed wakes a session only for a message, not for passing the end of a backlog.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// The time without a delivery after which retained messages stop waiting. The rest of a gossip topic may be out of reach.
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(super) struct Backlog {
+    /// The time of the latest delivery, while the session is behind the topics' ends at its connect.
+    last_delivery: Option<Instant>,
+    /// The position in the default topic that the session must reach before it reads other topics.
+    before_claims: Option<Cursor>,
+}
+
+impl Backlog {
+    pub(super) fn new(ends: &Starts, now: Instant) -> Self {
+        Self {
+            last_delivery: (!ends.is_empty()).then_some(now),
+            before_claims: None,
+        }
+    }
+
+    pub(super) const fn is_behind(&self) -> bool {
+        self.last_delivery.is_some()
+    }
+
+    pub(super) const fn holds_claims(&self) -> bool {
+        self.before_claims.is_some()
+    }
+
+    pub(super) fn note_delivery(&mut self, now: Instant) {
+        self.last_delivery = self.last_delivery.map(|_| now);
+    }
+}
+
+impl MqttConnection {
+    /// Holds the other topics back until the session has the default topic's present messages.
+    pub(super) fn hold_claims(&mut self) {
+        let (sources, default) = (&self.sources, &self.sources.routes.default);
+        let local = self
+            .service()
+            .topics
+            .by_name(default)
+            .map(|it| local_end(&it));
+        let at_connect = sources.online_since.iter().find(|it| it.0 == *default);
+        let feed = sources
+            .feeds
+            .iter()
+            .find(|(feed, _)| feed.source.0 == *default);
+        let live = feed.and_then(|(feed, _)| feed.fanout.lock().live().cloned());
+        let end = local.filter(|it| !it.positions().is_empty()).or(live);
+        self.sources.backlog.before_claims =
+            end.or_else(|| at_connect.map(|it| Cursor::clone(&it.1)));
+    }
+
+    /// Releases what has waited for the backlog. Returns true if anything has.
+    pub(super) fn check_backlog(&mut self) -> bool {
+        let sources = &self.sources;
+        let frees_claims = sources
+            .backlog
+            .before_claims
+            .as_ref()
+            .is_some_and(|it| self.has_passed(&sources.routes.default, it));
+        let frees_retained = sources.backlog.last_delivery.is_some_and(|last| {
+            let is_stalled =
+                self.session.wanted() > 0 && self.service().node.now().since(last) >= STALL_TIMEOUT;
+            is_stalled && self.session.has_replays()
+                || sources
+                    .online_since
+                    .iter()
+                    .all(|(topic, end)| self.has_passed(topic, end))
+        });
+        if frees_claims {
+            self.sources.backlog.before_claims = None;
+            self.handle().has_mail.store(true, SeqCst);
+        }
+        if frees_retained {
+            self.sources.backlog.last_delivery = None;
+            self.feed(Input::Behind(false));
+        }
+        frees_claims || frees_retained
+    }
+
+    /// Returns the time of the next check, if something waits for the backlog.
+    pub(super) fn backlog_deadline(&self) -> Option<Instant> {
+        let backlog = &self.sources.backlog;
+        let is_awaited =
+            backlog.holds_claims() || backlog.is_behind() && self.session.has_replays();
+        (is_awaited && self.session.wanted() > 0)
+            .then(|| self.service().node.now().after(CHECK_INTERVAL))
+    }
+
+    fn has_passed(&self, topic: &TopicName, end: &Cursor) -> bool {
+        let feed = self
+            .sources
+            .feeds
+            .iter()
+            .find(|(feed, _)| feed.source.0 == *topic);
+        let cursor = feed.and_then(|(feed, id)| feed.fanout.lock().cursor(*id));
+        cursor.is_none_or(|it| match it.topic() == end.topic() {
+            true => has_reached(&it, end),
+            false => !self
+                .service()
+                .node
+                .catalog()
+                .before(end.topic())
+                .contains(&it.topic()),
+        })
+    }
+}

@@ -1,0 +1,231 @@
+//! The jobs of a session that wait for a disk or for another node.
+
+use std::fmt;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::future::BoxFuture;
+use model::TopicName;
+use mqtt::coordinator::{Reply, Request};
+use mqtt::session::{Input, Output};
+use mqtt::{
+    ByteString, Entry, Filter, PacketId, Position, Reason, Refusal, Replay, Share, Starts, Update,
+};
+use wire::Cursor;
+
+use super::MqttConnection;
+use super::sources::attached_size;
+use crate::registry::{Eviction, Handle};
+use crate::rights::Rights;
+use crate::{Mqtt, memory_exhausted, unavailable};
+
+type Job = BoxFuture<'static, Result<Input, Refusal>>;
+
+/// At most three: a request of the client, a read and a save.
+#[derive(Default)]
+pub(super) struct Jobs(Vec<Job>);
+
+/// The limits of one SUBSCRIBE packet.
+#[derive(Debug, Clone, Copy)]
+struct Room {
+    bytes: usize,
+    shares: usize,
+}
+
+impl Jobs {
+    /// Returns the result of a job that has ended.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Result<Option<Input>, Refusal> {
+        let ended =
+            self.0
+                .iter_mut()
+                .enumerate()
+                .find_map(|(index, job)| match job.as_mut().poll(cx) {
+                    Poll::Ready(result) => Some((index, result)),
+                    Poll::Pending => None,
+                });
+        let Some((index, result)) = ended else {
+            return Ok(None);
+        };
+        drop(self.0.swap_remove(index));
+        result.map(Some)
+    }
+}
+
+impl fmt::Debug for Jobs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Jobs").field(&self.0.len()).finish()
+    }
+}
+
+impl MqttConnection {
+    pub(super) fn start_job(&mut self, output: Output) {
+        let (service, publisher) = (Arc::clone(self.service()), self.publisher.clone());
+        let job: Job = match output {
+            Output::Store(round) => {
+                Box::pin(async move { service.store(&publisher, &round).await.map(Input::Stored) })
+            }
+            Output::FindEnds(names) => {
+                Box::pin(async move { service.find_ends(&names).await.map(Input::EndsFound) })
+            }
+            Output::Locate(filters) => {
+                let room = Room {
+                    bytes: self.sources.room(),
+                    shares: self.memberships.room(),
+                };
+                Box::pin(async move {
+                    service
+                        .locate(&publisher.rights, &filters, room)
+                        .await
+                        .map(Input::Located)
+                })
+            }
+            Output::Reread(open) => {
+                Box::pin(async move { service.reread(&publisher.rights, open).await })
+            }
+            Output::ReadRetained(replay, max) => {
+                Box::pin(async move { service.replay(&publisher.rights, replay, max).await })
+            }
+            Output::Save(update) => {
+                let handle = Arc::clone(&self.registration.handle);
+                Box::pin(async move { service.save(&handle, update).await.map(|()| Input::Saved) })
+            }
+            Output::Attach(_) | Output::Detach(_) | Output::Settle(_) => return,
+        };
+        self.jobs.0.push(job);
+    }
+}
+
+impl Mqtt {
+    async fn find_ends(&self, names: &[ByteString]) -> Result<Vec<Arc<Cursor>>, Refusal> {
+        let (routes, mut known, mut ends) = (self.routes(), Starts::new(), Vec::new());
+        for name in names {
+            let topic = routes.topic_of(name);
+            ends.push(match self.topics.by_name(topic) {
+                Some(_) => self.shared_end(topic, &mut known).await?,
+                None => Arc::new(Cursor::awaiting()),
+            });
+        }
+        Ok(ends)
+    }
+
+    async fn locate(
+        &self,
+        rights: &Rights,
+        filters: &[Filter],
+        mut room: Room,
+    ) -> Result<Vec<Result<Starts, Refusal>>, Refusal> {
+        let (mut known, mut located) = (Starts::new(), Vec::new());
+        for filter in filters {
+            match self.locate_one(rights, filter, &mut room, &mut known).await {
+                Err(refusal) if refusal.reason == Reason::Unavailable => return Err(refusal),
+                starts => located.push(starts),
+            }
+        }
+        Ok(located)
+    }
+
+    async fn locate_one(
+        &self,
+        rights: &Rights,
+        filter: &Filter,
+        room: &mut Room,
+        known: &mut Starts,
+    ) -> Result<Starts, Refusal> {
+        let routes = self.routes();
+        rights.check_subscription(&routes, filter)?;
+        let share = Share::of(filter).ok().flatten();
+        let names = share.as_ref().map_or(filter, |it| &it.filter);
+        let topics = Vec::from_iter(
+            routes
+                .topics_of(names)
+                .filter(|it| share.is_none() || rights.may_subscribe(it, names)),
+        );
+        room.bytes = room
+            .bytes
+            .checked_sub(topics.len() * attached_size(filter))
+            .ok_or_else(memory_exhausted)?;
+        let mut starts = Starts::new();
+        for name in topics {
+            if known.iter().all(|it| it.0 != *name) {
+                let topic = self.topic_to_use(name).await?;
+                self.keep_stored(&topic).await;
+            }
+            starts.push((name.clone(), self.shared_end(name, known).await?));
+        }
+        if share.is_some() {
+            room.shares = room
+                .shares
+                .checked_sub(1)
+                .ok_or_else(super::membership::too_many)?;
+            Box::pin(self.open_share(filter, &starts)).await?;
+        }
+        Ok(starts)
+    }
+
+    /// Returns the end of a topic, which one packet or round looks up once.
+    async fn shared_end(
+        &self,
+        topic: &TopicName,
+        known: &mut Starts,
+    ) -> Result<Arc<Cursor>, Refusal> {
+        if let Some((_, end)) = known.iter().find(|it| it.0 == *topic) {
+            return Ok(Arc::clone(end));
+        }
+        let end = self.end_of(topic).await?;
+        known.push((topic.clone(), Arc::clone(&end)));
+        Ok(end)
+    }
+
+    async fn reread(
+        &self,
+        rights: &Rights,
+        open: Vec<(PacketId, Position)>,
+    ) -> Result<Input, Refusal> {
+        let found = self
+            .read_at(&Vec::from_iter(open.iter().map(|(_, at)| *at)))
+            .await?;
+        let routes = self.routes();
+        let may_read =
+            |it: &Arc<Entry>| rights.may_read(routes.topic_of(&it.message.name), &it.message.name);
+        let entries = open
+            .iter()
+            .map_while(|(id, at)| Some((*id, found.get(at)?.clone().filter(may_read))));
+        Ok(Input::Reread(entries.collect()))
+    }
+
+    async fn replay(&self, rights: &Rights, replay: Replay, max: usize) -> Result<Input, Refusal> {
+        let (mut entries, after) = self.read_retained(&replay, max).await?;
+        let (routes, topic) = (self.routes(), &replay.topic);
+        // The value of a name that another topic has claimed since could never be replaced.
+        entries.retain(|it| {
+            routes.topic_of(&it.message.name) == topic && rights.may_read(topic, &it.message.name)
+        });
+        Ok(Input::Retained {
+            replay,
+            entries,
+            after,
+        })
+    }
+
+    async fn save(&self, handle: &Handle, update: Update) -> Result<(), Refusal> {
+        let (client, connection) = (handle.client.clone(), handle.id);
+        match self
+            .call(
+                handle.home,
+                Request::Save {
+                    client,
+                    connection,
+                    update,
+                },
+            )
+            .await
+            .map_err(unavailable)?
+        {
+            Reply::Done if handle.is_local() => self.mirror.mark(&handle.client, None),
+            Reply::Done => {}
+            Reply::Full => return Err(memory_exhausted()),
+            _ => return Err(handle.eviction().unwrap_or(Eviction::Outdated).refusal()),
+        }
+        Ok(())
+    }
+}

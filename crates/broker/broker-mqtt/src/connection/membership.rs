@@ -1,0 +1,306 @@
+//! A connection as a worker of the queues behind its shared subscriptions. PUBACK acknowledges a lease, and a disconnect gives
+//! the others back.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use broker_api::{LeaseAnswer, LeasedRecord, Start, Take, Verdict};
+use futures_util::future::{BoxFuture, join_all};
+use model::limits::TAKE_RECORDS_MAX;
+use model::{Instant, TopicName};
+use mqtt::session::{Input, LeaseId};
+use mqtt::{Delivery, Entry, Filter, Grant, Reason, Refusal, Share, Subscription};
+use tokio::time::{sleep, timeout};
+use wire::Cursor;
+
+use super::{MqttConnection, State};
+use crate::Mqtt;
+use crate::route::RETRY_INTERVAL;
+use crate::shares::queue_name;
+
+const SHARES_MAX: usize = 256;
+/// Small, so that a burst is spread over the members.
+const TAKE_RECORDS: usize = 16;
+const TAKE_WAIT: Duration = Duration::from_secs(60);
+/// The delay with which other members get the messages of a dead node.
+const LEASE: Duration = Duration::from_secs(15);
+const EXTEND_INTERVAL: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Returns a message to its queue without counting the attempt.
+const GIVE_BACK: Verdict = Verdict::Nack {
+    delay: None,
+    counts: false,
+    reason: None,
+};
+
+/// A queue's name, and a lease in it.
+type Lease = (Arc<str>, String);
+
+#[derive(Default)]
+pub(super) struct Memberships {
+    members: Vec<Member>,
+    /// Taken, and waiting for room in the window.
+    ready: VecDeque<(Delivery, LeaseId)>,
+    held: BTreeMap<LeaseId, Lease>,
+    last_lease: u64,
+    acknowledged: Vec<Lease>,
+    /// The answers in flight.
+    answering: Option<BoxFuture<'static, ()>>,
+    next_extension: Option<Instant>,
+}
+
+struct Member {
+    subscription: Arc<Subscription>,
+    topic: TopicName,
+    queue: Arc<str>,
+    /// The start of the queue, if it must be created again.
+    start: Start,
+    taking: Option<BoxFuture<'static, Vec<LeasedRecord>>>,
+}
+
+pub(super) fn too_many() -> Refusal {
+    Refusal::new(
+        Reason::Quota,
+        format_args!(
+            "a session has at most {SHARES_MAX} shared subscriptions (the limit is fixed)"
+        ),
+    )
+}
+
+impl Memberships {
+    pub(super) const fn room(&self) -> usize {
+        SHARES_MAX.saturating_sub(self.members.len())
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.next_extension.filter(|_| self.answering.is_none())
+    }
+
+    pub(super) fn leave(&mut self, share: &Filter) {
+        self.members.retain(|it| it.subscription.filter != *share);
+    }
+
+    pub(super) fn stop_taking(&mut self) {
+        self.members.clear();
+    }
+
+    pub(super) fn settle(&mut self, lease: LeaseId) {
+        self.acknowledged.extend(self.held.remove(&lease));
+    }
+
+    /// Sends the last acknowledgements, and gives all other messages back.
+    pub(super) async fn release(&mut self, service: &Arc<Mqtt>) {
+        let acknowledged = answer(
+            service,
+            std::mem::take(&mut self.acknowledged),
+            &Verdict::Ack,
+        );
+        let held = answer(
+            service,
+            std::mem::take(&mut self.held).into_values().collect(),
+            &GIVE_BACK,
+        );
+        let _ = timeout(
+            RELEASE_TIMEOUT,
+            join_all(
+                self.answering
+                    .take()
+                    .into_iter()
+                    .chain([acknowledged, held]),
+            ),
+        )
+        .await;
+    }
+
+    fn poll_answers(&mut self, service: &Arc<Mqtt>, cx: &mut Context<'_>) -> bool {
+        let mut has_progressed = false;
+        while self
+            .answering
+            .as_mut()
+            .is_none_or(|it| it.as_mut().poll(cx).is_ready())
+        {
+            has_progressed |= self.answering.take().is_some();
+            let now = service.node.now();
+            self.answering = Some(if self.next_extension.take_if(|at| *at <= now).is_some() {
+                self.next_extension = (!self.held.is_empty()).then(|| now.after(EXTEND_INTERVAL));
+                answer(
+                    service,
+                    self.held.values().cloned().collect(),
+                    &Verdict::Extend { lease: None },
+                )
+            } else if !self.acknowledged.is_empty() {
+                answer(
+                    service,
+                    std::mem::take(&mut self.acknowledged),
+                    &Verdict::Ack,
+                )
+            } else {
+                break;
+            });
+        }
+        has_progressed
+    }
+}
+
+impl fmt::Debug for Memberships {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list()
+            .entries(self.members.iter().map(|it| &it.queue))
+            .finish()
+    }
+}
+
+impl MqttConnection {
+    pub(super) fn join_share(&mut self, subscription: &Arc<Subscription>) {
+        let (routes, rights) = (self.service().routes(), &self.publisher.rights);
+        let Ok(Some(share)) = Share::of(&subscription.filter) else {
+            return;
+        };
+        let is_allowed = rights
+            .check_subscription(&routes, &subscription.filter)
+            .is_ok();
+        let mut topics = self.sources.topics_of(&share.filter, subscription);
+        topics.retain(|it| {
+            is_allowed && self.state == State::Open && rights.may_subscribe(it, &share.filter)
+        });
+        let members = &mut self.memberships.members;
+        members.retain(|it| {
+            it.subscription.filter != subscription.filter || topics.contains(&it.topic)
+        });
+        for topic in topics {
+            let queue = queue_name(&subscription.filter, &topic).into();
+            match members.iter_mut().find(|it| it.queue == queue) {
+                Some(member) => member.subscription = Arc::clone(subscription),
+                None => members.push(Member {
+                    start: Start::Cursor(self.sources.start_of(subscription, &topic)),
+                    subscription: Arc::clone(subscription),
+                    topic,
+                    queue,
+                    taking: None,
+                }),
+            }
+        }
+    }
+
+    /// Takes, delivers and answers. Returns true if anything has happened.
+    pub(super) fn poll_memberships(&mut self, cx: &mut Context<'_>) -> bool {
+        let all = &self.memberships;
+        if all.members.is_empty() && all.next_extension.is_none() && all.answering.is_none() {
+            return false;
+        }
+        let mut has_progressed = self.poll_takes(cx);
+        let count = self.session.wanted().min(self.memberships.ready.len());
+        for (delivery, lease) in Vec::from_iter(self.memberships.ready.drain(..count)) {
+            self.feed(Input::DeliverShared(delivery, lease));
+            has_progressed = true;
+        }
+        has_progressed
+            | self
+                .memberships
+                .poll_answers(&self.registration.service, cx)
+    }
+
+    fn poll_takes(&mut self, cx: &mut Context<'_>) -> bool {
+        let (service, all) = (&self.registration.service, &mut self.memberships);
+        let max = if all.ready.is_empty() {
+            self.session.wanted().min(TAKE_RECORDS)
+        } else {
+            0
+        };
+        let (mut has_progressed, time) = (false, service.node.time());
+        for member in &mut all.members {
+            if member.taking.is_none() && max > 0 {
+                member.taking = Some(member.take(service, &self.registration.handle.client, max));
+            }
+            let Some(Poll::Ready(records)) = member.taking.as_mut().map(|it| it.as_mut().poll(cx))
+            else {
+                continue;
+            };
+            (member.taking, has_progressed) = (None, true);
+            for record in records {
+                // Only the position of a message that may be resent needs its topic.
+                let entry = Entry::of(
+                    Cursor::awaiting().topic(),
+                    &record.delivered,
+                    &service.meter,
+                );
+                let lease = (Arc::clone(&member.queue), record.lease.to_string());
+                all.next_extension
+                    .get_or_insert_with(|| service.node.now().after(EXTEND_INTERVAL));
+                let Some(entry) = entry.filter(|it| !it.is_expired(time)) else {
+                    all.acknowledged.push(lease);
+                    continue;
+                };
+                all.last_lease += 1;
+                let (grant, id) = (
+                    Grant::of(&entry.message, &member.subscription.options),
+                    LeaseId(all.last_lease),
+                );
+                all.held.insert(id, lease);
+                all.ready.push_back((Delivery { entry, grant }, id));
+            }
+        }
+        has_progressed
+    }
+}
+
+impl Member {
+    fn take(
+        &self,
+        service: &Arc<Mqtt>,
+        client: &str,
+        max_records: usize,
+    ) -> BoxFuture<'static, Vec<LeasedRecord>> {
+        let (service, queue) = (Arc::clone(service), Arc::clone(&self.queue));
+        let (consumer, _) = client.split_at(client.floor_char_boundary(128));
+        let take = Take {
+            group: queue.to_string(),
+            consumer: consumer.replace(char::is_control, "?"),
+            topic: self.topic.clone(),
+            start: self.start.clone(),
+            max_records,
+            wait: TAKE_WAIT,
+            lease: Some(LEASE),
+            acks: Vec::new(),
+            skips_catch_up: true,
+        };
+        Box::pin(async move {
+            service.until_memory_is_free().await;
+            match service.queues.take(take).await {
+                Ok(taken) if !taken.records.is_empty() => return taken.records,
+                Ok(_) => {}
+                Err(error) => {
+                    tracing::debug!(%queue, %error, "could not take messages for a shared subscription; retrying");
+                }
+            }
+            sleep(RETRY_INTERVAL).await;
+            Vec::new()
+        })
+    }
+}
+
+/// Answers for leases. A lease whose answer fails expires, and its message is delivered again.
+fn answer(service: &Arc<Mqtt>, leases: Vec<Lease>, verdict: &Verdict) -> BoxFuture<'static, ()> {
+    let mut by_queue = BTreeMap::<_, Vec<_>>::new();
+    leases
+        .into_iter()
+        .for_each(|(queue, lease)| by_queue.entry(queue).or_default().push(lease));
+    let (service, verdict) = (Arc::clone(service), verdict.clone());
+    Box::pin(async move {
+        for (queue, leases) in by_queue {
+            for some in leases.chunks(TAKE_RECORDS_MAX) {
+                let answer = LeaseAnswer {
+                    group: queue.to_string(),
+                    leases: some.to_vec(),
+                    verdict: verdict.clone(),
+                };
+                if let Err(error) = service.queues.answer(answer).await {
+                    tracing::debug!(%queue, %error, "could not answer for the messages of a shared subscription");
+                }
+            }
+        }
+    })
+}

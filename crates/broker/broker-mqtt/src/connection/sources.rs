@@ -1,0 +1,264 @@
+//! Attaches a session's subscriptions to the feeds of their topics, and takes their messages.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::task::Waker;
+
+use memory::Share;
+use model::TopicName;
+use mqtt::fanout::SubscriberId;
+use mqtt::session::Input;
+use mqtt::{Filter, Routes, Starts, Subscription};
+use wire::Cursor;
+
+use super::MqttConnection;
+use super::backlog::Backlog;
+use crate::Mqtt;
+use crate::feed::Feed;
+use crate::lookup::local_end;
+
+/// The memory of a subscription besides its filter, and of one level in a feed's trie.
+const SUBSCRIPTION_BYTES: usize = 512;
+const LEVEL_BYTES: usize = 256;
+
+#[derive(Debug)]
+pub(super) struct Sources {
+    service: Arc<Mqtt>,
+    pub(super) routes: Arc<Routes>,
+    /// The ends of the topics at the time of the connect.
+    pub(super) online_since: Starts,
+    /// Rotated, so that no topic starves the others.
+    pub(super) feeds: Vec<(Arc<Feed>, SubscriberId)>,
+    pub(super) backlog: Backlog,
+    memory: Share,
+    bytes: usize,
+}
+
+/// Returns the memory that a subscription takes in one feed.
+pub(super) fn attached_size(filter: &Filter) -> usize {
+    SUBSCRIPTION_BYTES + 2 * filter.as_str().len() + LEVEL_BYTES * filter.levels().count()
+}
+
+impl Sources {
+    pub(super) fn new(service: &Arc<Mqtt>, online_since: Starts) -> Self {
+        Self {
+            service: Arc::clone(service),
+            routes: service.routes(),
+            backlog: Backlog::new(&online_since, service.node.now()),
+            online_since,
+            feeds: Vec::new(),
+
+            memory: service.attachments.share(),
+            bytes: 0,
+        }
+    }
+
+    pub(super) fn room(&self) -> usize {
+        self.memory.room()
+    }
+
+    /// Returns true if the claims have changed.
+    pub(super) fn update_routes(&mut self, service: &Mqtt) -> bool {
+        let routes = service.routes();
+        let has_changed = routes != self.routes;
+        self.routes = routes;
+        has_changed
+    }
+
+    /// Returns the topics that a filter reads. One that began in the default topic stays there after a claim, for its backlog.
+    pub(super) fn topics_of(&self, filter: &Filter, subscription: &Subscription) -> Vec<TopicName> {
+        let mut topics = Vec::from_iter(self.routes.topics_of(filter).cloned());
+        let default = &self.routes.default;
+        if !topics.contains(default) && subscription.start_in(default).is_some() {
+            topics.insert(0, default.clone());
+        }
+        topics
+    }
+
+    /// Returns the position at which a subscription begins in a topic that its session has not read.
+    pub(super) fn start_of(&self, subscription: &Subscription, topic: &TopicName) -> Cursor {
+        // Without a start, the topic got the filter's names after the subscription. The default topic has older records too.
+        let default = || {
+            self.service
+                .topics
+                .by_name(topic)
+                .filter(|_| *topic == self.routes.default)
+        };
+        let start = subscription.start_in(topic).map(|it| Cursor::clone(it));
+        start
+            .or_else(|| default().map(|it| local_end(&it)))
+            .unwrap_or_else(Cursor::awaiting)
+    }
+
+    fn charge(&mut self, added: usize, freed: usize) {
+        self.bytes = (self.bytes + added).saturating_sub(freed);
+        self.memory.set(self.bytes);
+    }
+}
+
+impl Drop for Sources {
+    fn drop(&mut self) {
+        self.feeds
+            .iter()
+            .for_each(|(feed, id)| self.service.leave_feed(feed, *id));
+    }
+}
+
+impl MqttConnection {
+    /// Attaches all subscriptions by the present claims, and leaves the topics whose claims have ended.
+    pub(super) fn attach_all(&mut self) {
+        self.note_cursors();
+        let routes = Arc::clone(&self.sources.routes);
+        let is_stale = |(feed, _): &mut (Arc<Feed>, _)| {
+            routes.claim_of(&feed.source.0) != feed.source.1.as_ref()
+        };
+        for (feed, id) in Vec::from_iter(self.sources.feeds.extract_if(.., is_stale)) {
+            self.service().leave_feed(&feed, id);
+            self.feed(Input::Advanced(feed.source.0.clone(), None));
+        }
+        for subscription in Vec::from_iter(self.session.subscriptions().cloned()) {
+            self.attach(&subscription);
+        }
+    }
+
+    pub(super) fn attach(&mut self, subscription: &Arc<Subscription>) {
+        if subscription.is_shared() {
+            return self.join_share(subscription);
+        }
+        for topic in self.sources.topics_of(&subscription.filter, subscription) {
+            let joined = self
+                .sources
+                .feeds
+                .iter()
+                .find(|(feed, _)| feed.source.0 == topic)
+                .cloned();
+            let (feed, id) = joined.unwrap_or_else(|| self.join_feed(topic, subscription));
+            if feed.fanout.lock().subscribe(id, Arc::clone(subscription)) {
+                self.sources.charge(attached_size(&subscription.filter), 0);
+            }
+        }
+        self.handle().has_mail.store(true, SeqCst);
+    }
+
+    pub(super) fn detach(&mut self, subscription: &Subscription) {
+        let filter = &subscription.filter;
+        self.memberships.leave(filter);
+        for (feed, id) in std::mem::take(&mut self.sources.feeds) {
+            let (had_it, has_others) = feed.fanout.lock().unsubscribe(id, filter);
+            self.sources
+                .charge(0, if had_it { attached_size(filter) } else { 0 });
+            if has_others {
+                self.sources.feeds.push((feed, id));
+            } else {
+                self.service().leave_feed(&feed, id);
+                self.feed(Input::Advanced(feed.source.0.clone(), None));
+            }
+        }
+    }
+
+    /// Passes waiting messages to the session. Returns true if there were any.
+    pub(super) fn take_messages(&mut self) -> bool {
+        let handle = &self.registration.handle;
+
+        if self.sources.feeds.is_empty()
+            || self.session.wanted() == 0
+            || !handle.has_mail.swap(false, SeqCst)
+        {
+            return false;
+        }
+        let waker = Waker::from(Arc::clone(handle));
+        for _ in 0..self.sources.feeds.len() {
+            self.sources.feeds.rotate_left(1);
+            let Some((feed, id)) = self.sources.feeds.last().cloned() else {
+                break;
+            };
+            if self.sources.backlog.holds_claims() && feed.source.0 != self.sources.routes.default {
+                continue;
+            }
+            let mut fanout = feed.fanout.lock();
+            let (mut deliveries, needs_catch_up) = fanout.take(id, self.session.wanted(), &waker);
+            let has_more = fanout.has_mail(id);
+            let cursor = (self.session.is_persistent() && !deliveries.is_empty())
+                .then(|| fanout.cursor(id))
+                .flatten();
+            drop(fanout);
+            if needs_catch_up {
+                feed.request_catch_up();
+            }
+            if deliveries.is_empty() {
+                continue;
+            }
+            self.handle()
+                .has_mail
+                .fetch_or(has_more || self.sources.feeds.len() > 1, SeqCst);
+            let (topic, time, rights) = (&feed.source.0, self.time(), &self.publisher.rights);
+            deliveries.retain(|it| {
+                !it.entry.is_expired(time) && rights.may_read(topic, &it.entry.message.name)
+            });
+            let size = (
+                deliveries.len(),
+                deliveries
+                    .iter()
+                    .map(|it| it.entry.message.payload.len())
+                    .sum(),
+            );
+            let service = self.service();
+            service
+                .read
+                .count_delivery(service.topics.by_name(topic).as_deref(), size);
+            self.sources
+                .backlog
+                .note_delivery(self.registration.service.node.now());
+            self.feed(Input::Deliver(deliveries));
+            if cursor.is_some() {
+                self.feed(Input::Advanced(topic.clone(), cursor));
+            }
+            return true;
+        }
+        false
+    }
+
+    /// Moves the session's cursors past the records that it does not subscribe to.
+    pub(super) fn note_cursors(&mut self) {
+        for (feed, id) in self.sources.feeds.clone() {
+            let cursor = feed.fanout.lock().cursor(id);
+            self.feed(Input::Advanced(feed.source.0.clone(), cursor));
+        }
+    }
+
+    pub(super) fn has_feeds(&self) -> bool {
+        !self.sources.feeds.is_empty()
+    }
+
+    fn join_feed(
+        &mut self,
+        topic: TopicName,
+        subscription: &Subscription,
+    ) -> (Arc<Feed>, SubscriberId) {
+        if subscription.start_in(&topic).is_none()
+            && subscription
+                .start_in(&self.sources.routes.default)
+                .is_some()
+        {
+            self.hold_claims();
+        }
+        let sources = &self.sources;
+        let cursor = self.session.cursor(&topic).cloned();
+        let cursor = cursor.unwrap_or_else(|| sources.start_of(subscription, &topic));
+        let online_since = sources
+            .online_since
+            .iter()
+            .find(|it| it.0 == topic)
+            .map(|it| Arc::clone(&it.1));
+        let source = (topic.clone(), sources.routes.claim_of(&topic).cloned());
+        let joined = self.service().join_feed(
+            source,
+            self.handle().client.clone(),
+            cursor.clone(),
+            online_since,
+        );
+        self.feed(Input::Advanced(topic, Some(cursor)));
+        self.sources.feeds.push(joined.clone());
+        joined
+    }
+}

@@ -1,0 +1,254 @@
+//! Drives the session coordinator of one log.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_coordinator::{
+    Driver, LOCAL_PARTITION, Loading, LogOwner, OrderedLog, PendingWrites, Service, StateLog,
+};
+use broker_partitions::node::Node;
+use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use memory::Share;
+use model::PartitionIndex;
+use mqtt::coordinator::{
+    CallId, Input, Output, ROUND_INTERVAL, Reply, Request, SessionTable, StateRecord, WriteId,
+};
+use mqtt::{Owner, SessionHeader};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore, SetOnce, mpsc, oneshot};
+use tokio::time::{Instant, sleep_until};
+
+use crate::Mqtt;
+
+/// The wall clock may be set during a longer sleep.
+const SLEEP_MAX: Duration = Duration::from_secs(60);
+const CONCURRENT_WILLS_MAX: usize = 256;
+
+#[derive(Debug)]
+pub(crate) struct Coordinator {
+    node: Arc<Node>,
+    log: OrderedLog,
+    machine: Mutex<Machine>,
+    timers_changed: Notify,
+    stopped: SetOnce<()>,
+}
+
+#[derive(Debug)]
+struct Machine {
+    coordinator: mqtt::coordinator::Coordinator,
+    answers: BTreeMap<CallId, oneshot::Sender<Reply>>,
+    last_call: u64,
+    memory: Share,
+    /// Wills to publish, and shared subscriptions to clean up.
+    jobs: mpsc::UnboundedSender<Output>,
+}
+
+type Jobs = mpsc::UnboundedReceiver<Output>;
+
+impl Service<Coordinator> for Mqtt {
+    fn load(self: Arc<Self>, log: StateLog) -> Loading<Coordinator> {
+        Box::pin(async move {
+            let index = log.index();
+            let (coordinator, writes, jobs) =
+                Coordinator::load(Arc::clone(&self.node), log, self.owner()).await?;
+            self.coordinators.insert(index, &coordinator);
+            if index == LOCAL_PARTITION {
+                coordinator.query(|it| {
+                    it.sessions(None)
+                        .for_each(|(client, _)| self.mirror.mark(client, None));
+                });
+            }
+            let running = Arc::clone(&coordinator);
+            let driver: Driver = Box::pin(async move {
+                tokio::select! {
+                    biased;
+                    _ = running.stopped.wait() => Ok(()),
+                    failed = running.log.report_writes(writes, &*running) => Err(failed),
+                    () = self.run_jobs(&running, jobs) => Ok(()),
+                    never = running.run_timers(self.owner()) => match never {},
+                }
+            });
+            Ok((coordinator, driver))
+        })
+    }
+}
+
+impl Mqtt {
+    async fn run_jobs(&self, coordinator: &Coordinator, mut jobs: Jobs) {
+        let attempts = &Semaphore::new(CONCURRENT_WILLS_MAX);
+        let mut running = FuturesUnordered::<BoxFuture<'_, ()>>::new();
+        loop {
+            let job = tokio::select! {
+                biased;
+                Some(()) = running.next() => continue,
+                job = jobs.recv() => job,
+            };
+            match job {
+                Some(Output::PublishWill(will)) => running.push(Box::pin(async move {
+                    self.publish_will(coordinator, &will, attempts).await;
+                    coordinator.feed(Input::WillPublished(will.client, will.connection));
+                })),
+                Some(Output::ShareVacated(share)) => {
+                    running.push(Box::pin(self.clean_up_share(share)));
+                }
+                _ => return,
+            }
+        }
+    }
+}
+
+impl Coordinator {
+    async fn load(
+        node: Arc<Node>,
+        log: StateLog,
+        own: Owner,
+    ) -> Result<(Arc<Self>, PendingWrites, Jobs), String> {
+        let replayed = log.replay(SessionTable::default(), |table, _, record| {
+            let record = StateRecord::decode(record.value.as_deref().unwrap_or_default());
+            record
+                .map(|it| table.apply(it))
+                .map_err(|it| it.to_string())
+        });
+        let replayed = replayed.await?;
+        let (log, writes) = OrderedLog::new(Arc::clone(&node), log, &replayed);
+        let (jobs, pending_jobs) = mpsc::unbounded_channel();
+        let this = Arc::new(Self {
+            machine: Mutex::new(Machine {
+                coordinator: mqtt::coordinator::Coordinator::new(replayed.state, own, node.time()),
+                answers: BTreeMap::new(),
+                last_call: 0,
+                memory: node.budget.sessions.share(),
+                jobs,
+            }),
+            timers_changed: Notify::new(),
+            stopped: SetOnce::new(),
+            node,
+            log,
+        });
+        this.feed(Input::Tick);
+        Ok((this, writes, pending_jobs))
+    }
+
+    /// Submits a request. The receiver fails if the coordinator stops first.
+    pub(crate) fn call(&self, request: Request) -> oneshot::Receiver<Reply> {
+        let (answer, receiver) = oneshot::channel();
+        let machine = &mut *self.machine.lock();
+        if !self.stopped.initialized() {
+            machine.last_call += 1;
+            let call = CallId(machine.last_call);
+            machine.answers.insert(call, answer);
+            machine.coordinator.set_room(machine.memory.room());
+            self.step(machine, Input::Request(call, request));
+        }
+        receiver
+    }
+
+    pub(crate) fn query<T>(&self, read: impl FnOnce(&SessionTable) -> T) -> T {
+        read(self.machine.lock().coordinator.table())
+    }
+
+    pub(crate) fn header_of(&self, client: &str) -> Option<SessionHeader> {
+        self.query(|table| Some(table.get(client)?.header.clone()))
+    }
+
+    pub(crate) fn index(&self) -> PartitionIndex {
+        self.log.index()
+    }
+
+    fn feed(&self, input: Input) {
+        self.step(&mut self.machine.lock(), input);
+    }
+
+    async fn run_timers(&self, own: Owner) -> Infallible {
+        let mut next_round = None;
+        loop {
+            let others = self
+                .query(|it| Vec::from_iter(it.owners().filter(|it| *it != own).map(|it| it.node)));
+            let now = Instant::now();
+            if next_round.take_if(|at| *at <= now).is_some() {
+                let down = others
+                    .iter()
+                    .copied()
+                    .filter(|it| !self.node.is_up(*it) || self.node.catalog().node(*it).is_none())
+                    .collect();
+                self.feed(Input::Round { down });
+            }
+            if !others.is_empty() {
+                next_round.get_or_insert(now + ROUND_INTERVAL);
+            }
+            let deadline = self.machine.lock().coordinator.deadline();
+            let millis = deadline.map(|at| (at.as_millis() - self.node.time().as_millis()).max(1));
+            let due =
+                millis.map(|it| now + SLEEP_MAX.min(Duration::from_millis(it.unsigned_abs())));
+            let sleep = async {
+                match due.into_iter().chain(next_round).min() {
+                    Some(at) => sleep_until(at).await,
+                    None => pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                () = sleep => self.feed(Input::Tick),
+                () = self.timers_changed.notified() => {}
+            }
+        }
+    }
+
+    fn step(&self, machine: &mut Machine, input: Input) {
+        if self.stopped.initialized() {
+            return;
+        }
+        let timers =
+            |it: &mqtt::coordinator::Coordinator| (it.deadline(), it.table().owners().count());
+        let before = timers(&machine.coordinator);
+        machine.coordinator.handle(self.node.time(), input);
+        while let Some(output) = machine.coordinator.poll() {
+            match output {
+                Output::Persist(write, records) => self
+                    .log
+                    .write(write.0, &mut records.iter().map(StateRecord::encode)),
+                Output::Reply(call, reply) => {
+                    if let Some(answer) = machine.answers.remove(&call) {
+                        let _ = answer.send(reply);
+                    }
+                }
+                job => drop(machine.jobs.send(job)),
+            }
+        }
+        machine.memory.set(machine.coordinator.table().bytes());
+        if timers(&machine.coordinator) != before {
+            self.timers_changed.notify_one();
+        }
+    }
+}
+
+impl LogOwner for Coordinator {
+    fn on_committed(&self, write: u64) {
+        self.feed(Input::Persisted(WriteId(write)));
+    }
+
+    fn rewrite(&self) {
+        self.query(|table| {
+            self.log
+                .rewrite(&mut table.live_records().map(|it| it.encode()));
+        });
+    }
+}
+
+impl broker_coordinator::Coordinator for Coordinator {
+    fn is_current(&self) -> bool {
+        !self.stopped.initialized() && self.log.is_current()
+    }
+
+    fn stop(&self) {
+        let mut machine = self.machine.lock();
+        let _ = self.stopped.set(());
+        machine.answers.clear();
+        machine.memory.set(0);
+    }
+}

@@ -1,0 +1,92 @@
+//! Gives the sessions of the local log to the cluster: one whose client moves to another node, and all of them at shutdown.
+
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use broker_coordinator::LOCAL_PARTITION;
+use futures_util::future::BoxFuture;
+use model::NodeId;
+use mqtt::coordinator::Request;
+use mqtt::{ClientId, SessionHeader};
+use tokio::time::{sleep, timeout};
+
+use crate::registry::{EVICTION_TIMEOUT, Eviction};
+use crate::{Mqtt, rpc};
+
+/// The time for which wills that are due may delay a move, and a shutdown.
+const MOVE_WILL_TIMEOUT: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+impl Mqtt {
+    /// Asks the node that last served a client to upload its session, and to drop its own copy.
+    pub(crate) async fn request_hand_over(&self, node: NodeId, client: &ClientId) {
+        let request = rpc::Request::HandOver {
+            client: client.clone(),
+        };
+        let limit = EVICTION_TIMEOUT + 4 * self.node.round_trip(node);
+        if let Err(error) = self.remote.request(node, 0, request, limit).await {
+            tracing::debug!(%node, why = error.into_text(), "could not get an MQTT session from its previous node");
+        }
+    }
+
+    /// A copy that stayed here would bring the session back after the cluster has ended it.
+    pub(crate) async fn hand_over(&self, client: ClientId) {
+        let header = || self.coordinators.get(LOCAL_PARTITION)?.header_of(&client);
+        let connection = header().map(|it| it.connection);
+        if let Some(connection) = connection {
+            self.evict_own(connection, Eviction::TakenOver).await;
+        }
+        let is_will_due = || header().is_some_and(|it| self.is_will_due(&it));
+        let published = async {
+            while is_will_due() {
+                sleep(CHECK_INTERVAL).await;
+            }
+        };
+        let _ = timeout(MOVE_WILL_TIMEOUT, published).await;
+        if self.upload_if_marked(&client).await && connection.is_some() && !is_will_due() {
+            let client = client.clone();
+            let _ = self
+                .call_once(LOCAL_PARTITION, Request::Delete { client, connection })
+                .await;
+        }
+    }
+
+    /// Publishes the wills that are due, and uploads the local sessions with those that are not. Call it after the doors have closed.
+    pub fn finish(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            let has_due_wills = || {
+                let mut all = self.coordinators.all().into_iter();
+                all.any(|it| {
+                    it.query(|table| {
+                        table
+                            .sessions(None)
+                            .any(|(_, it)| self.is_will_due(&it.header))
+                    })
+                })
+            };
+            let published = async {
+                while has_due_wills() {
+                    sleep(10 * CHECK_INTERVAL).await;
+                }
+            };
+            let _ = timeout(SHUTDOWN_TIMEOUT, published).await;
+            if let Some(local) = self.coordinators.get(LOCAL_PARTITION) {
+                self.mirror.is_final.store(true, SeqCst);
+                local.query(|table| {
+                    let with_wills = table
+                        .sessions(None)
+                        .filter(|(_, it)| it.header.will.is_some());
+                    with_wills.for_each(|(client, _)| self.mirror.mark(client, None));
+                });
+                let _ = timeout(SHUTDOWN_TIMEOUT, self.upload_marked()).await;
+            }
+        })
+    }
+
+    fn is_will_due(&self, header: &SessionHeader) -> bool {
+        header
+            .will_due_at()
+            .is_some_and(|at| at <= self.node.time())
+    }
+}

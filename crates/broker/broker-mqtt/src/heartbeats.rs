@@ -1,0 +1,83 @@
+//! Shows the coordinators that this node's connections are alive, and settles differences about which are open.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+
+use broker_coordinator::LOCAL_PARTITION;
+use futures_util::future::join_all;
+use model::PartitionIndex;
+use mqtt::coordinator::{COORDINATORS, HEARTBEAT_INTERVAL, Reply, Request, digest};
+use tokio::time::sleep;
+
+use crate::registry::{Eviction, Handle};
+use crate::{Mqtt, SESSIONS};
+
+/// One mismatch is normal while a client connects or disconnects.
+const MISMATCHES_BEFORE_RECONCILING: u32 = 2;
+
+impl Mqtt {
+    pub(crate) async fn send_heartbeats(&self) {
+        while !self.is_in_use() {
+            sleep(HEARTBEAT_INTERVAL).await;
+        }
+        let indexes = (0..COORDINATORS)
+            .map(PartitionIndex)
+            .chain([LOCAL_PARTITION]);
+        join_all(indexes.map(|index| self.send_heartbeats_to(index))).await;
+    }
+
+    /// Returns true once an MQTT client has connected to the cluster.
+    pub(crate) fn is_in_use(&self) -> bool {
+        SESSIONS.exists_in(&self.node.catalog()) || self.coordinators.has_local_log()
+    }
+
+    /// Sends at least one heartbeat, which shows that the node has restarted. A node without connections then falls silent.
+    async fn send_heartbeats_to(&self, index: PartitionIndex) {
+        let (mut is_known_idle, mut mismatches) = (index == LOCAL_PARTITION, 0);
+        loop {
+            let (open, _) = self.connections.known_to(index);
+            if !(open.is_empty() && is_known_idle) {
+                is_known_idle = false;
+                let (owner, digest) = (self.owner(), digest(open.iter().map(|it| it.id.number)));
+                match self
+                    .call_once(index, Request::Heartbeat { owner, digest })
+                    .await
+                {
+                    Ok(Reply::Verdict(true)) => (is_known_idle, mismatches) = (open.is_empty(), 0),
+                    Ok(_) => mismatches += 1,
+                    Err(_) => {}
+                }
+            }
+            if mismatches >= MISMATCHES_BEFORE_RECONCILING {
+                mismatches = 0;
+                self.reconcile(index).await;
+            }
+            sleep(HEARTBEAT_INTERVAL).await;
+        }
+    }
+
+    async fn reconcile(&self, index: PartitionIndex) {
+        let (handles, below) = self.connections.known_to(index);
+        let mut open = Vec::from_iter(handles.iter().map(|it| it.id.number));
+        // Otherwise the cluster would publish the wills of local connections that ended properly.
+        open.extend(self.mirror.closed_numbers());
+        let is_established = |it: &Arc<Handle>| it.is_established.load(SeqCst);
+        let established = Vec::from_iter(handles.into_iter().filter(is_established));
+        let owner = self.owner();
+        let Ok(Reply::Unknown(unknown)) = self
+            .call_once(index, Request::Reconcile { owner, below, open })
+            .await
+        else {
+            return;
+        };
+        for handle in established
+            .iter()
+            .filter(|it| unknown.binary_search(&it.id.number).is_ok())
+        {
+            match handle.home == index {
+                true => handle.evict(Eviction::Outdated),
+                false => self.mirror.mark(&handle.client, None),
+            }
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! MQTT sessions: runs the state machines of the `mqtt` crate on the broker's publish and read paths.
+//!
+//! ```text
+//! door ◄─► connection ──► store ─► topics ─► feed, retained, shares ─► connection
+//!              └─► route ─► coordinator ─► wills
+//! ```
+//!
+//! The coordinator of a client id is the leader of one partition of `__hark_mqtt`. While `mqtt` is a gossip topic, a node
+//! coordinates its own clients in a local log instead, and `mirror` copies their sessions to the cluster. See
+//! `docs/decisions/2026-12-31-mqtt.md`.
+
+mod admin;
+mod connect;
+mod connection;
+mod coordinator;
+mod feed;
+mod hand_over;
+mod heartbeats;
+mod lookup;
+mod mirror;
+mod registry;
+mod retained;
+mod rights;
+mod route;
+pub mod rpc;
+mod shares;
+mod store;
+mod topics;
+mod wills;
+
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
+
+use broker_access::Access;
+use broker_coordinator::{Host, StateTopic};
+use broker_groups::{Groups, QueueClient};
+use broker_partitions::node::Node;
+use broker_partitions::revision::RevisionWatcher;
+use broker_publish::PublishService;
+use broker_read::ReadService;
+use broker_remote::Remote;
+use broker_topics::Topics;
+use broker_topics::internal::MQTT_SESSIONS_ID;
+use memory::FairPool;
+use model::{PartitionId, PartitionIndex, TopicId};
+use mqtt::{Meter, Owner, Reason, Refusal};
+use tokio::sync::Semaphore;
+
+pub use self::admin::{MqttRetainedList, MqttSession, MqttSessionList, MqttStats};
+pub use self::connect::MqttConnect;
+pub use self::connection::MqttConnection;
+use self::coordinator::Coordinator;
+use self::feed::Feeds;
+use self::mirror::Mirror;
+use self::registry::Registry;
+use self::retained::RetainedIndexes;
+pub use self::rights::MqttCaller;
+use self::topics::RouteCache;
+
+/// The id of the local log, which is the same in every data directory. It belongs to no topic.
+pub const LOCAL_LOG: PartitionId = PartitionId {
+    topic: TopicId::from_bytes(*b"hark-__sessionsL"),
+    index: PartitionIndex(0),
+};
+
+const CONCURRENT_LOOKUPS_MAX: usize = 16;
+
+static SESSIONS: StateTopic = StateTopic {
+    id: MQTT_SESSIONS_ID,
+    name: "__hark_mqtt",
+    partitions: mqtt::coordinator::COORDINATORS,
+    local_log: Some(LOCAL_LOG),
+};
+
+#[derive(Debug)]
+pub struct Mqtt {
+    node: Arc<Node>,
+    remote: Remote,
+    topics: Arc<Topics>,
+    access: Arc<Access>,
+    publish: Arc<PublishService>,
+    read: Arc<ReadService>,
+    groups: Arc<Groups>,
+    queues: QueueClient,
+    /// Drawn at its first use, so that a node without MQTT clients takes no randomness from a simulation.
+    boot: OnceLock<u64>,
+    coordinators: Arc<Host<Coordinator>>,
+    connections: Registry,
+    routes: RouteCache,
+    feeds: Feeds,
+    retained: RetainedIndexes,
+    mirror: Mirror,
+    meter: Meter,
+    /// The subscriptions of connected sessions. A pool of their own, so that they cannot keep other clients from connecting.
+    attachments: Arc<FairPool>,
+    /// Limits the reads of single records, so that they cannot overdraw the meter together.
+    lookups: Semaphore,
+    counts: Counts,
+    /// Lets one connection create a topic while a fleet arrives.
+    creating: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    received: AtomicU64,
+    sent: AtomicU64,
+    /// Records that were read, and have no valid name as their key.
+    unnamed: AtomicU64,
+    /// Offsets that were deleted before a session had read them.
+    missed: AtomicU64,
+}
+
+impl Mqtt {
+    pub fn new(
+        access: Arc<Access>,
+        publish: Arc<PublishService>,
+        read: Arc<ReadService>,
+        groups: Arc<Groups>,
+    ) -> Arc<Self> {
+        let (node, topics) = (read.node.clone(), read.topics.clone());
+        Arc::new(Self {
+            boot: OnceLock::new(),
+            coordinators: Host::new(
+                &SESSIONS,
+                node.clone(),
+                topics.clone(),
+                read.replication.clone(),
+            ),
+            connections: Registry::default(),
+            routes: RouteCache::new(&node.catalog()),
+            feeds: Feeds::default(),
+            retained: RetainedIndexes::default(),
+            mirror: Mirror::default(),
+            meter: Meter::new(node.options.memory.deliveries),
+            attachments: FairPool::new(node.options.memory.sessions),
+            lookups: Semaphore::new(CONCURRENT_LOOKUPS_MAX),
+            counts: Counts::default(),
+            creating: tokio::sync::Mutex::default(),
+            remote: read.remote.clone(),
+            queues: QueueClient::new(groups.clone()),
+            node,
+            topics,
+            access,
+            publish,
+            read,
+            groups,
+        })
+    }
+
+    pub async fn run_coordinators(self: Arc<Self>, stopped: RevisionWatcher) {
+        self.coordinators.run(self.clone(), stopped).await;
+    }
+
+    /// Runs the background work for this node's connections.
+    pub async fn maintain(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let work = async {
+            tokio::join!(
+                self.send_heartbeats(),
+                self.upload_sessions(),
+                self.follow_catalog(),
+                self.align_companions()
+            )
+        };
+        stopped.unless_changed(Box::pin(work)).await;
+    }
+
+    pub fn stop_coordinators(&self) {
+        self.coordinators.stop();
+    }
+
+    fn owner(&self) -> Owner {
+        let draw = || u64::from_ne_bytes(self.node.random_bytes());
+        Owner {
+            node: self.node.id(),
+            boot: *self.boot.get_or_init(draw),
+        }
+    }
+}
+
+fn unavailable(why: impl ToString) -> Refusal {
+    Refusal::new(Reason::Unavailable, why)
+}
+
+/// Converts a failure of the broker.
+fn refusal(code: model::ErrorCode, why: impl ToString) -> Refusal {
+    use model::ErrorClass::{Denied, Internal, TooLarge, Transient, Unauthenticated};
+    let reason = match code.class() {
+        Transient | Internal => Reason::Unavailable,
+        Unauthenticated | Denied => Reason::NotAuthorized,
+        TooLarge => Reason::TooLarge,
+        _ => Reason::Rejected,
+    };
+    Refusal::new(reason, why)
+}
+
+fn memory_exhausted() -> Refusal {
+    let text = "the node's memory for MQTT sessions and retained messages is used up; delete some, or give the node more memory";
+    Refusal::new(Reason::Quota, text)
+}

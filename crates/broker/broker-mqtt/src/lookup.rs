@@ -1,0 +1,202 @@
+//! Short reads for one session: the end of a topic, single records, and the search for a message id.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, Outage};
+use broker_api::{
+    Isolation, Polled, Positions, ReadAllowance, ReadMode, ReadRequest, Start, id_of, is_unresolved,
+};
+use broker_partitions::node::until_catalog_change;
+use broker_partitions::topic::Topic;
+use futures_util::future::BoxFuture;
+use model::TopicName;
+use mqtt::{Entry, MessageId, Position, Refusal};
+use tokio::time::Instant;
+use wire::Cursor;
+
+use crate::route::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
+use crate::{Mqtt, refusal};
+
+const READ_RECORDS_MAX: usize = 1_000;
+const READ_BYTES: usize = 1 << 20;
+/// Wanted records that are at most this far apart share a read.
+const SKIPPED_RECORDS_MAX: u64 = 64;
+/// The size at which a lookup of records returns those that it has.
+const LOOKUP_BYTES_MAX: usize = 256 << 10;
+
+/// Returns a read that the broker makes for its sessions, which count their deliveries themselves.
+pub(crate) fn request(topic: &TopicName, from: &Cursor, wait: Duration) -> ReadRequest {
+    ReadRequest {
+        max_records: READ_RECORDS_MAX,
+        max_bytes: ReadAllowance::new(READ_BYTES),
+        is_repeated: true,
+        ..ReadRequest::new(topic.clone(), Start::Cursor(from.clone()).into(), wait)
+    }
+}
+
+/// Returns the ends of this node's replicas.
+pub(crate) fn local_end(topic: &Topic) -> Cursor {
+    let ends = topic
+        .indexes()
+        .filter_map(|index| Some((index, topic.replica(index)?.end())));
+    Cursor::new(topic.id, ends)
+}
+
+impl Mqtt {
+    pub(crate) fn end_of<'a>(
+        &'a self,
+        topic: &'a TopicName,
+    ) -> BoxFuture<'a, Result<Arc<Cursor>, Refusal>> {
+        self.through_failover(move || {
+            Box::pin(async move {
+                let end = self
+                    .read
+                    .resolve(topic, Start::Latest, ReadMode::Subscribing)
+                    .await?;
+                match end.positions().iter().any(|(_, at)| is_unresolved(*at)) {
+                    true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
+                    false => Ok(Arc::new(end)),
+                }
+            })
+        })
+    }
+
+    /// Reads without waiting for new records. An empty result means that there are none, not that a leader is missing.
+    pub(crate) fn read_stored(
+        &self,
+        request: ReadRequest,
+    ) -> BoxFuture<'_, Result<Polled, Refusal>> {
+        self.through_failover(move || {
+            let request = request.clone();
+            Box::pin(async move {
+                let polled = self.read.poll(request).await?;
+                match polled.records.is_empty() && !polled.unavailable.is_empty() {
+                    true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
+                    false => Ok(polled),
+                }
+            })
+        })
+    }
+
+    /// Reads records by position, at least the first. A record that is deleted or compacted has `None`.
+    pub(crate) async fn read_at(
+        &self,
+        positions: &[Position],
+    ) -> Result<BTreeMap<Position, Option<Arc<Entry>>>, Refusal> {
+        let _turn = self.lookups.acquire().await;
+        self.until_memory_is_free().await;
+        let mut sorted = positions.to_vec();
+        sorted.sort_unstable();
+        let (mut found, mut bytes) = (BTreeMap::new(), 0);
+        for first in positions {
+            if bytes >= LOOKUP_BYTES_MAX {
+                break;
+            }
+            if found.contains_key(first) {
+                continue;
+            }
+            let following = sorted
+                .get(sorted.partition_point(|it| it < first)..)
+                .unwrap_or_default();
+            let run = following.chunk_by(is_near).next().unwrap_or_default();
+            let records = self.read_run(*first, run.last().unwrap_or(first)).await?;
+            found.insert(*first, None);
+            for record in &records {
+                let at = Position::of(first.link, record);
+                if run.binary_search(&at).is_ok() && (at == *first || bytes < LOOKUP_BYTES_MAX) {
+                    let entry = Entry::of(first.link, record, &self.meter);
+                    bytes += entry.as_ref().map_or(0, |it| it.size());
+                    found.insert(at, entry);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns those of `ids` that a topic has stored after `from`. Unlike a topic's memory of ids, this works after any time.
+    pub(crate) async fn find_ids(
+        &self,
+        topic: &TopicName,
+        from: &Cursor,
+        ids: &[MessageId],
+    ) -> Result<Vec<MessageId>, Refusal> {
+        let mut wanted = BTreeMap::from_iter(ids.iter().map(|it| (it.header_value(), *it)));
+        let (mut cursor, mut found) = (from.clone(), Vec::new());
+        let end = self.end_of(topic).await?;
+        while !wanted.is_empty() {
+            let polled = self.read_stored(ReadRequest {
+                // A message that waits behind an open transaction is stored too.
+                isolation: Isolation::Uncommitted,
+                ..request(topic, &cursor, Duration::ZERO)
+            });
+            let polled = polled.await?;
+            found.extend(
+                polled
+                    .records
+                    .iter()
+                    .filter_map(|it| wanted.remove(id_of(&it.record)?)),
+            );
+            // The topic remembers the ids of newer records itself.
+            if polled.cursor == cursor || mqtt::fanout::has_reached(&cursor, &end) {
+                break;
+            }
+            cursor = polled.cursor;
+        }
+        Ok(found)
+    }
+
+    async fn read_run(
+        &self,
+        first: Position,
+        last: &Position,
+    ) -> Result<Vec<model::Delivered>, Refusal> {
+        let catalog = self.node.catalog();
+        let Some(topic) = catalog
+            .topic_by_id(first.link)
+            .map(|it| catalog.public_name(it))
+        else {
+            return Ok(Vec::new());
+        };
+        let from = Cursor::new(first.link, [(first.partition, first.offset)]);
+        let span = usize::try_from(last.offset.since(first.offset)).unwrap_or(usize::MAX);
+        let polled = self.read_stored(ReadRequest {
+            max_records: span.saturating_add(1).min(READ_RECORDS_MAX),
+            positions: Positions::Start {
+                start: Start::Cursor(from.clone()),
+                partitions: Some(vec![first.partition]),
+            },
+            ..request(&topic, &from, Duration::ZERO)
+        });
+        match polled.await {
+            Ok(polled) if polled.cursor.topic() == first.link => Ok(polled.records),
+            Err(refusal) if refusal.reason == mqtt::Reason::Unavailable => Err(refusal),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    fn through_failover<'a, T: Send + 'a>(
+        &'a self,
+        read: impl Fn() -> BoxFuture<'a, Result<T, FetchError>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<T, Refusal>> {
+        Box::pin(async move {
+            let until = Instant::now() + FAILOVER_TIMEOUT;
+            loop {
+                match read().await {
+                    Err(error)
+                        if error.code().is_transient()
+                            && Instant::now() < until
+                            && !self.node.is_closed() => {}
+                    result => return result.map_err(|error| refusal(error.code(), error)),
+                }
+                Box::pin(until_catalog_change(&*self.node.cluster, RETRY_INTERVAL)).await;
+            }
+        })
+    }
+}
+
+fn is_near(a: &Position, b: &Position) -> bool {
+    (a.link, a.partition) == (b.link, b.partition)
+        && b.offset.since(a.offset) <= SKIPPED_RECORDS_MAX
+}

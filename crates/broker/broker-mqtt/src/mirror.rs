@@ -1,0 +1,281 @@
+//! Copies the sessions of the local log to the cluster's coordinators, so that their clients can move to other nodes.
+//!
+//! The copy of a connected session has its will, which the cluster publishes if this node is lost. After a disconnect the will is
+//! this node's job.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
+
+use broker_api::error::Outage;
+use broker_coordinator::LOCAL_PARTITION;
+use futures_util::future::join_all;
+use mqtt::coordinator::{Reply, Request};
+use mqtt::{ClientId, ConnectionId, Refusal, StoredSession};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use crate::connect::other_user;
+use crate::registry::{Eviction, Handle};
+use crate::route::{RETRY_INTERVAL, partition_of};
+use crate::{Mqtt, SESSIONS};
+
+const CONCURRENT_UPLOADS_MAX: usize = 64;
+const FAILURE_PAUSE: Duration = Duration::from_secs(1);
+/// The time for which a connect waits for the cluster's copy. A later one is merged.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Default)]
+pub(crate) struct Mirror {
+    /// The sessions that have changed. Each has its last closed connection, if the cluster may count that one as open.
+    marked: Mutex<BTreeMap<ClientId, Mark>>,
+    wake: Notify,
+    /// Set at shutdown, when the cluster takes over the wills that are not published yet.
+    pub(crate) is_final: AtomicBool,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Mark {
+    changes: u64,
+    closed: Option<ConnectionId>,
+}
+
+impl Mirror {
+    pub(crate) fn mark(&self, client: &ClientId, closed: Option<ConnectionId>) {
+        let mut marked = self.marked.lock();
+        let mark = marked.entry(client.clone()).or_default();
+        (mark.changes, mark.closed) = (mark.changes + 1, closed.or(mark.closed));
+        self.wake.notify_one();
+    }
+
+    pub(crate) fn closed_numbers(&self) -> Vec<u64> {
+        self.marked
+            .lock()
+            .values()
+            .filter_map(|it| Some(it.closed?.number))
+            .collect()
+    }
+}
+
+impl Mqtt {
+    pub(crate) async fn upload_sessions(&self) {
+        loop {
+            self.mirror.wake.notified().await;
+            if self.upload_marked().await {
+                sleep(RETRY_INTERVAL).await;
+            } else {
+                self.mirror.wake.notify_one();
+                sleep(FAILURE_PAUSE).await;
+            }
+        }
+    }
+
+    /// Returns false if an upload has failed.
+    pub(crate) async fn upload_marked(&self) -> bool {
+        let clients = Vec::from_iter(self.mirror.marked.lock().keys().cloned());
+        let mut is_complete = true;
+        for some in clients.chunks(CONCURRENT_UPLOADS_MAX) {
+            let uploads = join_all(some.iter().map(|it| self.upload_if_marked(it)));
+            is_complete &= !uploads.await.contains(&false);
+        }
+        is_complete
+    }
+
+    /// Returns false if the upload has failed.
+    pub(crate) async fn upload_if_marked(&self, client: &ClientId) -> bool {
+        let Some(mark) = self.mirror.marked.lock().get(client).copied() else {
+            return true;
+        };
+        let is_uploaded = Box::pin(self.upload(client, mark.closed)).await.is_ok();
+        let mut marked = self.mirror.marked.lock();
+        if is_uploaded && marked.get(client) == Some(&mark) {
+            marked.remove(client);
+        }
+        is_uploaded
+    }
+
+    /// Brings the cluster's copy of a session into the local log before a connect, and closes its connection elsewhere.
+    pub(crate) async fn download(
+        &self,
+        new: &Handle,
+        user: Option<&str>,
+        is_clean: bool,
+    ) -> Result<(), Refusal> {
+        let client = &new.client;
+        let export = || self.ask_cluster(client, Request::Export(client.clone()));
+        let Some(Reply::Session(mut copy)) = export().await else {
+            return Ok(());
+        };
+        if copy.header.is_closed_to(user, self.node.time()) {
+            return Err(other_user());
+        }
+        let connection = copy.header.connection;
+        let local = self
+            .coordinators
+            .get(LOCAL_PARTITION)
+            .and_then(|it| it.header_of(client));
+        if !is_clean
+            && connection.owner.node == self.node.id()
+            && local.as_ref().is_some_and(|it| it.connection == connection)
+        {
+            return Ok(());
+        }
+        let (is_online, previous) = (copy.header.is_online(), connection.owner.node);
+        if is_online {
+            self.evict(connection, Eviction::TakenOver).await;
+        }
+        if previous != self.node.id() {
+            self.request_hand_over(previous, client).await;
+        }
+        if is_online || previous != self.node.id() {
+            match export().await {
+                Some(Reply::Session(newer)) => copy = newer,
+                Some(_) => return Ok(()),
+                None => {}
+            }
+        }
+        let delete = |connection| Request::Delete {
+            client: client.clone(),
+            connection: Some(connection),
+        };
+        // The client id has passed to another user since this node last served it.
+        if let Some(stale) = local
+            .filter(|it| it.user != copy.header.user && it.connected_at < copy.header.connected_at)
+        {
+            let _ = self
+                .call_once(LOCAL_PARTITION, delete(stale.connection))
+                .await;
+        }
+        if is_clean {
+            self.ask_cluster(client, delete(copy.header.connection))
+                .await;
+        } else if copy.header.expiry.is_persistent() {
+            let _ = self.import_locally(client, *copy).await;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` unless the client's coordinator in the cluster replies soon.
+    pub(crate) async fn ask_cluster(&self, client: &str, request: Request) -> Option<Reply> {
+        let may_respond =
+            self.node.cluster.has_majority() && SESSIONS.exists_in(&self.node.catalog());
+        let reply = may_respond.then(|| self.call_once(partition_of(client), request))?;
+        timeout(DOWNLOAD_TIMEOUT, reply).await.ok()?.ok()
+    }
+
+    async fn upload(&self, client: &ClientId, closed: Option<ConnectionId>) -> Result<(), Outage> {
+        let index = partition_of(client);
+        let local = match self
+            .call_once(LOCAL_PARTITION, Request::Export(client.clone()))
+            .await?
+        {
+            Reply::Session(session) => {
+                Some(session).filter(|it| it.header.connection.owner.node == self.node.id())
+            }
+            _ => None,
+        };
+        if local.is_none() && closed.is_none() {
+            return Ok(());
+        }
+        if !self.node.cluster.has_majority() {
+            return Err(Outage::NoMajority);
+        }
+        self.prepare(index).await?;
+        let Some(session) = local else {
+            return self
+                .call_once(
+                    index,
+                    Request::Delete {
+                        client: client.clone(),
+                        connection: closed,
+                    },
+                )
+                .await
+                .map(drop);
+        };
+        self.offer(client, session).await
+    }
+
+    /// Sends a copy to the cluster, and acts on its verdict.
+    async fn offer(
+        &self,
+        client: &ClientId,
+        mut session: Box<StoredSession>,
+    ) -> Result<(), Outage> {
+        let (id, index) = (session.header.connection, partition_of(client));
+        if !session.header.is_online() && !self.mirror.is_final.load(SeqCst) {
+            session.header.will = None;
+        }
+        let handle = self.connections.get(id);
+        match &handle {
+            Some(handle) => handle.is_offered.store(true, SeqCst),
+            // It has closed since the export, and has marked the session again.
+            None if session.header.is_online() => return Ok(()),
+            None => {}
+        }
+        let has_will = session.header.will.is_some();
+        let is_known = handle
+            .as_ref()
+            .is_some_and(|it| it.is_uploaded.load(SeqCst));
+        match self
+            .call_once(
+                index,
+                Request::Import {
+                    client: client.clone(),
+                    session,
+                    is_known,
+                },
+            )
+            .await?
+        {
+            Reply::Full => return Err(Outage::NoLeader),
+            Reply::Lost => self.evict_own(id, Eviction::Outdated).await,
+            Reply::Fenced => {
+                self.evict_own(id, Eviction::Superseded).await;
+                self.call_once(
+                    LOCAL_PARTITION,
+                    Request::Delete {
+                        client: client.clone(),
+                        connection: Some(id),
+                    },
+                )
+                .await?;
+            }
+            Reply::Session(earlier) => {
+                self.evict_own(id, Eviction::Outdated).await;
+                self.import_locally(client, *earlier).await?;
+                self.mirror.mark(client, None);
+            }
+            reply => {
+                if let Some(handle) = handle {
+                    handle.is_uploaded.store(true, SeqCst);
+                    // The cluster may have published the will of the client's previous connection meanwhile.
+                    if handle.began_alone && has_will {
+                        handle.evict(Eviction::Outdated);
+                    }
+                }
+                if let Reply::Occupied(replaced) = reply {
+                    self.evict(replaced, Eviction::TakenOver).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn import_locally(&self, client: &ClientId, copy: StoredSession) -> Result<(), Outage> {
+        let (client, session) = (client.clone(), Box::new(copy.detached(self.node.time())));
+        let reply = self.call_once(
+            LOCAL_PARTITION,
+            Request::Import {
+                client,
+                session,
+                is_known: false,
+            },
+        );
+        if let Reply::Occupied(replaced) = reply.await? {
+            self.evict_own(replaced, Eviction::Superseded).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,209 @@
+//! This node's connections, as other tasks see them: they can be woken and evicted.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
+use std::task::Wake;
+use std::time::Duration;
+
+use broker_coordinator::LOCAL_PARTITION;
+use futures_util::task::AtomicWaker;
+use model::PartitionIndex;
+use mqtt::{ClientId, ConnectionId, Reason, Refusal};
+use parking_lot::Mutex;
+use tokio::sync::SetOnce;
+use tokio::time::timeout;
+
+use crate::route::partition_of;
+use crate::{Mqtt, rpc};
+
+/// The time that a connection has to finish its publishes and store its session before another one takes it.
+pub(crate) const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Default)]
+pub(crate) struct Registry(Mutex<(u64, BTreeMap<u64, Arc<Handle>>)>);
+
+#[derive(Debug)]
+pub(crate) struct Handle {
+    pub(crate) client: ClientId,
+    pub(crate) id: ConnectionId,
+    /// The log that stores the session first: the client's partition, or the local log.
+    pub(crate) home: PartitionIndex,
+    pub(crate) partition: PartitionIndex,
+    /// True if the node was cut off from its cluster at the connect.
+    pub(crate) began_alone: bool,
+    /// Set once the session's home has accepted the connection.
+    pub(crate) is_established: AtomicBool,
+    /// Set once a copy of a local session was sent to the cluster, and once the cluster has accepted one.
+    pub(crate) is_offered: AtomicBool,
+    pub(crate) is_uploaded: AtomicBool,
+    pub(crate) task: AtomicWaker,
+    /// Set when a feed may have messages.
+    pub(crate) has_mail: AtomicBool,
+    /// Set when rights or claims have changed.
+    pub(crate) is_outdated: AtomicBool,
+    eviction: OnceLock<Eviction>,
+    closed: SetOnce<()>,
+}
+
+/// Lists a connection until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Registration {
+    pub(crate) service: Arc<Mqtt>,
+    pub(crate) handle: Arc<Handle>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Eviction {
+    TakenOver,
+    /// A later connection to another node was admitted without closing this one. Its will would come too late.
+    Superseded,
+    /// The coordinator counted the connection as lost, or has an earlier session for it. The client must connect again.
+    Outdated,
+    Deleted,
+}
+
+impl Registry {
+    pub(crate) fn count(&self) -> usize {
+        self.0.lock().1.len()
+    }
+
+    pub(crate) fn get(&self, id: ConnectionId) -> Option<Arc<Handle>> {
+        self.0
+            .lock()
+            .1
+            .get(&id.number)
+            .filter(|it| it.id == id)
+            .cloned()
+    }
+
+    /// Returns the connections that a log knows, and a number above those of all present connections.
+    pub(crate) fn known_to(&self, index: PartitionIndex) -> (Vec<Arc<Handle>>, u64) {
+        let (last, all) = &*self.0.lock();
+        let known = all
+            .values()
+            .filter(|it| it.home == index || it.partition == index);
+        (known.cloned().collect(), last + 1)
+    }
+
+    pub(crate) fn mark_outdated(&self) {
+        for handle in self.0.lock().1.values() {
+            handle.is_outdated.store(true, SeqCst);
+            handle.task.wake();
+        }
+    }
+}
+
+impl Registration {
+    pub(crate) fn new(service: &Arc<Mqtt>, client: ClientId, is_local: bool) -> Self {
+        let partition = partition_of(&client);
+        let (last, all) = &mut *service.connections.0.lock();
+        *last += 1;
+        let handle = Arc::new(Handle {
+            client,
+            id: ConnectionId {
+                owner: service.owner(),
+                number: *last,
+            },
+            home: if is_local { LOCAL_PARTITION } else { partition },
+            partition,
+            began_alone: !service.node.cluster.has_majority(),
+            is_established: AtomicBool::new(false),
+            is_offered: AtomicBool::new(false),
+            is_uploaded: AtomicBool::new(false),
+            task: AtomicWaker::new(),
+            has_mail: AtomicBool::new(true),
+            is_outdated: AtomicBool::new(true),
+            eviction: OnceLock::new(),
+            closed: SetOnce::new(),
+        });
+        all.insert(*last, Arc::clone(&handle));
+        Self {
+            service: Arc::clone(service),
+            handle,
+        }
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let handle = &self.handle;
+        if handle.is_local() {
+            self.service.mirror.mark(
+                &handle.client,
+                handle.is_offered.load(SeqCst).then_some(handle.id),
+            );
+        }
+        self.service
+            .connections
+            .0
+            .lock()
+            .1
+            .remove(&handle.id.number);
+        let _ = handle.closed.set(());
+    }
+}
+
+impl Handle {
+    pub(crate) fn is_local(&self) -> bool {
+        self.home == LOCAL_PARTITION
+    }
+
+    pub(crate) fn evict(&self, why: Eviction) {
+        self.eviction.get_or_init(|| why);
+        self.task.wake();
+    }
+
+    pub(crate) fn eviction(&self) -> Option<Eviction> {
+        self.eviction.get().copied()
+    }
+}
+
+impl Wake for Handle {
+    fn wake(self: Arc<Self>) {
+        self.has_mail.store(true, SeqCst);
+        self.task.wake();
+    }
+}
+
+impl Eviction {
+    pub(crate) fn refusal(self) -> Refusal {
+        match self {
+            Self::TakenOver | Self::Superseded => Refusal::new(
+                Reason::TakenOver,
+                "another connection has taken this client id",
+            ),
+            Self::Outdated => Refusal::new(
+                Reason::Unavailable,
+                "the session has changed while this node was cut off from its cluster; connect again",
+            ),
+            Self::Deleted => Refusal::new(Reason::Deleted, "the session was deleted"),
+        }
+    }
+}
+
+impl Mqtt {
+    /// Asks a connection on any node to close, and waits briefly until it has.
+    pub(crate) async fn evict(&self, id: ConnectionId, why: Eviction) {
+        let node = id.owner.node;
+        if node == self.node.id() {
+            return self.evict_own(id, why).await;
+        }
+        let request = rpc::Request::Evict {
+            boot: id.owner.boot,
+            number: id.number,
+            is_deleted: why == Eviction::Deleted,
+        };
+        let limit = EVICTION_TIMEOUT + 4 * self.node.round_trip(node);
+        if let Err(error) = self.remote.request(node, 0, request, limit).await {
+            tracing::debug!(%node, why = error.into_text(), "could not close an MQTT connection on another node");
+        }
+    }
+
+    pub(crate) async fn evict_own(&self, id: ConnectionId, why: Eviction) {
+        if let Some(handle) = self.connections.get(id) {
+            handle.evict(why);
+            let _ = timeout(EVICTION_TIMEOUT, handle.closed.wait()).await;
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Takes a request to the coordinator of its session.
+
+use std::time::Duration;
+
+use broker_api::error::{Outage, TopicError};
+use broker_coordinator::{Absence, LOCAL_PARTITION};
+use broker_partitions::node::until_catalog_change;
+use broker_remote::version::VERSION_OF_MQTT;
+use broker_remote::{RpcError, unexpected_response};
+use futures_util::future::BoxFuture;
+use model::PartitionIndex;
+use mqtt::coordinator::{COORDINATORS, Reply, Request};
+use seglog::Health;
+use tokio::time::{Instant, timeout};
+
+use crate::{Mqtt, SESSIONS, rpc};
+
+/// The time for which a client's request waits for a leader, of its session or of its topic.
+pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(4);
+const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that a coordinator has for a reply. Its write may be waiting for a replica that cannot be given up.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the partition of `__hark_mqtt` that stores a client's session.
+pub(crate) fn partition_of(client: &str) -> PartitionIndex {
+    wire::partition_for_key(client.as_bytes(), COORDINATORS)
+}
+
+impl Mqtt {
+    /// Creates a coordinator's log unless it exists, which ends the possibility of a rollback.
+    pub(crate) async fn prepare(&self, index: PartitionIndex) -> Result<(), Outage> {
+        let (node, remote) = (&*self.node, &self.remote);
+        let exists = || match index {
+            LOCAL_PARTITION => self.coordinators.has_local_log(),
+            _ => SESSIONS.exists_in(&node.catalog()),
+        };
+        if exists() {
+            return Ok(());
+        }
+        let create = Box::pin(async {
+            if index == LOCAL_PARTITION {
+                return SESSIONS
+                    .ensure_local_log(node, remote, VERSION_OF_MQTT)
+                    .await;
+            }
+            let _creating = self.creating.lock().await;
+            SESSIONS
+                .ensure(node, remote, &self.topics, VERSION_OF_MQTT)
+                .await
+        });
+        Ok(timeout(CREATE_TIMEOUT, create)
+            .await
+            .map_err(|_| Outage::NoMajority)??)
+    }
+
+    /// Repeats a request while its coordinator moves. Gives up at once on a node that is cut off from the majority.
+    pub(crate) fn call(
+        &self,
+        index: PartitionIndex,
+        request: Request,
+    ) -> BoxFuture<'_, Result<Reply, Outage>> {
+        Box::pin(async move {
+            let until = Instant::now() + FAILOVER_TIMEOUT;
+            loop {
+                let replied = self.call_once(index, request.clone()).await;
+                let is_cut_off = || index != LOCAL_PARTITION && !self.node.cluster.has_majority();
+                if replied.is_ok()
+                    || Instant::now() >= until
+                    || self.node.is_closed()
+                    || is_cut_off()
+                {
+                    return replied;
+                }
+                Box::pin(until_catalog_change(&*self.node.cluster, RETRY_INTERVAL)).await;
+            }
+        })
+    }
+
+    pub(crate) fn call_once(
+        &self,
+        index: PartitionIndex,
+        request: Request,
+    ) -> BoxFuture<'_, Result<Reply, Outage>> {
+        Box::pin(async move {
+            if index == LOCAL_PARTITION {
+                return self.serve(index, request).await;
+            }
+            let at = SESSIONS
+                .locate_partition(&self.node.catalog(), index)
+                .ok_or(Outage::NoLeader)?;
+            if at.node == self.node.id() {
+                return self.serve(index, request).await;
+            }
+            let request = rpc::Request::Coordinator {
+                coordinator: at.partition,
+                request: request.encode().into(),
+            };
+            let limit = self.remote.request_timeout(at.node) + REPLY_TIMEOUT;
+            let invalid = || unexpected_response(at.node).into_cause();
+            match self
+                .remote
+                .request(at.node, at.revision, request, limit)
+                .await
+            {
+                Ok(rpc::Response::Replied(reply)) => Reply::decode(&reply).map_err(|_| invalid()),
+                Ok(_) => Err(invalid()),
+                Err(error) => {
+                    if matches!(error, RpcError::Moved(_)) {
+                        self.remote.refresh().await;
+                    }
+                    Err(error.into_cause())
+                }
+            }
+        })
+    }
+
+    /// Handles a request on this node, which is the coordinator.
+    pub(crate) async fn serve(
+        &self,
+        index: PartitionIndex,
+        request: Request,
+    ) -> Result<Reply, Outage> {
+        if index != LOCAL_PARTITION {
+            self.node.registration.check().map_err(TopicError::from)?;
+        }
+        // A coordinator stops at a failed write, so a full disk causes a restart loop.
+        let not_running = || match self.node.store.health() {
+            Health::Full => TopicError::Full.into(),
+            _ => Outage::NoLeader,
+        };
+        let found = self
+            .coordinators
+            .wait_for(index, LOAD_TIMEOUT, &|| None)
+            .await;
+        let coordinator = found.map_err(|absence| match absence {
+            Absence::Stopping => Outage::Stopping,
+            Absence::Blocked(why) => why,
+            Absence::NotLeader | Absence::StillLoading => not_running(),
+        })?;
+        let replied = timeout(REPLY_TIMEOUT, coordinator.call(request)).await;
+        replied
+            .map_err(|_| Outage::FollowersSilent)?
+            .map_err(|_| not_running())
+    }
+}

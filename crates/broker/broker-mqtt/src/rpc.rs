@@ -1,0 +1,119 @@
+//! The messages for the coordinators of sessions, and for the nodes of their connections. Supported from version 20 on.
+
+use std::sync::Arc;
+
+use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::codec::Rpc;
+use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
+use bytes::Bytes;
+use model::NodeId;
+use mqtt::{ClientId, ConnectionId, Owner};
+
+use crate::registry::Eviction;
+use crate::{Mqtt, SESSIONS};
+
+#[derive(Debug)]
+pub enum Request {
+    /// Carries an encoded [`mqtt::coordinator::Request`].
+    Coordinator {
+        coordinator: PartitionEpoch,
+        request: Bytes,
+    },
+    /// Closes one of the receiver's connections, and returns once its session is stored. With `is_deleted` it first ends
+    /// the session, also if the connection has closed and only the local log has it.
+    Evict {
+        boot: u64,
+        number: u64,
+        is_deleted: bool,
+    },
+    /// Moves a session from the receiver's local log to the cluster, and closes its connection.
+    HandOver { client: ClientId },
+}
+
+#[derive(Debug)]
+pub enum Response {
+    /// Carries an encoded [`mqtt::coordinator::Reply`].
+    Replied(Bytes),
+    Evicted,
+}
+
+wire::coded! { Rpc:
+    enum Request {
+        200 => Coordinator { coordinator, request },
+        201 => Evict { boot, number, is_deleted },
+        202 => HandOver { client },
+    }
+    enum Response {
+        200 => Replied(reply),
+        201 => Evicted,
+    }
+}
+
+impl RpcRequest for Request {
+    type Response = Response;
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+
+    fn destination(&self) -> Destination {
+        match self {
+            Self::Coordinator { coordinator, .. } => {
+                Destination::Coordinator(SESSIONS.id, *coordinator)
+            }
+            Self::Evict { .. } | Self::HandOver { .. } => Destination::Node,
+        }
+    }
+}
+
+impl RpcHandler for Mqtt {
+    type Request = Request;
+
+    fn handle<'a>(
+        self: &'a Arc<Self>,
+        _: NodeId,
+        request: Request,
+        _: &'a mut ResponseMemory,
+    ) -> Reply<'a, Request> {
+        Box::pin(async move {
+            match request {
+                Request::Coordinator {
+                    coordinator,
+                    request,
+                } => {
+                    SESSIONS.check_leader(&self.node, coordinator)?;
+                    let request =
+                        mqtt::coordinator::Request::decode(&request).map_err(Rejection::refused)?;
+                    let reply = self
+                        .serve(coordinator.index, request)
+                        .await
+                        .map_err(Rejection::refused)?;
+                    Ok(Response::Replied(reply.encode().into()))
+                }
+                Request::Evict {
+                    boot,
+                    number,
+                    is_deleted,
+                } => {
+                    let owner = Owner {
+                        node: self.node.id(),
+                        boot,
+                    };
+                    let why = if is_deleted {
+                        let id = ConnectionId { owner, number };
+                        self.delete_own(id).await.map_err(Rejection::refused)?;
+                        Eviction::Deleted
+                    } else {
+                        Eviction::TakenOver
+                    };
+                    self.evict_own(ConnectionId { owner, number }, why).await;
+                    Ok(Response::Evicted)
+                }
+                Request::HandOver { client } => {
+                    self.hand_over(client).await;
+                    Ok(Response::Evicted)
+                }
+            }
+        })
+    }
+}

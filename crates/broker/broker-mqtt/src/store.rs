@@ -1,0 +1,286 @@
+//! Stores a round of messages in their topics, and waits through a failover.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use broker_access::Permit;
+use broker_api::error::{PublishError, TopicError};
+use broker_api::{Acks, ID_HEADER, Publish, Published};
+use broker_partitions::node::until_catalog_change;
+use broker_partitions::topic::Topic;
+use broker_publish::sources::PublishSource;
+use bytes::Bytes;
+use model::{Header, Record, TopicName};
+use mqtt::session::Publication;
+use mqtt::{Qos, Reason, Refusal, RetainedIndex};
+use tokio::time::Instant;
+
+use crate::rights::Rights;
+use crate::route::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
+use crate::{Mqtt, memory_exhausted, refusal, unavailable};
+
+/// The size of a batch header, and of the fields of its one record.
+const BATCH_OVERHEAD_BYTES: usize = 96;
+
+pub(crate) type Outcome = Result<(), Refusal>;
+
+/// The client that publishes.
+#[derive(Debug, Clone)]
+pub(crate) struct Publisher {
+    pub(crate) client: Bytes,
+    pub(crate) rights: Rights,
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) stops_at_refusal: bool,
+}
+
+/// A message that is not stored yet, with its place in the round.
+#[derive(Debug, Clone)]
+struct Pending<'a> {
+    index: usize,
+    publication: &'a Publication,
+    record: Record,
+}
+
+impl Mqtt {
+    /// Returns an outcome for each message. Fails if one may have been stored, or may be stored later.
+    pub(crate) async fn store(
+        &self,
+        publisher: &Publisher,
+        round: &[Publication],
+    ) -> Result<Vec<Outcome>, Refusal> {
+        let (routes, time) = (self.routes(), self.node.time());
+        let (mut outcomes, mut stopped) = (vec![Ok(()); round.len()], None);
+        let mut by_topic = BTreeMap::<&TopicName, Vec<Pending<'_>>>::new();
+        for ((index, publication), outcome) in round.iter().enumerate().zip(&mut outcomes) {
+            let topic = routes.topic_of(&publication.message.name);
+            *outcome = match &stopped {
+                Some(refusal) => Err(Refusal::clone(refusal)),
+                None => publisher
+                    .rights
+                    .check_write(topic, &publication.message.name),
+            };
+            stopped = outcome.clone().err().filter(|_| publisher.stops_at_refusal);
+            if outcome.is_ok() {
+                let record = publication
+                    .message
+                    .to_record(publisher.client.clone(), time);
+                by_topic.entry(topic).or_default().push(Pending {
+                    index,
+                    publication,
+                    record,
+                });
+            }
+        }
+        for (name, messages) in by_topic {
+            let indexes = Vec::from_iter(messages.iter().map(|it| it.index));
+            match self.store_in(name, messages, &mut outcomes).await {
+                Ok(count) => self.count_stored(publisher, name, count),
+                Err(refusal) if refusal.reason == Reason::Unavailable => return Err(refusal),
+                Err(refusal) => indexes
+                    .into_iter()
+                    .for_each(|it| refuse(&mut outcomes, it, refusal.clone())),
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Returns the number of messages that were stored.
+    async fn store_in(
+        &self,
+        name: &TopicName,
+        mut messages: Vec<Pending<'_>>,
+        outcomes: &mut [Outcome],
+    ) -> Result<usize, Refusal> {
+        let topic = self.topic_to_use(name).await?;
+        if messages
+            .iter()
+            .any(|it| it.publication.search_from.is_some())
+        {
+            Box::pin(self.drop_stored(name, &mut messages)).await?;
+        }
+        if messages.iter().any(|it| it.publication.message.retain) {
+            Box::pin(self.retain(&topic, &messages, outcomes)).await?;
+            messages.retain(|it| is_ok(outcomes, it.index));
+        }
+        for message in &mut messages {
+            let value = message.publication.id.map(|it| it.header_value());
+            message.record.headers.extend(value.map(|it| Header {
+                name: ID_HEADER.into(),
+                value: Some(it),
+            }));
+        }
+        self.append(name, messages, outcomes).await
+    }
+
+    /// Removes the messages that an earlier connection has stored.
+    async fn drop_stored(
+        &self,
+        topic: &TopicName,
+        messages: &mut Vec<Pending<'_>>,
+    ) -> Result<(), Refusal> {
+        let mut searches = Vec::<(&Arc<_>, Vec<_>)>::new();
+        for publication in messages.iter().map(|it| it.publication) {
+            let Some((from, id)) = publication.search_from.as_ref().zip(publication.id) else {
+                continue;
+            };
+            match searches.last_mut().filter(|it| it.0 == from) {
+                Some((_, ids)) => ids.push(id),
+                None => searches.push((from, vec![id])),
+            }
+        }
+        for (from, ids) in searches {
+            let found = match self.find_ids(topic, from, &ids).await {
+                Err(refusal) if refusal.reason == Reason::Unavailable => return Err(refusal),
+                // The cursor's topic is gone.
+                found => found.unwrap_or_default(),
+            };
+            messages.retain(|it| it.publication.id.is_none_or(|id| !found.contains(&id)));
+        }
+        Ok(())
+    }
+
+    /// Writes the messages that have the retain flag to the companion.
+    async fn retain(
+        &self,
+        topic: &Topic,
+        messages: &[Pending<'_>],
+        outcomes: &mut [Outcome],
+    ) -> Result<(), Refusal> {
+        let companion = self.companion(&topic.name);
+        let companion = companion.ok_or_else(|| {
+            unavailable(format_args!(
+                "topic '{}.retained' cannot be created now",
+                topic.name
+            ))
+        })?;
+        let state = self.retained_index(&companion).await?;
+        let (mut room, mut accepted) = (state.memory.room(), Vec::new());
+        for pending in messages.iter().filter(|it| it.publication.message.retain) {
+            let (message, mut pending) = (&pending.publication.message, pending.clone());
+            let is_new = !message.payload.is_empty() && !state.index.contains(&message.name);
+            let cost = if is_new {
+                RetainedIndex::cost_of(&message.name)
+            } else {
+                0
+            };
+            // A message that its topic will refuse must not be retained.
+            let (size, max) = (
+                pending.record.size() + BATCH_OVERHEAD_BYTES,
+                topic.max_message_bytes(),
+            );
+            if size > max {
+                refuse(
+                    outcomes,
+                    pending.index,
+                    Refusal::new(Reason::TooLarge, PublishError::TooLarge { size, max }),
+                );
+            } else if cost > room {
+                refuse(outcomes, pending.index, memory_exhausted());
+            } else {
+                room -= cost;
+                pending.record.value.take_if(|it| it.is_empty());
+                accepted.push(pending);
+            }
+        }
+        drop(state);
+        self.append(&companion.name, accepted, outcomes)
+            .await
+            .map(drop)
+    }
+
+    /// Appends records in their order, and returns the number of those that were not refused.
+    async fn append(
+        &self,
+        topic: &TopicName,
+        messages: Vec<Pending<'_>>,
+        outcomes: &mut [Outcome],
+    ) -> Result<usize, Refusal> {
+        let (until, mut stored) = (Instant::now() + FAILOVER_TIMEOUT, 0);
+        let mut parts = vec![messages];
+        while let Some(mut part) = parts.pop() {
+            if part.is_empty() {
+                continue;
+            }
+            let publish = Publish::new(topic, part.iter().map(|it| it.record.clone()).collect());
+            let error = match self
+                .publish
+                .publish_each(publish, Acks::Usual, Permit::Node)
+                .await
+            {
+                Ok(Published { receipts, refusal }) => {
+                    stored += receipts.iter().flatten().count();
+                    let Some(error) = refusal else { continue };
+                    let mut receipts = receipts.into_iter();
+                    part.retain(|_| receipts.next().flatten().is_none());
+                    error
+                }
+                Err(error) => error,
+            };
+            // An earlier attempt has stored these, with another time of expiry.
+            if error == PublishError::IdReused {
+                continue;
+            }
+            let refused = refusal(error.code(), &error);
+            if refused.reason == Reason::Unavailable {
+                if Instant::now() >= until
+                    || self.node.is_closed()
+                    || !prepare_retry(&error, &mut part)
+                {
+                    return Err(refused);
+                }
+                Box::pin(until_catalog_change(&*self.node.cluster, RETRY_INTERVAL)).await;
+                parts.push(part);
+            } else if let [only] = part.as_slice() {
+                refuse(outcomes, only.index, refused);
+            } else {
+                // Bisect, so that only the offending message fails.
+                let second = part.split_off(part.len() / 2);
+                parts.extend([second, part]);
+            }
+        }
+        Ok(stored)
+    }
+
+    fn count_stored(&self, publisher: &Publisher, topic: &TopicName, count: usize) {
+        self.counts.received.fetch_add(count as u64, Relaxed);
+        if let Some(address) = publisher.address.filter(|_| count > 0) {
+            let source = PublishSource {
+                client: address.ip().to_canonical(),
+                agent: Some("MQTT"),
+                producer: None,
+            };
+            self.publish.note_publisher(topic, &source, count as u64);
+        }
+    }
+}
+
+/// Keeps the messages that may be appended again after a temporary failure. Returns false if one can neither be repeated nor
+/// given up.
+fn prepare_retry(error: &PublishError, messages: &mut Vec<Pending<'_>>) -> bool {
+    match error {
+        PublishError::OutcomeUnknown(_) => {
+            messages.retain(|it| {
+                it.publication.message.qos > Qos::AtMostOnce || it.publication.id.is_some()
+            });
+            messages.iter().all(|it| {
+                it.publication.message.qos == Qos::AtLeastOnce || it.publication.id.is_some()
+            })
+        }
+        PublishError::LeaderUnavailable(_)
+        | PublishError::Superseded
+        | PublishError::Topic(TopicError::Unavailable(_) | TopicError::NotRegistered(_)) => true,
+        _ => false,
+    }
+}
+
+fn refuse(outcomes: &mut [Outcome], index: usize, refusal: Refusal) {
+    if let Some(outcome) = outcomes.get_mut(index) {
+        *outcome = Err(refusal);
+    }
+}
+
+fn is_ok(outcomes: &[Outcome], index: usize) -> bool {
+    outcomes.get(index).is_some_and(Result::is_ok)
+}

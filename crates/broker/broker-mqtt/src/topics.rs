@@ -1,0 +1,225 @@
+//! The topics behind MQTT names: creates the default one and the companions for retained messages, and follows claims.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_access::Permit;
+use broker_api::error::TopicError;
+use broker_api::{NewTopic, TopicKind, TopicSettings, UNLIMITED};
+use broker_partitions::node::until_catalog_change;
+use broker_partitions::topic::Topic;
+use catalog::Catalog;
+use model::{Mode, PartitionIndex, TopicName};
+use mqtt::{DEFAULT_TOPIC, Refusal, Routes, companion_of};
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use crate::route::RETRY_INTERVAL;
+use crate::{Mqtt, refusal};
+
+/// The retention of the default topic on a node without a default of its own.
+const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+/// Small, because compaction leaves the newest segment alone.
+const COMPANION_SEGMENT_BYTES: u64 = 8 << 20;
+const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for which a subscription waits until other nodes know that this one stores a gossip topic.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
+const ALIGN_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The routes, with the catalog that they are from.
+#[derive(Debug)]
+pub(crate) struct RouteCache(Mutex<(Arc<Catalog>, Arc<Routes>)>);
+
+impl RouteCache {
+    pub(crate) fn new(catalog: &Arc<Catalog>) -> Self {
+        #[expect(clippy::expect_used, reason = "the name is a valid constant")]
+        let default = DEFAULT_TOPIC.parse().expect("a topic name");
+        let claims = catalog.mqtt_claims();
+        Self(Mutex::new((
+            Arc::clone(catalog),
+            Arc::new(Routes { default, claims }),
+        )))
+    }
+}
+
+impl Mqtt {
+    pub(crate) fn routes(&self) -> Arc<Routes> {
+        let (catalog, mut cached) = (self.node.catalog(), self.routes.0.lock());
+        if !cached.0.shares_mqtt_claims_with(&catalog) {
+            let (default, claims) = (cached.1.default.clone(), catalog.mqtt_claims());
+            *cached = (catalog, Arc::new(Routes { default, claims }));
+        }
+        Arc::clone(&cached.1)
+    }
+
+    /// Returns true if this node must be able to serve its clients without the cluster.
+    pub(crate) fn works_alone(&self) -> bool {
+        let topic = self.topics.by_name(&self.routes().default);
+        topic.map_or(self.node.options.default_mode, |it| it.mode()) == Mode::Gossip
+    }
+
+    /// Returns the size of the largest message that any topic takes.
+    pub(crate) fn message_bytes_max(&self) -> usize {
+        let routes = self.routes();
+        let limit = |name| Some(self.topics.by_name(name)?.max_message_bytes());
+        let of_new_topic = self.node.options.topic_defaults.max_message_bytes;
+        let default = limit(&routes.default)
+            .or(of_new_topic)
+            .unwrap_or(model::limits::BATCH_BYTES_DEFAULT);
+        routes
+            .claims
+            .iter()
+            .filter_map(|(name, _)| limit(name))
+            .fold(default, usize::max)
+    }
+
+    /// Returns a topic that a client may use. Creates the default topic, and the companion if the cluster can.
+    pub(crate) async fn topic_to_use(&self, name: &TopicName) -> Result<Arc<Topic>, Refusal> {
+        let topic = self.topics.by_name(name);
+        if let Some(topic) =
+            topic.filter(|it| self.companion(&it.name).is_some() || !self.node.can_propose())
+        {
+            return Ok(topic);
+        }
+        let create = Box::pin(async {
+            let _creating = self.creating.lock().await;
+            let topic = self.find_or_create(name).await?;
+            if self.node.can_propose()
+                && let Err(error) = self.align_companion(&topic).await
+            {
+                tracing::warn!(topic = %name, %error, "could not create the topic for retained MQTT messages");
+            }
+            Ok(topic)
+        });
+        let created = timeout(CREATE_TIMEOUT, create).await;
+        let created =
+            created.unwrap_or_else(|_| self.topics.topic(name).map_err(|_| no_majority()));
+        created.map_err(|error| refusal(error.code(), error))
+    }
+
+    pub(crate) fn companion(&self, topic: &TopicName) -> Option<Arc<Topic>> {
+        self.topics.by_name(&companion_of(topic)?)
+    }
+
+    /// Subscribes this node to a gossip topic and its companion for good, so that it has their messages when it is cut off.
+    pub(crate) async fn keep_stored(&self, topic: &Topic) {
+        let gossip = &self.read.gossip;
+        if topic.mode() == Mode::Gossip {
+            let companion = self.companion(&topic.name).map(|it| it.name.clone());
+            let names = [topic.name.clone()].into_iter().chain(companion);
+            let names = Vec::from_iter(names.filter(|it| !gossip.has_subscription(it)));
+            if !names.is_empty() {
+                let subscribe = Box::pin(gossip.change_subscriptions(self.node.id(), &names, true));
+                if let Ok(Err(error)) = timeout(ANNOUNCE_TIMEOUT, subscribe).await {
+                    tracing::warn!(topic = %topic.name, %error, "could not subscribe this node for its MQTT clients");
+                }
+            }
+        }
+    }
+
+    /// Has all connections check their rights and routes after a change.
+    pub(crate) async fn follow_catalog(&self) {
+        let (mut seen, mut applied) = (self.node.catalog(), self.topics.applied.watcher());
+        loop {
+            applied.changed().await;
+            let catalog = self.node.catalog();
+            if !seen.shares_access_with(&catalog) || !seen.shares_mqtt_claims_with(&catalog) {
+                self.connections.mark_outdated();
+                // A script that adds many users must not keep all connections busy.
+                sleep(RETRY_INTERVAL).await;
+            }
+            seen = catalog;
+        }
+    }
+
+    /// Gives each companion the mode of its topic. One node of the cluster does it.
+    pub(crate) async fn align_companions(&self) {
+        loop {
+            until_catalog_change(&*self.node.cluster, ALIGN_INTERVAL).await;
+            sleep(RETRY_INTERVAL).await;
+            if self.coordinators.get(PartitionIndex(0)).is_none() {
+                continue;
+            }
+            let routes = self.routes();
+            let names = routes
+                .claims
+                .iter()
+                .map(|(name, _)| name)
+                .chain([&routes.default]);
+            for topic in Vec::from_iter(names.filter_map(|it| self.topics.by_name(it))) {
+                let _creating = self.creating.lock().await;
+                if let Err(error) = self.align_companion(&topic).await {
+                    tracing::debug!(topic = %topic.name, %error, "could not adapt the topic for retained MQTT messages");
+                }
+            }
+        }
+    }
+
+    async fn find_or_create(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
+        let options = &self.node.options;
+        if self.topics.by_name(name).is_none()
+            && name.as_str() == DEFAULT_TOPIC
+            && self.topics.would_create(name)
+        {
+            if options.default_mode == Mode::Gossip && !self.node.can_propose() {
+                return self.topics.topic_to_publish(name, Permit::Node).await;
+            }
+            let mut new = new_topic(name.clone(), options.default_mode);
+            new.settings.retention = options
+                .topic_defaults
+                .retention
+                .is_none()
+                .then_some(RETENTION);
+            unless_exists(self.topics.create_topic(new, Permit::Node).await)?;
+        }
+        self.topics.find_topic(name).await
+    }
+
+    async fn align_companion(&self, topic: &Topic) -> Result<(), TopicError> {
+        let Some(name) = companion_of(&topic.name) else {
+            return Ok(());
+        };
+        let Some(companion) = self.topics.by_name(&name) else {
+            let new = NewTopic {
+                kind: TopicKind::Compacted,
+                replication_factor: topic.copies().copies,
+                settings: TopicSettings {
+                    retention: Some(Duration::from_millis(UNLIMITED)),
+                    retention_bytes: Some(UNLIMITED),
+                    segment_bytes: Some(COMPANION_SEGMENT_BYTES),
+                    max_message_bytes: Some(model::limits::BATCH_BYTES_MAX),
+                },
+                ..new_topic(name.clone(), topic.mode())
+            };
+            unless_exists(self.topics.create_compacted(new, Permit::Node).await)?;
+            return self.topics.find_topic(&name).await.map(drop);
+        };
+        if companion.mode() != topic.mode() {
+            let partitions = (topic.mode() == Mode::Leader).then_some(1);
+            self.topics
+                .switch_mode(&name, topic.mode(), partitions, Permit::Node)
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+/// Has one partition, because applications rely on the order across names.
+fn new_topic(name: TopicName, mode: Mode) -> NewTopic {
+    NewTopic {
+        mode,
+        partitions: (mode == Mode::Leader).then_some(1),
+        ..NewTopic::named(name)
+    }
+}
+
+fn unless_exists<T>(created: Result<T, TopicError>) -> Result<(), TopicError> {
+    match created {
+        Ok(_) | Err(TopicError::Exists(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+const fn no_majority() -> TopicError {
+    TopicError::Unavailable(broker_api::error::Outage::NoMajority)
+}

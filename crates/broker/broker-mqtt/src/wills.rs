@@ -1,0 +1,108 @@
+//! Publishes wills for the coordinator.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::{ID_WINDOW, ReadMode, Start};
+use broker_coordinator::LOCAL_PARTITION;
+use bytes::Bytes;
+use mqtt::coordinator::{DueWill, Reply, Request};
+use mqtt::session::Publication;
+use mqtt::{ClientId, Refusal, SessionHeader};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+use wire::Cursor;
+
+use crate::Mqtt;
+use crate::coordinator::Coordinator;
+use crate::route::RETRY_INTERVAL;
+use crate::store::Publisher;
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The time for which a restarted node waits for its cluster, to learn which of its clients have moved meanwhile.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Mqtt {
+    /// Returns once the will is stored, cancelled, or refused for good. Each attempt takes one of `attempts`.
+    pub(crate) async fn publish_will(
+        &self,
+        coordinator: &Coordinator,
+        due: &DueWill,
+        attempts: &Semaphore,
+    ) {
+        let rejoined_by = Instant::now() + REJOIN_TIMEOUT;
+        let is_local = coordinator.index() == LOCAL_PARTITION;
+        while is_local
+            && due.connection.owner != self.owner()
+            && !self.node.cluster.has_majority()
+            && Instant::now() < rejoined_by
+        {
+            sleep(RETRY_INTERVAL).await;
+        }
+        loop {
+            let attempt = attempts.acquire().await;
+            let header = coordinator.header_of(&due.client);
+            let Some(header) =
+                header.filter(|it| it.connection == due.connection && it.will.is_some())
+            else {
+                return;
+            };
+            if is_local && Box::pin(self.has_moved(&due.client, &header)).await {
+                return;
+            }
+            let Err(why) = Box::pin(self.store_will(due, &header)).await else {
+                return;
+            };
+            tracing::debug!(client = %due.client, %why, "could not publish an MQTT will; retrying");
+            drop(attempt);
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Returns true if the cluster knows a later connection than that of the local log.
+    async fn has_moved(&self, client: &ClientId, local: &SessionHeader) -> bool {
+        match self
+            .ask_cluster(client, Request::Export(client.clone()))
+            .await
+        {
+            Some(Reply::Session(copy)) => copy.header.connected_at > local.connected_at,
+            _ => false,
+        }
+    }
+
+    /// The will's id keeps a new coordinator from storing it again.
+    async fn store_will(&self, due: &DueWill, header: &SessionHeader) -> Result<(), Refusal> {
+        let Some(rights) = self.rights_by_name(due.user.as_deref()) else {
+            return Ok(());
+        };
+        let publisher = Publisher {
+            client: Bytes::copy_from_slice(due.client.as_bytes()),
+            rights,
+            address: None,
+            stops_at_refusal: false,
+        };
+        let will = Publication {
+            message: due.will.message.clone(),
+            id: Some(due.connection.will_id()),
+            search_from: self.search_start(due, header).await,
+        };
+        if let Some(Err(why)) = self.store(&publisher, &[will]).await?.pop() {
+            tracing::warn!(client = %due.client, %why, "an MQTT will was refused");
+        }
+        Ok(())
+    }
+
+    /// Returns the position from which an earlier coordinator may have stored a will, if the topic may have forgotten its id.
+    async fn search_start(&self, due: &DueWill, header: &SessionHeader) -> Option<Arc<Cursor>> {
+        let due_at = header
+            .will_due_at()
+            .filter(|it| it.after(ID_WINDOW / 2) < self.node.time())?;
+        let (routes, start) = (self.routes(), Start::Time(due_at.before(ID_WINDOW / 2)));
+        let found = self.read.resolve(
+            routes.topic_of(&due.will.message.name),
+            start,
+            ReadMode::Passive,
+        );
+        found.await.ok().map(Arc::new)
+    }
+}

@@ -1,0 +1,94 @@
+//! The upgrade to MQTT over WebSocket (MQTT 5, section 6). It needs no HTTP login, because the client logs in with CONNECT.
+
+use std::sync::Arc;
+
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, header};
+use axum::response::Response;
+use listener_http::Connection;
+use listener_http::client_headers::forwarded_for;
+use listener_http::websocket::{BinaryService, BinaryStream};
+use model::ErrorCode;
+use system::panics::contain;
+
+use super::handshake::Handshake;
+use crate::error::HttpError;
+
+pub(crate) const PATH: &str = "/mqtt";
+const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
+
+/// Returns true for a request at [`PATH`], and for one at `/`, the default of many clients, that asks for MQTT.
+pub(crate) fn is_requested(request: &Parts) -> bool {
+    let is_mqtt = match request.uri.path() {
+        PATH => true,
+        "/" => subprotocol(&request.headers).is_some(),
+        _ => false,
+    };
+    is_mqtt && request.method == Method::GET
+}
+
+/// Accepts the upgrade, and hands the connection to `service` once the response is sent.
+pub(crate) fn upgrade(
+    request: &mut Parts,
+    from: &Arc<Connection>,
+    service: &Arc<dyn BinaryService>,
+) -> Result<Response, HttpError> {
+    let (accept, upgraded) = Handshake::of(request)?.into_parts();
+    let subprotocol = subprotocol(&request.headers).ok_or_else(|| {
+        let why = "this path is for MQTT over WebSocket: the request lacks 'sec-websocket-protocol: mqtt'";
+        HttpError::new(ErrorCode::WebsocketRequired, why)
+    })?;
+    let forwarded = forwarded_for(&request.headers).map(Vec::from).collect();
+    let (service, connection) = (Arc::clone(service), Arc::clone(from));
+    tokio::spawn(contain(async move {
+        let Some(stream) = BinaryStream::after(upgraded).await else {
+            return;
+        };
+        service.serve(stream, connection, forwarded).await;
+    }));
+    let mut response = Handshake::answer(accept);
+    let echoed = HeaderValue::from_static(subprotocol);
+    response
+        .headers_mut()
+        .insert(header::SEC_WEBSOCKET_PROTOCOL, echoed);
+    Ok(response)
+}
+
+/// Returns the first name of MQTT among the subprotocols that the client offers.
+fn subprotocol(headers: &HeaderMap) -> Option<&'static str> {
+    let values = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter();
+    let mut offered = values
+        .filter_map(|it| it.to_str().ok())
+        .flat_map(|it| it.split(','));
+    offered.find_map(|name| SUBPROTOCOLS.into_iter().find(|it| *it == name.trim()))
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::Request;
+
+    use super::*;
+
+    #[test]
+    fn the_path_and_the_subprotocol_select_mqtt() {
+        let rows = [
+            ("/mqtt", "mqtt", true, Some("mqtt")),
+            (
+                "/mqtt?client=a",
+                "chat, mqttv3.1,mqtt",
+                true,
+                Some("mqttv3.1"),
+            ),
+            ("/mqtt", "chat", true, None),
+            ("/", "mqtt", true, Some("mqtt")),
+            ("/", "mqtt5", false, None),
+            ("/topics/a/ws", "mqtt", false, Some("mqtt")),
+        ];
+        for (path, offered, is_mqtt, chosen) in rows {
+            let request = Request::get(path).header(header::SEC_WEBSOCKET_PROTOCOL, offered);
+            let (request, ()) = request.body(()).unwrap().into_parts();
+            let found = (is_requested(&request), subprotocol(&request.headers));
+            assert_eq!(found, (is_mqtt, chosen), "{path} {offered}");
+        }
+    }
+}

@@ -1,0 +1,323 @@
+//! One connection after its CONNACK: a single task moves packets between the socket and the session.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use broker::MqttConnection;
+use bytes::BytesMut;
+use door::Door;
+use listener::{Connection, LimitError};
+use mqtt::coordinator::Farewell;
+use mqtt::limits::RECEIVE_MAX;
+use mqtt::session::{Inbound, Outbound};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::decode::{Decoder, Packet};
+use crate::encode::Wishes;
+use crate::fault::{BUSY, Fault, KEEP_ALIVE_TIMEOUT, SHUTTING_DOWN, TAKEN_OVER};
+use crate::handshake;
+use crate::input::{Input, ReadError};
+use crate::output::Output;
+
+/// The number of buffers that a connection writes before it lets other tasks run.
+const WRITES_PER_TURN: usize = 16;
+/// The reads with which a connection that must end looks for a DISCONNECT that has already arrived.
+const LAST_READS_MAX: usize = 8;
+/// The time that a client has to read the last packets.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
+
+/// The result of the handshake.
+#[derive(Debug)]
+pub(crate) struct Established {
+    pub(crate) session: MqttConnection,
+    pub(crate) input: Input,
+    pub(crate) decoder: Decoder,
+    pub(crate) wishes: Wishes,
+    pub(crate) keep_alive: Duration,
+    pub(crate) connack: BytesMut,
+}
+
+/// The direction from the client.
+struct Receiving<'a> {
+    door: &'a Door,
+    stream: ReadHalf<&'a mut dyn Transport>,
+    input: Input,
+    decoder: Decoder,
+}
+
+/// The session, and the direction towards the client.
+struct Sending<'a> {
+    session: MqttConnection,
+    stream: WriteHalf<&'a mut dyn Transport>,
+    output: Output,
+    wishes: Wishes,
+    unanswered_pings: usize,
+    /// False once a write has failed, or a refusal has gone unanswered.
+    may_send: bool,
+}
+
+#[derive(Debug)]
+enum End {
+    Disconnect(Farewell),
+    Lost,
+    Fault(Fault),
+}
+
+pub(crate) async fn serve<'a>(
+    door: &'a Door,
+    stream: &'a mut dyn Transport,
+    connection: &Connection,
+    forwarded_for: &[Vec<u8>],
+) {
+    connection.activity.set_protocol("mqtt");
+    // Boxed, so that an idle connection does not keep the memory of its beginning and its end.
+    let (mut receiving, mut sending, keep_alive) = {
+        let Some(it) = Box::pin(handshake::accept(
+            door,
+            &mut *stream,
+            connection,
+            forwarded_for,
+        ))
+        .await
+        else {
+            return;
+        };
+        let (reader, writer) = tokio::io::split(stream);
+        let mut output = Output::default();
+        output.buffer = it.connack;
+        let receiving = Receiving {
+            door,
+            stream: reader,
+            input: it.input,
+            decoder: it.decoder,
+        };
+        let sending = Sending {
+            session: it.session,
+            stream: writer,
+            output,
+            wishes: it.wishes,
+            unanswered_pings: 0,
+            may_send: true,
+        };
+        (receiving, sending, it.keep_alive)
+    };
+    let mut end = run(&mut receiving, &mut sending, keep_alive).await;
+    if matches!(
+        end,
+        End::Lost
+            | End::Fault(Fault {
+                code: TAKEN_OVER | SHUTTING_DOWN,
+                ..
+            })
+    ) {
+        end = Box::pin(receiving.last_packets(&mut sending))
+            .await
+            .unwrap_or(end);
+    }
+    if let End::Fault(why) = &end
+        && why.code != SHUTTING_DOWN
+    {
+        tracing::info!(client = %connection.client, id = %sending.session.client_id(), %why, "closed an MQTT connection");
+    }
+    Box::pin(sending.close(end)).await;
+}
+
+async fn run(
+    receiving: &mut Receiving<'_>,
+    sending: &mut Sending<'_>,
+    keep_alive: Duration,
+) -> End {
+    let door = receiving.door;
+    let (mut heard, mut memory_checked) = (Instant::now(), Instant::now());
+    let mut closing = pin!(door.listener().closing());
+    loop {
+        let may_read = match receiving.pass_packets(sending) {
+            Ok(may_read) => may_read,
+            Err(end) => return end,
+        };
+        let blocked_since = sending.output.blocked_since();
+        let stalled = blocked_since.map(|it| it.max(memory_checked) + door.limits().slow_timeout);
+        // The client is not to blame for the time in which the node does not read.
+        let silent = (may_read && !keep_alive.is_zero()).then(|| heard + keep_alive * 3 / 2);
+        let timer = silent.into_iter().chain(stalled).min();
+        let queued = sending.backlog();
+        let pump = poll_fn(|cx| match sending.pump(cx) {
+            Err(end) => Poll::Ready(Some(end)),
+            Ok(()) if sending.output.blocked_since() != blocked_since => Poll::Ready(None),
+            // Lets the input release its memory, or continue to read.
+            Ok(()) if sending.backlog() != queued && (!may_read || sending.backlog().0 == 0) => {
+                Poll::Ready(None)
+            }
+            Ok(()) => Poll::Pending,
+        });
+        tokio::select! {
+                   biased;
+                   end = pump => if let Some(end) = end { return end },
+                   () = &mut closing => return End::Fault(Fault::new(SHUTTING_DOWN, LimitError::Closing)),
+                   read = receiving.input.fill(door, &mut receiving.stream), if may_read => match read {
+                       Ok(()) => heard = Instant::now(),
+                       Err(ReadError::Gone) => return End::Lost,
+                       Err(ReadError::Fault(fault)) => return End::Fault(fault),
+                   },
+                   () = sleep_until(timer.unwrap_or(heard)), if timer.is_some() => {
+                       if timer == silent {
+                           return End::Fault(Fault::new(KEEP_ALIVE_TIMEOUT, "the client has sent nothing within its keep-alive time"));
+                       }
+                       let holds_messages = sending.output.has_large_payload() || sending.backlog().1 > 0;
+        if holds_messages && sending.session.is_memory_short() {
+                           return End::Fault(Fault::new(BUSY, door.budget().cut_off()));
+                       }
+                       memory_checked = Instant::now();
+                   }
+               }
+        if !may_read {
+            heard = Instant::now();
+        }
+    }
+}
+
+impl Receiving<'_> {
+    /// Passes the buffered packets on. Returns true if the session has room for more.
+    fn pass_packets(&mut self, sending: &mut Sending<'_>) -> Result<bool, End> {
+        loop {
+            let (queued, unsent) = sending.backlog();
+            if !self.input.has_room(self.door, queued) || unsent > 2 * usize::from(RECEIVE_MAX) {
+                return Ok(false);
+            }
+            let Some(frame) = self.input.next_frame().map_err(End::Fault)? else {
+                return Ok(true);
+            };
+            match self
+                .decoder
+                .decode(frame, &mut self.input.buffer)
+                .map_err(End::Fault)?
+            {
+                Packet::Session(packet) => sending.session.receive(packet),
+                Packet::Ping => sending.unanswered_pings += 1,
+                Packet::Disconnect(farewell) => return Err(End::Disconnect(farewell)),
+            }
+        }
+    }
+
+    /// Handles the packets that have already arrived. A client that disconnects and connects again at once must not lose its last
+    /// publishes, or have its will published.
+    async fn last_packets(&mut self, sending: &mut Sending<'_>) -> Option<End> {
+        for _ in 0..LAST_READS_MAX {
+            timeout(Duration::ZERO, self.input.fill(self.door, &mut self.stream))
+                .await
+                .ok()?
+                .ok()?;
+            match self.pass_packets(sending) {
+                Ok(true) => {}
+                Ok(false) => break,
+                Err(end) => return Some(end),
+            }
+        }
+        None
+    }
+}
+
+impl Sending<'_> {
+    /// Returns the memory of the client's unhandled packets, and the number of unsent ones.
+    fn backlog(&self) -> (usize, usize) {
+        let session = self.session.session();
+        (session.queued_bytes(), session.unsent_packets())
+    }
+
+    /// Drives the session and writes its packets, until either must wait.
+    fn pump(&mut self, cx: &mut Context<'_>) -> Result<(), End> {
+        for _ in 0..WRITES_PER_TURN {
+            self.session.drive(cx).map_err(|it| End::Fault(it.into()))?;
+            if !self.may_send {
+                return Ok(());
+            }
+            let had_room = self.output.has_room();
+            let has_added = self
+                .fill_output()
+                .inspect_err(|_| self.may_send = false)
+                .map_err(End::Fault)?;
+            match self.output.poll_write(cx, &mut self.stream) {
+                Poll::Ready(Err(_)) => {
+                    (self.may_send, self.output) = (false, Output::default());
+                    return Err(End::Lost);
+                }
+                _ if has_added || !had_room && self.output.has_room() => {}
+                _ => return Ok(()),
+            }
+        }
+        cx.waker().wake_by_ref();
+        Ok(())
+    }
+
+    /// Returns true if a packet was taken from the session.
+    fn fill_output(&mut self) -> Result<bool, Fault> {
+        let (mut has_added, mut time) = (false, None);
+        while self.output.has_room() {
+            if self.unanswered_pings > 0 {
+                self.unanswered_pings -= 1;
+                Wishes::pong(&mut self.output.buffer);
+            } else if let Some(packet) = self.session.next_packet() {
+                let Outbound::Publish(outgoing) = packet else {
+                    self.wishes.answer(&mut self.output.buffer, packet)?;
+                    has_added = true;
+                    continue;
+                };
+                let time = *time.get_or_insert_with(|| self.session.time());
+                if self
+                    .wishes
+                    .publish_head(&mut self.output.buffer, &outgoing, time)
+                {
+                    self.output.add_payload(outgoing.delivery.entry);
+                } else if let Some(id) = outgoing.id {
+                    self.session.receive(Inbound::TooLarge(id));
+                }
+            } else {
+                break;
+            }
+            has_added = true;
+        }
+        Ok(has_added)
+    }
+
+    /// Answers the packets received so far, then stores the session while the client reads the rest.
+    async fn close(mut self, end: End) {
+        self.session.begin_closing();
+        poll_fn(|cx| {
+            while self.pump(cx).is_err() {}
+            if self.session.is_settled() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+        let Self {
+            session,
+            mut stream,
+            mut output,
+            wishes,
+            ..
+        } = self;
+        let last_words = async {
+            output.write(&mut stream).await?;
+            if let End::Fault(fault) = &end {
+                wishes.disconnect(&mut output.buffer, fault);
+                output.write(&mut stream).await?;
+            }
+            stream.shutdown().await
+        };
+        let farewell = if let End::Disconnect(farewell) = end {
+            farewell
+        } else {
+            Farewell::default()
+        };
+        let _ = tokio::join!(session.close(farewell), timeout(CLOSE_TIMEOUT, last_words));
+    }
+}

@@ -1,0 +1,306 @@
+//! Turns the packets after CONNECT into the session's inputs, and refuses those that the standards forbid.
+
+mod connect;
+mod message;
+
+use bytes::BytesMut;
+use bytestring::ByteString;
+use mqtt::coordinator::Farewell;
+use mqtt::session::{Inbound, RetainHandling, SubscriptionRequest};
+use mqtt::{Expiry, Filter, Share, SubscriptionOptions};
+use rmqtt_codec::{v3, v5};
+use tokio_util::codec::Decoder as _;
+
+pub(crate) use self::connect::{Hello, decode_connect, version_of};
+use self::message::{Aliases, check_texts, qos};
+use crate::fault::{Fault, INVALID_FILTER, MALFORMED, PROTOCOL_ERROR};
+use crate::frame::{Fields, Frame, Version};
+
+const PUBLISH: u8 = 0x30;
+const SUBSCRIBE: u8 = 0x82;
+const PINGREQ: u8 = 0xC0;
+const DISCONNECT: u8 = 0xE0;
+const DUP: u8 = 0x08;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Packet {
+    Session(Inbound),
+    Ping,
+    Disconnect(Farewell),
+}
+
+#[derive(Debug)]
+pub(crate) struct Decoder {
+    version: Version,
+    /// A bridge of version 3 needs the subscription options that version 5 has for it.
+    is_bridge: bool,
+    is_persistent: bool,
+    aliases: Aliases,
+}
+
+/// Decodes the bytes of a whole connection, and returns the number of valid packets. For fuzzing.
+pub fn decode_stream(bytes: &[u8]) -> usize {
+    let (mut input, mut decoder, mut count) = (BytesMut::from(bytes), None::<Decoder>, 0);
+    while let Some(frame) = Frame::parse(&input)
+        .ok()
+        .flatten()
+        .filter(|it| it.bytes <= input.len())
+    {
+        let decoded = match &mut decoder {
+            Some(decoder) => decoder.decode(frame, &mut input).map(drop),
+            None => {
+                decode_connect(frame, &mut input).map(|hello| decoder = Some(Decoder::new(&hello)))
+            }
+        };
+        if decoded.is_err() {
+            break;
+        }
+        count += 1;
+    }
+    count
+}
+
+impl Decoder {
+    pub(crate) fn new(hello: &Hello) -> Self {
+        Self {
+            version: hello.wishes.version,
+            is_bridge: hello.is_bridge,
+            is_persistent: hello.connect.expiry.is_none_or(Expiry::is_persistent),
+            aliases: Aliases::default(),
+        }
+    }
+
+    /// Removes and decodes the complete packet at the start of `input`.
+    pub(crate) fn decode(&mut self, frame: Frame, input: &mut BytesMut) -> Result<Packet, Fault> {
+        self.check_frame(frame, input)?;
+        match self.version {
+            Version::V5 => self.of_version_5(complete(v5::Codec::default().decode(input)?)?),
+            _ => self.of_version_3(complete(v3::Codec::default().decode(input)?)?),
+        }
+    }
+
+    fn check_frame(&self, mut frame: Frame, input: &mut [u8]) -> Result<(), Fault> {
+        let is_version_5 = self.version == Version::V5;
+        // Version 3.1 marks repeats of PUBREL, SUBSCRIBE and UNSUBSCRIBE too.
+        if let (Version::V31, Some(first @ (0x6A | 0x8A | 0xAA))) =
+            (self.version, input.first_mut())
+        {
+            *first &= !DUP;
+            frame.first_byte = *first;
+        }
+        let mut body = frame.body(input);
+        let is_valid = match frame.first_byte {
+            _ if is_version_5 && !frame.is_minimal() => false,
+            PINGREQ => body.0.is_empty(),
+            DISCONNECT => is_version_5 || body.0.is_empty(),
+            SUBSCRIBE => is_version_5 || has_no_reserved_options(body).is_some(),
+            first if first & 0xF0 == PUBLISH && is_version_5 => {
+                let id_bytes = if first & 0x06 == 0 { 0 } else { 2 };
+                let properties = body
+                    .sized()
+                    .and_then(|_| body.take(id_bytes))
+                    .and_then(|_| body.properties());
+                properties.and_then(Fields::raise_zero_expiry);
+                true
+            }
+            _ => true,
+        };
+        Fault::unless(
+            is_valid,
+            MALFORMED,
+            "the packet has a wrong length, or reserved bits are set",
+        )
+    }
+
+    fn of_version_3(&mut self, packet: v3::Packet) -> Result<Packet, Fault> {
+        Ok(Packet::Session(match packet {
+            v3::Packet::Publish(publish) => self.aliases.publish(*publish)?,
+            v3::Packet::PublishAck { packet_id } => Inbound::PubAck(packet_id),
+            v3::Packet::PublishReceived { packet_id } => Inbound::PubRec {
+                id: packet_id,
+                is_accepted: true,
+            },
+            v3::Packet::PublishRelease { packet_id } => Inbound::PubRel(packet_id),
+            v3::Packet::PublishComplete { packet_id } => Inbound::PubComp(packet_id),
+            v3::Packet::Subscribe {
+                packet_id,
+                topic_filters,
+            } => {
+                let requests = topic_filters.iter().map(|(text, qos)| {
+                    let is_bridged = self.is_bridge && !text.starts_with("$share/");
+                    let options = v5::SubscriptionOptions {
+                        qos: *qos,
+                        no_local: is_bridged,
+                        retain_as_published: is_bridged,
+                        ..v5::SubscriptionOptions::default()
+                    };
+                    subscription(text, options, None)
+                });
+                Inbound::Subscribe(packet_id, requests.collect::<Result<_, _>>()?)
+            }
+            v3::Packet::Unsubscribe {
+                packet_id,
+                topic_filters,
+            } => Inbound::Unsubscribe(packet_id, filters(&topic_filters)?),
+            v3::Packet::PingRequest => return Ok(Packet::Ping),
+            v3::Packet::Disconnect => {
+                return Ok(Packet::Disconnect(Farewell {
+                    discards_will: true,
+                    expiry: None,
+                }));
+            }
+            _ => return Err(unexpected()),
+        }))
+    }
+
+    fn of_version_5(&mut self, packet: v5::Packet) -> Result<Packet, Fault> {
+        Ok(Packet::Session(match packet {
+            v5::Packet::Publish(publish) => self.aliases.publish(*publish)?,
+            v5::Packet::PublishAck(ack) => Inbound::PubAck(ack.packet_id),
+            v5::Packet::PublishReceived(ack) => Inbound::PubRec {
+                id: ack.packet_id,
+                is_accepted: u8::from(ack.reason_code) < 0x80,
+            },
+            v5::Packet::PublishRelease(ack) => Inbound::PubRel(ack.packet_id),
+            v5::Packet::PublishComplete(ack) => Inbound::PubComp(ack.packet_id),
+            v5::Packet::Subscribe(subscribe) => {
+                check_texts([], &subscribe.user_properties)?;
+                let id = subscribe.id.map(u32::from);
+                let requests = subscribe
+                    .topic_filters
+                    .iter()
+                    .map(|(text, options)| subscription(text, *options, id));
+                Inbound::Subscribe(subscribe.packet_id, requests.collect::<Result<_, _>>()?)
+            }
+            v5::Packet::Unsubscribe(unsubscribe) => {
+                check_texts([], &unsubscribe.user_properties)?;
+                Inbound::Unsubscribe(unsubscribe.packet_id, filters(&unsubscribe.topic_filters)?)
+            }
+            v5::Packet::PingRequest => return Ok(Packet::Ping),
+            v5::Packet::Disconnect(disconnect) => {
+                return self.farewell(&disconnect).map(Packet::Disconnect);
+            }
+            _ => return Err(unexpected()),
+        }))
+    }
+
+    fn farewell(&self, disconnect: &v5::Disconnect) -> Result<Farewell, Fault> {
+        let expiry = disconnect.session_expiry_interval_secs.map(Expiry);
+        let text = "a session that began without an expiry interval cannot get one in DISCONNECT";
+        Fault::unless(
+            self.is_persistent || !expiry.is_some_and(Expiry::is_persistent),
+            PROTOCOL_ERROR,
+            text,
+        )?;
+        let discards_will = disconnect.reason_code == v5::DisconnectReasonCode::NormalDisconnection;
+        Ok(Farewell {
+            discards_will,
+            expiry,
+        })
+    }
+}
+
+fn subscription(
+    text: &str,
+    options: v5::SubscriptionOptions,
+    id: Option<u32>,
+) -> Result<SubscriptionRequest, Fault> {
+    let filter = filter(text)?;
+    let is_shared = Share::of(&filter)
+        .map_err(|it| Fault::new(INVALID_FILTER, it))?
+        .is_some();
+    Fault::unless(
+        !(is_shared && options.no_local),
+        PROTOCOL_ERROR,
+        "a shared subscription cannot have No Local",
+    )?;
+    Ok(SubscriptionRequest {
+        filter,
+        options: SubscriptionOptions {
+            qos: qos(options.qos),
+            no_local: options.no_local,
+            retain_as_published: options.retain_as_published,
+            id,
+        },
+        retained: match options.retain_handling {
+            v5::RetainHandling::AtSubscribe => RetainHandling::Always,
+            v5::RetainHandling::AtSubscribeNew => RetainHandling::IfNew,
+            v5::RetainHandling::NoAtSubscribe => RetainHandling::Never,
+        },
+    })
+}
+
+fn filters(texts: &[ByteString]) -> Result<Vec<Filter>, Fault> {
+    texts.iter().map(|it| filter(it)).collect()
+}
+
+fn filter(text: &str) -> Result<Filter, Fault> {
+    text.parse()
+        .map_err(|it| Fault::of_name(it, INVALID_FILTER))
+}
+
+/// Checks a SUBSCRIBE of version 3, in which only the QoS follows each filter.
+fn has_no_reserved_options(mut body: Fields<'_>) -> Option<()> {
+    body.take(2)?;
+    while !body.0.is_empty() {
+        body.sized()?;
+        body.byte().filter(|it| **it <= 2)?;
+    }
+    Some(())
+}
+
+fn complete<P>(decoded: Option<(P, u32)>) -> Result<P, Fault> {
+    decoded
+        .map(|(packet, _)| packet)
+        .ok_or_else(|| Fault::new(MALFORMED, "the packet is incomplete"))
+}
+
+fn unexpected() -> Fault {
+    Fault::new(
+        PROTOCOL_ERROR,
+        "a client cannot send this kind of packet here",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const CONNECTS: [&[u8]; 3] = [
+        b"\x10\x0f\0\x06MQIsdp\x03\x02\0\0\0\x01a",
+        b"\x10\x14\0\x04MQTT\x84\x06\0\0\0\x01a\0\x01w\0\x02hi",
+        b"\x10\x18\0\x04MQTT\x05\x04\0\0\0\0\0\x05\x02\0\0\0\0\0\x01w\0\0",
+    ];
+
+    #[test]
+    fn the_checks_beside_the_codec_accept_and_refuse() {
+        let rows: [(usize, &[u8], bool); 9] = [
+            (0, b"\x8a\x06\0\x01\0\x01a\x01", true),
+            (1, b"\x8a\x06\0\x01\0\x01a\x01", false),
+            (1, b"\x82\x06\0\x01\0\x01a\x05", false),
+            (1, b"\xc0\x80\0", true),
+            (2, b"\xc0\x80\0", false),
+            (1, b"\xc0\x01\0", false),
+            (2, b"\x30\x0b\0\x01a\x07\x01\x01\x02\0\0\0\0", true),
+            (2, b"\x30\x08\0\x01a\x04\x03\0\x01\0", false),
+            (2, b"\xe0\x07\0\x05\x11\0\0\0\x01", false),
+        ];
+        for (connect, packet, is_valid) in rows {
+            let count = decode_stream(&[CONNECTS[connect], packet].concat());
+            assert_eq!(count, 1 + usize::from(is_valid), "{connect} {packet:02x?}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_packet_panics(connect in 0..3_usize, first: u8, body in vec(prop_oneof![0..4_u8, any::<u8>()], 0..24)) {
+            let packet = [&[first, body.len() as u8][..], &body].concat();
+            prop_assert!(decode_stream(&[CONNECTS[connect], &packet].concat()) >= 1);
+            let head = &CONNECTS[connect][2..9];
+            prop_assert!(decode_stream(&[&[0x10, 7 + body.len() as u8], head, &body].concat()) <= 1);
+        }
+    }
+}

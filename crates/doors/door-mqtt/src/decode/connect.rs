@@ -1,0 +1,239 @@
+//! Decodes CONNECT (section 3.1).
+
+use std::time::Duration;
+
+use broker::MqttConnect;
+use bytes::{Bytes, BytesMut};
+use bytestring::ByteString;
+use login::{LoginProof, Token};
+use mqtt::limits::{RECEIVE_MAX, WINDOW_MAX, WINDOW_OF_VERSION_3};
+use mqtt::session::Options;
+use mqtt::{Expiry, Will};
+use rmqtt_codec::types::Publish;
+use rmqtt_codec::{v3, v5};
+use tokio_util::codec::Decoder as _;
+
+use super::complete;
+use super::message::{check_texts, message};
+use crate::encode::Wishes;
+use crate::fault::{
+    BAD_AUTHENTICATION_METHOD, Fault, INVALID_CLIENT_ID, MALFORMED, PROTOCOL_ERROR,
+    UNSUPPORTED_VERSION,
+};
+use crate::frame::{Fields, Frame, Version};
+
+const CONNECT: u8 = 0x10;
+/// Mosquitto sets it in the protocol level of a bridge.
+const BRIDGE: u8 = 0x80;
+const CLEAN: u8 = 0x02;
+const WILL: u8 = 0x04;
+const WILL_OPTIONS: u8 = 0x38;
+const PASSWORD: u8 = 0x40;
+const USER_NAME: u8 = 0x80;
+
+/// A valid CONNECT.
+#[derive(Debug)]
+pub(crate) struct Hello {
+    pub(crate) wishes: Wishes,
+    pub(crate) is_bridge: bool,
+    /// Zero turns the timer off.
+    pub(crate) keep_alive: Duration,
+    pub(crate) proof: Option<LoginProof>,
+    pub(crate) connect: MqttConnect,
+}
+
+/// Returns the version of a CONNECT from its first bytes, if it is one that the door speaks.
+pub(crate) fn version_of(input: &[u8]) -> Option<Version> {
+    let frame = Frame::parse(input).ok()??;
+    let body = input
+        .get(frame.header_bytes..)
+        .filter(|_| frame.first_byte == CONNECT)?;
+    let level = |name: &[u8]| Some(body.strip_prefix(name)?.first()? & !BRIDGE);
+    match (level(b"\0\x04MQTT"), level(b"\0\x06MQIsdp")) {
+        (Some(5), _) => Some(Version::V5),
+        (Some(4), _) => Some(Version::V311),
+        (_, Some(3)) => Some(Version::V31),
+        _ => None,
+    }
+}
+
+/// Removes and decodes the complete packet at the start of `input`.
+pub(crate) fn decode_connect(frame: Frame, input: &mut BytesMut) -> Result<Hello, Fault> {
+    let mut packet = input.split_to(frame.bytes);
+    let Some(version) = version_of(&packet) else {
+        let is_mqtt = frame.first_byte == CONNECT
+            && frame
+                .body(&mut packet)
+                .sized()
+                .is_some_and(|it| it == b"MQTT" || it == b"MQIsdp");
+        return Err(match is_mqtt {
+            true => Fault::new(
+                UNSUPPORTED_VERSION,
+                "this node speaks MQTT 3.1, 3.1.1 and 5",
+            ),
+            false => Fault::new(MALFORMED, "the first packet is not an MQTT CONNECT"),
+        });
+    };
+    let prepared = prepare(frame.body(&mut packet), version);
+    let (is_bridge, is_clean) = prepared
+        .ok_or_else(|| Fault::new(MALFORMED, "the flags of CONNECT do not match its fields"))?;
+    let connect = match version {
+        Version::V5 => match complete(v5::Codec::default().decode(&mut packet)?)? {
+            v5::Packet::Connect(connect) => *connect,
+            _ => return Err(super::unexpected()),
+        },
+        _ => match complete(v3::Codec::default().decode(&mut packet)?)? {
+            v3::Packet::Connect(connect) => as_version_5(*connect),
+            _ => return Err(super::unexpected()),
+        },
+    };
+    hello(connect, version, is_bridge, is_clean)
+}
+
+/// Checks what the codec does not, and rewrites the valid values that it refuses. Returns the bridge flag and the clean flag.
+fn prepare(mut body: Fields<'_>, version: Version) -> Option<(bool, bool)> {
+    body.sized()?;
+    let (level, flags) = (body.byte()?, body.byte()?);
+    let (is_bridge, given) = (*level & BRIDGE != 0, *flags);
+    let has = |flag| given & flag != 0;
+    // The codec wants the clean flag with an empty client id, which version 5 does not.
+    (*level, *flags) = (*level & !BRIDGE, given | CLEAN);
+    body.take(2)?;
+    if version == Version::V5 {
+        body.properties()?;
+    }
+    body.sized()?;
+    if has(WILL) && version == Version::V5 {
+        body.properties()?.raise_zero_expiry();
+    }
+    for _ in [WILL, WILL, USER_NAME, PASSWORD]
+        .into_iter()
+        .filter(|it| has(*it))
+    {
+        body.sized()?;
+    }
+    let has_valid_flags = (has(WILL) || !has(WILL_OPTIONS))
+        && (version == Version::V5 || has(USER_NAME) || !has(PASSWORD));
+    (has_valid_flags && body.0.is_empty()).then_some((is_bridge, has(CLEAN)))
+}
+
+fn as_version_5(connect: v3::Connect) -> v5::Connect {
+    let will = |will: v3::LastWill| v5::LastWill {
+        qos: will.qos,
+        retain: will.retain,
+        topic: will.topic,
+        message: will.message,
+        will_delay_interval_sec: None,
+        correlation_data: None,
+        message_expiry_interval: None,
+        content_type: None,
+        user_properties: Vec::new(),
+        is_utf8_payload: None,
+        response_topic: None,
+    };
+    v5::Connect {
+        keep_alive: connect.keep_alive,
+        last_will: connect.last_will.map(will),
+        client_id: connect.client_id,
+        username: connect.username,
+        password: connect.password,
+        ..v5::Connect::default()
+    }
+}
+
+fn hello(
+    connect: v5::Connect,
+    version: Version,
+    is_bridge: bool,
+    is_clean: bool,
+) -> Result<Hello, Fault> {
+    let is_version_5 = version == Version::V5;
+    check_texts(
+        [Some(&connect.client_id), connect.username.as_ref()],
+        &connect.user_properties,
+    )?;
+    let text = "enhanced authentication is not supported; log in with a password, a token or a certificate";
+    Fault::unless(
+        connect.auth_method.is_none(),
+        BAD_AUTHENTICATION_METHOD,
+        text,
+    )?;
+    Fault::unless(
+        connect.auth_data.is_none(),
+        PROTOCOL_ERROR,
+        "authentication data needs a method",
+    )?;
+    let may_lack_id = is_version_5 || is_clean && version == Version::V311;
+    Fault::unless(
+        may_lack_id || !connect.client_id.is_empty(),
+        INVALID_CLIENT_ID,
+        "this session needs a client id",
+    )?;
+    Ok(Hello {
+        wishes: Wishes {
+            version,
+            packet_bytes_max: connect
+                .max_packet_size
+                .map_or(usize::MAX, |it| it.get() as usize),
+            wants_reasons: connect.request_problem_info,
+        },
+        is_bridge,
+        keep_alive: Duration::from_secs(connect.keep_alive.into()),
+        proof: proof(connect.username.as_ref(), connect.password.as_ref()),
+        connect: MqttConnect {
+            client: (!connect.client_id.is_empty()).then(|| (*connect.client_id).into()),
+            is_clean,
+            expiry: (is_version_5 || is_clean)
+                .then_some(Expiry(connect.session_expiry_interval_secs)),
+            will: connect.last_will.map(will).transpose()?,
+            stops_at_refusal: !is_version_5,
+            options: Options {
+                window: match is_version_5 {
+                    true => connect
+                        .receive_max
+                        .map_or(WINDOW_MAX, |it| it.get().min(WINDOW_MAX)),
+                    false => WINDOW_OF_VERSION_3,
+                },
+                receive_max: is_version_5.then_some(RECEIVE_MAX),
+            },
+        },
+    })
+}
+
+/// A name without a password proves nothing, and leaves the login to the client's certificate. Some devices can set only that
+/// field, so it may hold a token.
+fn proof(user: Option<&ByteString>, password: Option<&Bytes>) -> Option<LoginProof> {
+    let user = user.map_or("", |it| it);
+    match password
+        .filter(|it| !it.is_empty())
+        .map(|it| str::from_utf8(it))
+    {
+        Some(Ok(password)) => Some(LoginProof::of_password(user, password)),
+        Some(Err(_)) => Some(LoginProof::Malformed("a password is UTF-8 text")),
+        None => Token::parse(user).map(LoginProof::Token),
+    }
+}
+
+fn will(will: v5::LastWill) -> Result<Will, Fault> {
+    let publish = Publish {
+        dup: false,
+        retain: will.retain,
+        qos: will.qos,
+        topic: will.topic,
+        packet_id: None,
+        payload: will.message,
+        properties: Some(v5::PublishProperties {
+            correlation_data: will.correlation_data,
+            message_expiry_interval: will.message_expiry_interval,
+            content_type: will.content_type,
+            user_properties: will.user_properties,
+            is_utf8_payload: will.is_utf8_payload.unwrap_or_default(),
+            response_topic: will.response_topic,
+            ..v5::PublishProperties::default()
+        }),
+    };
+    Ok(Will {
+        message: message(publish)?.detached(),
+        delay_seconds: will.will_delay_interval_sec.unwrap_or_default(),
+    })
+}

@@ -1,0 +1,138 @@
+//! Decodes application messages, and resolves their topic aliases (section 3.3.2.3.4).
+
+use std::num::NonZeroU16;
+
+use bytestring::ByteString;
+use mqtt::limits::ALIASES_MAX;
+use mqtt::session::Inbound;
+use mqtt::{Message, Properties, Qos, check_name};
+use rmqtt_codec::types::{Publish, QoS};
+use rmqtt_codec::v5::{PublishProperties, UserProperty};
+
+use crate::fault::{Fault, INVALID_ALIAS, INVALID_NAME, MALFORMED, PROTOCOL_ERROR, QUOTA_EXCEEDED};
+
+/// The size of all names that a connection's aliases stand for. No memory budget counts them.
+const ALIAS_BYTES_MAX: usize = 80 << 10;
+/// Each takes far more memory than its five bytes in a packet.
+const USER_PROPERTIES_MAX: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(super) struct Aliases(Vec<(NonZeroU16, ByteString)>);
+
+impl Aliases {
+    pub(super) fn publish(&mut self, mut publish: Publish) -> Result<Inbound, Fault> {
+        Fault::unless(
+            !publish.dup || publish.packet_id.is_some(),
+            MALFORMED,
+            "a message with QoS 0 cannot be a duplicate",
+        )?;
+        match publish.properties.as_ref().and_then(|it| it.topic_alias) {
+            Some(alias) => publish.topic = self.resolve(alias, &publish.topic)?,
+            None => Fault::unless(
+                !publish.topic.is_empty(),
+                PROTOCOL_ERROR,
+                "a message needs a topic name or an alias",
+            )?,
+        }
+        Ok(Inbound::Publish(publish.packet_id, message(publish)?))
+    }
+
+    fn resolve(&mut self, alias: NonZeroU16, name: &str) -> Result<ByteString, Fault> {
+        if alias.get() > ALIASES_MAX {
+            return Err(Fault::new(
+                INVALID_ALIAS,
+                format_args!("topic aliases range from 1 to {ALIASES_MAX}"),
+            ));
+        }
+        if !name.is_empty() {
+            self.0.retain(|it| it.0 != alias);
+            // A copy, which does not keep the packet alive.
+            self.0.push((alias, name.into()));
+            let bytes: usize = self.0.iter().map(|it| it.1.len()).sum();
+            Fault::unless(
+                bytes <= ALIAS_BYTES_MAX,
+                QUOTA_EXCEEDED,
+                "the names of the topic aliases are too long",
+            )?;
+        }
+        let known = self
+            .0
+            .iter()
+            .find(|it| it.0 == alias)
+            .map(|it| it.1.clone());
+        known.ok_or_else(|| {
+            Fault::new(
+                PROTOCOL_ERROR,
+                format_args!("topic alias {alias} is not set"),
+            )
+        })
+    }
+}
+
+pub(super) fn message(publish: Publish) -> Result<Message, Fault> {
+    check_name(&publish.topic).map_err(|it| Fault::of_name(it, INVALID_NAME))?;
+    let expiry = publish
+        .properties
+        .as_ref()
+        .and_then(|it| it.message_expiry_interval);
+    Ok(Message {
+        name: publish.topic,
+        payload: publish.payload,
+        qos: qos(publish.qos),
+        retain: publish.retain,
+        expiry_seconds: expiry.map(u32::from),
+        properties: publish
+            .properties
+            .map(properties)
+            .transpose()?
+            .and_then(Properties::boxed),
+    })
+}
+
+pub(super) const fn qos(qos: QoS) -> Qos {
+    match qos {
+        QoS::AtMostOnce => Qos::AtMostOnce,
+        QoS::AtLeastOnce => Qos::AtLeastOnce,
+        QoS::ExactlyOnce => Qos::ExactlyOnce,
+    }
+}
+
+/// Refuses the character U+0000 (section 1.5.4).
+pub(super) fn check_texts<const N: usize>(
+    texts: [Option<&ByteString>; N],
+    pairs: &[UserProperty],
+) -> Result<(), Fault> {
+    let mut all = texts
+        .into_iter()
+        .flatten()
+        .chain(pairs.iter().flat_map(|(name, value)| [name, value]));
+    Fault::unless(
+        !all.any(|it| it.contains('\0')),
+        MALFORMED,
+        "a string cannot contain the character U+0000",
+    )
+}
+
+fn properties(given: PublishProperties) -> Result<Properties, Fault> {
+    Fault::unless(
+        given.user_properties.len() <= USER_PROPERTIES_MAX,
+        QUOTA_EXCEEDED,
+        "a message has at most 4096 user properties",
+    )?;
+    check_texts([given.content_type.as_ref()], &given.user_properties)?;
+    Fault::unless(
+        given.subscription_ids.is_empty(),
+        PROTOCOL_ERROR,
+        "only a server sends subscription identifiers",
+    )?;
+    if let Some(name) = &given.response_topic {
+        check_name(name).map_err(|it| Fault::of_name(it, PROTOCOL_ERROR))?;
+    }
+    Ok(Properties {
+        content_type: given.content_type,
+        response_topic: given.response_topic,
+        correlation_data: given.correlation_data,
+        is_utf8: given.is_utf8_payload,
+        user: given.user_properties,
+    })
+}

@@ -1,0 +1,348 @@
+//! Encodes the packets for a client, in its version and within its limits.
+
+use std::num::{NonZeroU16, NonZeroU32};
+
+use bytes::{Bytes, BytesMut};
+use bytestring::ByteString;
+use model::Timestamp;
+use mqtt::limits::{ALIASES_MAX, RECEIVE_MAX};
+use mqtt::session::{Outbound, Outgoing};
+use mqtt::{PacketId, Qos, Refusal};
+use rmqtt_codec::types::{Publish, QoS};
+use rmqtt_codec::{v3, v5};
+use tokio_util::codec::Encoder as _;
+
+use crate::fault::{self, Fault};
+use crate::frame::{Frame, Version, put_header};
+
+/// The version and the limits that a client has stated in CONNECT.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Wishes {
+    pub(crate) version: Version,
+    pub(crate) packet_bytes_max: usize,
+    /// Request Problem Information (section 3.1.2.11.7).
+    pub(crate) wants_reasons: bool,
+}
+
+/// The contents of a successful CONNACK.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Welcome<'a> {
+    pub(crate) is_resumed: bool,
+    pub(crate) assigned_id: Option<&'a str>,
+    pub(crate) packet_bytes_max: usize,
+}
+
+impl Wishes {
+    pub(crate) const fn of(version: Version) -> Self {
+        Self {
+            version,
+            packet_bytes_max: usize::MAX,
+            wants_reasons: true,
+        }
+    }
+
+    pub(crate) fn welcome(self, to: &mut BytesMut, welcome: Welcome<'_>) {
+        if self.version != Version::V5 {
+            let session_present = welcome.is_resumed && self.version == Version::V311;
+            let return_code = v3::ConnectAckReason::ConnectionAccepted;
+            return put_3(
+                to,
+                v3::Packet::ConnectAck(v3::ConnectAck {
+                    return_code,
+                    session_present,
+                }),
+            );
+        }
+        let ack = v5::ConnectAck {
+            session_present: welcome.is_resumed,
+            receive_max: NonZeroU16::new(RECEIVE_MAX).unwrap_or(NonZeroU16::MAX),
+            max_packet_size: u32::try_from(welcome.packet_bytes_max).ok(),
+            assigned_client_id: welcome.assigned_id.map(ByteString::from),
+            topic_alias_max: ALIASES_MAX,
+            ..v5::ConnectAck::default()
+        };
+        self.put_5(to, None, |_| v5::Packet::ConnectAck(Box::new(ack.clone())));
+    }
+
+    /// Writes the CONNACK of a refusal. Version 3 has none for a broken packet.
+    pub(crate) fn refuse_connect(self, to: &mut BytesMut, fault: &Fault) {
+        use v3::ConnectAckReason as Code;
+        let return_code = match fault.code {
+            _ if self.version == Version::V5 => {
+                let reason_code = fault
+                    .code
+                    .try_into()
+                    .unwrap_or(v5::ConnectAckReason::ServerUnavailable);
+                let ack = |reason_string| v5::ConnectAck {
+                    reason_code,
+                    reason_string,
+                    ..v5::ConnectAck::default()
+                };
+                return self.put_5(to, Some(fault), |text| {
+                    v5::Packet::ConnectAck(Box::new(ack(text)))
+                });
+            }
+            fault::UNSUPPORTED_VERSION => Code::UnacceptableProtocolVersion,
+            fault::INVALID_CLIENT_ID => Code::IdentifierRejected,
+            fault::BAD_LOGIN => Code::BadUserNameOrPassword,
+            fault::NOT_AUTHORIZED => Code::NotAuthorized,
+            fault::UNAVAILABLE | fault::BUSY | fault::QUOTA_EXCEEDED | fault::SHUTTING_DOWN => {
+                Code::ServiceUnavailable
+            }
+            _ => return,
+        };
+        put_3(
+            to,
+            v3::Packet::ConnectAck(v3::ConnectAck {
+                return_code,
+                session_present: false,
+            }),
+        );
+    }
+
+    /// Writes nothing in version 3, where only clients send DISCONNECT.
+    pub(crate) fn disconnect(self, to: &mut BytesMut, fault: &Fault) {
+        if self.version == Version::V5 {
+            let reason_code = fault
+                .code
+                .try_into()
+                .unwrap_or(v5::DisconnectReasonCode::ServerBusy);
+            let packet = |reason_string| v5::Disconnect {
+                reason_string,
+                ..v5::Disconnect::new(reason_code)
+            };
+            self.put_5(to, Some(fault), |text| v5::Packet::Disconnect(packet(text)));
+        }
+    }
+
+    pub(crate) fn pong(to: &mut BytesMut) {
+        put_3(to, v3::Packet::PingResponse);
+    }
+
+    /// Writes a PUBLISH without its payload, which must follow. Returns false, and writes nothing, if it is too large.
+    pub(crate) fn publish_head(
+        self,
+        to: &mut BytesMut,
+        outgoing: &Outgoing,
+        time: Timestamp,
+    ) -> bool {
+        let (start, payload_bytes) = (to.len(), outgoing.delivery.entry.message.payload.len());
+        let publish = Box::new(self.publish(outgoing, time));
+        match self.version {
+            Version::V5 => drop(v5::Codec::default().encode(v5::Packet::Publish(publish), to)),
+            _ => put_3(to, v3::Packet::Publish(publish)),
+        }
+        // The codec would copy the payload, which all subscribers share. So only the length is written again.
+        let head = Vec::from(to.get(start..).unwrap_or_default());
+        to.truncate(start);
+        let Ok(Some(frame)) = Frame::parse(&head) else {
+            return false;
+        };
+        put_header(to, frame.first_byte, frame.body_bytes() + payload_bytes);
+        to.extend_from_slice(head.get(frame.header_bytes..).unwrap_or_default());
+        let fits = to.len() - start + payload_bytes <= self.packet_bytes_max;
+        if !fits {
+            to.truncate(start);
+        }
+        fits
+    }
+
+    /// Writes any packet but PUBLISH. Fails for a refusal that the version cannot express, which must end the connection.
+    pub(crate) fn answer(self, to: &mut BytesMut, packet: Outbound) -> Result<(), Fault> {
+        if self.version == Version::V5 {
+            return self.answer_5(to, packet);
+        }
+        let packet = match packet {
+            Outbound::PubAck(packet_id, outcome) => {
+                outcome.map(|()| v3::Packet::PublishAck { packet_id })?
+            }
+            Outbound::PubRec(packet_id, outcome) => {
+                outcome.map(|()| v3::Packet::PublishReceived { packet_id })?
+            }
+            Outbound::PubRel { id, .. } => v3::Packet::PublishRelease { packet_id: id },
+            Outbound::PubComp { id, .. } => v3::Packet::PublishComplete { packet_id: id },
+            Outbound::SubAck(packet_id, granted) => {
+                let code = |it: Result<Qos, Refusal>| {
+                    it.map_or(v3::SubscribeReturnCode::Failure, |it| {
+                        v3::SubscribeReturnCode::Success(qos(it))
+                    })
+                };
+                v3::Packet::SubscribeAck {
+                    packet_id,
+                    status: granted.into_iter().map(code).collect(),
+                }
+            }
+            Outbound::UnsubAck(packet_id, _) => v3::Packet::UnsubscribeAck { packet_id },
+            Outbound::Disconnect(refusal) => return Err(refusal.into()),
+            Outbound::Publish(_) => return Ok(()),
+        };
+        put_3(to, packet);
+        Ok(())
+    }
+
+    fn answer_5(self, to: &mut BytesMut, packet: Outbound) -> Result<(), Fault> {
+        match packet {
+            Outbound::PubAck(id, outcome) => {
+                self.put_outcome(to, id, outcome, v5::Packet::PublishAck);
+            }
+            Outbound::PubRec(id, outcome) => {
+                self.put_outcome(to, id, outcome, v5::Packet::PublishReceived);
+            }
+            Outbound::PubRel { id, is_known } => self.put_5(to, None, |_| {
+                v5::Packet::PublishRelease(release(id, is_known))
+            }),
+            Outbound::PubComp { id, is_known } => self.put_5(to, None, |_| {
+                v5::Packet::PublishComplete(release(id, is_known))
+            }),
+            Outbound::SubAck(packet_id, granted) => {
+                let granted = Vec::from_iter(granted.into_iter().map(|it| it.map_err(Fault::from)));
+                let code = |it: &Result<Qos, Fault>| {
+                    it.as_ref().map_or_else(|it| it.code, |it| qos(*it).value())
+                };
+                let reason = |it| {
+                    code(it)
+                        .try_into()
+                        .unwrap_or(v5::SubscribeAckReason::ImplementationSpecificError)
+                };
+                let first_fault = granted
+                    .iter()
+                    .find_map(|it| it.as_ref().err())
+                    .filter(|_| self.wants_reasons);
+                self.put_5(to, first_fault, |reason_string| {
+                    let (status, properties) = (granted.iter().map(reason).collect(), Vec::new());
+                    v5::Packet::SubscribeAck(v5::SubscribeAck {
+                        packet_id,
+                        properties,
+                        reason_string,
+                        status,
+                    })
+                });
+            }
+            Outbound::UnsubAck(packet_id, existed) => self.put_5(to, None, |reason_string| {
+                use v5::UnsubscribeAckReason::{NoSubscriptionExisted, Success};
+                let status = existed
+                    .iter()
+                    .map(|it| if *it { Success } else { NoSubscriptionExisted })
+                    .collect();
+                v5::Packet::UnsubscribeAck(v5::UnsubscribeAck {
+                    packet_id,
+                    properties: Vec::new(),
+                    reason_string,
+                    status,
+                })
+            }),
+            Outbound::Disconnect(refusal) => return Err(refusal.into()),
+            Outbound::Publish(_) => {}
+        }
+        Ok(())
+    }
+
+    fn put_outcome(
+        self,
+        to: &mut BytesMut,
+        packet_id: PacketId,
+        outcome: Result<(), Refusal>,
+        kind: fn(v5::PublishAck) -> v5::Packet,
+    ) {
+        let fault = outcome.err().map(Fault::from);
+        let code = fault.as_ref().map_or(0, |it| it.code);
+        let reason_code = code
+            .try_into()
+            .unwrap_or(v5::PublishAckReason::ImplementationSpecificError);
+        self.put_5(
+            to,
+            fault.as_ref().filter(|_| self.wants_reasons),
+            |reason_string| {
+                kind(v5::PublishAck {
+                    packet_id,
+                    reason_code,
+                    properties: Vec::new(),
+                    reason_string,
+                })
+            },
+        );
+    }
+
+    /// Writes a packet with the text of `fault` if that fits the client's limit, or else without it, or else not at all.
+    fn put_5(
+        self,
+        to: &mut BytesMut,
+        fault: Option<&Fault>,
+        packet: impl Fn(Option<ByteString>) -> v5::Packet,
+    ) {
+        let start = to.len();
+        for text in fault
+            .map(|it| Some(it.text.as_str().into()))
+            .into_iter()
+            .chain([None])
+        {
+            if v5::Codec::default().encode(packet(text), to).is_ok()
+                && to.len() - start <= self.packet_bytes_max
+            {
+                return;
+            }
+            to.truncate(start);
+        }
+    }
+
+    fn publish(self, outgoing: &Outgoing, time: Timestamp) -> Publish {
+        let (entry, grant) = (&outgoing.delivery.entry, &outgoing.delivery.grant);
+        let properties = || {
+            let given = entry
+                .message
+                .properties
+                .as_deref()
+                .cloned()
+                .unwrap_or_default();
+            v5::PublishProperties {
+                topic_alias: None,
+                correlation_data: given.correlation_data,
+                message_expiry_interval: entry.seconds_left(time).and_then(NonZeroU32::new),
+                content_type: given.content_type,
+                user_properties: given.user,
+                is_utf8_payload: given.is_utf8,
+                response_topic: given.response_topic,
+                subscription_ids: grant
+                    .subscription_ids
+                    .iter()
+                    .filter_map(|it| NonZeroU32::new(*it))
+                    .collect(),
+            }
+        };
+        Publish {
+            dup: outgoing.is_duplicate,
+            retain: grant.retain,
+            qos: qos(grant.qos),
+            topic: entry.message.name.clone(),
+            packet_id: outgoing.id,
+            payload: Bytes::new(),
+            properties: (self.version == Version::V5).then(properties),
+        }
+    }
+}
+
+fn put_3(to: &mut BytesMut, packet: v3::Packet) {
+    let start = to.len();
+    if v3::Codec::default().encode(packet, to).is_err() {
+        to.truncate(start);
+    }
+}
+
+const fn release(packet_id: PacketId, is_known: bool) -> v5::PublishAck2 {
+    use v5::PublishAck2Reason::{PacketIdNotFound, Success};
+    let reason_code = if is_known { Success } else { PacketIdNotFound };
+    v5::PublishAck2 {
+        packet_id,
+        reason_code,
+        properties: Vec::new(),
+        reason_string: None,
+    }
+}
+
+const fn qos(qos: Qos) -> QoS {
+    match qos {
+        Qos::AtMostOnce => QoS::AtMostOnce,
+        Qos::AtLeastOnce => QoS::AtLeastOnce,
+        Qos::ExactlyOnce => QoS::ExactlyOnce,
+    }
+}

@@ -1,0 +1,124 @@
+//! Finds the boundaries of packets and of their fields. The codec gets only complete packets, because it reserves any announced
+//! length, and [`Fields`] serves the checks that it lacks.
+
+use bytes::{BufMut as _, BytesMut};
+
+use crate::fault::{Fault, MALFORMED};
+
+/// The protocol of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Version {
+    V31,
+    V311,
+    V5,
+}
+
+/// A fixed header (section 2.1.1).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Frame {
+    pub(crate) first_byte: u8,
+    pub(crate) header_bytes: usize,
+    /// With the header.
+    pub(crate) bytes: usize,
+}
+
+/// A cursor over the body of a packet. Each step returns `None` if the body ends within its field.
+#[derive(Debug)]
+pub(crate) struct Fields<'a>(pub(crate) &'a mut [u8]);
+
+impl Frame {
+    /// Returns `None` until the header is complete.
+    pub(crate) fn parse(input: &[u8]) -> Result<Option<Self>, Fault> {
+        let Some((first_byte, rest)) = input.split_first() else {
+            return Ok(None);
+        };
+        let Some((length, size)) = variable_integer(rest) else {
+            return Fault::unless(
+                rest.len() < 4,
+                MALFORMED,
+                "the length of a packet has more than four bytes",
+            )
+            .map(|()| None);
+        };
+        Ok(Some(Self {
+            first_byte: *first_byte,
+            header_bytes: 1 + size,
+            bytes: 1 + size + length,
+        }))
+    }
+
+    pub(crate) const fn body_bytes(self) -> usize {
+        self.bytes - self.header_bytes
+    }
+
+    pub(crate) const fn is_minimal(self) -> bool {
+        self.header_bytes == 2 || self.body_bytes() >> (7 * (self.header_bytes - 2)) > 0
+    }
+
+    pub(crate) fn body(self, input: &mut [u8]) -> Fields<'_> {
+        Fields(
+            input
+                .get_mut(self.header_bytes..self.bytes)
+                .unwrap_or_default(),
+        )
+    }
+}
+
+impl<'a> Fields<'a> {
+    pub(crate) fn take(&mut self, count: usize) -> Option<&'a mut [u8]> {
+        self.0.split_off_mut(..count)
+    }
+
+    pub(crate) fn byte(&mut self) -> Option<&'a mut u8> {
+        self.0.split_off_first_mut()
+    }
+
+    /// Takes a string or binary data.
+    pub(crate) fn sized(&mut self) -> Option<&'a mut [u8]> {
+        let length = u16::from_be_bytes([*self.byte()?, *self.byte()?]);
+        self.take(length.into())
+    }
+
+    pub(crate) fn properties(&mut self) -> Option<Self> {
+        let (length, size) = variable_integer(self.0)?;
+        self.take(size)?;
+        self.take(length).map(Self)
+    }
+
+    /// Raises a Message Expiry Interval of 0 to one second, in the properties of a message. The codec refuses 0, which is valid.
+    pub(crate) fn raise_zero_expiry(mut self) -> Option<()> {
+        loop {
+            match *self.byte()? {
+                0x01 => self.take(1),
+                0x02 => {
+                    let seconds = self.take(4).filter(|it| **it == [0; 4])?;
+                    return seconds.last_mut().map(|it| *it = 1);
+                }
+                0x03 | 0x08 | 0x09 => self.sized(),
+                0x18 => self.take(4),
+                0x23 => self.take(2),
+                0x26 => self.sized().and_then(|_| self.sized()),
+                _ => None,
+            }?;
+        }
+    }
+}
+
+pub(crate) fn put_header(to: &mut BytesMut, first_byte: u8, mut length: usize) {
+    to.put_u8(first_byte);
+    while length >= 0x80 {
+        to.put_u8(length as u8 | 0x80);
+        length >>= 7;
+    }
+    to.put_u8(length as u8);
+}
+
+/// Returns a Variable Byte Integer (section 1.5.5), and its size.
+fn variable_integer(bytes: &[u8]) -> Option<(usize, usize)> {
+    let size = bytes.iter().take(4).position(|it| it & 0x80 == 0)? + 1;
+    let value = bytes
+        .get(..size)?
+        .iter()
+        .rfold(0, |sum, it| sum << 7 | usize::from(it & 0x7F));
+    Some((value, size))
+}

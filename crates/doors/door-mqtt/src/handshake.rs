@@ -1,0 +1,176 @@
+//! The beginning of a connection: CONNECT, the login, and CONNACK. The broker does nothing for a client before its login.
+
+use std::time::Duration;
+
+use broker::{AccessError, MqttConnection};
+use bytes::BytesMut;
+use door::Door;
+use listener::{Connection, LimitError};
+use login::LoginProof;
+use model::ErrorClass;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use crate::connection::{Established, Transport};
+use crate::decode::{Decoder, Hello, decode_connect, version_of};
+use crate::encode::{Welcome, Wishes};
+use crate::fault::{BAD_LOGIN, BUSY, Fault, MALFORMED, NOT_AUTHORIZED, SHUTTING_DOWN, UNAVAILABLE};
+use crate::frame::Version;
+use crate::input::{Input, ReadError};
+
+/// Fits a CONNECT with five fields of the largest size. Later packets may be as large, whatever the topics take.
+const CONNECT_BYTES_MAX: usize = 384 << 10;
+/// The time for which a refused client may keep its connection.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The bytes of a CONNECT up to its protocol level, at most.
+const VERSION_BYTES_MAX: usize = 14;
+
+/// Returns `None` once the client is refused, or has gone.
+pub(crate) async fn accept(
+    door: &Door,
+    mut stream: &mut dyn Transport,
+    connection: &Connection,
+    forwarded_for: &[Vec<u8>],
+) -> Option<Established> {
+    let (mut input, mut wishes) = (
+        Input::new(door, CONNECT_BYTES_MAX),
+        Wishes::of(Version::V311),
+    );
+    let opened = door.unless_closing(async {
+        let hello = receive_connect(door, &mut input, &mut stream, &mut wishes.version);
+        let hello = timeout(door.limits().header_timeout, hello)
+            .await
+            .map_err(|_| ReadError::Gone)??;
+        wishes = hello.wishes;
+        let (decoder, keep_alive, has_id) = (
+            Decoder::new(&hello),
+            hello.keep_alive,
+            hello.connect.client.is_some(),
+        );
+        let session = open_session(door, connection, forwarded_for, hello)
+            .await
+            .map_err(ReadError::Fault)?;
+        Ok((session, decoder, keep_alive, has_id))
+    });
+    match opened
+        .await
+        .unwrap_or_else(|why| Err(ReadError::Fault(Fault::new(SHUTTING_DOWN, why))))
+    {
+        Ok((session, decoder, keep_alive, has_id)) => {
+            connection.activity.set_agent(session.client_id());
+            input.packet_bytes_max = session.message_bytes_max().max(CONNECT_BYTES_MAX);
+            let mut connack = BytesMut::new();
+            let welcome = Welcome {
+                is_resumed: session.is_resumed(),
+                assigned_id: (!has_id).then(|| session.client_id()),
+                packet_bytes_max: input.packet_bytes_max,
+            };
+            wishes.welcome(&mut connack, welcome);
+            Some(Established {
+                session,
+                input,
+                decoder,
+                wishes,
+                keep_alive,
+                connack,
+            })
+        }
+        Err(ReadError::Gone) => None,
+        Err(ReadError::Fault(fault)) => {
+            tracing::info!(client = %connection.client, why = %fault, "refused an MQTT connection");
+            let mut connack = BytesMut::new();
+            wishes.refuse_connect(&mut connack, &fault);
+            let _ = timeout(REFUSAL_TIMEOUT, end_with(stream, &connack)).await;
+            None
+        }
+    }
+}
+
+/// Answers the CONNECT of a connection that the listener does not admit.
+pub(crate) async fn refuse(stream: &mut dyn Transport, why: LimitError) {
+    let answer = async {
+        let mut received = Vec::new();
+        while version_of(&received).is_none() && received.len() < VERSION_BYTES_MAX {
+            received.push(stream.read_u8().await?);
+        }
+        end_with(stream, &refusal(why, &received)).await
+    };
+    let _ = timeout(REFUSAL_TIMEOUT, answer).await;
+}
+
+/// Returns the CONNACK that refuses a client whose input so far is `received`.
+pub(crate) fn refusal(why: LimitError, received: &[u8]) -> Vec<u8> {
+    let fault = match why {
+        LimitError::PlainText => Fault::new(
+            NOT_AUTHORIZED,
+            "this node takes encrypted connections only; use TLS",
+        ),
+        why => Fault::new(UNAVAILABLE, why),
+    };
+    let mut connack = BytesMut::new();
+    if let Some(version) = version_of(received) {
+        Wishes::of(version).refuse_connect(&mut connack, &fault);
+    }
+    connack.into()
+}
+
+/// Sets `version` as soon as it is known, for the answer to a packet that is refused.
+async fn receive_connect(
+    door: &Door,
+    input: &mut Input,
+    stream: &mut &mut dyn Transport,
+    version: &mut Version,
+) -> Result<Hello, ReadError> {
+    loop {
+        input.fill(door, stream).await?;
+        *version = version_of(&input.buffer).unwrap_or(*version);
+        let is_connect = input.buffer.first() == Some(&0x10);
+        let frame = Fault::unless(
+            is_connect,
+            MALFORMED,
+            "the first packet is not an MQTT CONNECT",
+        )
+        .and_then(|()| input.next_frame());
+        if let Some(frame) = frame.map_err(ReadError::Fault)? {
+            return decode_connect(frame, &mut input.buffer).map_err(ReadError::Fault);
+        }
+    }
+}
+
+async fn open_session(
+    door: &Door,
+    connection: &Connection,
+    forwarded_for: &[Vec<u8>],
+    hello: Hello,
+) -> Result<MqttConnection, Fault> {
+    let visitor = door.visitor(
+        connection,
+        hello.proof,
+        None,
+        forwarded_for.iter().map(Vec::as_slice),
+    );
+    let door = match door.authenticate_now(&visitor) {
+        Some(door) => door,
+        None => door
+            .authenticate(&visitor)
+            .await
+            .map_err(|error| login_fault(&error, &visitor.proof))?,
+    };
+    Ok(door.client().connect_mqtt(hello.connect).await?)
+}
+
+fn login_fault(error: &AccessError, proof: &LoginProof) -> Fault {
+    let code = match (error, proof) {
+        (AccessError::TooManyLogins, _) => BUSY,
+        _ if error.code().class() == ErrorClass::Transient => UNAVAILABLE,
+        (_, LoginProof::None | LoginProof::Certificate { .. }) => NOT_AUTHORIZED,
+        _ => BAD_LOGIN,
+    };
+    Fault::new(code, error)
+}
+
+async fn end_with(stream: &mut dyn Transport, packet: &[u8]) -> std::io::Result<()> {
+    stream.write_all(packet).await?;
+    stream.flush().await?;
+    stream.shutdown().await
+}

@@ -1,0 +1,125 @@
+//! Receives packets within the node's memory for requests. An idle connection has no buffer.
+
+use std::future::poll_fn;
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::task::{Poll, ready};
+
+use bytes::BytesMut;
+use door::Door;
+use listener::LimitError;
+use memory::{Reservation, UploadReservation};
+use tokio::io::{AsyncRead, ReadBuf};
+
+use crate::fault::{BUSY, Fault, TOO_LARGE};
+use crate::frame::Frame;
+
+const READ_BYTES: usize = 8 << 10;
+/// The part of a packet, and of the packets that wait to be handled, that the connection limit accounts for.
+const UNCOUNTED_BYTES: usize = 2 << 10;
+/// The memory of waiting packets at which a connection stops reading.
+const QUEUE_BYTES_MAX: usize = 1 << 20;
+const QUEUE_STEP_BYTES: usize = 16 << 10;
+
+#[derive(Debug)]
+pub(crate) struct Input {
+    pub(crate) buffer: BytesMut,
+    pub(crate) packet_bytes_max: usize,
+    /// The reservation for a packet that has arrived in part.
+    upload: UploadReservation,
+    /// The reservation for the packets that the session has not handled yet.
+    queue: Reservation,
+}
+
+#[derive(Debug)]
+pub(crate) enum ReadError {
+    Gone,
+    Fault(Fault),
+}
+
+impl Input {
+    pub(crate) fn new(door: &Door, packet_bytes_max: usize) -> Self {
+        Self {
+            buffer: BytesMut::new(),
+            packet_bytes_max,
+            upload: door.budget().upload(),
+            queue: Reservation::default(),
+        }
+    }
+
+    /// Returns the next packet's frame if the buffer has all of it. The caller must remove the packet.
+    pub(crate) fn next_frame(&mut self) -> Result<Option<Frame>, Fault> {
+        let Some(frame) = Frame::parse(&self.buffer)? else {
+            if self.buffer.is_empty() {
+                self.buffer = BytesMut::new();
+            }
+            return Ok(None);
+        };
+        if frame.bytes > self.packet_bytes_max {
+            let (size, max) = (frame.bytes, self.packet_bytes_max);
+            return Err(Fault::new(
+                TOO_LARGE,
+                format_args!("a packet of {size} bytes exceeds the limit of {max}"),
+            ));
+        }
+        if frame.bytes <= self.buffer.len() && self.upload.bytes() > 0 {
+            self.queue.add(self.upload.serve(usize::MAX));
+        }
+        Ok(Some(frame).filter(|it| it.bytes <= self.buffer.len()))
+    }
+
+    /// Fits the reservation to the `queued` bytes of the session, and returns true if it may get another packet.
+    pub(crate) fn has_room(&mut self, door: &Door, queued: usize) -> bool {
+        if queued <= UNCOUNTED_BYTES {
+            self.queue.shrink_to(0);
+            return true;
+        }
+        self.queue.shrink_to(queued + QUEUE_STEP_BYTES);
+        if queued > self.queue.bytes() {
+            let (pool, lacking) = (
+                &door.budget().memory().requests,
+                queued - self.queue.bytes(),
+            );
+            // The packets exist already. Without memory the connection reads on once they are handled.
+            let more = pool.take_now(lacking + QUEUE_STEP_BYTES);
+            self.queue
+                .add(more.unwrap_or_else(|| pool.take_anyway(lacking)));
+        }
+        queued < self.queue.bytes().min(QUEUE_BYTES_MAX)
+    }
+
+    /// Receives more bytes. Cancel safe.
+    pub(crate) async fn fill(
+        &mut self,
+        door: &Door,
+        stream: &mut (impl AsyncRead + Unpin),
+    ) -> Result<(), ReadError> {
+        let busy = |why: LimitError| ReadError::Fault(Fault::new(BUSY, why));
+        // A buffer may have twice the capacity that it needs.
+        let lacking =
+            (2 * self.buffer.len()).saturating_sub(2 * UNCOUNTED_BYTES + self.upload.bytes());
+        if lacking > 0 {
+            let grow = Box::pin(self.upload.grow(lacking, door.limits().memory_timeout));
+            grow.await.map_err(|_| busy(door.budget().exhausted()))?;
+        }
+        let buffer = &mut self.buffer;
+        let read = poll_fn(|cx| {
+            let mut scratch = [MaybeUninit::uninit(); READ_BYTES];
+            let mut bytes = ReadBuf::uninit(&mut scratch);
+            if ready!(Pin::new(&mut *stream).poll_read(cx, &mut bytes)).is_err()
+                || bytes.filled().is_empty()
+            {
+                return Poll::Ready(Err(ReadError::Gone));
+            }
+            // The codec allocates unless a header fits behind each packet.
+            buffer.reserve(bytes.filled().len() + 5);
+            buffer.extend_from_slice(bytes.filled());
+            Poll::Ready(Ok(()))
+        });
+        tokio::select! {
+            biased;
+            read = read => read,
+            () = self.upload.is_wanted() => Err(busy(LimitError::TooSlow)),
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Buffers the packets for a client. A large payload is written from the copy that all its subscribers share.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf as _, BytesMut};
+use mqtt::Entry;
+use tokio::io::AsyncWrite;
+use tokio::time::Instant;
+
+/// The size from which no packet is added, and from which a payload is not copied.
+const BUFFER_BYTES: usize = 8 << 10;
+
+#[derive(Debug, Default)]
+pub(crate) struct Output {
+    /// Nothing may be added while a payload follows it.
+    pub(crate) buffer: BytesMut,
+    /// The message whose payload follows the buffer, and the bytes of it that are written.
+    payload: Option<(Arc<Entry>, usize)>,
+    needs_flush: bool,
+    blocked_since: Option<Instant>,
+}
+
+impl Output {
+    pub(crate) fn has_room(&self) -> bool {
+        self.payload.is_none() && self.buffer.len() < BUFFER_BYTES
+    }
+
+    /// Returns the time since which the bytes have been waiting for the client.
+    pub(crate) const fn blocked_since(&self) -> Option<Instant> {
+        self.blocked_since
+    }
+
+    pub(crate) const fn has_large_payload(&self) -> bool {
+        self.payload.is_some()
+    }
+
+    pub(crate) fn add_payload(&mut self, entry: Arc<Entry>) {
+        match entry.message.payload.len() < BUFFER_BYTES {
+            true => self.buffer.extend_from_slice(&entry.message.payload),
+            false => {
+                self.payload = Some((entry, 0));
+            }
+        }
+    }
+
+    /// Writes and flushes all bytes.
+    pub(crate) fn poll_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        stream: &mut (impl AsyncWrite + Unpin),
+    ) -> Poll<io::Result<()>> {
+        let written = self.write_all(cx, stream);
+        self.blocked_since = written
+            .is_pending()
+            .then(|| self.blocked_since.unwrap_or_else(Instant::now));
+        written
+    }
+
+    fn write_all(
+        &mut self,
+        cx: &mut Context<'_>,
+        stream: &mut (impl AsyncWrite + Unpin),
+    ) -> Poll<io::Result<()>> {
+        let mut write = |bytes: &[u8]| match ready!(Pin::new(&mut *stream).poll_write(cx, bytes)) {
+            Ok(0) => Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+            written => Poll::Ready(written),
+        };
+        while !self.buffer.is_empty() {
+            self.needs_flush = true;
+            let written = ready!(write(&self.buffer))?;
+            self.buffer.advance(written);
+        }
+        self.buffer = BytesMut::new();
+        while let Some((entry, written)) = &mut self.payload {
+            match entry
+                .message
+                .payload
+                .get(*written..)
+                .filter(|it| !it.is_empty())
+            {
+                Some(rest) => *written += ready!(write(rest))?,
+                None => self.payload = None,
+            }
+        }
+        if self.needs_flush {
+            ready!(Pin::new(stream).poll_flush(cx))?;
+            self.needs_flush = false;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    pub(crate) async fn write(&mut self, stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+        poll_fn(|cx| self.poll_write(cx, stream)).await
+    }
+}

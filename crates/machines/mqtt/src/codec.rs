@@ -1,0 +1,183 @@
+//! The encoding of stored sessions, and of the requests to their coordinator.
+//!
+//! Each begins with the version byte 1, and continues with the fields in the order of the tables below, as
+//! [`wire::codec`] writes them with varints. A cursor is its topic id and a list of partition and offset. The subscriptions of
+//! a session are a list, sorted by filter.
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use bytestring::ByteString;
+use model::limits::PARTITIONS_PER_TOPIC_MAX;
+use model::{Offset, PartitionIndex};
+use wire::Cursor;
+use wire::codec::{Coded, DecodeError, Format};
+use wire::mqtt::check_name;
+
+use crate::coordinator::{Connect, Farewell, Reply, Request, SessionSummary, StateRecord};
+use crate::{
+    ConnectionId, Edit, Expiry, Filter, Grant, InFlight, Intent, Message, MessageId, Owner,
+    PacketId, Position, Progress, Properties, Qos, Replay, SessionHeader, Stage, StoredSession,
+    Subscription, SubscriptionOptions, Update, Will,
+};
+
+const VERSION: u8 = 1;
+
+#[derive(Debug)]
+struct SessionFormat;
+
+impl Format for SessionFormat {
+    const NAME: &str = "MQTT sessions";
+    const VARINTS: bool = true;
+}
+
+type Reader<'a> = wire::codec::Reader<'a, SessionFormat>;
+type Writer = wire::codec::Writer<SessionFormat>;
+
+macro_rules! versioned {
+    ($($name:ty),+) => { $(
+        impl $name {
+            pub fn encode(&self) -> Vec<u8> {
+                Writer::default().u8(VERSION).put(self).finish()
+            }
+
+            pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+                Reader::new(bytes).version(VERSION)?.last()
+            }
+        }
+    )+ };
+}
+versioned! { StateRecord, Request, Reply }
+
+wire::coded! { SessionFormat:
+    enum StateRecord {
+        1 => Session(client, session),
+        2 => Header(client, header),
+        3 => Updated(client, update),
+        4 => Ended(client),
+    }
+    struct StoredSession { header, subscriptions, progress }
+    struct SessionHeader {
+        user, connection, connected_at, is_resumed, lineage, lacks_predecessor, revision, offline_since, expiry, will
+    }
+    struct ConnectionId { owner, number }
+    struct Owner { node, boot }
+    struct Expiry { 0 }
+    struct Will { message, delay_seconds }
+    struct Message { name, payload, qos, retain, expiry_seconds, properties => |it| check_name(&it.name).is_ok() }
+    struct Properties { content_type, response_topic, correlation_data, is_utf8, user }
+    enum Qos { 0 => AtMostOnce, 1 => AtLeastOnce, 2 => ExactlyOnce }
+    struct Subscription { filter, options, starts }
+    struct SubscriptionOptions { qos, no_local, retain_as_published, id }
+    struct Update { revision, edits, progress }
+    enum Edit { 0 => Subscribe(subscription), 1 => Unsubscribe(filter) }
+    struct Progress { cursors, outgoing, last_packet_id, received, intents, replays }
+    struct InFlight { id, stage }
+    enum Stage { 0 => Published(position, grant), 1 => Released }
+    struct Position { link, partition, offset }
+    struct Grant { qos, retain, subscription_ids }
+    struct Intent { packet, message, from }
+    struct Replay { filter, topic, after }
+
+    enum Request {
+        1 => Connect(connect),
+        2 => Save { client, connection, update },
+        3 => Disconnect { client, connection, update, farewell },
+        4 => Heartbeat { owner, digest },
+        5 => Reconcile { owner, below, open },
+        6 => HasShare(filter),
+        7 => Export(client),
+        8 => Import { client, session, is_known },
+        9 => Delete { client, connection },
+        10 => List { prefix, after, max },
+    }
+    struct Connect { client, user, connection, is_clean, expiry, will, evicted }
+    struct Farewell { discards_will, expiry }
+    struct SessionSummary { client, user, node, connected_at, offline_since, expiry, subscriptions }
+    enum Reply {
+        1 => Done,
+        2 => Session(session),
+        3 => Occupied(connection),
+        4 => WillPending,
+        5 => OtherUser,
+        6 => Full,
+        7 => Fenced,
+        8 => Verdict(is_true),
+        9 => Unknown(numbers),
+        10 => Missing,
+        11 => Lost,
+        12 => Sessions { sessions, has_more },
+    }
+}
+
+impl Coded<SessionFormat> for MessageId {
+    fn write(&self, to: &mut Writer) {
+        to.put(&self.0).put(&self.1);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self(from.get()?, from.get()?))
+    }
+}
+
+impl Coded<SessionFormat> for PacketId {
+    fn write(&self, to: &mut Writer) {
+        to.put(&self.get());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Self::new(from.get()?).ok_or_else(|| from.invalid("packet id"))
+    }
+}
+
+impl Coded<SessionFormat> for ByteString {
+    fn write(&self, to: &mut Writer) {
+        to.sized(self.as_bytes());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.text().map(Self::from)
+    }
+}
+
+impl Coded<SessionFormat> for Filter {
+    fn write(&self, to: &mut Writer) {
+        to.sized(self.as_str().as_bytes());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.name()
+    }
+}
+
+impl Coded<SessionFormat> for Cursor {
+    fn write(&self, to: &mut Writer) {
+        to.put(&self.topic()).list(self.positions().iter());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (topic, positions): (_, Vec<(PartitionIndex, Offset)>) = from.get()?;
+        let is_valid = positions.is_sorted_by(|a, b| a.0 < b.0)
+            && positions
+                .last()
+                .is_none_or(|it| it.0.0 < PARTITIONS_PER_TOPIC_MAX);
+        from.check(is_valid, "cursor")?;
+        Ok(Self::new(topic, positions))
+    }
+}
+
+impl Coded<SessionFormat> for BTreeMap<Filter, Arc<Subscription>> {
+    fn write(&self, to: &mut Writer) {
+        to.list(self.values());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let all: Vec<Arc<Subscription>> = from.get()?;
+        from.check(
+            all.is_sorted_by(|a, b| a.filter < b.filter),
+            "subscriptions",
+        )?;
+        Ok(all.into_iter().map(|it| (it.filter.clone(), it)).collect())
+    }
+}

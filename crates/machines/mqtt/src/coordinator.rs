@@ -1,0 +1,202 @@
+//! The coordinator of the sessions in one log: it stores them, gives each to one connection at a time, and ends them.
+//!
+//! Every change is a [`StateRecord`]. Replies and wills are held until all earlier records are [persisted](Input::Persisted).
+//! Messages never pass through the coordinator.
+
+mod connecting;
+mod copies;
+mod listing;
+mod liveness;
+mod protocol;
+mod table;
+
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::Timestamp;
+
+use self::connecting::ClosedConnections;
+pub use self::listing::SessionSummary;
+use self::liveness::Liveness;
+pub use self::liveness::{HEARTBEAT_INTERVAL, ROUND_INTERVAL, digest};
+pub use self::protocol::{
+    CallId, Connect, DueWill, Farewell, Input, Output, Reply, Request, StateRecord, WriteId,
+};
+pub use self::table::SessionTable;
+use crate::{ClientId, ConnectionId, Owner, SessionHeader};
+
+/// The number of logs over which a cluster spreads its sessions.
+pub const COORDINATORS: u32 = 8;
+
+#[derive(Debug)]
+pub struct Coordinator {
+    table: SessionTable,
+    liveness: Liveness,
+    time: Timestamp,
+    /// The bytes by which the table may grow.
+    room: usize,
+    /// The sessions whose wills were handed to the host.
+    publishing: BTreeSet<ClientId>,
+    closed: ClosedConnections,
+    unwritten: Vec<StateRecord>,
+    last_write: WriteId,
+    persisted: WriteId,
+    /// Outputs, each with the write that it waits for.
+    held: VecDeque<(WriteId, Output)>,
+}
+
+impl Coordinator {
+    /// Starts with a replayed table, on the node `own`. The connections of its earlier boots are lost.
+    pub fn new(table: SessionTable, own: Owner, time: Timestamp) -> Self {
+        let mut this = Self {
+            table,
+            liveness: Liveness::new(own),
+            time,
+            room: usize::MAX,
+            publishing: BTreeSet::new(),
+            closed: ClosedConnections::default(),
+            unwritten: Vec::new(),
+            last_write: WriteId(0),
+            persisted: WriteId(0),
+            held: VecDeque::new(),
+        };
+        // The log may have had members that are gone since. Their queues were deleted then.
+        this.table.take_vacated();
+        let is_earlier_boot = |it: &Owner| it.node == own.node && *it != own;
+        let earlier = Vec::from_iter(this.table.owners().filter(is_earlier_boot));
+        earlier.into_iter().for_each(|it| this.lose_owner(it));
+        this.handle(time, Input::Tick);
+        this
+    }
+
+    pub const fn table(&self) -> &SessionTable {
+        &self.table
+    }
+
+    pub const fn set_room(&mut self, bytes: usize) {
+        self.room = bytes;
+    }
+
+    /// Takes wall-clock time, because expiry and will delays continue across restarts.
+    pub fn handle(&mut self, time: Timestamp, input: Input) {
+        self.time = time;
+        let mut reply = None;
+        match input {
+            Input::Request(token, request) => {
+                reply = Some(Output::Reply(token, self.on_request(request)));
+            }
+            Input::Persisted(write) => self.persisted = self.persisted.max(write),
+            Input::WillPublished(client, connection) => self.on_will_published(&client, connection),
+            Input::Round { down } => self.on_round(&down),
+            Input::Tick => {}
+        }
+        self.run_timers();
+        reply.into_iter().for_each(|it| self.hold(it));
+        for share in self.table.take_vacated() {
+            self.hold(Output::ShareVacated(share));
+        }
+    }
+
+    pub fn poll(&mut self) -> Option<Output> {
+        if !self.unwritten.is_empty() {
+            self.last_write.0 += 1;
+            return Some(Output::Persist(
+                self.last_write,
+                core::mem::take(&mut self.unwritten),
+            ));
+        }
+        let persisted = self.persisted;
+        let ready = self.held.pop_front_if(|(write, _)| *write <= persisted);
+        ready.map(|(_, output)| output)
+    }
+
+    /// Returns the time of the next [`Input::Tick`].
+    pub fn deadline(&self) -> Option<Timestamp> {
+        self.table.next_timer()
+    }
+
+    fn on_request(&mut self, request: Request) -> Reply {
+        match request {
+            Request::Connect(connect) => self.connect(*connect),
+            Request::Save {
+                client,
+                connection,
+                update,
+            } => self.save(&client, connection, update),
+            Request::Disconnect {
+                client,
+                connection,
+                update,
+                farewell,
+            } => self.disconnect(&client, connection, update, farewell),
+            Request::Heartbeat { owner, digest } => self.on_heartbeat(owner, digest),
+            Request::Reconcile { owner, below, open } => self.reconcile(owner, below, open),
+            Request::HasShare(filter) => Reply::Verdict(self.table.has_share(&filter)),
+            Request::Export(client) => self.export(&client),
+            Request::Import {
+                client,
+                session,
+                is_known,
+            } => self.import(client, *session, is_known),
+            Request::Delete { client, connection } => self.delete(client, connection),
+            Request::List { prefix, after, max } => self.list(&prefix, after.as_deref(), max),
+        }
+    }
+
+    /// Hands out the wills that are due, and ends the expired sessions that have none.
+    fn run_timers(&mut self) {
+        while let Some((client, header)) = self.table.pop_timer(self.time) {
+            let Some(will) = header.will else {
+                self.write(StateRecord::Ended(client));
+                continue;
+            };
+            if self.publishing.insert(client.clone()) {
+                let (user, connection) = (header.user, header.connection);
+                self.hold(Output::PublishWill(DueWill {
+                    client,
+                    user,
+                    connection,
+                    will,
+                }));
+            }
+        }
+    }
+
+    fn on_will_published(&mut self, client: &ClientId, connection: ConnectionId) {
+        self.publishing.remove(client);
+        // Also restarts the timer of a session that was replaced meanwhile.
+        self.change_header(client, |header| {
+            header
+                .will
+                .take_if(|_| header.connection == connection && header.offline_since.is_some());
+        });
+    }
+
+    /// Changes a session's header, and ends the session if nothing is left to do for it.
+    fn change_header(&mut self, client: &ClientId, change: impl FnOnce(&mut SessionHeader)) {
+        let Some(mut header) = self.table.get(client).map(|it| it.header.clone()) else {
+            return;
+        };
+        change(&mut header);
+        self.write(match header.will.is_none() && header.has_ended(self.time) {
+            true => StateRecord::Ended(client.clone()),
+            false => StateRecord::Header(client.clone(), header),
+        });
+    }
+
+    fn write(&mut self, record: StateRecord) {
+        self.table.apply(record.clone());
+        self.unwritten.push(record);
+    }
+
+    fn hold(&mut self, output: Output) {
+        let write = WriteId(self.last_write.0 + u64::from(!self.unwritten.is_empty()));
+        self.held.push_back((write, output));
+    }
+}
+
+/// Returns the time of a connection that follows one at `earlier`. It is later even if the clocks of two nodes differ.
+fn after(earlier: Timestamp, time: Timestamp) -> Timestamp {
+    time.max(earlier.after(Duration::from_millis(1)))
+}

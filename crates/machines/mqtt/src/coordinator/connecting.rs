@@ -1,0 +1,168 @@
+//! The requests of a connection: it takes a session, updates it, and leaves it (sections 3.1.2.4 and 3.1.4).
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use super::table::header_size;
+use super::{Connect, Coordinator, Farewell, Reply, StateRecord, after};
+use crate::{ClientId, ConnectionId, Edit, Expiry, Progress, SessionHeader, StoredSession, Update};
+
+const CLOSED_PER_GENERATION: usize = 4096;
+
+/// The seeds of the connections that ended last, in two generations. A late repeat of a connect must not revive one.
+///
+/// They are not stored, because a request that was meant for an earlier coordinator does not reach this one.
+#[derive(Debug, Default)]
+pub(super) struct ClosedConnections([BTreeSet<u64>; 2]);
+
+impl Coordinator {
+    pub(super) fn connect(&mut self, connect: Connect) -> Reply {
+        if self.closed.contains(connect.connection) {
+            return Reply::Fenced;
+        }
+        self.liveness.hear(connect.connection.owner);
+        if let Some(reply) = self.vacate(&connect) {
+            return reply;
+        }
+        let old = self.table.get(&connect.client).map(|it| &it.header);
+        let resumed = old.filter(|it| !connect.is_clean && !it.has_ended(self.time));
+        let is_resumed = resumed.is_some();
+        let header = SessionHeader {
+            user: connect.user,
+            connection: connect.connection,
+            connected_at: old.map_or(self.time, |it| after(it.connected_at, self.time)),
+            is_resumed,
+            lineage: resumed.map_or_else(|| connect.connection.seed(), |it| it.lineage),
+            lacks_predecessor: resumed.map_or(!connect.is_clean, |it| it.lacks_predecessor),
+            revision: 0,
+            offline_since: None,
+            expiry: connect.expiry,
+            will: connect.will,
+        };
+        let client = connect.client;
+        let freed = old.map_or(0, |it| header_size(&client, it));
+        if header_size(&client, &header).saturating_sub(freed) > self.room {
+            return Reply::Full;
+        }
+        self.write(match is_resumed {
+            true => StateRecord::Header(client.clone(), header),
+            false => StateRecord::Session(client.clone(), empty_session(header)),
+        });
+        self.export(&client)
+    }
+
+    pub(super) fn save(
+        &mut self,
+        client: &ClientId,
+        connection: ConnectionId,
+        update: Update,
+    ) -> Reply {
+        let Some(session) = self.session_of(client, connection) else {
+            return Reply::Fenced;
+        };
+        // A repeat, or a request that its retry has overtaken.
+        if update.revision <= session.header.revision {
+            return Reply::Done;
+        }
+        // Progress is never refused: the windows bound it, and a backlog could not be drained without it.
+        let added = update.edits.iter().map(|edit| match edit {
+            Edit::Subscribe(it) if !session.subscriptions.contains_key(&it.filter) => it.size(),
+            _ => 0,
+        });
+        if added.sum::<usize>() > self.room {
+            return Reply::Full;
+        }
+        self.write(StateRecord::Updated(client.clone(), update));
+        Reply::Done
+    }
+
+    pub(super) fn disconnect(
+        &mut self,
+        client: &ClientId,
+        connection: ConnectionId,
+        update: Option<Update>,
+        farewell: Farewell,
+    ) -> Reply {
+        if self.session_of(client, connection).is_none() {
+            // The connection counts as lost already, but its will can still be cancelled.
+            let has_will =
+                |it: &StoredSession| it.header.connection == connection && it.header.will.is_some();
+            if farewell.discards_will && self.table.get(client).is_some_and(has_will) {
+                self.change_header(client, |it| it.will = None);
+            }
+            return Reply::Fenced;
+        }
+        if let Some(update) = update {
+            self.save(client, connection, update);
+        }
+        self.go_offline(client, farewell);
+        Reply::Done
+    }
+
+    pub(super) fn go_offline(&mut self, client: &ClientId, farewell: Farewell) {
+        let time = self.time;
+        if let Some(session) = self.table.get(client) {
+            self.closed.insert(session.header.connection);
+        }
+        self.change_header(client, |header| {
+            header.offline_since = Some(time);
+            header.expiry = farewell.expiry.unwrap_or(header.expiry);
+            header.will.take_if(|_| farewell.discards_will);
+        });
+    }
+
+    /// Ends the session's previous connection. Returns the reply if the new one cannot have the session now.
+    fn vacate(&mut self, connect: &Connect) -> Option<Reply> {
+        let client = &connect.client;
+        let old = &self.table.get(client)?.header;
+        if old.connection == connect.connection {
+            return Some(match old.is_online() {
+                true => self.export(client),
+                false => Reply::Fenced,
+            });
+        }
+        if old.is_closed_to(connect.user.as_deref(), self.time) {
+            return Some(Reply::OtherUser);
+        }
+        if old.is_online() {
+            if connect.evicted != Some(old.connection) {
+                return Some(Reply::Occupied(old.connection));
+            }
+            self.go_offline(client, Farewell::default());
+        }
+        let old = &self.table.get(client)?.header;
+        if connect.is_clean && old.will.is_some() && old.expiry.is_persistent() {
+            self.change_header(client, |it| it.expiry = Expiry::AT_DISCONNECT);
+        }
+        let due = self.table.get(client)?.header.will_due_at()?;
+        let is_pending = self.publishing.contains(client) || due <= self.time;
+        is_pending.then_some(Reply::WillPending)
+    }
+
+    fn session_of(&self, client: &str, connection: ConnectionId) -> Option<&StoredSession> {
+        let session = self.table.get(client);
+        session.filter(|it| it.header.connection == connection && it.header.is_online())
+    }
+}
+
+impl ClosedConnections {
+    fn contains(&self, connection: ConnectionId) -> bool {
+        self.0.iter().any(|it| it.contains(&connection.seed()))
+    }
+
+    fn insert(&mut self, connection: ConnectionId) {
+        let [newer, older] = &mut self.0;
+        if newer.len() >= CLOSED_PER_GENERATION {
+            *older = core::mem::take(newer);
+        }
+        newer.insert(connection.seed());
+    }
+}
+
+fn empty_session(header: SessionHeader) -> Box<StoredSession> {
+    Box::new(StoredSession {
+        header,
+        subscriptions: BTreeMap::new(),
+        progress: Progress::default(),
+    })
+}

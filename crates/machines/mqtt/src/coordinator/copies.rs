@@ -1,0 +1,121 @@
+//! Moves whole sessions between coordinators: the one of a node that must work alone, and the cluster's.
+//!
+//! The latest connection wins. If it began without finding its session, the earlier session is merged into it.
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+use super::table::header_size;
+use super::{Coordinator, Reply, StateRecord};
+use crate::fanout::earliest;
+use crate::{ClientId, ConnectionId, SessionHeader, Stage, StoredSession};
+
+impl Coordinator {
+    pub(super) fn export(&self, client: &str) -> Reply {
+        let session = self.table.get(client);
+        session.map_or(Reply::Missing, |it| Reply::Session(Box::new(it.clone())))
+    }
+
+    pub(super) fn import(
+        &mut self,
+        client: ClientId,
+        copy: StoredSession,
+        is_known: bool,
+    ) -> Reply {
+        let new = &copy.header;
+        if new.is_online() {
+            self.liveness.hear(new.connection.owner);
+        }
+        let awaits_will = new.is_online() && new.will.is_some();
+        let mut reply = Reply::Done;
+        match self.table.get(&client) {
+            None if is_known && awaits_will => return Reply::Lost,
+            None if size(&client, &copy) > self.room => return Reply::Full,
+            None => {}
+            Some(old) if old.header.connection == new.connection => {
+                let old = &old.header;
+                if new.revision < old.revision {
+                    return Reply::Done;
+                }
+                if awaits_will && (old.will.is_none() || self.publishing.contains(&client)) {
+                    return Reply::Lost;
+                }
+            }
+            Some(old) if rank(&old.header) > rank(new) => {
+                if !old.header.is_online() && self.lacks(&old.header, new) {
+                    let merged = merged(old.clone(), copy);
+                    self.write(StateRecord::Session(client, Box::new(merged)));
+                }
+                return Reply::Fenced;
+            }
+            Some(old) if old.header.is_closed_to(new.user.as_deref(), self.time) => {
+                return Reply::Fenced;
+            }
+            Some(old) if self.lacks(new, &old.header) => return self.export(&client),
+            Some(old) if old.header.is_online() => reply = Reply::Occupied(old.header.connection),
+            Some(_) => {}
+        }
+        self.write(StateRecord::Session(client, Box::new(copy)));
+        reply
+    }
+
+    pub(super) fn delete(&mut self, client: ClientId, connection: Option<ConnectionId>) -> Reply {
+        let header = self.table.get(&client).map(|it| &it.header);
+        let reply = match header.filter(|it| connection.is_none_or(|only| only == it.connection)) {
+            Some(header) if header.is_online() => Reply::Occupied(header.connection),
+            Some(_) => Reply::Done,
+            None => return Reply::Missing,
+        };
+        self.write(StateRecord::Ended(client));
+        reply
+    }
+
+    /// Returns true if `later` would have resumed `earlier`, had it been found.
+    fn lacks(&self, later: &SessionHeader, earlier: &SessionHeader) -> bool {
+        later.lacks_predecessor
+            && later.lineage != earlier.lineage
+            && later.user == earlier.user
+            && later.expiry.is_persistent()
+            && earlier.expiry.is_persistent()
+            && !earlier.has_ended(self.time)
+    }
+}
+
+fn rank(header: &SessionHeader) -> impl Ord {
+    (header.connected_at, header.connection)
+}
+
+fn size(client: &str, session: &StoredSession) -> usize {
+    let subscriptions = session.subscriptions.values().map(|it| it.size());
+    header_size(client, &session.header) + subscriptions.sum::<usize>()
+}
+
+/// Joins the subscriptions, and continues at the earlier positions. The client has dropped the earlier session's open packets,
+/// so their messages are read again.
+fn merged(mut later: StoredSession, earlier: StoredSession) -> StoredSession {
+    (later.header.lacks_predecessor, later.header.lineage) = (false, earlier.header.lineage);
+    later.header.revision += 1;
+    for (filter, mut subscription) in earlier.subscriptions {
+        if let Some(current) = later.subscriptions.get(&filter) {
+            Arc::make_mut(&mut subscription).options = current.options;
+        }
+        later.subscriptions.insert(filter, subscription);
+    }
+    for (topic, cursor) in earlier.progress.cursors {
+        let link = cursor.topic();
+        let open = earlier
+            .progress
+            .outgoing
+            .iter()
+            .filter_map(|it| match it.stage {
+                Stage::Published(at, _) if at.link == link => Some((at.partition, at.offset)),
+                _ => None,
+            });
+        // The earlier session may be ahead in a partition, such as the origin log of its own node.
+        let own = later.progress.cursors.iter().map(|it| &it.1);
+        let cursor = earliest(&cursor.before(open), own);
+        later.progress.cursors.retain(|it| it.0 != topic);
+        later.progress.cursors.push((topic, cursor));
+    }
+    later
+}

@@ -1,0 +1,67 @@
+//! Lists sessions for operators.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::{NodeId, Timestamp};
+
+use super::{Coordinator, Reply};
+use crate::limits::LIST_BYTES_MAX;
+use crate::{ClientId, Expiry, StoredSession};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionSummary {
+    pub client: ClientId,
+    pub user: Option<Arc<str>>,
+    /// The node of the current connection, or of the last one.
+    pub node: NodeId,
+    pub connected_at: Timestamp,
+    pub offline_since: Option<Timestamp>,
+    pub expiry: Expiry,
+    pub subscriptions: usize,
+}
+
+impl SessionSummary {
+    pub fn of(client: &ClientId, session: &StoredSession) -> Self {
+        let header = &session.header;
+        Self {
+            client: Arc::clone(client),
+            user: header.user.clone(),
+            node: header.connection.owner.node,
+            connected_at: header.connected_at,
+            offline_since: header.offline_since,
+            expiry: header.expiry,
+            subscriptions: session.subscriptions.len(),
+        }
+    }
+
+    /// Returns the time for which the session outlives its connection, or `None` if it never expires.
+    pub fn lifetime(&self) -> Option<Duration> {
+        (self.expiry != Expiry::NEVER).then(|| Duration::from_secs(self.expiry.0.into()))
+    }
+}
+
+impl Coordinator {
+    pub(super) fn list(&self, prefix: &str, after: Option<&str>, max: usize) -> Reply {
+        let after = after.filter(|it| *it >= prefix);
+        // The table's range excludes its start, which may be a client id itself.
+        let first = self.table.get(prefix).filter(|_| after.is_none());
+        let first = first.map(|it| SessionSummary::of(&ClientId::from(prefix), it));
+        let others = self
+            .table
+            .sessions(after.or(Some(prefix)))
+            .take_while(|(client, _)| client.starts_with(prefix))
+            .map(|(client, session)| SessionSummary::of(client, session));
+        let (mut sessions, mut bytes, mut has_more) = (Vec::new(), 0, false);
+        for summary in first.into_iter().chain(others) {
+            has_more = sessions.len() >= max || bytes >= LIST_BYTES_MAX;
+            if has_more {
+                break;
+            }
+            bytes += summary.client.len();
+            sessions.push(summary);
+        }
+        Reply::Sessions { sessions, has_more }
+    }
+}

@@ -1,0 +1,98 @@
+//! Notices connections that have ended without a request, above all those of a dead node.
+//!
+//! Silence is counted in rounds, not in time, so that a stall of the coordinator itself declares no fleet offline.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::{NodeId, mix};
+
+use super::{Coordinator, Farewell, Reply};
+use crate::Owner;
+
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+pub const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// The silence after which a node that seems down, or has restarted, loses its connections.
+const ROUNDS_IF_DOWN: u32 = 10;
+/// The same for any other node. Its heartbeats may be waiting on a slow link.
+const ROUNDS_IF_UP: u32 = 60;
+
+#[derive(Debug)]
+pub(super) struct Liveness {
+    own: Owner,
+    silent_rounds: BTreeMap<Owner, u32>,
+    /// The boot of each node that was heard last.
+    boots: BTreeMap<NodeId, u64>,
+}
+
+/// Summarises the numbers of a node's connections, in any order.
+pub fn digest(numbers: impl Iterator<Item = u64>) -> u64 {
+    numbers.fold(0, |sum, number| sum.wrapping_add(mix(!number)))
+}
+
+impl Liveness {
+    pub(super) const fn new(own: Owner) -> Self {
+        Self {
+            own,
+            silent_rounds: BTreeMap::new(),
+            boots: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn hear(&mut self, owner: Owner) {
+        self.silent_rounds.remove(&owner);
+        self.boots.insert(owner.node, owner.boot);
+    }
+
+    /// Counts a round of silence, and returns true if it is one too many.
+    fn is_lost(&mut self, owner: Owner, down: &[NodeId]) -> bool {
+        let has_restarted = self
+            .boots
+            .get(&owner.node)
+            .is_some_and(|it| *it != owner.boot);
+        let rounds = self.silent_rounds.entry(owner).or_default();
+        *rounds += 1;
+        match has_restarted || down.contains(&owner.node) {
+            true => *rounds > ROUNDS_IF_DOWN,
+            false => *rounds > ROUNDS_IF_UP,
+        }
+    }
+}
+
+impl Coordinator {
+    pub(super) fn on_heartbeat(&mut self, owner: Owner, theirs: u64) -> Reply {
+        self.liveness.hear(owner);
+        let numbers = self.table.connections_of(owner).map(|(number, _)| *number);
+        Reply::Verdict(digest(numbers) == theirs)
+    }
+
+    pub(super) fn reconcile(&mut self, owner: Owner, below: u64, open: Vec<u64>) -> Reply {
+        let (mut unknown, mut closed) = (BTreeSet::from_iter(open), Vec::new());
+        for (number, client) in self.table.connections_of(owner) {
+            if !unknown.remove(number) && *number < below {
+                closed.push(client.clone());
+            }
+        }
+        closed
+            .iter()
+            .for_each(|it| self.go_offline(it, Farewell::default()));
+        Reply::Unknown(unknown.into_iter().collect())
+    }
+
+    pub(super) fn on_round(&mut self, down: &[NodeId]) {
+        let owners = Vec::from_iter(self.table.owners().filter(|it| *it != self.liveness.own));
+        self.liveness
+            .silent_rounds
+            .retain(|it, _| owners.contains(it));
+        for owner in owners {
+            if self.liveness.is_lost(owner, down) {
+                self.lose_owner(owner);
+            }
+        }
+    }
+
+    pub(super) fn lose_owner(&mut self, owner: Owner) {
+        self.reconcile(owner, u64::MAX, Vec::new());
+    }
+}

@@ -1,0 +1,157 @@
+//! The inputs and outputs of the coordinator. Every request is safe to repeat.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use model::NodeId;
+
+use super::SessionSummary;
+use crate::{
+    ClientId, ConnectionId, Expiry, Filter, Owner, SessionHeader, StoredSession, Update, Will,
+};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CallId(pub u64);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WriteId(pub u64);
+
+#[derive(Debug)]
+pub enum Input {
+    Request(CallId, Request),
+    /// This write and all earlier ones are on disk.
+    Persisted(WriteId),
+    /// A will is stored, or was refused for good.
+    WillPublished(ClientId, ConnectionId),
+    /// Due every [`ROUND_INTERVAL`](super::ROUND_INTERVAL) while other nodes have connections. Names those that seem down.
+    Round {
+        down: Vec<NodeId>,
+    },
+    Tick,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Output {
+    Persist(WriteId, Vec<StateRecord>),
+    Reply(CallId, Reply),
+    PublishWill(DueWill),
+    /// The last of this coordinator's sessions has left a shared subscription.
+    ShareVacated(Filter),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DueWill {
+    pub client: ClientId,
+    pub user: Option<Arc<str>>,
+    pub connection: ConnectionId,
+    pub will: Arc<Will>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Request {
+    /// Replied to with `Session`, `Occupied`, `WillPending`, `OtherUser`, `Full` or `Fenced`.
+    Connect(Box<Connect>),
+    /// Replied to with `Done`, `Full` or `Fenced`.
+    Save {
+        client: ClientId,
+        connection: ConnectionId,
+        update: Update,
+    },
+    /// Replied to with `Done` or `Fenced`.
+    Disconnect {
+        client: ClientId,
+        connection: ConnectionId,
+        update: Option<Update>,
+        farewell: Farewell,
+    },
+    /// Shows that a node is alive. The `Verdict` says whether the [`digest`](super::digest) of its connections is as stored.
+    Heartbeat { owner: Owner, digest: u64 },
+    /// Lists all open connections of a node whose numbers are below `below`. The others count as lost. Replied to with `Unknown`.
+    Reconcile {
+        owner: Owner,
+        below: u64,
+        open: Vec<u64>,
+    },
+    /// The `Verdict` says whether a session has this shared subscription.
+    HasShare(Filter),
+    /// Replied to with `Session` or `Missing`.
+    Export(ClientId),
+    /// Offers the copy of a session from another coordinator. `is_known` says that a copy from the same connection was accepted
+    /// before. Replied to with:
+    ///
+    /// - `Done`, or `Occupied` if the copy has replaced a connection that must be closed;
+    /// - `Fenced` if the stored session is from a later connection, or is another user's;
+    /// - `Session` if the copy began without this earlier session, which the sender must import first;
+    /// - `Lost` or `Full`.
+    Import {
+        client: ClientId,
+        session: Box<StoredSession>,
+        is_known: bool,
+    },
+    /// Ends a session without its will; with `connection`, only that one's. Replied to with `Done`, `Occupied` or `Missing`.
+    Delete {
+        client: ClientId,
+        connection: Option<ConnectionId>,
+    },
+    /// Lists the sessions whose client ids begin with `prefix` and follow `after`. Replied to with `Sessions`.
+    List {
+        prefix: String,
+        after: Option<String>,
+        max: usize,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Connect {
+    pub client: ClientId,
+    pub user: Option<Arc<str>>,
+    pub connection: ConnectionId,
+    pub is_clean: bool,
+    pub expiry: Expiry,
+    pub will: Option<Arc<Will>>,
+    /// A connection that was asked to close. If it still has the session, it counts as lost.
+    pub evicted: Option<ConnectionId>,
+}
+
+/// The effect of a DISCONNECT packet. The default is that of a lost connection.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Farewell {
+    pub discards_will: bool,
+    pub expiry: Option<Expiry>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Reply {
+    Done,
+    Session(Box<StoredSession>),
+    /// The connection that has or had the session.
+    Occupied(ConnectionId),
+    /// The previous connection's will must be published first.
+    WillPending,
+    OtherUser,
+    /// The memory for sessions is used up.
+    Full,
+    /// The session has ended, or belongs to another connection.
+    Fenced,
+    Verdict(bool),
+    /// The numbers of the listed connections that have no session.
+    Unknown(Vec<u64>),
+    Missing,
+    /// The connection counted as lost, and its will was published.
+    Lost,
+    Sessions {
+        sessions: Vec<SessionSummary>,
+        has_more: bool,
+    },
+}
+
+/// The records of a coordinator's log. They are replayed in order, and have no keys.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum StateRecord {
+    Session(ClientId, Box<StoredSession>),
+    Header(ClientId, SessionHeader),
+    Updated(ClientId, Update),
+    Ended(ClientId),
+}

@@ -1,0 +1,202 @@
+//! The stored sessions, and the indexes that follow from them.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Bound::{Excluded, Unbounded};
+
+use model::Timestamp;
+
+use super::StateRecord;
+use crate::{ClientId, Edit, Filter, Owner, SessionHeader, StoredSession, Subscription, Update};
+
+/// The size of a session besides its variable parts, with its entries in the indexes.
+const SESSION_BYTES: usize = 512;
+
+#[derive(Debug, Default)]
+pub struct SessionTable {
+    sessions: BTreeMap<ClientId, Box<StoredSession>>,
+    /// The time of each offline session's will, or else of its end.
+    timers: BTreeSet<(Timestamp, ClientId)>,
+    /// The open connections of each node, by number.
+    connections: BTreeMap<Owner, BTreeMap<u64, ClientId>>,
+    /// The number of members of each shared subscription.
+    shares: BTreeMap<Filter, usize>,
+    vacated: Vec<Filter>,
+    bytes: usize,
+}
+
+impl SessionTable {
+    pub fn apply(&mut self, record: StateRecord) {
+        match record {
+            StateRecord::Session(client, session) => {
+                self.remove(&client);
+                self.insert(client, session);
+            }
+            StateRecord::Header(client, header) => self.set_header(&client, header),
+            StateRecord::Updated(client, update) => self.update(&client, update),
+            StateRecord::Ended(client) => self.remove(&client),
+        }
+    }
+
+    pub fn get(&self, client: &str) -> Option<&StoredSession> {
+        self.sessions.get(client).map(Box::as_ref)
+    }
+
+    /// Returns the sessions whose client ids follow `after`, in their order.
+    pub fn sessions(
+        &self,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = (&ClientId, &StoredSession)> {
+        let range = self
+            .sessions
+            .range::<str, _>((after.map_or(Unbounded, Excluded), Unbounded));
+        range.map(|(client, session)| (client, &**session))
+    }
+
+    pub fn count(&self) -> usize {
+        self.sessions.len()
+    }
+
+    /// Returns the approximate size in memory.
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns records that replace all earlier ones.
+    pub fn live_records(&self) -> impl Iterator<Item = StateRecord> {
+        let sessions = self.sessions.iter();
+        sessions.map(|(client, session)| StateRecord::Session(client.clone(), session.clone()))
+    }
+
+    /// Returns the nodes that have connections.
+    pub fn owners(&self) -> impl Iterator<Item = Owner> {
+        self.connections.keys().copied()
+    }
+
+    pub(super) fn connections_of(&self, owner: Owner) -> impl Iterator<Item = (&u64, &ClientId)> {
+        self.connections.get(&owner).into_iter().flatten()
+    }
+
+    pub(super) fn has_share(&self, filter: &Filter) -> bool {
+        self.shares.contains_key(filter)
+    }
+
+    pub(super) fn take_vacated(&mut self) -> Vec<Filter> {
+        let mut vacated = core::mem::take(&mut self.vacated);
+        vacated.retain(|it| !self.has_share(it));
+        vacated
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Timestamp> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    /// Removes a timer that is due. The next change of its session's header sets it again.
+    pub(super) fn pop_timer(&mut self, time: Timestamp) -> Option<(ClientId, SessionHeader)> {
+        self.next_timer().filter(|at| *at <= time)?;
+        let (_, client) = self.timers.pop_first()?;
+        let header = self.get(&client)?.header.clone();
+        Some((client, header))
+    }
+
+    fn insert(&mut self, client: ClientId, session: Box<StoredSession>) {
+        self.index_header(&client, &session.header);
+        self.bytes += session.progress.size();
+        session
+            .subscriptions
+            .values()
+            .for_each(|it| self.index_subscription(it));
+        self.sessions.insert(client, session);
+    }
+
+    fn remove(&mut self, client: &ClientId) {
+        if let Some(session) = self.sessions.remove(client) {
+            self.unindex_header(client, &session.header);
+            self.bytes -= session.progress.size();
+            session
+                .subscriptions
+                .values()
+                .for_each(|it| self.unindex_subscription(it));
+        }
+    }
+
+    fn set_header(&mut self, client: &ClientId, header: SessionHeader) {
+        if let Some(session) = self.sessions.get_mut(client) {
+            let old = core::mem::replace(&mut session.header, header.clone());
+            self.unindex_header(client, &old);
+            self.index_header(client, &header);
+        }
+    }
+
+    fn update(&mut self, client: &ClientId, update: Update) {
+        let Some((client, mut session)) = self.sessions.remove_entry(client) else {
+            return;
+        };
+        for edit in update.edits {
+            let replaced = match edit {
+                Edit::Subscribe(new) => {
+                    self.index_subscription(&new);
+                    session.subscriptions.insert(new.filter.clone(), new)
+                }
+                Edit::Unsubscribe(filter) => session.subscriptions.remove(&filter),
+            };
+            replaced.iter().for_each(|it| self.unindex_subscription(it));
+        }
+        self.bytes = self.bytes - session.progress.size() + update.progress.size();
+        (session.header.revision, session.progress) = (update.revision, update.progress);
+        self.sessions.insert(client, session);
+    }
+
+    fn index_header(&mut self, client: &ClientId, header: &SessionHeader) {
+        self.bytes += header_size(client, header);
+        self.timers
+            .extend(timer(header).map(|at| (at, client.clone())));
+        if header.is_online() {
+            let numbers = self.connections.entry(header.connection.owner).or_default();
+            numbers.insert(header.connection.number, client.clone());
+        }
+    }
+
+    fn unindex_header(&mut self, client: &ClientId, header: &SessionHeader) {
+        self.bytes -= header_size(client, header);
+        if let Some(at) = timer(header) {
+            self.timers.remove(&(at, client.clone()));
+        }
+        let owner = header.connection.owner;
+        if let Some(numbers) = self.connections.get_mut(&owner) {
+            numbers.remove(&header.connection.number);
+            if numbers.is_empty() {
+                self.connections.remove(&owner);
+            }
+        }
+    }
+
+    fn index_subscription(&mut self, subscription: &Arc<Subscription>) {
+        self.bytes += subscription.size();
+        if subscription.is_shared() {
+            *self.shares.entry(subscription.filter.clone()).or_default() += 1;
+        }
+    }
+
+    fn unindex_subscription(&mut self, subscription: &Arc<Subscription>) {
+        self.bytes -= subscription.size();
+        if let Some(members) = self.shares.get_mut(&subscription.filter) {
+            *members -= 1;
+            if *members == 0 {
+                self.shares.remove(&subscription.filter);
+                self.vacated.push(subscription.filter.clone());
+            }
+        }
+    }
+}
+
+pub(super) fn header_size(client: &str, header: &SessionHeader) -> usize {
+    let will = header.will.as_ref().map_or(0, |it| it.message.size());
+    SESSION_BYTES + client.len() + header.user.as_ref().map_or(0, |it| it.len()) + will
+}
+
+fn timer(header: &SessionHeader) -> Option<Timestamp> {
+    header.will_due_at().or_else(|| header.ends_at())
+}

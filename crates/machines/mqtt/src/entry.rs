@@ -1,0 +1,154 @@
+//! A message that was read from a log, on its way to subscribers.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use bytes::Bytes;
+use model::{Delivered, Offset, PartitionIndex, Timestamp, TopicId};
+
+use crate::message::ParsedRecord;
+use crate::{Message, Qos, SubscriptionOptions};
+
+/// The allocations of an entry's name, payload and publisher.
+const ALLOCATION_OVERHEAD_BYTES: usize = 96;
+
+/// The place of a record. `link` is a topic, or one of its predecessors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    pub link: TopicId,
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+}
+
+/// One copy of a stored message, which all its subscribers share. It counts against a [`Meter`] until it is dropped.
+#[derive(Debug)]
+pub struct Entry {
+    pub position: Position,
+    pub message: Message,
+    pub expires: Option<Timestamp>,
+    pub(crate) publisher: Option<Bytes>,
+    meter: Meter,
+    size: usize,
+}
+
+/// The form in which one client gets a message, from all its matching subscriptions (section 3.3.4).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Grant {
+    pub qos: Qos,
+    pub retain: bool,
+    pub subscription_ids: Vec<u32>,
+}
+
+#[derive(Debug, Clone)]
+pub struct Delivery {
+    pub entry: Arc<Entry>,
+    pub grant: Grant,
+}
+
+/// The memory of a node's entries, and of the references to them. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Meter {
+    used: Arc<AtomicUsize>,
+    capacity: usize,
+}
+
+impl Position {
+    pub const fn of(link: TopicId, delivered: &Delivered) -> Self {
+        Self {
+            link,
+            partition: delivered.partition,
+            offset: delivered.offset,
+        }
+    }
+}
+
+impl Entry {
+    /// Returns `None` unless the record's key is a valid name.
+    pub fn of(link: TopicId, delivered: &Delivered, meter: &Meter) -> Option<Arc<Self>> {
+        let parsed = ParsedRecord::of(&delivered.record)?;
+        let publisher = parsed.publisher.as_ref().map_or(0, Bytes::len);
+        let size =
+            size_of::<Self>() + ALLOCATION_OVERHEAD_BYTES + parsed.message.size() + publisher;
+        meter.add(size);
+        Some(Arc::new(Self {
+            position: Position::of(link, delivered),
+            message: parsed.message,
+            expires: parsed.expires,
+            publisher: parsed.publisher,
+            meter: meter.clone(),
+            size,
+        }))
+    }
+
+    pub const fn size(&self) -> usize {
+        self.size
+    }
+
+    pub fn is_expired(&self, time: Timestamp) -> bool {
+        self.expires.is_some_and(|at| at <= time)
+    }
+
+    /// Returns the seconds left to live, rounded up. A message that is resent after its expiry gets one.
+    pub fn seconds_left(&self, time: Timestamp) -> Option<u32> {
+        let millis = (self.expires?.as_millis() - time.as_millis()).max(1);
+        Some(u32::try_from(millis.unsigned_abs().div_ceil(1000)).unwrap_or(u32::MAX))
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        self.meter.remove(self.size);
+    }
+}
+
+impl Grant {
+    pub fn of(message: &Message, options: &SubscriptionOptions) -> Self {
+        let mut grant = Self::default();
+        grant.add(message, options);
+        grant
+    }
+
+    pub(crate) fn add(&mut self, message: &Message, options: &SubscriptionOptions) {
+        self.qos = self.qos.max(message.qos.min(options.qos));
+        self.retain |= message.retain && options.retain_as_published;
+        self.subscription_ids.extend(options.id);
+    }
+}
+
+impl Meter {
+    pub fn new(capacity: usize) -> Self {
+        let used = Arc::default();
+        Self { used, capacity }
+    }
+
+    pub fn used(&self) -> usize {
+        self.used.load(Relaxed)
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.used() >= self.capacity
+    }
+
+    /// Returns true if slow subscribers must give their memory back.
+    pub fn is_short(&self) -> bool {
+        self.used() >= self.capacity / 4 * 3
+    }
+
+    /// Leaves out an entry that is already counted, which would otherwise keep itself from being delivered.
+    pub(crate) fn is_full_without(&self, entry: &Entry) -> bool {
+        self.used().saturating_sub(entry.size) >= self.capacity
+    }
+
+    pub(crate) fn is_ample(&self) -> bool {
+        self.used() < self.capacity / 2
+    }
+
+    pub(crate) fn add(&self, bytes: usize) {
+        self.used.fetch_add(bytes, Relaxed);
+    }
+
+    pub(crate) fn remove(&self, bytes: usize) {
+        self.used.fetch_sub(bytes, Relaxed);
+    }
+}

@@ -1,0 +1,290 @@
+//! Distributes the records of one topic to the subscribers on one node.
+//!
+//! One *live* read follows the end of the topic. Each record is matched once, and its subscribers get references to one
+//! [`Entry`]. A subscriber whose inbox is full *lags*: it keeps only a cursor, so it delays nobody and loses nothing. A
+//! *catch-up* read serves all lagging subscribers that it passes, and they rejoin the live read when they have reached it.
+
+mod dispatch;
+mod subscriber;
+mod tree;
+
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::task::Waker;
+
+use model::{Delivered, Offset, TopicId, TopicName};
+use wire::Cursor;
+
+pub use self::subscriber::has_reached;
+use self::subscriber::{Subscriber, advance};
+use self::tree::FilterTree;
+use crate::{ClientId, Delivery, Filter, Meter, Subscription};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SubscriberId(usize);
+
+#[derive(Debug)]
+pub struct Fanout {
+    topic: TopicName,
+    /// Records with other keys are not delivered.
+    claim: Option<Filter>,
+    meter: Meter,
+    subscribers: Vec<Option<Subscriber>>,
+    free: Vec<SubscriberId>,
+    filters: FilterTree,
+    /// The position of the live read. `None` until the host has found the topic's end.
+    live: Option<Cursor>,
+    lagging: BTreeSet<SubscriberId>,
+    /// Orders takes and reads, to find the subscribers that have waited longest.
+    sequence: u64,
+}
+
+/// The result of one read.
+#[derive(Debug)]
+pub struct Chunk<'a> {
+    /// The position that was asked for. The records may be from a successor of its topic.
+    pub from: &'a Cursor,
+    pub records: &'a [Delivered],
+    pub end: Cursor,
+    /// The successors of the topic that the records are from.
+    pub later: Vec<TopicId>,
+}
+
+/// The effects of a chunk.
+#[derive(Debug, Default)]
+pub struct Dispatched {
+    pub wakers: Vec<Waker>,
+    /// The records that have no valid name as their key.
+    pub unnamed: u64,
+    /// True if a subscriber that waits has begun to lag.
+    pub needs_catch_up: bool,
+}
+
+/// The way in which a catch-up read chooses its start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CatchUp {
+    /// The earliest position. One pass over the log serves a whole fleet.
+    Sweep,
+    /// The position of the subscriber that has waited longest, so that none waits for a long sweep.
+    Turn,
+}
+
+impl Fanout {
+    pub fn new(topic: TopicName, claim: Option<Filter>, meter: Meter) -> Self {
+        Self {
+            topic,
+            claim,
+            meter,
+            subscribers: Vec::new(),
+            free: Vec::new(),
+            filters: FilterTree::default(),
+            live: None,
+            lagging: BTreeSet::new(),
+            sequence: 0,
+        }
+    }
+
+    /// Adds a subscriber that continues at `cursor`. It gets no QoS 0 messages from before `online_since`.
+    ///
+    /// No read moves it before its first take, so that it can first add all its subscriptions.
+    pub fn join(
+        &mut self,
+        client: ClientId,
+        cursor: Cursor,
+        online_since: Option<Arc<Cursor>>,
+    ) -> SubscriberId {
+        let id = self.free.pop().unwrap_or_else(|| {
+            self.subscribers.push(None);
+            SubscriberId(self.subscribers.len() - 1)
+        });
+        if let Some(slot) = self.subscribers.get_mut(id.0) {
+            *slot = Some(Subscriber::new(client, cursor, online_since));
+        }
+        self.lagging.insert(id);
+        id
+    }
+
+    pub fn leave(&mut self, id: SubscriberId) {
+        let Some(mut subscriber) = self.subscribers.get_mut(id.0).and_then(Option::take) else {
+            return;
+        };
+        subscriber.clear(&self.meter);
+        subscriber
+            .filters
+            .keys()
+            .for_each(|it| self.filters.remove(it, id));
+        self.lagging.remove(&id);
+        self.free.push(id);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.free.len() == self.subscribers.len()
+    }
+
+    pub fn lagging(&self) -> usize {
+        self.lagging.len()
+    }
+
+    /// Adds a subscription, or replaces the one with its filter. Returns true if it is new.
+    ///
+    /// Records between its start and the subscriber's position are not read again. They were published before the SUBACK.
+    pub fn subscribe(&mut self, id: SubscriberId, subscription: Arc<Subscription>) -> bool {
+        let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) else {
+            return false;
+        };
+        let is_new = subscriber
+            .filters
+            .insert(subscription.filter.clone(), Arc::clone(&subscription))
+            .is_none();
+        self.filters.insert(id, subscription);
+        is_new
+    }
+
+    /// Returns whether the subscriber had this subscription, and whether it has others.
+    pub fn unsubscribe(&mut self, id: SubscriberId, filter: &Filter) -> (bool, bool) {
+        let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) else {
+            return (false, false);
+        };
+        self.filters.remove(filter, id);
+        (
+            subscriber.filters.remove(filter).is_some(),
+            !subscriber.filters.is_empty(),
+        )
+    }
+
+    pub fn has_mail(&self, id: SubscriberId) -> bool {
+        matches!(self.subscribers.get(id.0), Some(Some(it)) if it.has_mail())
+    }
+
+    /// Returns up to `max` deliveries. If none are left, `waker` is woken by the next one, and the flag says whether that needs
+    /// a catch-up read.
+    pub fn take(&mut self, id: SubscriberId, max: usize, waker: &Waker) -> (Vec<Delivery>, bool) {
+        let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) else {
+            return (Vec::new(), false);
+        };
+        self.sequence += 1;
+        subscriber.last_take = self.sequence;
+        let was_waiting = subscriber.is_waiting();
+        let deliveries = subscriber.take(max, waker, &self.meter);
+        let awaits_catch_up = !was_waiting && subscriber.awaits_catch_up();
+        (deliveries, awaits_catch_up && !self.rejoin(id))
+    }
+
+    /// Returns the position before which the subscriber has taken all its messages.
+    pub fn cursor(&mut self, id: SubscriberId) -> Option<Cursor> {
+        let subscriber = self.subscribers.get_mut(id.0)?.as_mut()?;
+        Some(subscriber.position(self.live.as_ref()).clone())
+    }
+
+    pub const fn live(&self) -> Option<&Cursor> {
+        self.live.as_ref()
+    }
+
+    /// Starts the live read at the end of the topic.
+    pub fn start(&mut self, end: Cursor) {
+        self.live.get_or_insert(end);
+    }
+
+    /// Distributes the result of a live read.
+    pub fn on_live(&mut self, chunk: Chunk<'_>) -> Dispatched {
+        let dispatched = self.dispatch(&chunk, None);
+        self.live = Some(chunk.end);
+        dispatched
+    }
+
+    /// Returns the start of the next catch-up read, if a subscriber waits for one. Skips `reading`, the start of another read.
+    pub fn next_catch_up(&mut self, kind: CatchUp, reading: Option<&Cursor>) -> Option<Cursor> {
+        for id in Vec::from_iter(self.lagging.iter().copied()) {
+            self.rejoin(id);
+        }
+        let lagging = self
+            .lagging
+            .iter()
+            .filter_map(|id| self.subscribers.get(id.0)?.as_ref());
+        let waiting = lagging.filter(|it| it.awaits_catch_up());
+        let waiting = waiting.filter_map(|it| Some((it.last_read, it.lag.as_ref()?)));
+        let waiting = waiting.filter(|(_, cursor)| Some(*cursor) != reading);
+        let (_, first) = waiting.clone().min_by_key(|(last_read, _)| *last_read)?;
+        Some(match kind {
+            CatchUp::Turn => first.clone(),
+            CatchUp::Sweep => earliest(first, waiting.map(|(_, cursor)| cursor)),
+        })
+    }
+
+    /// Distributes the result of a catch-up read, to the lagging subscribers that it does not skip records for.
+    pub fn on_catch_up(&mut self, chunk: &Chunk<'_>) -> Dispatched {
+        self.sequence += 1;
+        let mut members = Vec::new();
+        for id in &self.lagging {
+            if let Some(Some(subscriber)) = self.subscribers.get_mut(id.0)
+                && subscriber.has_begun()
+                && subscriber.lag.as_ref().is_some_and(|it| {
+                    has_reached(it, chunk.from)
+                        && (it == chunk.from || !has_reached(it, &chunk.end))
+                })
+            {
+                subscriber.last_read = self.sequence;
+                subscriber.is_in_read = true;
+                members.push(*id);
+            }
+        }
+        let dispatched = self.dispatch(chunk, Some(&members));
+        for id in members {
+            if let Some(Some(subscriber)) = self.subscribers.get_mut(id.0)
+                && core::mem::take(&mut subscriber.is_in_read)
+            {
+                subscriber
+                    .lag
+                    .iter_mut()
+                    .for_each(|it| advance(it, &chunk.end));
+                self.rejoin(id);
+            }
+        }
+        dispatched
+    }
+
+    /// Empties the inboxes that have been left alone longest, until memory is ample. Their records will be read again.
+    pub fn shed(&mut self) {
+        let all = self.subscribers.iter().enumerate();
+        let all = all.filter_map(|(index, it)| {
+            Some((it.as_ref().filter(|it| it.has_mail())?.last_take, index))
+        });
+        for (_, index) in BTreeSet::from_iter(all) {
+            if let Some(Some(subscriber)) = self
+                .subscribers
+                .get_mut(index)
+                .filter(|_| !self.meter.is_ample())
+            {
+                subscriber.clear(&self.meter);
+                self.lagging.insert(SubscriberId(index));
+            }
+        }
+    }
+
+    /// Attaches a lagging subscriber to the live read, and returns true, if it has reached it.
+    fn rejoin(&mut self, id: SubscriberId) -> bool {
+        let (Some(Some(subscriber)), Some(live)) = (self.subscribers.get_mut(id.0), &self.live)
+        else {
+            return false;
+        };
+        subscriber.has_begun()
+            && subscriber.lag.take_if(|it| has_reached(it, live)).is_some()
+            && self.lagging.remove(&id)
+    }
+}
+
+/// Returns the lowest position in each partition, among the cursors for the topic of `first`.
+pub(crate) fn earliest<'a>(first: &Cursor, all: impl Iterator<Item = &'a Cursor>) -> Cursor {
+    let mut lowest = first.positions().to_vec();
+    for cursor in all.filter(|it| it.topic() == first.topic()) {
+        // A cursor without a partition starts at its first record.
+        lowest.retain_mut(|(index, offset): &mut (_, Offset)| {
+            cursor
+                .position(*index)
+                .map(|it| *offset = it.min(*offset))
+                .is_some()
+        });
+    }
+    Cursor::new(first.topic(), lowest)
+}

@@ -1,0 +1,121 @@
+//! Matches the records of a chunk, and fills the inboxes.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use model::TopicName;
+use wire::Cursor;
+use wire::mqtt::name_of;
+
+use super::subscriber::{Subscriber, advance, is_before, pass};
+use super::tree::FilterTree;
+use super::{Chunk, Dispatched, Fanout, SubscriberId};
+use crate::{Delivery, Entry, Grant, Position, Qos, Subscription};
+
+impl Fanout {
+    /// Distributes a chunk to the live subscribers, or to the `members` of a catch-up read. One without room lags from that record on.
+    pub(super) fn dispatch(
+        &mut self,
+        chunk: &Chunk<'_>,
+        members: Option<&[SubscriberId]>,
+    ) -> Dispatched {
+        let (is_live, own_tree) = (members.is_none(), members.and_then(|it| self.tree_of(it)));
+        let link = chunk.end.topic();
+        let positions = chunk.records.iter().map(|it| (it.partition, it.offset));
+        let mut next = chunk.end.clone().before(positions);
+        let (mut dispatched, mut matches) = (Dispatched::default(), Vec::new());
+        for record in chunk.records {
+            let position = Position::of(link, record);
+            matches.clear();
+            match record.record.key.as_deref().and_then(name_of) {
+                Some(name) if self.claim.as_ref().is_none_or(|it| it.matches(name)) => {
+                    own_tree
+                        .as_ref()
+                        .unwrap_or(&self.filters)
+                        .find(name, &mut matches);
+                }
+                _ => dispatched.unnamed += 1,
+            }
+            matches.retain(|(id, _)| match self.subscribers.get(id.0) {
+                Some(Some(it)) => match &it.lag {
+                    Some(lag) => it.is_in_read && !is_before(position, lag),
+                    None => is_live,
+                },
+                _ => false,
+            });
+            let entry = matches
+                .first()
+                .and_then(|_| Entry::of(link, record, &self.meter));
+            matches.sort_by_key(|(id, _)| *id);
+            for own in matches.chunk_by(|a, b| a.0 == b.0) {
+                let (Some(entry), Some((id, _))) = (&entry, own.first()) else {
+                    break;
+                };
+                let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) else {
+                    continue;
+                };
+                let Some(grant) = grant(subscriber, own, entry, &self.topic, chunk) else {
+                    continue;
+                };
+                subscriber.skip_to(&next);
+                if subscriber.has_room_for(entry, &self.meter) {
+                    let entry = Arc::clone(entry);
+                    dispatched
+                        .wakers
+                        .extend(subscriber.push(Delivery { entry, grant }, &self.meter));
+                } else {
+                    advance(subscriber.lag.get_or_insert_with(|| next.clone()), &next);
+                    subscriber.is_in_read = false;
+                    dispatched.needs_catch_up |= subscriber.is_waiting();
+                    self.lagging.insert(*id);
+                }
+            }
+            pass(&mut next, position);
+        }
+        dispatched
+    }
+
+    /// Returns the filters of a few subscribers, so that a read for them does not match those of all others.
+    fn tree_of(&self, members: &[SubscriberId]) -> Option<FilterTree> {
+        let found = members
+            .iter()
+            .filter_map(|id| Some((*id, &self.subscribers.get(id.0)?.as_ref()?.filters)));
+        let count: usize = found.clone().map(|(_, filters)| filters.len()).sum();
+        (2 * count < self.subscribers.len() - self.free.len()).then(|| {
+            let mut tree = FilterTree::default();
+            for (id, filters) in found {
+                filters
+                    .values()
+                    .for_each(|it| tree.insert(id, Arc::clone(it)));
+            }
+            tree
+        })
+    }
+}
+
+/// Combines a subscriber's matching subscriptions. Returns `None` if none of them gets the entry.
+fn grant(
+    subscriber: &Subscriber,
+    matches: &[(SubscriberId, &Subscription)],
+    entry: &Entry,
+    topic: &TopicName,
+    chunk: &Chunk<'_>,
+) -> Option<Grant> {
+    let precedes = |cursor: &Arc<Cursor>| {
+        is_before(entry.position, cursor) || chunk.later.contains(&cursor.topic())
+    };
+    let is_own = || entry.publisher.as_deref() == Some(subscriber.client.as_bytes());
+    let mut grant = None::<Grant>;
+    for (_, subscription) in matches {
+        if !(subscription.options.no_local && is_own()
+            || subscription.start_in(topic).is_some_and(precedes))
+        {
+            grant
+                .get_or_insert_default()
+                .add(&entry.message, &subscription.options);
+        }
+    }
+    grant.filter(|it| {
+        it.qos > Qos::AtMostOnce || !subscriber.online_since.as_ref().is_some_and(precedes)
+    })
+}

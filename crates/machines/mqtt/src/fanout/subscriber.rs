@@ -1,0 +1,170 @@
+//! One session's inbox for one topic, and its positions.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::task::Waker;
+
+use wire::Cursor;
+
+use crate::{ClientId, Delivery, Entry, Filter, Meter, Position, Subscription};
+
+/// The size of an inbox while the node has ample memory, and otherwise. One message always fits.
+const INBOX_BYTES_MAX: usize = 1 << 20;
+const INBOX_BYTES_MIN: usize = 16 << 10;
+/// The size of a message that a subscriber gets even if the node's memory is used up.
+const SMALL_ENTRY_BYTES: usize = 2 << 10;
+const TAKE_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Debug)]
+pub(super) struct Subscriber {
+    pub(super) client: ClientId,
+    pub(super) filters: BTreeMap<Filter, Arc<Subscription>>,
+    pub(super) online_since: Option<Arc<Cursor>>,
+    /// All matching records before it have been taken.
+    taken: Cursor,
+    inbox: VecDeque<Delivery>,
+    inbox_bytes: usize,
+    /// The position after the inbox. `None` while that is the position of the live read.
+    pub(super) lag: Option<Cursor>,
+    /// True while a catch-up read is being distributed to this subscriber.
+    pub(super) is_in_read: bool,
+    pub(super) last_read: u64,
+    pub(super) last_take: u64,
+    /// Set while the session waits at an empty inbox.
+    waker: Option<Waker>,
+}
+
+impl Subscriber {
+    pub(super) fn new(client: ClientId, cursor: Cursor, online_since: Option<Arc<Cursor>>) -> Self {
+        Self {
+            client,
+            filters: BTreeMap::new(),
+            online_since,
+            lag: Some(cursor.clone()),
+            taken: cursor,
+            inbox: VecDeque::new(),
+            inbox_bytes: 0,
+            is_in_read: false,
+            last_read: 0,
+            last_take: 0,
+            waker: None,
+        }
+    }
+
+    pub(super) fn has_mail(&self) -> bool {
+        !self.inbox.is_empty()
+    }
+
+    pub(super) const fn has_begun(&self) -> bool {
+        self.last_take > 0
+    }
+
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.waker.is_some()
+    }
+
+    pub(super) const fn awaits_catch_up(&self) -> bool {
+        self.is_waiting() && self.lag.is_some()
+    }
+
+    pub(super) fn has_room_for(&self, entry: &Entry, meter: &Meter) -> bool {
+        match (self.has_mail(), meter.is_full()) {
+            (false, _) => !meter.is_full_without(entry) || entry.size() <= SMALL_ENTRY_BYTES,
+            (true, true) => false,
+            (true, false) if meter.is_ample() => self.inbox_bytes < INBOX_BYTES_MAX,
+            (true, false) => self.inbox_bytes < INBOX_BYTES_MIN,
+        }
+    }
+
+    /// Adds a delivery, and returns the waker of a session that waits.
+    pub(super) fn push(&mut self, delivery: Delivery, meter: &Meter) -> Option<Waker> {
+        meter.add(cost(&delivery));
+        self.inbox_bytes += delivery.entry.size();
+        self.inbox.push_back(delivery);
+        self.waker.take()
+    }
+
+    pub(super) fn take(&mut self, max: usize, waker: &Waker, meter: &Meter) -> Vec<Delivery> {
+        let (mut deliveries, mut bytes) = (Vec::new(), 0);
+        while deliveries.len() < max
+            && bytes < TAKE_BYTES_MAX
+            && let Some(delivery) = self.inbox.pop_front()
+        {
+            meter.remove(cost(&delivery));
+            self.inbox_bytes -= delivery.entry.size();
+            // A subscriber that rejoins may be ahead of the live read.
+            if !is_before(delivery.entry.position, &self.taken) {
+                pass(&mut self.taken, delivery.entry.position);
+                bytes += delivery.entry.size();
+                deliveries.push(delivery);
+            }
+        }
+        if self.inbox.is_empty() {
+            self.inbox = VecDeque::new();
+            self.waker = Some(waker.clone());
+        }
+        deliveries
+    }
+
+    pub(super) fn position(&mut self, live: Option<&Cursor>) -> &Cursor {
+        if let Some(end) = self.lag.as_ref().or(live).filter(|_| self.inbox.is_empty()) {
+            advance(&mut self.taken, end);
+        }
+        &self.taken
+    }
+
+    /// Empties the inbox, and lags from its first message on.
+    pub(super) fn clear(&mut self, meter: &Meter) {
+        meter.remove(self.inbox.iter().map(cost).sum());
+        (self.inbox, self.inbox_bytes) = (VecDeque::new(), 0);
+        self.lag = Some(self.taken.clone());
+    }
+
+    /// Notes that no message lies between the taken ones and `next`, so that [`Self::clear`] does not go back far.
+    pub(super) fn skip_to(&mut self, next: &Cursor) {
+        if self.inbox.is_empty() {
+            advance(&mut self.taken, next);
+        }
+    }
+}
+
+/// Returns true if `cursor` is in the same topic as `other`, and not behind it in any partition.
+pub fn has_reached(cursor: &Cursor, other: &Cursor) -> bool {
+    let mut positions = other.positions().iter();
+    cursor.topic() == other.topic()
+        && positions.all(|(index, at)| cursor.position(*index).unwrap_or_default() >= *at)
+}
+
+/// Moves a cursor forward to `to`, which is in its topic or in a later one.
+pub(super) fn advance(cursor: &mut Cursor, to: &Cursor) {
+    if cursor.topic() != to.topic() {
+        return cursor.clone_from(to);
+    }
+    for (index, at) in to.positions() {
+        cursor.set(
+            *index,
+            cursor.position(*index).map_or(*at, |it| it.max(*at)),
+        );
+    }
+}
+
+/// Moves a cursor past a record of its topic or of a later one.
+pub(super) fn pass(cursor: &mut Cursor, record: Position) {
+    if cursor.topic() != record.link {
+        *cursor = Cursor::new(record.link, []);
+    }
+    cursor.set(record.partition, record.offset.saturating_add(1));
+}
+
+pub(super) fn is_before(record: Position, cursor: &Cursor) -> bool {
+    record.link == cursor.topic()
+        && cursor
+            .position(record.partition)
+            .is_some_and(|it| record.offset < it)
+}
+
+/// Returns the memory of a delivery besides its entry. A queue may have twice the capacity that it needs.
+fn cost(delivery: &Delivery) -> usize {
+    2 * size_of::<Delivery>() + size_of_val(&*delivery.grant.subscription_ids)
+}

@@ -1,0 +1,43 @@
+//! MQTT as state machines. A message is an ordinary record, and a session is a cursor with a list of open packets.
+//!
+//! ```text
+//! client ◄─► session ◄── fanout ◄── one reader for each topic
+//!               ├──► topics
+//!               └──► coordinator: stored sessions, takeover, wills, expiry
+//! ```
+//!
+//! Section numbers refer to MQTT Version 5.0. See `docs/decisions/2026-12-31-mqtt.md`.
+
+#![no_std]
+
+extern crate alloc;
+
+mod codec;
+pub mod coordinator;
+mod entry;
+pub mod fanout;
+pub mod limits;
+mod message;
+mod refusal;
+mod retained;
+mod routes;
+pub mod session;
+mod stored;
+mod subscription;
+
+pub use bytestring::ByteString;
+pub use wire::mqtt::{Filter, NameError, check_name};
+
+pub use self::entry::{Delivery, Entry, Grant, Meter, Position};
+pub use self::message::{Message, MessageId, Properties, Qos};
+pub use self::refusal::{Reason, Refusal};
+pub use self::retained::{RetainedIndex, RetainedPage, RetainedSummary};
+pub use self::routes::{DEFAULT_TOPIC, Routes, companion_of};
+pub use self::stored::{
+    ConnectionId, Edit, Expiry, InFlight, Intent, Owner, Progress, Replay, SessionHeader, Stage,
+    StoredSession, Update, Will,
+};
+pub use self::subscription::{Share, ShareError, Starts, Subscription, SubscriptionOptions};
+
+pub type ClientId = alloc::sync::Arc<str>;
+pub type PacketId = core::num::NonZeroU16;

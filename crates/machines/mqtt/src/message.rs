@@ -1,0 +1,322 @@
+//! An application message, and the record that stores it.
+//!
+//! The name is the key, and the payload is the value. All else is in headers:
+//!
+//! | header | value |
+//! |---|---|
+//! | `mqtt-qos` | `0`, `1` or `2`. A record without it has QoS 1 |
+//! | `mqtt-client` | the publisher's client id |
+//! | `mqtt-retain` | `1` |
+//! | `mqtt-expires` | milliseconds since the Unix epoch, in decimal |
+//! | `mqtt-content-type`, `mqtt-response-topic`, `mqtt-correlation-data` | the property |
+//! | `mqtt-payload-format` | `utf-8` |
+//! | any other | a user property. One that begins with `mqtt-` or `hark-` gets the prefix `mqtt-user-` |
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::ToString as _;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+use bytestring::ByteString;
+use model::{Header, Record, Timestamp};
+use wire::mqtt::name_of;
+
+const QOS: &[u8] = b"mqtt-qos";
+const CLIENT: &[u8] = b"mqtt-client";
+const RETAIN: &[u8] = b"mqtt-retain";
+const EXPIRES: &[u8] = b"mqtt-expires";
+const CONTENT_TYPE: &[u8] = b"mqtt-content-type";
+const RESPONSE_TOPIC: &[u8] = b"mqtt-response-topic";
+const CORRELATION_DATA: &[u8] = b"mqtt-correlation-data";
+const PAYLOAD_FORMAT: &[u8] = b"mqtt-payload-format";
+const ESCAPE: &[u8] = b"mqtt-user-";
+const UTF8: &[u8] = b"utf-8";
+/// The limit of a string or of binary data in a packet.
+const FIELD_BYTES_MAX: usize = u16::MAX as usize;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Qos {
+    #[default]
+    AtMostOnce,
+    AtLeastOnce,
+    ExactlyOnce,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Message {
+    /// A valid topic name.
+    pub name: ByteString,
+    pub payload: Bytes,
+    pub qos: Qos,
+    pub retain: bool,
+    /// The Message Expiry Interval, counted from the time at which the message is stored.
+    pub expiry_seconds: Option<u32>,
+    pub properties: Option<Box<Properties>>,
+}
+
+/// The properties that reach subscribers unchanged.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Properties {
+    pub content_type: Option<ByteString>,
+    pub response_topic: Option<ByteString>,
+    pub correlation_data: Option<Bytes>,
+    pub is_utf8: bool,
+    pub user: Vec<(ByteString, ByteString)>,
+}
+
+/// Identifies a message that must be stored once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MessageId(pub u64, pub u64);
+
+/// A record read as a message.
+pub(crate) struct ParsedRecord {
+    pub(crate) message: Message,
+    pub(crate) publisher: Option<Bytes>,
+    pub(crate) expires: Option<Timestamp>,
+}
+
+impl Message {
+    /// Returns the approximate size in memory.
+    pub fn size(&self) -> usize {
+        let properties = self.properties.as_deref().map_or(0, Properties::size);
+        size_of::<Self>() + self.name.len() + self.payload.len() + properties
+    }
+
+    /// Returns a copy that does not keep the packet alive that the message came in.
+    #[must_use]
+    pub fn detached(&self) -> Self {
+        let text = |it: &ByteString| ByteString::from(&**it);
+        let properties = |it: &Properties| Properties {
+            content_type: it.content_type.as_ref().map(text),
+            response_topic: it.response_topic.as_ref().map(text),
+            correlation_data: it.correlation_data.as_deref().map(Bytes::copy_from_slice),
+            is_utf8: it.is_utf8,
+            user: it
+                .user
+                .iter()
+                .map(|(name, value)| (text(name), text(value)))
+                .collect(),
+        };
+        Self {
+            name: text(&self.name),
+            payload: Bytes::copy_from_slice(&self.payload),
+            properties: self.properties.as_deref().map(properties).map(Box::new),
+            ..*self
+        }
+    }
+
+    pub fn to_record(&self, publisher: Bytes, now: Timestamp) -> Record {
+        let mut headers = Vec::with_capacity(3);
+        let mut add = |name: &'static [u8], value: Bytes| {
+            let (name, value) = (Bytes::from_static(name), Some(value));
+            headers.push(Header { name, value });
+        };
+        let qos = match self.qos {
+            Qos::AtMostOnce => "0",
+            Qos::AtLeastOnce => "1",
+            Qos::ExactlyOnce => "2",
+        };
+        add(QOS, qos.into());
+        add(CLIENT, publisher);
+        if self.retain {
+            add(RETAIN, "1".into());
+        }
+        if let Some(seconds) = self.expiry_seconds {
+            let expires = now.after(Duration::from_secs(seconds.into()));
+            add(EXPIRES, expires.to_string().into());
+        }
+        if let Some(properties) = &self.properties {
+            let bytes = |text: &Option<ByteString>| text.clone().map(ByteString::into_bytes);
+            let known = [
+                (CONTENT_TYPE, bytes(&properties.content_type)),
+                (RESPONSE_TOPIC, bytes(&properties.response_topic)),
+                (CORRELATION_DATA, properties.correlation_data.clone()),
+                (PAYLOAD_FORMAT, properties.is_utf8.then(|| UTF8.into())),
+            ];
+            for (name, value) in known {
+                value.into_iter().for_each(|value| add(name, value));
+            }
+            headers.extend(properties.user.iter().map(user_header));
+        }
+        Record {
+            key: Some(self.name.as_bytes().clone()),
+            value: Some(self.payload.clone()),
+            headers,
+            timestamp: None,
+        }
+    }
+}
+
+impl Properties {
+    /// Returns `None` if no property is set.
+    pub fn boxed(self) -> Option<Box<Self>> {
+        (self != Self::default()).then(|| Box::new(self))
+    }
+
+    fn size(&self) -> usize {
+        let texts = self.content_type.iter().chain(&self.response_topic);
+        let pair = |it: &(ByteString, ByteString)| size_of_val(it) + it.0.len() + it.1.len();
+        size_of::<Self>()
+            + texts.map(|it| it.len()).sum::<usize>()
+            + self.correlation_data.as_ref().map_or(0, Bytes::len)
+            + self.user.iter().map(pair).sum::<usize>()
+    }
+}
+
+impl MessageId {
+    /// Returns the value of the id header, in the form of the ids that nodes generate.
+    pub fn header_value(self) -> Bytes {
+        format!("hark-{:016x}{:016x}", self.0, self.1).into()
+    }
+}
+
+impl ParsedRecord {
+    /// Copies a record out of its batch. Returns `None` unless its key is a valid name. Leaves out the headers that MQTT cannot
+    /// carry, because a client would close its connection.
+    pub(crate) fn of(record: &Record) -> Option<Self> {
+        let mut message = Message {
+            name: name_of(record.key.as_deref()?)?.into(),
+            payload: Bytes::copy_from_slice(record.value.as_deref().unwrap_or_default()),
+            qos: Qos::AtLeastOnce,
+            ..Message::default()
+        };
+        let (mut properties, mut publisher, mut expires) = (Properties::default(), None, None);
+        for header in &record.headers {
+            let value = header.value.as_deref().unwrap_or_default();
+            let copy = || (value.len() <= FIELD_BYTES_MAX).then(|| Bytes::copy_from_slice(value));
+            match (&*header.name, value) {
+                (QOS, b"0") => message.qos = Qos::AtMostOnce,
+                (QOS, b"2") => message.qos = Qos::ExactlyOnce,
+                (CLIENT, _) => publisher = copy(),
+                (RETAIN, b"1") => message.retain = true,
+                (EXPIRES, _) => expires = timestamp(value),
+                (CONTENT_TYPE, _) => properties.content_type = text(value),
+                (RESPONSE_TOPIC, _) => properties.response_topic = name_of(value).map(Into::into),
+                (CORRELATION_DATA, _) => properties.correlation_data = copy(),
+                (PAYLOAD_FORMAT, UTF8) => properties.is_utf8 = true,
+                (name, _) => {
+                    let name = name
+                        .strip_prefix(ESCAPE)
+                        .or_else(|| (!is_reserved(name)).then_some(name));
+                    properties.user.extend(name.and_then(text).zip(text(value)));
+                }
+            }
+        }
+        message.properties = properties.boxed();
+        Some(Self {
+            message,
+            publisher,
+            expires,
+        })
+    }
+}
+
+/// Returns the expiry time of a record, without copying it.
+pub(crate) fn expiry_of(record: &Record) -> Option<Timestamp> {
+    let header = record.headers.iter().rfind(|it| it.name == EXPIRES)?;
+    timestamp(header.value.as_deref()?)
+}
+
+fn user_header((name, value): &(ByteString, ByteString)) -> Header {
+    let name = name.as_bytes();
+    Header {
+        name: match is_reserved(name) {
+            true => [ESCAPE, name].concat().into(),
+            false => name.clone(),
+        },
+        value: Some(value.as_bytes().clone()),
+    }
+}
+
+fn is_reserved(header: &[u8]) -> bool {
+    header.starts_with(b"mqtt-") || header.starts_with(b"hark-")
+}
+
+/// Section 1.5.4 lets a receiver refuse control characters. Only U+0000 is left out here, so that user properties arrive whole.
+fn text(bytes: &[u8]) -> Option<ByteString> {
+    let is_valid = bytes.len() <= FIELD_BYTES_MAX && !bytes.contains(&0);
+    str::from_utf8(bytes)
+        .ok()
+        .filter(|_| is_valid)
+        .map(Into::into)
+}
+
+fn timestamp(digits: &[u8]) -> Option<Timestamp> {
+    Timestamp::from_millis(str::from_utf8(digits).ok()?.parse().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::*;
+
+    fn header(name: &[u8], value: Option<&[u8]>) -> Header {
+        let (name, value) = (
+            Bytes::copy_from_slice(name),
+            value.map(Bytes::copy_from_slice),
+        );
+        Header { name, value }
+    }
+
+    #[test]
+    fn a_message_survives_as_a_record() {
+        let user = ["a", "a", "mqtt-qos", "hark-id", "mqtt-user-x", ""];
+        let properties = Properties {
+            content_type: Some("text/plain".into()),
+            response_topic: Some("re/1".into()),
+            correlation_data: Some([0, 255].as_slice().into()),
+            is_utf8: true,
+            user: user.map(|name| (name.into(), "0".into())).into(),
+        };
+        let message = Message {
+            name: "plant 1/temp".into(),
+            qos: Qos::ExactlyOnce,
+            retain: true,
+            properties: properties.boxed(),
+            ..Message::default()
+        };
+        let expiring = Message {
+            expiry_seconds: Some(3),
+            ..message.clone()
+        };
+        let record = expiring.to_record("ann".into(), Timestamp::from_millis(500).unwrap());
+        assert_eq!(record.value, Some(Bytes::new()));
+        assert!(record.headers.iter().all(|it| it.name != "hark-id"));
+        let parsed = ParsedRecord::of(&record).unwrap();
+        assert_eq!(parsed.message, message);
+        assert_eq!(parsed.publisher.unwrap(), "ann");
+        assert_eq!(parsed.expires, Timestamp::from_millis(3500));
+        assert_eq!(expiry_of(&record), parsed.expires);
+    }
+
+    #[test]
+    fn a_record_of_another_door_keeps_only_valid_parts() {
+        let mut record = Record {
+            key: Some("a/b".into()),
+            headers: vec![
+                header(b"hark-id", Some(b"1")),
+                header(b"binary", Some(&[255])),
+                header(b"null", Some(b"a\0")),
+                header(b"long", Some(&[b'a'; FIELD_BYTES_MAX + 1])),
+                header(b"mqtt-response-topic", Some(b"a/#")),
+                header(b"empty", None),
+            ],
+            ..Record::default()
+        };
+        let message = ParsedRecord::of(&record).unwrap().message;
+        assert_eq!((message.qos, message.retain), (Qos::AtLeastOnce, false));
+        let user = vec![("empty".into(), "".into())];
+        let expected = Properties {
+            user,
+            ..Properties::default()
+        };
+        assert_eq!(message.properties, expected.boxed());
+        for key in [None, Some(""), Some("a/+")] {
+            record.key = key.map(Bytes::from);
+            assert!(ParsedRecord::of(&record).is_none(), "{key:?}");
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! The failures that a client is notified of.
+
+use alloc::string::ToString;
+use alloc::sync::Arc;
+
+use thiserror::Error;
+
+/// A refused packet, or the end of a connection.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{text}")]
+pub struct Refusal {
+    pub reason: Reason,
+    pub text: Arc<str>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reason {
+    NotAuthorized,
+    TooLarge,
+    /// A limit or a memory budget is reached.
+    Quota,
+    /// Valid MQTT that a topic does not accept.
+    Rejected,
+    /// A temporary failure, or an unknown outcome. It ends the connection, so that the client repeats its open packets.
+    Unavailable,
+    TakenOver,
+    /// An operator has deleted the session.
+    Deleted,
+    ReceiveMaximum,
+}
+
+impl Refusal {
+    pub fn new(reason: Reason, text: impl ToString) -> Self {
+        let text = text.to_string().into();
+        Self { reason, text }
+    }
+}

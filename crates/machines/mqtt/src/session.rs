@@ -1,0 +1,244 @@
+//! One client's session while it is connected: the exchanges of QoS 1 and 2 (section 4.3), and its subscriptions.
+//!
+//! The host feeds it packets and deliveries, performs its [`Output`]s, and sends its [packets](Session::poll_packet). A packet
+//! that must not be repeated or forgotten after a crash is held until the state that it depends on is [saved](Input::Saved).
+
+mod incoming;
+mod outgoing;
+mod protocol;
+mod saving;
+mod subscribing;
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use model::{Instant, TopicName};
+use wire::Cursor;
+
+use self::incoming::Receiver;
+use self::outgoing::Window;
+pub use self::protocol::{
+    Inbound, Input, LeaseId, Outbound, Outgoing, Output, Publication, RetainHandling,
+    SubscriptionRequest,
+};
+use self::saving::{Saver, Urgency};
+use crate::{Filter, Progress, Replay, StoredSession, Subscription, Update};
+
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    /// The number of QoS 1 and QoS 2 publishes that may be open towards the client.
+    pub window: u16,
+    /// The number of QoS 2 publishes that the client may have open, if it was given a limit.
+    pub receive_max: Option<u16>,
+}
+
+#[derive(Debug)]
+pub struct Session {
+    subscriptions: BTreeMap<Filter, Arc<Subscription>>,
+    subscription_bytes: usize,
+    cursors: Vec<(TopicName, Cursor)>,
+    replays: VecDeque<Replay>,
+    /// True while the host reads retained messages, or messages to resend.
+    is_reading: bool,
+    /// True while the messages from the time offline are delivered. Retained ones wait, because they are newer.
+    is_behind: bool,
+    is_closing: bool,
+    receiver: Receiver,
+    window: Window,
+    saver: Saver,
+    outputs: VecDeque<Output>,
+}
+
+impl Session {
+    pub fn new(now: Instant, stored: StoredSession, options: Options) -> Self {
+        let (header, progress) = (stored.header, stored.progress);
+        let mut saver = Saver::new(now, header.expiry.is_persistent());
+        let seed = header.connection.seed();
+        Self {
+            subscription_bytes: stored.subscriptions.values().map(|it| it.size()).sum(),
+            subscriptions: stored.subscriptions,
+            cursors: progress.cursors,
+            replays: progress.replays.into(),
+            is_reading: false,
+            is_behind: false,
+            is_closing: false,
+            receiver: Receiver::new(
+                progress.received,
+                progress.intents,
+                seed,
+                options.receive_max,
+            ),
+            window: Window::new(
+                progress.outgoing,
+                progress.last_packet_id,
+                options.window,
+                &mut saver,
+            ),
+            saver,
+            outputs: VecDeque::new(),
+        }
+    }
+
+    pub fn handle(&mut self, now: Instant, input: Input) {
+        self.saver.set_time(now);
+        match input {
+            Input::Packet(packet) => self.on_packet(packet),
+            Input::EndsFound(ends) => self.receiver.on_ends(ends, &mut self.saver),
+            Input::Stored(outcomes) => self.receiver.on_stored(outcomes, &mut self.saver),
+            Input::Located(starts) => self.on_located(starts),
+            Input::Deliver(deliveries) => {
+                for delivery in deliveries {
+                    self.window.send(delivery, None, &mut self.saver);
+                }
+            }
+            Input::DeliverShared(delivery, lease) => {
+                let settled = self.window.send(delivery, Some(lease), &mut self.saver);
+                self.outputs.extend(settled.map(Output::Settle));
+            }
+            Input::Advanced(topic, cursor) => self.on_advanced(topic, cursor),
+            Input::Reread(entries) => {
+                self.is_reading = false;
+                self.window.resend(entries, &mut self.saver);
+            }
+            Input::Retained {
+                replay,
+                entries,
+                after,
+            } => self.on_retained(&replay, entries, after),
+            Input::Saved => self.saver.on_saved(),
+            Input::Behind(is_behind) => self.is_behind = is_behind,
+            Input::Closing => self.is_closing = true,
+            Input::Tick => {}
+        }
+    }
+
+    /// Returns the next job for the host. Call it after a batch of inputs, so that they share one round and one save.
+    pub fn poll(&mut self) -> Option<Output> {
+        let output = self.next_request().or_else(|| self.next_read());
+        self.outputs.extend(output);
+        self.outputs.pop_front().or_else(|| {
+            self.saver
+                .is_due()
+                .then(|| Output::Save(self.begin_update()))
+        })
+    }
+
+    pub fn poll_packet(&mut self) -> Option<Outbound> {
+        self.saver.pop_packet()
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        self.saver.deadline()
+    }
+
+    /// Returns the number of deliveries that the session takes now. Resends and retained messages come first.
+    pub fn wanted(&self) -> usize {
+        match self.is_reading || self.window.has_unsent() || self.next_replay().is_some() {
+            true => 0,
+            false => self.room(),
+        }
+    }
+
+    /// Returns the memory of the client's packets that are not handled yet.
+    pub const fn queued_bytes(&self) -> usize {
+        self.receiver.queued_bytes()
+    }
+
+    /// Returns the number of packets that wait to be sent.
+    pub fn unsent_packets(&self) -> usize {
+        self.saver.unsent_packets()
+    }
+
+    /// Returns true if every packet that was received has been handled, and no save is in flight or awaited.
+    pub fn is_settled(&self) -> bool {
+        self.receiver.is_idle() && self.saver.is_idle()
+    }
+
+    pub fn has_replays(&self) -> bool {
+        !self.replays.is_empty()
+    }
+
+    pub const fn is_persistent(&self) -> bool {
+        self.saver.is_persistent()
+    }
+
+    pub fn subscriptions(&self) -> impl Iterator<Item = &Arc<Subscription>> {
+        self.subscriptions.values()
+    }
+
+    pub fn cursor(&self, topic: &TopicName) -> Option<&Cursor> {
+        self.cursors
+            .iter()
+            .find(|it| it.0 == *topic)
+            .map(|it| &it.1)
+    }
+
+    /// Returns the changes that are not known to be saved, for the request that ends the connection.
+    pub fn last_update(&mut self) -> Option<Update> {
+        self.saver.abandon_save().then(|| self.begin_update())
+    }
+
+    fn on_packet(&mut self, packet: Inbound) {
+        let saver = &mut self.saver;
+        let settled = match packet {
+            Inbound::PubAck(id) => self.window.on_ack(id, saver),
+            Inbound::PubRec { id, is_accepted } => {
+                return self.window.on_receipt(id, is_accepted, saver);
+            }
+            Inbound::PubComp(id) => return self.window.on_completion(id, saver),
+            Inbound::TooLarge(id) => self.window.discard(id, saver),
+            request => return self.receiver.push(request, saver),
+        };
+        self.outputs.extend(settled.map(Output::Settle));
+    }
+
+    fn on_advanced(&mut self, topic: TopicName, cursor: Option<Cursor>) {
+        if self.cursor(&topic) != cursor.as_ref() {
+            self.cursors.retain(|it| it.0 != topic);
+            self.cursors.extend(cursor.map(|it| (topic, it)));
+            self.saver.note(Urgency::Idle);
+        }
+    }
+
+    fn next_read(&mut self) -> Option<Output> {
+        let max = self.room();
+        if self.is_reading || max == 0 {
+            return None;
+        }
+        let read = match self.window.has_unsent() {
+            true => Output::Reread(self.window.unsent(max)),
+            false => Output::ReadRetained(self.next_replay()?.clone(), max),
+        };
+        self.is_reading = true;
+        Some(read)
+    }
+
+    fn next_replay(&self) -> Option<&Replay> {
+        self.replays.front().filter(|_| !self.is_behind)
+    }
+
+    /// Returns the free part of the window. It counts as full until earlier messages have been passed to the client.
+    fn room(&self) -> usize {
+        match self.is_closing || self.saver.has_unsent_message() {
+            true => 0,
+            false => self.window.room(),
+        }
+    }
+
+    fn begin_update(&mut self) -> Update {
+        let (revision, edits) = self.saver.begin_save();
+        let mut progress = Progress::default();
+        if self.is_persistent() {
+            (progress.outgoing, progress.last_packet_id) = self.window.snapshot();
+            (progress.received, progress.intents) = self.receiver.snapshot();
+            progress.cursors.clone_from(&self.cursors);
+            progress.replays.extend(self.replays.iter().cloned());
+        }
+        Update {
+            revision,
+            edits,
+            progress,
+        }
+    }
+}

@@ -1,0 +1,308 @@
+//! The client's requests, which take effect in their order. Consecutive publishes are stored together, as one *round*.
+//!
+//! A QoS 2 message of a persistent session is stored once across any crash:
+//!
+//! ```text
+//! PUBLISH ─► find the topic's end ─► save an intent ─► store with the intent's id ─► PUBREC
+//! PUBREL ──► save that the packet id is free ─► PUBCOMP
+//! ```
+//!
+//! If the client repeats a PUBLISH whose intent is open, the host first searches the topic for that id.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use wire::Cursor;
+
+use super::saving::{Revision, Saver, Urgency};
+use super::{Inbound, Outbound, Output, Publication, SubscriptionRequest};
+use crate::{Filter, Intent, Message, MessageId, PacketId, Qos, Reason, Refusal};
+
+#[derive(Debug)]
+pub(super) struct Receiver {
+    queue: VecDeque<Inbound>,
+    /// The memory of the queue and of the current step.
+    queued_bytes: usize,
+    step_bytes: usize,
+    step: Step,
+    /// The number of unanswered QoS 2 publishes with each id.
+    unanswered: BTreeMap<PacketId, usize>,
+    received: BTreeSet<PacketId>,
+    intents: BTreeMap<PacketId, Intent>,
+    receive_max: Option<u16>,
+    last_message: MessageId,
+}
+
+/// The request that is being handled.
+#[derive(Debug, Default)]
+enum Step {
+    #[default]
+    Idle,
+    FindingEnds(Round),
+    SavingIntents(Revision, Round),
+    Storing(Vec<Answer>),
+    Subscribing(PacketId, Vec<SubscriptionRequest>),
+}
+
+/// The session's part in the next request.
+#[derive(Debug)]
+pub(super) enum Next {
+    Job(Output),
+    Unsubscribe(PacketId, Vec<Filter>),
+}
+
+/// Publishes in their order. A repeat of a stored QoS 2 message has no publication.
+type Round = Vec<(Answer, Option<Publication>)>;
+
+#[derive(Debug, Clone, Copy)]
+enum Answer {
+    None,
+    PubAck(PacketId),
+    PubRec(PacketId),
+    Repeat(PacketId),
+}
+
+impl Receiver {
+    pub(super) fn new(
+        received: Vec<PacketId>,
+        intents: Vec<Intent>,
+        seed: u64,
+        receive_max: Option<u16>,
+    ) -> Self {
+        Self {
+            queue: VecDeque::new(),
+            queued_bytes: 0,
+            step_bytes: 0,
+            step: Step::Idle,
+            unanswered: BTreeMap::new(),
+            received: received.into_iter().collect(),
+            intents: intents.into_iter().map(|it| (it.packet, it)).collect(),
+            receive_max,
+            last_message: MessageId(seed, 0),
+        }
+    }
+
+    pub(super) const fn queued_bytes(&self) -> usize {
+        self.queued_bytes
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.queue.is_empty() && matches!(self.step, Step::Idle)
+    }
+
+    pub(super) fn push(&mut self, request: Inbound, saver: &mut Saver) {
+        match &request {
+            // It need not wait for unrelated publishes, and would split their round.
+            Inbound::PubRel(id) if !self.unanswered.contains_key(id) => {
+                return self.release(*id, saver);
+            }
+            Inbound::Publish(Some(id), message) if message.qos == Qos::ExactlyOnce => {
+                let is_new = !self.received.contains(id) && !self.unanswered.contains_key(id);
+                if let Some(max) = self
+                    .receive_max
+                    .filter(|max| is_new && self.has_open(usize::from(*max)))
+                {
+                    let text =
+                        format!("a client may have {max} open publishes (the limit is fixed)");
+                    return saver.send(Outbound::Disconnect(Refusal::new(
+                        Reason::ReceiveMaximum,
+                        text,
+                    )));
+                }
+                *self.unanswered.entry(*id).or_default() += 1;
+            }
+            _ => {}
+        }
+        self.queued_bytes += size(&request);
+        self.queue.push_back(request);
+    }
+
+    /// Continues the current request, or begins the next.
+    pub(super) fn next(&mut self, saver: &mut Saver) -> Option<Next> {
+        loop {
+            match core::mem::take(&mut self.step) {
+                Step::SavingIntents(revision, round) if saver.is_saved(revision) => {
+                    return Some(self.store(round));
+                }
+                Step::Idle => self.queued_bytes -= core::mem::take(&mut self.step_bytes),
+                waiting => {
+                    self.step = waiting;
+                    return None;
+                }
+            }
+            match self.pop_if(|_| true)? {
+                Inbound::Publish(id, message) => return Some(self.begin_round(id, message, saver)),
+                Inbound::Subscribe(id, requests) => {
+                    let filters = requests.iter().map(|it| it.filter.clone()).collect();
+                    self.step = Step::Subscribing(id, requests);
+                    return Some(Next::Job(Output::Locate(filters)));
+                }
+                Inbound::Unsubscribe(id, filters) => return Some(Next::Unsubscribe(id, filters)),
+                Inbound::PubRel(id) => self.release(id, saver),
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) fn on_ends(&mut self, ends: Vec<Arc<Cursor>>, saver: &mut Saver) {
+        let Step::FindingEnds(mut round) = core::mem::take(&mut self.step) else {
+            return;
+        };
+        for ((packet, publication), from) in lacking_intents(&mut round).zip(ends) {
+            self.last_message.1 += 1;
+            let message = *publication.id.insert(self.last_message);
+            self.intents.insert(
+                packet,
+                Intent {
+                    packet,
+                    message,
+                    from,
+                },
+            );
+        }
+        self.step = Step::SavingIntents(saver.note(Urgency::Now), round);
+    }
+
+    pub(super) fn on_stored(&mut self, outcomes: Vec<Result<(), Refusal>>, saver: &mut Saver) {
+        let Step::Storing(answers) = core::mem::take(&mut self.step) else {
+            return;
+        };
+        let mut outcomes = outcomes.into_iter();
+        let lost = || {
+            Err(Refusal::new(
+                Reason::Unavailable,
+                "a publish has no outcome",
+            ))
+        };
+        for answer in answers {
+            let outcome = match answer {
+                Answer::Repeat(_) => Ok(()),
+                _ => outcomes.next().unwrap_or_else(lost),
+            };
+            match (answer, outcome) {
+                (Answer::None, Ok(())) => {}
+                (Answer::None, Err(refusal)) => saver.send(Outbound::Disconnect(refusal)),
+                (Answer::PubAck(id), outcome) => saver.send(Outbound::PubAck(id, outcome)),
+                (Answer::PubRec(id) | Answer::Repeat(id), outcome) => {
+                    self.on_answered(id, outcome.is_ok());
+                    saver.note(Urgency::Soon);
+                    saver.send(Outbound::PubRec(id, outcome));
+                }
+            }
+        }
+    }
+
+    pub(super) fn take_subscribe(&mut self) -> Option<(PacketId, Vec<SubscriptionRequest>)> {
+        match core::mem::take(&mut self.step) {
+            Step::Subscribing(id, requests) => Some((id, requests)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn snapshot(&self) -> (Vec<PacketId>, Vec<Intent>) {
+        (
+            self.received.iter().copied().collect(),
+            self.intents.values().cloned().collect(),
+        )
+    }
+
+    /// Returns true if `count` QoS 2 exchanges are open. The repeat of a stored message is both received and unanswered.
+    fn has_open(&self, count: usize) -> bool {
+        let unstored = self
+            .unanswered
+            .keys()
+            .filter(|it| !self.received.contains(it));
+        self.received.len() + self.unanswered.len() >= count
+            && self.received.len() + unstored.count() >= count
+    }
+
+    fn begin_round(&mut self, id: Option<PacketId>, message: Message, saver: &Saver) -> Next {
+        let (mut round, mut ids) = (Round::new(), BTreeSet::new());
+        let mut next = Some(Inbound::Publish(id, message));
+        while let Some(Inbound::Publish(id, message)) = next {
+            ids.extend(id.filter(|_| message.qos == Qos::ExactlyOnce));
+            round.push(self.plan(id, message));
+            // The answer to a repeat depends on the outcome of its original.
+            next = self.pop_if(|it| matches!(it, Inbound::Publish(id, _) if id.is_none_or(|id| !ids.contains(&id))));
+        }
+        if saver.is_persistent() {
+            let names =
+                Vec::from_iter(lacking_intents(&mut round).map(|(_, it)| it.message.name.clone()));
+            if !names.is_empty() {
+                self.step = Step::FindingEnds(round);
+                return Next::Job(Output::FindEnds(names));
+            }
+        }
+        self.store(round)
+    }
+
+    fn plan(&self, id: Option<PacketId>, message: Message) -> (Answer, Option<Publication>) {
+        let (answer, intent) = match id {
+            None => (Answer::None, None),
+            Some(id) if message.qos < Qos::ExactlyOnce => (Answer::PubAck(id), None),
+            Some(id) if self.received.contains(&id) => return (Answer::Repeat(id), None),
+            Some(id) => (Answer::PubRec(id), self.intents.get(&id)),
+        };
+        let (id, search_from) = intent.map(|it| (it.message, Arc::clone(&it.from))).unzip();
+        (
+            answer,
+            Some(Publication {
+                message,
+                id,
+                search_from,
+            }),
+        )
+    }
+
+    fn store(&mut self, round: Round) -> Next {
+        self.step = Step::Storing(round.iter().map(|(answer, _)| *answer).collect());
+        Next::Job(Output::Store(
+            round.into_iter().filter_map(|(_, it)| it).collect(),
+        ))
+    }
+
+    fn on_answered(&mut self, id: PacketId, is_stored: bool) {
+        self.intents.remove(&id);
+        self.received.extend(is_stored.then_some(id));
+        if let Some(count) = self.unanswered.remove(&id).filter(|it| *it > 1) {
+            self.unanswered.insert(id, count - 1);
+        }
+    }
+
+    fn release(&mut self, id: PacketId, saver: &mut Saver) {
+        let is_known = self.received.remove(&id) | self.intents.remove(&id).is_some();
+        saver.send_after_save(Outbound::PubComp { id, is_known });
+    }
+
+    fn pop_if(&mut self, is_wanted: impl FnOnce(&Inbound) -> bool) -> Option<Inbound> {
+        let request = self.queue.pop_front_if(|it| is_wanted(it))?;
+        self.step_bytes += size(&request);
+        if self.queue.is_empty() {
+            self.queue = VecDeque::new();
+        }
+        Some(request)
+    }
+}
+
+fn lacking_intents(round: &mut Round) -> impl Iterator<Item = (PacketId, &mut Publication)> {
+    round.iter_mut().filter_map(|item| match item {
+        (Answer::PubRec(id), Some(publication)) if publication.id.is_none() => {
+            Some((*id, publication))
+        }
+        _ => None,
+    })
+}
+
+/// Returns the memory of a request while it is handled. A message then also exists as a record, with its headers.
+fn size(request: &Inbound) -> usize {
+    const OVERHEAD_BYTES: usize = 384;
+    let filter = |it: &Filter| OVERHEAD_BYTES + it.as_str().len();
+    match request {
+        Inbound::Publish(_, message) => OVERHEAD_BYTES + message.size(),
+        Inbound::Subscribe(_, requests) => requests.iter().map(|it| filter(&it.filter)).sum(),
+        Inbound::Unsubscribe(_, filters) => filters.iter().map(filter).sum(),
+        _ => size_of::<Inbound>(),
+    }
+}

@@ -1,0 +1,136 @@
+//! The inputs and outputs of a session.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use bytestring::ByteString;
+use model::TopicName;
+use wire::Cursor;
+
+use crate::{
+    Delivery, Entry, Filter, Message, MessageId, PacketId, Position, Qos, Refusal, Replay, Starts,
+    Subscription, SubscriptionOptions, Update,
+};
+
+/// The host's number for a message that it has leased for a shared subscription.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LeaseId(pub u64);
+
+/// A valid packet from the client, in any version of the protocol.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Inbound {
+    /// Has an id unless its QoS is 0.
+    Publish(Option<PacketId>, Message),
+    PubAck(PacketId),
+    PubRec {
+        id: PacketId,
+        is_accepted: bool,
+    },
+    PubRel(PacketId),
+    PubComp(PacketId),
+    Subscribe(PacketId, Vec<SubscriptionRequest>),
+    Unsubscribe(PacketId, Vec<Filter>),
+    /// Not a packet: this publish exceeds the client's Maximum Packet Size, and counts as delivered (section 3.1.2.11.4).
+    TooLarge(PacketId),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SubscriptionRequest {
+    pub filter: Filter,
+    pub options: SubscriptionOptions,
+    pub retained: RetainHandling,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RetainHandling {
+    Always,
+    IfNew,
+    Never,
+}
+
+/// A packet for the client.
+#[derive(Debug)]
+pub enum Outbound {
+    Publish(Outgoing),
+    PubAck(PacketId, Result<(), Refusal>),
+    PubRec(PacketId, Result<(), Refusal>),
+    PubRel {
+        id: PacketId,
+        is_known: bool,
+    },
+    PubComp {
+        id: PacketId,
+        is_known: bool,
+    },
+    SubAck(PacketId, Vec<Result<Qos, Refusal>>),
+    /// Says for each filter whether it was subscribed.
+    UnsubAck(PacketId, Vec<bool>),
+    /// A refusal that no acknowledgement can carry.
+    Disconnect(Refusal),
+}
+
+#[derive(Debug)]
+pub struct Outgoing {
+    pub delivery: Delivery,
+    pub id: Option<PacketId>,
+    pub is_duplicate: bool,
+}
+
+#[derive(Debug)]
+pub enum Input {
+    Packet(Inbound),
+    /// Answers [`Output::FindEnds`].
+    EndsFound(Vec<Arc<Cursor>>),
+    /// Answers [`Output::Store`]. After a temporary failure the host ends the connection instead.
+    Stored(Vec<Result<(), Refusal>>),
+    /// Answers [`Output::Locate`].
+    Located(Vec<Result<Starts, Refusal>>),
+    /// Answers [`Output::Reread`], for at least one message. `None` means that it is gone.
+    Reread(Vec<(PacketId, Option<Arc<Entry>>)>),
+    /// Answers [`Output::ReadRetained`]. The replay continues after the name `after`, if there is one.
+    Retained {
+        replay: Replay,
+        entries: Vec<Arc<Entry>>,
+        after: Option<ByteString>,
+    },
+    /// Answers [`Output::Save`].
+    Saved,
+    /// At most [`wanted`](super::Session::wanted) messages. `Advanced` must follow before the next poll.
+    Deliver(Vec<Delivery>),
+    DeliverShared(Delivery, LeaseId),
+    /// All messages of a topic before this cursor were delivered. `None` means that the topic is no longer read.
+    Advanced(TopicName, Option<Cursor>),
+    /// Says whether messages from the time offline are still to be delivered.
+    Behind(bool),
+    /// The connection is ending. Received packets are still handled, but no more messages are sent.
+    Closing,
+    Tick,
+}
+
+/// A job for the host. At most one of `FindEnds`, `Store` and `Locate` is in flight, at most one read, and at most one save.
+#[derive(Debug)]
+pub enum Output {
+    /// Find the end of the topic of each name.
+    FindEnds(Vec<ByteString>),
+    /// Store these messages, in order.
+    Store(Vec<Publication>),
+    /// Check these filters, and find the ends of their topics.
+    Locate(Vec<Filter>),
+    Reread(Vec<(PacketId, Position)>),
+    /// Read up to this many retained messages.
+    ReadRetained(Replay, usize),
+    Save(Update),
+    /// Deliver the messages of this subscription. It may replace one with the same filter.
+    Attach(Arc<Subscription>),
+    Detach(Arc<Subscription>),
+    /// The client has this shared message.
+    Settle(LeaseId),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Publication {
+    pub message: Message,
+    pub id: Option<MessageId>,
+    /// Set if an earlier connection may have stored the message: it would then lie after this cursor.
+    pub search_from: Option<Arc<Cursor>>,
+}

@@ -1,0 +1,168 @@
+//! Decides when a session is saved, and holds the packets that must wait for that.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::Instant;
+
+use super::Outbound;
+use crate::{Edit, Share};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Urgency {
+    /// Something waits for the save.
+    Now,
+    /// A crash before the save repeats messages of QoS 1.
+    Soon,
+    /// A crash before the save only causes records to be read again.
+    Idle,
+}
+
+/// A save, by its number within the connection.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Revision(u64);
+
+#[derive(Debug)]
+pub(super) struct Saver {
+    is_persistent: bool,
+    now: Instant,
+    /// The time of the next save, if anything has changed since the last one began.
+    due: Option<Instant>,
+    edits: Vec<Edit>,
+    /// The edits of the save in flight.
+    saving: Option<Vec<Edit>>,
+    begun: Revision,
+    saved: Revision,
+    /// In the order of sending, each with the save that it waits for.
+    packets: VecDeque<(Revision, Outbound)>,
+    messages: usize,
+}
+
+impl Urgency {
+    const fn delay(self) -> Duration {
+        match self {
+            Self::Now => Duration::ZERO,
+            Self::Soon => Duration::from_secs(1),
+            Self::Idle => Duration::from_secs(300),
+        }
+    }
+}
+
+impl Saver {
+    pub(super) fn new(now: Instant, is_persistent: bool) -> Self {
+        Self {
+            is_persistent,
+            now,
+            due: None,
+            edits: Vec::new(),
+            saving: None,
+            begun: Revision::default(),
+            saved: Revision::default(),
+            packets: VecDeque::new(),
+            messages: 0,
+        }
+    }
+
+    pub(super) const fn is_persistent(&self) -> bool {
+        self.is_persistent
+    }
+
+    pub(super) const fn set_time(&mut self, now: Instant) {
+        self.now = now;
+    }
+
+    /// Notes a change, and returns the save that will cover it. A session that ends with its connection needs none.
+    pub(super) fn note(&mut self, urgency: Urgency) -> Revision {
+        match self.is_persistent {
+            true => self.schedule(urgency),
+            false => Revision::default(),
+        }
+    }
+
+    /// Like [`Self::note`], for a subscription. A shared one is always saved, because its queue exists while it has members.
+    pub(super) fn note_edit(&mut self, edit: Edit) -> Revision {
+        let is_shared = match &edit {
+            Edit::Subscribe(subscription) => subscription.is_shared(),
+            Edit::Unsubscribe(filter) => Share::is_prefix_of(filter),
+        };
+        if !self.is_persistent && !is_shared {
+            return Revision::default();
+        }
+        self.edits.push(edit);
+        self.schedule(Urgency::Now)
+    }
+
+    pub(super) fn send(&mut self, packet: Outbound) {
+        self.send_after(Revision::default(), packet);
+    }
+
+    /// Sends a packet once the present state is saved.
+    pub(super) fn send_after_save(&mut self, packet: Outbound) {
+        let revision = self.note(Urgency::Now);
+        self.send_after(revision, packet);
+    }
+
+    pub(super) fn send_after(&mut self, revision: Revision, packet: Outbound) {
+        self.messages += usize::from(matches!(packet, Outbound::Publish(_)));
+        self.packets.push_back((revision, packet));
+    }
+
+    pub(super) fn pop_packet(&mut self) -> Option<Outbound> {
+        let saved = self.saved;
+        let (_, packet) = self.packets.pop_front_if(|(needed, _)| *needed <= saved)?;
+        self.messages -= usize::from(matches!(packet, Outbound::Publish(_)));
+        if self.packets.is_empty() {
+            self.packets = VecDeque::new();
+        }
+        Some(packet)
+    }
+
+    pub(super) fn unsent_packets(&self) -> usize {
+        self.packets.len()
+    }
+
+    pub(super) const fn has_unsent_message(&self) -> bool {
+        self.messages > 0
+    }
+
+    pub(super) fn is_saved(&self, revision: Revision) -> bool {
+        revision <= self.saved
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.due.filter(|_| self.saving.is_none())
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        self.deadline().is_some_and(|at| at <= self.now)
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.saving.is_none() && !self.is_due()
+    }
+
+    pub(super) fn begin_save(&mut self) -> (u64, Vec<Edit>) {
+        (self.due, self.begun.0) = (None, self.begun.0 + 1);
+        let edits = self.saving.insert(core::mem::take(&mut self.edits));
+        (self.begun.0, edits.clone())
+    }
+
+    pub(super) fn on_saved(&mut self) {
+        (self.saving, self.saved) = (None, self.begun);
+    }
+
+    /// Gives up the save in flight, so that the next one repeats its edits. Returns true if anything is unsaved.
+    pub(super) fn abandon_save(&mut self) -> bool {
+        let abandoned = self.saving.take();
+        let is_unsaved = abandoned.is_some() || self.due.is_some();
+        self.edits.splice(..0, abandoned.into_iter().flatten());
+        is_unsaved
+    }
+
+    fn schedule(&mut self, urgency: Urgency) -> Revision {
+        let at = self.now.after(urgency.delay());
+        self.due = Some(self.due.map_or(at, |it| it.min(at)));
+        Revision(self.begun.0 + 1)
+    }
+}

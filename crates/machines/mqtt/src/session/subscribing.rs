@@ -1,0 +1,158 @@
+//! Subscribes and unsubscribes (sections 3.8.4 and 3.10.4), and sends the retained messages of a new subscription.
+
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use bytestring::ByteString;
+use wire::Cursor;
+
+use super::incoming::Next;
+use super::saving::{Revision, Urgency};
+use super::{Outbound, Output, RetainHandling, Session, SubscriptionRequest};
+use crate::limits::{SUBSCRIPTION_BYTES_MAX, SUBSCRIPTIONS_MAX};
+use crate::{
+    Delivery, Edit, Entry, Filter, Grant, PacketId, Qos, Reason, Refusal, Replay, Share, Starts,
+    Subscription,
+};
+
+impl Session {
+    /// Handles the client's requests until one needs the host.
+    pub(super) fn next_request(&mut self) -> Option<Output> {
+        loop {
+            match self.receiver.next(&mut self.saver)? {
+                Next::Job(output) => return Some(output),
+                Next::Unsubscribe(id, filters) => self.unsubscribe(id, filters),
+            }
+        }
+    }
+
+    pub(super) fn on_located(&mut self, starts: Vec<Result<Starts, Refusal>>) {
+        let Some((id, requests)) = self.receiver.take_subscribe() else {
+            return;
+        };
+        let (mut granted, mut needed) = (Vec::new(), Revision::default());
+        for (request, starts) in requests.into_iter().zip(starts) {
+            granted.push(starts.and_then(|it| self.subscribe(request, it)).map(
+                |(qos, revision)| {
+                    needed = needed.max(revision);
+                    qos
+                },
+            ));
+        }
+        self.saver.send_after(needed, Outbound::SubAck(id, granted));
+    }
+
+    pub(super) fn on_retained(
+        &mut self,
+        replay: &Replay,
+        entries: Vec<Arc<Entry>>,
+        after: Option<ByteString>,
+    ) {
+        self.is_reading = false;
+        // The subscription may have ended or begun again during the read.
+        let Some(current) = self
+            .replays
+            .front_mut()
+            .filter(|it| *it == replay && !self.is_closing)
+        else {
+            return;
+        };
+        match after {
+            Some(_) => current.after = after,
+            None => drop(self.replays.pop_front()),
+        }
+        self.saver.note(Urgency::Soon);
+        let Some(subscription) = self.subscriptions.get(&replay.filter) else {
+            return;
+        };
+        for entry in entries {
+            let grant = Grant {
+                retain: true,
+                ..Grant::of(&entry.message, &subscription.options)
+            };
+            self.window
+                .send(Delivery { entry, grant }, None, &mut self.saver);
+        }
+    }
+
+    fn subscribe(
+        &mut self,
+        request: SubscriptionRequest,
+        starts: Starts,
+    ) -> Result<(Qos, Revision), Refusal> {
+        let SubscriptionRequest {
+            filter,
+            mut options,
+            retained,
+        } = request;
+        let (old, is_shared) = (
+            self.subscriptions.get(&filter),
+            Share::is_prefix_of(&filter),
+        );
+        if is_shared {
+            // A queue gives a message to another member after a failure, which QoS 2 forbids.
+            options.qos = options.qos.min(Qos::AtLeastOnce);
+        }
+        let sends_retained = !is_shared
+            && (retained == RetainHandling::Always
+                || retained == RetainHandling::IfNew && old.is_none());
+        // Subscribing again must not interrupt the flow of messages.
+        let kept = old.map_or_else(|| starts.clone(), |it| it.starts.clone());
+        let new = Arc::new(Subscription {
+            filter: filter.clone(),
+            options,
+            starts: kept,
+        });
+        if old.is_none() {
+            self.check_limits(&new)?;
+            self.subscription_bytes += new.size();
+        } else if sends_retained {
+            self.replays.retain(|it| it.filter != filter);
+        }
+        for (topic, start) in starts.into_iter().filter(|_| !is_shared) {
+            if self.cursor(&topic).is_none() {
+                self.cursors.push((topic.clone(), Cursor::clone(&start)));
+            }
+            let filter = filter.clone();
+            self.replays.extend(sends_retained.then_some(Replay {
+                filter,
+                topic,
+                after: None,
+            }));
+        }
+        self.subscriptions.insert(filter, Arc::clone(&new));
+        self.outputs.push_back(Output::Attach(Arc::clone(&new)));
+        Ok((options.qos, self.saver.note_edit(Edit::Subscribe(new))))
+    }
+
+    fn check_limits(&self, new: &Subscription) -> Result<(), Refusal> {
+        if self.subscriptions.len() < SUBSCRIPTIONS_MAX
+            && self.subscription_bytes + new.size() <= SUBSCRIPTION_BYTES_MAX
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "a session has at most {SUBSCRIPTIONS_MAX} subscriptions, of {SUBSCRIPTION_BYTES_MAX} bytes in all (the limit is \
+             fixed); use wildcards"
+        );
+        Err(Refusal::new(Reason::Quota, text))
+    }
+
+    fn unsubscribe(&mut self, id: PacketId, filters: Vec<Filter>) {
+        let (mut existed, mut needed) = (Vec::new(), Revision::default());
+        for filter in filters {
+            let old = self.subscriptions.remove(&filter);
+            existed.push(old.is_some());
+            if let Some(old) = old {
+                self.subscription_bytes -= old.size();
+                self.outputs.push_back(Output::Detach(old));
+                needed = needed.max(self.saver.note_edit(Edit::Unsubscribe(filter)));
+            }
+        }
+        self.replays
+            .retain(|it| self.subscriptions.contains_key(&it.filter));
+        self.saver
+            .send_after(needed, Outbound::UnsubAck(id, existed));
+    }
+}

@@ -1,0 +1,241 @@
+//! The state of a session that outlives its connection (section 4.1).
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytestring::ByteString;
+use model::{NodeId, Timestamp, TopicName};
+use wire::Cursor;
+
+use crate::{Filter, Grant, Message, MessageId, PacketId, Position, Qos, Subscription};
+
+/// One run of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Owner {
+    pub node: NodeId,
+    /// Random.
+    pub boot: u64,
+}
+
+/// Identifies a connection in the cluster. Only a session's latest connection may change it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ConnectionId {
+    pub owner: Owner,
+    pub number: u64,
+}
+
+/// The Session Expiry Interval, in seconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Expiry(pub u32);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Will {
+    pub message: Message,
+    pub delay_seconds: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredSession {
+    pub header: SessionHeader,
+    pub subscriptions: BTreeMap<Filter, Arc<Subscription>>,
+    pub progress: Progress,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionHeader {
+    pub user: Option<Arc<str>>,
+    /// The current connection, or the last one.
+    pub connection: ConnectionId,
+    pub connected_at: Timestamp,
+    /// True if that connection has resumed the session.
+    pub is_resumed: bool,
+    /// Stays the same while the session is resumed, also in its copies.
+    pub lineage: u64,
+    /// True if the session began because none was found to resume. An isolated node may learn of one later.
+    pub lacks_predecessor: bool,
+    /// The number of the connection's latest update.
+    pub revision: u64,
+    pub offline_since: Option<Timestamp>,
+    pub expiry: Expiry,
+    /// Stays until it is published or cancelled.
+    pub will: Option<Arc<Will>>,
+}
+
+/// A consistent snapshot: each message before the cursors is acknowledged, or is in `outgoing`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Progress {
+    pub cursors: Vec<(TopicName, Cursor)>,
+    /// In the order of sending.
+    pub outgoing: Vec<InFlight>,
+    pub last_packet_id: u16,
+    /// The client's QoS 2 messages that are stored, and wait for PUBREL.
+    pub received: Vec<PacketId>,
+    pub intents: Vec<Intent>,
+    pub replays: Vec<Replay>,
+}
+
+/// A publish towards the client that is not complete.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InFlight {
+    pub id: PacketId,
+    pub stage: Stage,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Stage {
+    /// Waits for PUBACK or PUBREC.
+    Published(Position, Grant),
+    /// Waits for PUBCOMP.
+    Released,
+}
+
+/// A client's QoS 2 message that may be stored. If it is, it has this id and lies after `from`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Intent {
+    pub packet: PacketId,
+    pub message: MessageId,
+    pub from: Arc<Cursor>,
+}
+
+/// The retained messages of one topic that a new subscription has yet to get: those after the name `after`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Replay {
+    pub filter: Filter,
+    pub topic: TopicName,
+    pub after: Option<ByteString>,
+}
+
+/// The changes since a connection's previous update.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Update {
+    pub revision: u64,
+    pub edits: Vec<Edit>,
+    pub progress: Progress,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Edit {
+    Subscribe(Arc<Subscription>),
+    Unsubscribe(Filter),
+}
+
+impl ConnectionId {
+    /// Returns the id under which this connection's will is published. It differs from those of its QoS 2 messages.
+    pub const fn will_id(self) -> MessageId {
+        MessageId(self.seed(), 0)
+    }
+
+    /// Returns a number that no other connection is likely to have.
+    pub const fn seed(self) -> u64 {
+        self.owner.boot.wrapping_add(self.number)
+    }
+}
+
+impl Expiry {
+    /// The session ends with its connection.
+    pub const AT_DISCONNECT: Self = Self(0);
+    pub const NEVER: Self = Self(u32::MAX);
+
+    pub const fn is_persistent(self) -> bool {
+        self.0 > 0
+    }
+}
+
+impl SessionHeader {
+    pub const fn is_online(&self) -> bool {
+        self.offline_since.is_none()
+    }
+
+    /// Returns `None` while the client is connected, and for a session that never expires.
+    pub fn ends_at(&self) -> Option<Timestamp> {
+        self.offline_for(self.expiry.0)
+            .filter(|_| self.expiry != Expiry::NEVER)
+    }
+
+    pub fn will_due_at(&self) -> Option<Timestamp> {
+        self.offline_for(self.will.as_ref()?.delay_seconds.min(self.expiry.0))
+    }
+
+    pub fn has_ended(&self, time: Timestamp) -> bool {
+        // A clock that steps back must not revive a session that ended with its connection.
+        self.ends_at()
+            .is_some_and(|at| at <= time || !self.expiry.is_persistent())
+    }
+
+    /// Returns true if the session is another user's. One without a user may pass to any, so that a fleet can be given logins.
+    pub fn is_closed_to(&self, user: Option<&str>, time: Timestamp) -> bool {
+        self.user.is_some() && self.user.as_deref() != user && !self.has_ended(time)
+    }
+
+    fn offline_for(&self, seconds: u32) -> Option<Timestamp> {
+        Some(
+            self.offline_since?
+                .after(Duration::from_secs(seconds.into())),
+        )
+    }
+}
+
+impl StoredSession {
+    /// Returns the session as a copy that another coordinator can resume, and that publishes no will there.
+    #[must_use]
+    pub fn detached(mut self, time: Timestamp) -> Self {
+        self.header.offline_since.get_or_insert(time);
+        self.header.will = None;
+        self.header.lacks_predecessor = false;
+        self
+    }
+}
+
+impl Progress {
+    /// Gives up the open publishes that lie beyond `end`, and moves the cursor back to them. This node does not have them yet,
+    /// which happens in a gossip topic.
+    pub fn rewind_to(&mut self, end: &Cursor) {
+        let mut cursors = self.cursors.iter_mut();
+        let Some((_, cursor)) = cursors.find(|it| it.1.topic() == end.topic()) else {
+            return;
+        };
+        self.outgoing.retain_mut(|it| match &it.stage {
+            Stage::Published(at, grant)
+                if at.link == end.topic()
+                    && at.offset >= end.position(at.partition).unwrap_or_default() =>
+            {
+                *cursor = cursor
+                    .clone()
+                    .before([(at.partition, at.offset)].into_iter());
+                // The client may hold the id of a QoS 2 message, and only a PUBREL frees it.
+                let is_kept = grant.qos == Qos::ExactlyOnce;
+                it.stage = Stage::Released;
+                is_kept
+            }
+            _ => true,
+        });
+    }
+
+    /// Returns the approximate size in memory.
+    pub fn size(&self) -> usize {
+        let cursor = |it: &Cursor| size_of::<Cursor>() + size_of_val(it.positions());
+        let cursors = self
+            .cursors
+            .iter()
+            .map(|it| size_of_val(it) + cursor(&it.1));
+        let outgoing = self.outgoing.iter().map(|it| match &it.stage {
+            Stage::Published(_, grant) => size_of_val(it) + size_of_val(&*grant.subscription_ids),
+            Stage::Released => size_of_val(it),
+        });
+        let intents = self
+            .intents
+            .iter()
+            .map(|it| size_of_val(it) + cursor(&it.from));
+        let replays = self.replays.iter().map(|it| {
+            size_of_val(it) + it.filter.as_str().len() + it.after.as_ref().map_or(0, |it| it.len())
+        });
+        size_of_val(&*self.received)
+            + cursors
+                .chain(outgoing)
+                .chain(intents)
+                .chain(replays)
+                .sum::<usize>()
+    }
+}

@@ -1,0 +1,84 @@
+//! Subscriptions, and the syntax of shared ones (section 4.8).
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use model::TopicName;
+use thiserror::Error;
+use wire::Cursor;
+
+use crate::{Filter, Qos};
+
+const SHARE_PREFIX: &str = "$share/";
+/// The allocations of a subscription, and its entry in a map.
+const OVERHEAD_BYTES: usize = 192;
+const START_OVERHEAD_BYTES: usize = 128;
+
+/// The end of each topic that a filter reads, at the time of the subscription.
+pub type Starts = Vec<(TopicName, Arc<Cursor>)>;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Subscription {
+    /// As the client wrote it, with the prefix of a shared subscription.
+    pub filter: Filter,
+    pub options: SubscriptionOptions,
+    /// Earlier messages are not delivered, also if the session has not passed them yet.
+    pub starts: Starts,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SubscriptionOptions {
+    pub qos: Qos,
+    pub no_local: bool,
+    pub retain_as_published: bool,
+    pub id: Option<u32>,
+}
+
+/// The parts of `$share/GROUP/FILTER`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Share<'a> {
+    pub group: &'a str,
+    pub filter: Filter,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+#[error("a shared subscription is $share/GROUP/FILTER, with a group name that has no wildcard")]
+pub struct ShareError;
+
+impl Subscription {
+    pub fn is_shared(&self) -> bool {
+        Share::is_prefix_of(&self.filter)
+    }
+
+    pub fn start_in(&self, topic: &TopicName) -> Option<&Arc<Cursor>> {
+        let mut starts = self.starts.iter();
+        starts.find(|it| it.0 == *topic).map(|it| &it.1)
+    }
+
+    /// Returns the approximate size in memory, which exceeds the stored size.
+    pub fn size(&self) -> usize {
+        let start = |(topic, cursor): &(TopicName, Arc<Cursor>)| {
+            START_OVERHEAD_BYTES + topic.as_str().len() + size_of_val(cursor.positions())
+        };
+        OVERHEAD_BYTES + self.filter.as_str().len() + self.starts.iter().map(start).sum::<usize>()
+    }
+}
+
+impl<'a> Share<'a> {
+    /// Returns `None` for a filter that is not shared.
+    pub fn of(filter: &'a Filter) -> Result<Option<Self>, ShareError> {
+        let Some(rest) = filter.as_str().strip_prefix(SHARE_PREFIX) else {
+            return Ok(None);
+        };
+        let (group, filter) = rest.split_once('/').ok_or(ShareError)?;
+        if group.is_empty() || group.contains(['+', '#']) {
+            return Err(ShareError);
+        }
+        let filter = filter.parse().map_err(|_| ShareError)?;
+        Ok(Some(Self { group, filter }))
+    }
+
+    pub fn is_prefix_of(filter: &Filter) -> bool {
+        filter.as_str().starts_with(SHARE_PREFIX)
+    }
+}

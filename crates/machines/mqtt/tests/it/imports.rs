@@ -1,0 +1,151 @@
+//! Copies of a session between the coordinator of an isolated node and the cluster's.
+
+use mqtt::coordinator::{Connect, Input, Reply, Request};
+use mqtt::{
+    ConnectionId, Edit, Grant, InFlight, PacketId, Position, Progress, Stage, StoredSession, Update,
+};
+
+use crate::fixtures::{CLIENT, Host, connect, connection, subscription, time, topic};
+use crate::log::{cursor, link_id};
+
+const HUB: u16 = 1;
+const EDGE: u16 = 2;
+
+fn import(host: &mut Host, session: &StoredSession, is_known: bool) -> Reply {
+    let (client, session) = (CLIENT.into(), Box::new(session.clone()));
+    host.call(Request::Import {
+        client,
+        session,
+        is_known,
+    })
+}
+
+/// Returns a node whose client has subscribed, has read up to `offset` with the last message still open, and has left.
+fn visited(id: ConnectionId, second: i64, is_clean: bool, filter: &str, offset: usize) -> Host {
+    let mut host = Host::new(id.owner.node.0);
+    host.advance_to(second);
+    host.connect(Connect {
+        is_clean,
+        ..connect(id, 100, None)
+    });
+    let (partition, offset_of_open) = cursor(0, [offset - 1]).positions()[0];
+    let position = Position {
+        link: link_id(0),
+        partition,
+        offset: offset_of_open,
+    };
+    let open = InFlight {
+        id: PacketId::MIN,
+        stage: Stage::Published(position, Grant::default()),
+    };
+    let update = Update {
+        revision: 1,
+        edits: vec![Edit::Subscribe(subscription(filter, cursor(0, [0])))],
+        progress: Progress {
+            cursors: vec![(topic(), cursor(0, [offset]))],
+            outgoing: vec![open],
+            ..Progress::default()
+        },
+    };
+    host.disconnect(id, Some(update), true);
+    host
+}
+
+/// Returns the session's filters and its offset.
+fn summary(host: &Host) -> (Vec<&str>, u64) {
+    let session = host.session().unwrap();
+    let filters = session.subscriptions.keys().map(|it| it.as_str());
+    (
+        filters.collect(),
+        session.progress.cursors[0].1.positions()[0].1.get(),
+    )
+}
+
+#[test]
+fn the_latest_connection_wins_and_inherits_the_session_that_it_missed() {
+    // The time of the edge's connection, which of the two is clean, the hub's first reply, and the result.
+    let rows = [
+        (20, None, "Session", (vec!["edge", "hub"], 4)),
+        (20, Some(EDGE), "Done", (vec!["edge"], 9)),
+        (5, None, "Fenced", (vec!["edge", "hub"], 5)),
+        (5, Some(HUB), "Fenced", (vec!["hub"], 5)),
+    ];
+    for (second, clean, first_reply, expected) in rows {
+        let mut hub = visited(connection(HUB, 1), 10, clean == Some(HUB), "hub", 5);
+        let mut edge = visited(connection(EDGE, 1), second, clean == Some(EDGE), "edge", 9);
+        let reply = import(&mut hub, edge.session().unwrap(), false);
+        assert!(format!("{reply:?}").starts_with(first_reply), "{reply:?}");
+        if let Reply::Session(earlier) = reply {
+            assert_eq!(
+                import(&mut edge, &earlier.detached(time(second)), false),
+                Reply::Fenced
+            );
+            assert_eq!(
+                import(&mut hub, edge.session().unwrap(), false),
+                Reply::Done
+            );
+        }
+        assert_eq!(summary(&hub), expected);
+        import(&mut hub, edge.session().unwrap(), true);
+        assert_eq!(summary(&hub), expected, "after a repeat");
+    }
+}
+
+#[test]
+fn a_copy_is_lost_once_the_cluster_has_published_its_will() {
+    // The expiry, and whether the will is stored yet.
+    for row @ (expiry, is_confirmed) in [(0, false), (0, true), (100, false), (100, true)] {
+        let (mut hub, mut edge, id) = (Host::new(HUB), Host::new(EDGE), connection(EDGE, 1));
+        edge.connect(connect(id, expiry, Some(0)));
+        let copy = edge.session().unwrap();
+        assert_eq!(import(&mut hub, copy, false), Reply::Done);
+        for _ in 0..11 {
+            hub.feed(Input::Round {
+                down: vec![id.owner.node],
+            });
+        }
+        if is_confirmed {
+            hub.confirm_will(id);
+        }
+        assert_eq!(import(&mut hub, copy, true), Reply::Lost, "{row:?}");
+        assert_eq!(hub.wills, [id], "{row:?}");
+    }
+}
+
+#[test]
+fn a_later_copy_names_the_connection_that_it_replaces() {
+    let (mut hub, mut edge, old) = (Host::new(HUB), Host::new(EDGE), connection(HUB, 1));
+    hub.connect(connect(old, 0, None));
+    edge.advance_to(1);
+    edge.connect(connect(connection(EDGE, 1), 0, None));
+    assert_eq!(
+        import(&mut hub, edge.session().unwrap(), false),
+        Reply::Occupied(old)
+    );
+    let update = Update {
+        revision: 1,
+        ..Update::default()
+    };
+    let save = Request::Save {
+        client: CLIENT.into(),
+        connection: old,
+        update,
+    };
+    assert_eq!(hub.call(save), Reply::Fenced);
+}
+
+#[test]
+fn an_older_revision_changes_nothing_and_a_new_session_needs_room() {
+    let (mut hub, edge) = (
+        Host::new(HUB),
+        visited(connection(EDGE, 1), 0, false, "edge", 9),
+    );
+    let mut copy = edge.session().unwrap().clone();
+    hub.machine.set_room(100);
+    assert_eq!(import(&mut hub, &copy, false), Reply::Full);
+    hub.machine.set_room(10_000);
+    assert_eq!(import(&mut hub, &copy, false), Reply::Done);
+    (copy.header.revision, copy.progress) = (0, Progress::default());
+    assert_eq!(import(&mut hub, &copy, true), Reply::Done);
+    assert_eq!(hub.session(), edge.session());
+}

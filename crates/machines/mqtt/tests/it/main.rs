@@ -1,0 +1,17 @@
+//! Tests of the MQTT machines through their public API: a simulation with faults, short scenarios, and the stored formats.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test fails by panicking"
+)]
+
+mod catch_up;
+mod coordinator;
+mod fixtures;
+mod formats;
+mod imports;
+mod log;
+mod retained;
+mod session;
+mod simulation;

@@ -1,0 +1,155 @@
+//! The index of retained messages.
+
+use model::{Delivered, Offset, PartitionIndex};
+use mqtt::{Message, RetainedIndex};
+
+use crate::fixtures::{message, time};
+use crate::log::link_id;
+
+/// Returns a record whose offset is its timestamp in seconds. An empty payload is a deletion.
+fn record(
+    name: &str,
+    payload: &str,
+    partition: u32,
+    second: i64,
+    expiry_seconds: Option<u32>,
+) -> Delivered {
+    let message = Message {
+        payload: payload.to_owned().into(),
+        expiry_seconds,
+        ..message(name)
+    };
+    let mut record = message.to_record("pump".into(), time(second));
+    record.timestamp = Some(time(second));
+    Delivered {
+        partition: PartitionIndex(partition),
+        offset: Offset::new(second as u64).unwrap(),
+        record,
+    }
+}
+
+fn index_of(records: impl IntoIterator<Item = Delivered>, has_origins: bool) -> RetainedIndex {
+    let mut index = RetainedIndex::default();
+    for record in records {
+        assert!(index.apply(link_id(0), &record, has_origins, usize::MAX));
+    }
+    index
+}
+
+/// Returns the offsets in each page.
+fn pages(index: &RetainedIndex, filter: &str, max: usize, second: i64) -> Vec<Vec<u64>> {
+    let (filter, mut pages, mut after) = (
+        filter.parse().unwrap(),
+        Vec::new(),
+        None::<mqtt::ByteString>,
+    );
+    loop {
+        let page = index.page(&filter, after.as_deref(), max, time(second));
+        pages.push(page.positions.iter().map(|it| it.offset.get()).collect());
+        after = page.after;
+        if after.is_none() {
+            return pages;
+        }
+    }
+}
+
+#[test]
+fn pages_of_any_size_have_each_match_once() {
+    let names = [
+        "$SYS/a", "/a", "a", "a b", "a/", "a/b", "a/b/c", "a/c", "ab", "b/b",
+    ];
+    let index = index_of(
+        names
+            .iter()
+            .zip(0..)
+            .map(|(name, at)| record(name, "1", 0, at, None)),
+        false,
+    );
+    let rows: [(_, &[u64]); 9] = [
+        ("#", &[1, 2, 3, 4, 5, 6, 7, 8, 9]),
+        ("a", &[2]),
+        ("a/#", &[2, 4, 5, 6, 7]),
+        ("a/+", &[4, 5, 7]),
+        ("a/b", &[5]),
+        ("+/a", &[1]),
+        ("+/b/#", &[5, 6, 9]),
+        ("$SYS/#", &[0]),
+        ("c/#", &[]),
+    ];
+    for (filter, expected) in rows {
+        for max in [1, 2, 100] {
+            let pages = pages(&index, filter, max, 0);
+            assert!(
+                pages.iter().all(|it| it.len() <= max),
+                "{filter}: {pages:?}"
+            );
+            assert_eq!(pages.concat(), expected, "{filter} by {max}");
+        }
+    }
+}
+
+#[test]
+fn a_page_is_limited_in_bytes_and_in_examined_names() {
+    let payload = "x".repeat(200 << 10);
+    let large = index_of(
+        (0..3).map(|it| record(&format!("{it}"), &payload, 0, it, None)),
+        false,
+    );
+    assert_eq!(pages(&large, "#", 100, 0), [vec![0, 1], vec![2]]);
+    let many = index_of(
+        (0..10_001).map(|it| record(&format!("a/{it:05}"), "1", 0, it, None)),
+        false,
+    );
+    assert_eq!(pages(&many, "+/10000", 100, 0), [vec![], vec![10_000]]);
+}
+
+#[test]
+fn the_latest_record_of_a_gossip_topic_wins_in_any_order() {
+    // The payload, origin and time of two records, and the offsets that remain.
+    let rows: [(_, &[u64]); 4] = [
+        ([("1", 0, 1), ("2", 1, 2)], &[2]),
+        ([("1", 0, 1), ("", 1, 2)], &[]),
+        ([("", 0, 1), ("2", 1, 2)], &[2]),
+        ([("1", 0, 1), ("", 1, 1)], &[]),
+    ];
+    for ([a, b], expected) in rows {
+        for order in [[a, b], [b, a]] {
+            let index = index_of(
+                order.map(|(payload, origin, at)| record("a", payload, origin, at, None)),
+                true,
+            );
+            assert_eq!(pages(&index, "a", 1, 0).concat(), expected, "{order:?}");
+            assert_eq!(index.messages(), expected.len(), "{order:?}");
+        }
+    }
+}
+
+#[test]
+fn an_expired_message_is_left_out() {
+    let index = index_of(
+        [
+            record("a", "1", 0, 1, Some(5)),
+            record("b", "1", 0, 2, None),
+        ],
+        false,
+    );
+    assert_eq!(pages(&index, "#", 9, 5), [[1, 2]]);
+    assert_eq!(pages(&index, "#", 9, 6), [[2]]);
+}
+
+#[test]
+fn only_a_new_name_needs_room() {
+    let (mut index, cost) = (RetainedIndex::default(), RetainedIndex::cost_of("a"));
+    // The name, the payload and the room, whether the record is accepted, and the bytes after it.
+    let steps = [
+        ("a", "1", cost - 1, false, 0),
+        ("a", "1", cost, true, cost),
+        ("a", "2", 0, true, cost),
+        ("b", "", 0, true, cost),
+        ("a", "", 0, true, 0),
+    ];
+    for step @ (name, payload, room, is_accepted, bytes) in steps {
+        let applied = index.apply(link_id(0), &record(name, payload, 0, 0, None), false, room);
+        assert_eq!((applied, index.bytes()), (is_accepted, bytes), "{step:?}");
+    }
+}

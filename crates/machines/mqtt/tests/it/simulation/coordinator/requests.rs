@@ -1,0 +1,105 @@
+//! The nodes' requests, over a network that delays and repeats them.
+
+use mqtt::coordinator::{CallId, Input, Reply, Request, digest};
+use mqtt::{ConnectionId, Owner};
+
+use super::World;
+
+const RETRY_TIMEOUT: u64 = 250;
+const DELAY_MAX: u64 = 2000;
+
+impl World {
+    /// Repeats a request until it has a reply, or until its connection is gone.
+    pub(in crate::simulation) fn call(
+        &mut self,
+        from: ConnectionId,
+        request: Request,
+        then: impl FnOnce(&mut Self, Reply) + 'static,
+    ) {
+        let call = self.register(request, move |world, reply| {
+            if world.connections.contains_key(&from.number) {
+                then(world, reply);
+            }
+        });
+        self.retry(from, call);
+    }
+
+    pub(in crate::simulation) fn send_heartbeats(&mut self, node: usize) {
+        let owner = self.nodes[node].owner;
+        let digest = digest(self.connections_of(owner).into_iter());
+        let call = self.register(Request::Heartbeat { owner, digest }, move |world, reply| {
+            if reply != Reply::Verdict(true) && world.is_running(owner) {
+                world.reconcile(owner);
+            }
+        });
+        self.transmit(owner, call);
+        self.on_node(node, 3000, move |world| world.send_heartbeats(node));
+    }
+
+    fn reconcile(&mut self, owner: Owner) {
+        let (open, below) = (self.connections_of(owner), self.last_connection + 1);
+        let established =
+            Vec::from_iter(open.iter().copied().filter(|it| self.is_established(*it)));
+        let call = self.register(
+            Request::Reconcile { owner, below, open },
+            move |world, reply| {
+                let Reply::Unknown(unknown) = reply else {
+                    panic!("{reply:?} answers a reconciliation");
+                };
+                let outdated = established.into_iter().filter(|it| unknown.contains(it));
+                outdated.for_each(|it| world.close(it, false));
+            },
+        );
+        self.transmit(owner, call);
+    }
+
+    fn register(
+        &mut self,
+        request: Request,
+        then: impl FnOnce(&mut Self, Reply) + 'static,
+    ) -> usize {
+        if let Request::Disconnect {
+            connection,
+            farewell,
+            ..
+        } = &request
+        {
+            self.cluster.history(*connection).has_asked_to_discard |= farewell.discards_will;
+        }
+        self.cluster.calls.push((request, Some(Box::new(then))));
+        self.cluster.calls.len() - 1
+    }
+
+    fn retry(&mut self, from: ConnectionId, call: usize) {
+        self.transmit(from.owner, call);
+        self.at(self.now + RETRY_TIMEOUT, move |world| {
+            if world.cluster.calls[call].1.is_some() && world.connections.contains_key(&from.number)
+            {
+                world.retry(from, call);
+            }
+        });
+    }
+
+    fn transmit(&mut self, from: Owner, call: usize) {
+        let epoch = self.cluster.epoch;
+        for is_repeat in [false, true] {
+            if is_repeat && !self.fault(10) {
+                break;
+            }
+            let delay_max = if is_repeat || self.fault(3) {
+                DELAY_MAX
+            } else {
+                10
+            };
+            self.within(delay_max, move |world| {
+                if world.cluster.epoch == epoch && (world.is_running(from) || world.rng.chance(30))
+                {
+                    let (request, on_reply) = &world.cluster.calls[call];
+                    let (request, is_late) = (request.clone(), on_reply.is_none());
+                    world.note("late request", is_late);
+                    world.step(Input::Request(CallId(call as u64), request));
+                }
+            });
+        }
+    }
+}

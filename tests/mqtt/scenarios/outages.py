@@ -1,0 +1,191 @@
+"""Clusters that lose a node, and an edge node that loses its hub."""
+
+import signal
+import time
+
+import packets
+import processes
+from cluster import Cluster, Node
+from device import Device
+from packets import V311, Kind, Will
+from records import stored
+from scene import Scene, scenario
+from sharing import expect_between
+from waiting import Failure, NotYet, eventually, expect, until
+
+GROUP = "failures/cluster"
+
+
+@scenario(GROUP)
+def a_device_resumes_on_another_node(scene: Scene) -> None:
+    """First a node that does not lead the topic is killed under the devices, then the leader."""
+    cluster = scene.own_cluster("--failure-timeout=3s")
+    eventually(lambda: scene.connect().publish(scene.name("state"), "kept", retain=True))
+    cluster.wait_for_topic("mqtt")
+    for step in "follower", "leader":
+        cluster.wait_until_healthy()
+        leader, followers = roles(cluster)
+        victim, refuge = (followers[0], followers[1]) if step == "follower" else (leader, followers[0])
+        name, status = scene.name(step), scene.name(f"{step}-status")
+        watcher = scene.persistent(at=refuge.address).subscribe(status)
+        watcher.disconnect()
+        scene.address = victim.address
+        scene.connect(will=Will(status))
+        subscriber, publisher = scene.persistent().subscribe(name, 2), scene.persistent()
+        for n in range(10):
+            publisher.publish(name, str(n), 2)
+        subscriber.expect_next(*"01234")
+        publisher.send(packets.publish(scene.version, name, "10", 2, 7))
+        processes.kill(victim.process)
+
+        scene.address = refuge.address
+        finish_publishing(scene, publisher, name)
+        resume_when_available(scene, subscriber).expect_only(*map(str, range(5, 11)))
+        expect([text for _, text in stored(cluster, "mqtt", name)], list(map(str, range(11))), "the records")
+        resume_when_available(scene, watcher).expect_only("gone")
+        scene.subscriber("state").expect_only("kept")
+        if step == "follower":
+            victim.start()
+
+
+def finish_publishing(scene: Scene, publisher: Device, name: str) -> None:
+    """Resends the open message. As long as its outcome is unknown, the node may close the connection."""
+
+    def resend() -> Device:
+        device = resume_when_available(scene, publisher)
+        device.send(packets.publish(scene.version, name, "10", 2, 7, dup=True))
+        device.expect_success(Kind.PUBREC, 7)
+        return device
+
+    eventually(resend).release(7)
+
+
+@scenario(GROUP)
+def nodes_share_sessions_and_wait_for_each_other(scene: Scene) -> None:
+    """A takeover and a shared subscription span nodes. While the replicas stall, pings get responses and publishes wait."""
+    cluster = scene.own_cluster("--failure-timeout=30s")
+    eventually(lambda: scene.connect().publish(scene.name("first"), "creates the topic"))
+    cluster.wait_for_topic("mqtt")
+    cluster.wait_until_healthy()
+    leader, followers = roles(cluster)
+    watcher = scene.connect(at=leader.address).subscribe(scene.name("status"))
+    first = scene.persistent(at=followers[0].address, will=Will(scene.name("status"))).subscribe(scene.name())
+    watcher.publish(scene.name(), "open")
+    sent = first.take(Kind.PUBLISH)
+    second = scene.resume(first, at=followers[1].address)
+    second.publish(scene.name("status"), "online")
+    first.expect_closed(0x8E)
+    expect([(it.id, it.dup) for it in second.expect_only("open")], [(sent.id, True)], "the packet id and DUP")
+    watcher.expect_only("gone", "online")
+
+    members = [scene.connect(at=it.address).subscribe(f"$share/g/{scene.name('work')}") for it in cluster.nodes]
+    watcher.publish_all((scene.name("work"), it) for it in "abcdefghi")
+    expect_between(members, list("abcdefghi"))
+
+    waiting, flooding = (scene.connect(at=leader.address, version=V311, keep_alive=2) for _ in range(2))
+    for node in followers:
+        node.signal(signal.SIGSTOP)
+    waiting.send(packets.publish(V311, scene.name("b"), "waits", 1))
+    # The node stops reading these, so it cannot see the pings behind them.
+    ids = range(1, 1201)
+    flooding.send(*(packets.publish(V311, scene.name("b"), "", 1, n) for n in ids))
+    for _ in range(8):
+        time.sleep(0.5)
+        waiting.ping()
+        flooding.send(packets.frame(Kind.PINGREQ))
+    expect(waiting.pending, [], "acknowledgements without the replicas")
+    for node in followers:
+        node.signal(signal.SIGCONT)
+    waiting.expect_success(Kind.PUBACK)
+    expect([flooding.take(Kind.PUBACK).id for _ in ids], list(ids), "PUBACKs")
+
+
+@scenario(GROUP)
+def sessions_and_wills_move_between_gossip_nodes(scene: Scene) -> None:
+    cluster = scene.own_cluster()
+    cluster.create_topic("mqtt", mode="gossip")
+    cluster.wait_for_topic("mqtt")
+    first, second, third = cluster.nodes
+    device = scene.persistent(at=first.address)
+    until("the cluster has the session", lambda: device.id in str(third.get("/admin/mqtt/sessions")))
+    device.subscribe(scene.name("data")).disconnect()
+    device = scene.resume(device, at=second.address)
+    device.publish(scene.name("data"), "moved")
+    device.expect_next("moved")
+    device.disconnect()
+    cluster.hark("mqtt", "delete", device.id)
+    scene.persistent(device.id, at=first.address).disconnect()
+
+    watcher = scene.connect(at=third.address).subscribe(scene.name("status"))
+    devices = [scene.persistent(at=first.address, will=Will(scene.name("status"))) for _ in range(10)]
+    first.process.terminate()
+    watcher.expect_next(*["gone"] * len(devices))
+
+
+@scenario(GROUP)
+def an_edge_node_serves_its_devices_without_the_hub(scene: Scene) -> None:
+    hub = scene.own_node(role="hub")
+    hub.create_topic("mqtt", mode="gossip")
+    edge = scene.own_node("--edge", "--peers", hub.node.peer_address, role="edge")
+    edge.wait_for_topic("mqtt")
+    early, publisher = scene.persistent().subscribe(scene.name("data")), scene.connect()
+    early.disconnect()
+    publisher.publish_all([(scene.name("state/a"), "deleted later"), (scene.name("state/b"), "old")], retain=True)
+    until("the hub has the retained messages", lambda: len(stored(hub, "mqtt.retained")) == 2)
+
+    hub.kill()
+    late = eventually(scene.persistent).subscribe(scene.name("data"))
+    late.disconnect()
+    publisher = scene.connect()
+    publisher.publish_all([(scene.name("state/a"), ""), (scene.name("state/b"), "new")], retain=True)
+    publisher.publish(scene.name("data"), "before the restart")
+    watcher = scene.subscriber("status")
+    scene.connect(will=Will(scene.name("status"))).drop()
+    watcher.expect_next("gone")
+
+    edge.kill()
+    edge.restart()
+    eventually(scene.connect).publish(scene.name("data"), "after the restart")
+    texts = ["before the restart", "after the restart"]
+    for device in early, late:
+        resumed = resume_when_available(scene, device)
+        resumed.expect_only(*texts)
+        resumed.disconnect()
+    scene.subscriber("state/#").expect_only("new")
+
+    hub.restart()
+    eventually(lambda: expect([it for _, it in stored(hub, "mqtt", scene.name("data"))], texts, "the hub's records"))
+    expect(stored(hub, "mqtt", scene.name("status")), [(scene.name("status"), "gone")], "the hub's wills")
+
+    def check_retained(address: str) -> None:
+        device = scene.connect(at=address).subscribe(scene.name("state/#"))
+        expect([it.text for it in device.drain()], ["new"], "the retained messages")
+
+    eventually(lambda: check_retained(hub.address))
+    check_retained(edge.address)
+    resumed = resume_when_available(scene, late)
+    hub.hark("pub", "mqtt", "from the hub", "--key", scene.name("data"))
+    # The coordinator may have an earlier cursor.
+    while (text := resumed.receive().text) != "from the hub":
+        expect(text in texts, True, f"a repeat in {text!r}")
+
+
+def roles(cluster: Cluster) -> tuple[Node, list[Node]]:
+    """Returns the leader of the topic `mqtt`, and the other nodes."""
+    leader = cluster.nodes[eventually(lambda: cluster.nodes[0].get("/replicas/mqtt"))["partitions"][0]["leader"]]
+    return leader, [it for it in cluster.nodes if it is not leader]
+
+
+def resume_when_available(scene: Scene, device: Device) -> Device:
+    """A node may be unavailable for a while, but must never offer an empty session instead."""
+
+    def connect() -> Device:
+        attempt = scene.try_connect(device.id, clean=False, session_expiry=3600)
+        if attempt.connack.reason in (0x88, 0x89):
+            raise NotYet(f"the server is unavailable: {attempt.connack}")
+        return attempt
+
+    resumed = eventually(connect)
+    if resumed.connack.reason or not resumed.connack.session_present:
+        raise Failure(f"the session of {device.id} is lost: {resumed.connack}")
+    return resumed

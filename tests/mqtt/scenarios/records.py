@@ -1,0 +1,161 @@
+"""MQTT messages as records of topics, which the other doors read and write."""
+
+import time
+from functools import partial
+from typing import Any
+
+import packets
+from cluster import Cluster, request
+from device import Device
+from packets import V5, Kind
+from processes import run
+from scene import BOTH, Scene, scenario
+from waiting import NotYet, expect
+from world import in_background
+
+GROUP = "model/records"
+
+# By default kcat waits only five seconds for metadata.
+KCAT = ["kcat", "-m60"]
+
+
+def stored(server: Cluster, topic: str, prefix: str = "") -> list[tuple[str, Any]]:
+    """Returns the keys and values of the records whose keys begin with the prefix."""
+    return [(it["key"], it["message"]) for it in server.records(topic) if str(it.get("key")).startswith(prefix)]
+
+
+def expect_by_name(device: Device, messages: list[tuple[str, str]]) -> None:
+    """Receives exactly these messages next, in order for each name."""
+    received = [(it.name, it.text) for it in (device.receive() for _ in messages)]
+    expect(sorted(received, key=lambda it: it[0]), sorted(messages, key=lambda it: it[0]), f"the messages of {device.id}")
+
+
+@scenario(GROUP)
+def subscribers_follow_changes_of_mode_and_partitions(scene: Scene) -> None:
+    server = scene.own_node()
+    connected, offline, publisher = scene.subscriber(), scene.persistent().subscribe(scene.name("#")), scene.connect()
+    offline.disconnect()
+    publisher.publish(f"{scene.prefix}-state", "kept", retain=True)
+    sent: list[tuple[str, str]] = []
+    changes = [[], ["config", "--partitions=4"], ["mode", "gossip"], ["mode", "leader", "--partitions=1"]]
+    for step, change in enumerate(changes):
+        batch = [(scene.name(str(n % 8)), f"{step}.{n}") for n in range(48)]
+        changing = in_background(partial(server.hark, "topic", change[0], "mqtt", *change[1:])) if change else None
+        publisher.publish_all(batch[:24], window=1)
+        if changing:
+            changing.result()
+        publisher.publish_all(batch[24:])
+        expect_by_name(connected, batch)
+        scene.connect().subscribe(f"{scene.prefix}-state").expect_next("kept")
+        sent += batch
+    resumed = scene.resume(offline)
+    expect_by_name(resumed, sent)
+    for device in connected, resumed:
+        device.expect_only()
+
+
+@scenario(GROUP)
+def kcat_and_http_read_a_message(scene: Scene) -> None:
+    """The first message creates the topic."""
+    server, device = scene.own_node(), scene.connect()
+    device.publish("plant/1/temp", "21", user=[("unit", "C"), ("by", "a"), ("unit", "K")])
+    device.publish("plant/1/door", "", 2, retain=True)
+    printed = run([*KCAT, "-b", server.address, "-t", "mqtt", "-Ce", "-f", "%k %S %s %h\n"]).splitlines()
+    expect([it.split(" ")[:3] for it in printed], [["plant/1/temp", "2", "21"], ["plant/1/door", "0", ""]], "kcat's records")
+    expect(printed[0].endswith(",unit=C,by=a,unit=K"), True, f"the user properties in {printed[0]}")
+    polled = server.node.get("/poll?topic=mqtt&from=earliest")["records"]
+    expect([(it["key"], it["message"]) for it in polled], [("plant/1/temp", "21"), ("plant/1/door", "")], "the records")
+    expect(stored(server, "mqtt.retained"), [("plant/1/door", None)], "the tombstone")
+    topic, companion = (server.node.get(f"/admin/topics/{it}") for it in ("mqtt", "mqtt.retained"))
+    expect((len(topic["partitions"]), topic["effective"]["retention_ms"]), (1, 7 * 86_400_000), "the topic's settings")
+    expect(companion["effective"]["cleanup"], "compact", "the companion's cleanup")
+
+
+@scenario(GROUP)
+def properties_become_headers(scene: Scene) -> None:
+    server, device = scene.servers.open, scene.connect()
+    name = f"{scene.prefix}/headers"
+    # A topic of its own spares reading the messages of all other scenarios.
+    server.hark("topic", "create", scene.prefix, "--mqtt-filter", name)
+    values = {"payload_format": 1, "content_type": "text/plain", "response_topic": "re/ply", "correlation_data": b"42"}
+    user = [("a", "1"), ("mqtt-qos", "9"), ("hark-id", "x")]
+    before = time.time()
+    device.publish(name, "all", 2, retain=True, message_expiry=1000, user=user, **values)
+    after = time.time()
+    device.publish(name, "none")
+    full, bare = (it["headers"] for it in server.records(scene.prefix))
+    expect(before - 1 <= int(full.pop("mqtt-expires")) / 1000 - 1000 <= after + 1, True, "the time of expiry")
+    expected = {"mqtt-qos": "2", "mqtt-client": device.id, "mqtt-retain": "1", "mqtt-payload-format": "utf-8"}
+    expected |= {"mqtt-content-type": "text/plain", "mqtt-response-topic": "re/ply", "mqtt-correlation-data": "42"}
+    expected |= {"a": "1", "mqtt-user-mqtt-qos": "9", "mqtt-user-hark-id": "x"}
+    # The broker may add headers of its own, such as a message id.
+    expect({key: it for key, it in full.items() if not key.startswith("hark-")}, expected, "the headers")
+    expect(bare, {"mqtt-qos": "1", "mqtt-client": device.id}, "the headers of a message without properties")
+    expect(stored(server, f"{scene.prefix}.retained"), [(name, "all")], "the companion")
+
+
+@scenario(GROUP, *BOTH)
+def records_with_a_valid_key_reach_subscribers(scene: Scene) -> None:
+    server, subscriber = scene.servers.open, scene.subscriber("#", 2)
+    subscriber.expect_only()
+    lines = ["no key", f"{scene.name('+')}:wildcard", f"{scene.name('kafka')}:from kcat", ""]
+    run([*KCAT, "-b", server.address, "-t", "mqtt", "-P", "-K:", "-H", "by=kcat"], "\n".join(lines))
+    record = {"topic": "mqtt", "key": scene.name("http"), "message": "from HTTP", "headers": {"by": "HTTP"}}
+    request(server.address, "/publish", record)
+    for it, level, by in zip(subscriber.expect_only("from kcat", "from HTTP"), ["kafka", "http"], ["kcat", "HTTP"], strict=True):
+        properties = {"user": [("by", by)]} if scene.version == V5 else {}
+        expect((it.name, it.qos, it.retain, it.properties), (scene.name(level), 1, False, properties), "the message")
+    scene.subscriber().expect_only()
+
+
+@scenario(GROUP)
+def a_topic_claims_names_while_sessions_exist(scene: Scene) -> None:
+    server, topic, publisher = scene.servers.open, f"{scene.prefix}-commands", scene.connect()
+    command, other = scene.name("7/cmd/open"), scene.name("7/temp")
+    connected, offline = scene.subscriber(), scene.persistent().subscribe(scene.name("#"))
+    offline.disconnect()
+    before = [(command, f"before {n}") for n in range(50)]
+    publisher.publish_all(before)
+    server.hark("topic", "create", topic, "--mqtt-filter", scene.name("+/cmd/#"))
+    after = [(command, "after"), (other, "21")]
+    publisher.publish_all(after, retain=True)
+    server.hark("pub", topic, "from the command line", "--key", command)
+    after.append((command, "from the command line"))
+
+    expect(stored(server, topic), [it for it in after if it[0] == command], "the records of the claiming topic")
+    for device in connected, scene.resume(offline):
+        expect_by_name(device, before + after)
+        device.expect_only()
+    expect_by_name(scene.subscriber(), after[:2])
+
+
+@scenario(GROUP)
+def claims_may_not_overlap(scene: Scene) -> None:
+    server = scene.servers.open
+    server.hark("topic", "create", f"{scene.prefix}-a", "--mqtt-filter", scene.name("+/cmd"))
+    try:
+        server.hark("topic", "create", f"{scene.prefix}-b", "--mqtt-filter", scene.name("7/#"))
+    except NotYet as error:
+        expect(f"{scene.prefix}-a" in str(error), True, f"the other topic in {error}")
+    expect(f"{scene.prefix}-b" in server.node.topics(), False, "the second topic exists")
+
+
+@scenario(GROUP, *BOTH)
+def a_message_above_the_limit_of_its_topic_is_refused(scene: Scene) -> None:
+    server = scene.servers.open
+    server.hark("topic", "create", scene.prefix, "--mqtt-filter", scene.name("#"), "--max-message-bytes=4KiB")
+    for qos in range(3):
+        expect_refusal(scene.connect(), scene.name(), qos, (0x80, 0x83, 0x95, 0x97), bytes(range(256)) * 400)
+    scene.connect().publish(scene.name(), "small")
+    expect(stored(server, scene.prefix), [(scene.name(), "small")], "the records")
+
+
+def expect_refusal(device: Device, name: str, qos: int, reasons: tuple[int, ...], payload: bytes = b"no", **options: Any) -> None:
+    """Version 5 gets a reason if the QoS has a response. Otherwise the connection ends."""
+    device.send(packets.publish(device.version, name, payload, qos, **options))
+    if device.version == V5 and qos:
+        response = device.take(Kind.PUBACK if qos == 1 else Kind.PUBREC)
+        expect(response.reason in reasons, True, f"a refusal in {response}")
+        device.ping()
+    else:
+        device.expect_closed(*reasons)
