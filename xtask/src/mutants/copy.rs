@@ -52,6 +52,8 @@ pub(super) fn build(
     let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
     fs::write(copy.join("Cargo.toml"), moved(&manifest))?;
     symlink(root.join("patches"), copy.join("patches"))?;
+    // `test-support` includes a page of the manual.
+    symlink(root.join("docs"), copy.join("docs"))?;
     fs::copy(root.join("Cargo.lock"), copy.join("Cargo.lock"))?;
     Ok(Binaries {
         mqtt_tests: compile(&copy, target)?,
