@@ -22,8 +22,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 use wire::Cursor;
 
 pub use self::lists::{MqttRetainedList, MqttSessionList};
+use crate::Mqtt;
 use crate::route::partition_of;
-use crate::{Mqtt, SESSIONS};
 
 /// The time that an operator's request waits for a coordinator or a leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
@@ -143,11 +143,7 @@ impl Mqtt {
         index: PartitionIndex,
         request: Request,
     ) -> Result<Reply, Outage> {
-        let exists = match index {
-            LOCAL_PARTITION => self.coordinators.has_local_log(),
-            _ => SESSIONS.exists_in(&self.node.catalog()),
-        };
-        if !exists {
+        if !self.has_log(index) {
             return Ok(Reply::Missing);
         }
         let (limit, why) = match index == LOCAL_PARTITION || self.node.cluster.has_majority() {

@@ -29,14 +29,17 @@ pub(crate) fn partition_of(client: &str) -> PartitionIndex {
 }
 
 impl Mqtt {
+    pub(crate) fn has_log(&self, index: PartitionIndex) -> bool {
+        match index {
+            LOCAL_PARTITION => self.coordinators.has_local_log(),
+            _ => SESSIONS.exists_in(&self.node.catalog()),
+        }
+    }
+
     /// Creates a coordinator's log unless it exists, which ends the possibility of a rollback.
     pub(crate) async fn prepare(&self, index: PartitionIndex) -> Result<(), Outage> {
         let (node, remote) = (&*self.node, &self.remote);
-        let exists = || match index {
-            LOCAL_PARTITION => self.coordinators.has_local_log(),
-            _ => SESSIONS.exists_in(&node.catalog()),
-        };
-        if exists() {
+        if self.has_log(index) {
             return Ok(());
         }
         let create = Box::pin(async {
