@@ -1,8 +1,9 @@
 //! Distributes the records of one topic to the subscribers on one node.
 //!
 //! One *live* read follows the end of the topic. Each record is matched once, and its subscribers get references to one
-//! [`Entry`]. A subscriber whose inbox is full *lags*: it keeps only a cursor, so it delays nobody and loses nothing. A
-//! *catch-up* read serves all lagging subscribers that it passes, and they rejoin the live read when they have reached it.
+//! [`Entry`]. A subscriber whose inbox is full *lags*: it keeps only a cursor, which avoids both head-of-line blocking
+//! and message loss. A *catch-up* read serves all lagging subscribers that it passes, and they rejoin the live read when
+//! they have reached it.
 
 mod dispatch;
 mod subscriber;
