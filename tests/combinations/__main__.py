@@ -34,11 +34,12 @@ class Failed(NamedTuple):
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="the hark program under test")
-    # Together, the default histories have every operation, and transactions in leader mode. Other weights need another seed.
-    parser.add_argument("--seed", type=int, default=858, help="the first seed")
+    # Together, the default histories have every operation and writer, transactions in leader mode, and changes of mode
+    # under MQTT subscribers. Other weights need another seed.
+    parser.add_argument("--seed", type=int, default=273369, help="the first seed")
     parser.add_argument("--seeds", type=int, default=3, help="the number of histories")
     parser.add_argument("--minutes", type=float, help="run further seeds for this long instead")
-    parser.add_argument("--steps", type=int, default=32, help="the length of a history")
+    parser.add_argument("--steps", type=int, default=26, help="the number of random steps in a history")
     parser.add_argument("--jobs", type=int, default=3, help="the number of histories that run at once")
     parser.add_argument("--deadline", type=int, default=waiting.DEADLINE, help="the seconds after which a wait fails")
     parser.add_argument("--shrink", action="store_true", help="shorten each history that fails")

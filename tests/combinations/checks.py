@@ -19,7 +19,7 @@ def stored(model: Model, cluster: Cluster, node: Node) -> list[Record]:
         reader.advance(node)
         if reader.cursor == before:
             break
-    model.check_read("a new reader", reader.records, in_order=True, may_repeat=False)
+    model.check_read("a new reader", reader.records, in_order=True)
     _check_deleted(model, reader.records)
     return reader.records
 
@@ -32,7 +32,7 @@ def browse(model: Model, node: Node) -> None:
         expect(page.get("unavailable") or [], [], "unavailable partitions")
         records += map(record_of, page["records"])
     # A batch that was retried on a second node appears in both origin logs.
-    model.check_read("browsing", records, in_order=False, may_repeat=model.was_gossip)
+    model.check_read("browsing", records, in_order=False, repeatable=model.messages if model.was_gossip else ())
     _check_deleted(model, records)
 
 

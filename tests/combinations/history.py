@@ -4,8 +4,9 @@ import random
 from collections.abc import Callable
 from typing import NamedTuple
 
-WRITERS = ["http", "ndjson", "grpc", "cli", "kafka"]
-READERS = ["poll", "group", "queue", "grpc", "cli", "kafka", "exact_group", "exact_queue"]
+WRITERS = ["http", "ndjson", "grpc", "cli", "kafka", "mqtt", "exact_mqtt"]
+SUBSCRIBERS = ["mqtt", "exact_mqtt", "shared_mqtt"]
+READERS = ["poll", "group", "queue", "grpc", "cli", "kafka", "exact_group", "exact_queue", *SUBSCRIBERS]
 NODES = ["0", "1", "2"]
 COUNTS = ["1", "3", "8"]
 PARTITIONS = ["1", "2", "3", "5"]
@@ -30,6 +31,7 @@ OPERATIONS: dict[str, tuple[int, list[list[str]]]] = {
     "expire": (1, []),
     "compact": (1, []),
     "recreate": (1, [["leader", "gossip"]]),
+    "store_sessions": (2, [NODES, ["leader", "gossip"]]),
     "restart": (3, [NODES, ["clean", "kill"]]),
     "stop": (3, [NODES]),
     "isolate": (3, [NODES]),
@@ -51,7 +53,9 @@ def draw(seed: int, length: int) -> History:
     names = [name for name in OPERATIONS if name == "publish" or choose.random() < 0.75]
     drawn = choose.choices(names, [OPERATIONS[name][0] for name in names], k=length)
     first = Step("recreate", (choose.choice(["leader", "gossip"]),))
-    return [first, *(Step(name, tuple(map(choose.choice, OPERATIONS[name][1]))) for name in drawn)]
+    # An MQTT session gets only later messages, so most begin at once.
+    subscriptions = [Step("read", (name, choose.choice(NODES))) for name in SUBSCRIBERS if choose.random() < 0.6]
+    return [first, *subscriptions, *(Step(name, tuple(map(choose.choice, OPERATIONS[name][1]))) for name in drawn)]
 
 
 def text_of(history: History) -> str:

@@ -2,7 +2,8 @@
 
 import itertools
 from collections import Counter
-from collections.abc import Hashable, Iterable
+from collections.abc import Container, Hashable, Iterable
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -12,6 +13,7 @@ KEYS = 8
 
 
 class Record(NamedTuple):
+    # Both are -1 if the protocol does not show them.
     partition: int
     offset: int
     value: str
@@ -30,6 +32,8 @@ class Message:
     may_be_gone: bool = False
     # Its transaction is open, so no reader may have it.
     is_uncommitted: bool = False
+    # The highest QoS with which MQTT delivers it.
+    qos: int = 1
 
 
 @dataclass
@@ -47,10 +51,13 @@ class Model:
     was_gossip: bool = False
     # Markers and aborted records take up offsets.
     has_markers: bool = False
-    _numbers: "itertools.count[int]" = field(default_factory=itertools.count)
+    # Nodes have stored MQTT sessions themselves, so a fault can repeat even a message with QoS 2.
+    had_local_sessions: bool = False
+    # Continues when the topic is recreated, so that no value is used twice.
+    numbers: "itertools.count[int]" = field(default_factory=itertools.count)
 
     def add(self, origin: Hashable | None, *, own_key: bool = False, is_uncommitted: bool = False) -> Message:
-        number = next(self._numbers)
+        number = next(self.numbers)
         key = f"own{number}" if own_key else f"key{number % KEYS}"
         message = self.messages[f"m{number}"] = Message(key, f"m{number}", origin, is_uncommitted=is_uncommitted)
         self.note_superseded()
@@ -71,7 +78,7 @@ class Model:
 
     def note(self, records: Iterable[Record]) -> None:
         for partition, offset, value in records:
-            if (first := self.named.setdefault((partition, offset), value)) != value:
+            if offset >= 0 and (first := self.named.setdefault((partition, offset), value)) != value:
                 raise Failure(f"an offset names two records: {partition}/{offset} is {first} and {value}")
 
     def required(self) -> set[str]:
@@ -81,25 +88,42 @@ class Model:
 
     def is_exact(self) -> bool:
         """Returns whether the number of stored records is known."""
-        return not any(it.may_repeat or it.is_uncommitted or (it.may_be_gone and not it.is_deleted) for it in self.messages.values())
+        return not any(
+            it.may_repeat or it.is_uncommitted or (it.may_be_gone and not it.is_deleted) for it in self.messages.values()
+        )
 
     def check_committed(self, reader: str, values: Iterable[str]) -> None:
         hidden = self.aborted | {it.value for it in self.messages.values() if it.is_uncommitted}
         if found := hidden.intersection(values):
             raise Failure(f"{reader} got messages of an aborted or open transaction: {found}")
 
-    def check_read(self, reader: str, records: list[Record], *, in_order: bool, may_repeat: bool) -> None:
-        """Checks all that a reader has received. Raises NotYet if only messages are missing."""
+    def check_read(
+        self,
+        reader: str,
+        records: list[Record],
+        *,
+        in_order: bool,
+        repeatable: Container[str] = (),
+        earlier: AbstractSet[str] = frozenset(),
+    ) -> None:
+        """Checks all that a reader has received. Raises NotYet if only messages are missing.
+
+        The reader may get the `repeatable` values twice, and need not get the `earlier` ones, which may be of a deleted topic.
+        """
         self.note(records)
         counts = Counter(it.value for it in records)
         self.check_committed(reader, counts)
+        for value in earlier - self.messages.keys():
+            del counts[value]
         if unknown := counts.keys() - self.messages.keys():
             raise Failure(f"{reader} got unknown messages: {unknown}")
-        if repeats := [it for it, count in counts.items() if count > 1 and not (may_repeat or self.messages[it].may_repeat)]:
+        if repeats := [
+            it for it, count in counts.items() if count > 1 and not (it in repeatable or self.messages[it].may_repeat)
+        ]:
             raise Failure(f"{reader} got messages twice: {repeats}")
         if in_order:
             self._check_order(reader, counts)
-        expect_none(self.required() - counts.keys(), f"messages did not reach {reader}")
+        expect_none(self.required() - earlier - counts.keys(), f"messages did not reach {reader}")
 
     def _check_order(self, reader: str, values: Iterable[str]) -> None:
         latest: dict[Hashable, int] = {}

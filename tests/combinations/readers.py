@@ -13,7 +13,7 @@ import processes
 from cluster import Cluster, Node
 from confluent_kafka import Consumer, KafkaException
 from doors import TOPIC, call, kafka_settings, pb, record_of, stub
-from model import Record
+from model import Model, Record
 from waiting import Failure, NotYet, eventually
 
 WAIT_MS = 100
@@ -25,17 +25,35 @@ class Reader(ABC):
     group: str | None = None
     # It finishes messages in transactions, so not even a fault repeats one.
     is_exactly_once = False
+    # The cluster keeps its position, and it must start at the beginning of a recreated topic.
+    outlives_topic = False
+    # It need not get the messages from before its first step.
+    starts_at_end = False
 
     def __init__(self, cluster: Cluster, directory: Path) -> None:
         self.cluster = cluster
         self.directory = directory
         self.records: list[Record] = []
+        # The values from before its start, or from a deleted topic, that it may get but need not.
+        self.earlier: set[str] = set()
         self.has_seen_fault = False
         self.has_seen_gap = False
 
     @abstractmethod
     def advance(self, node: Node) -> None:
         """Adds the next records, and commits them. Reads through this node if the protocol leaves the choice."""
+
+    def check(self, name: str, model: Model) -> None:
+        model.check_read(
+            name, self.records.copy(), in_order=self.keeps_order, repeatable=self.repeatable(model), earlier=self.earlier
+        )
+
+    def repeatable(self, model: Model) -> set[str]:
+        """Returns the values that it may have received twice."""
+        return set(model.messages) if self.group and self.has_seen_fault and not self.is_exactly_once else set()
+
+    def pause(self) -> None:
+        """Ends a step in which it has caught up."""
 
     def close(self) -> None:
         pass
@@ -74,6 +92,7 @@ class Poll(Reader):
 
 class Group(Reader):
     group = "group"
+    outlives_topic = True
 
     def advance(self, node: Node) -> None:
         member = {"group": self.group, "consumer": "one"}
@@ -98,6 +117,7 @@ class ExactGroup(Group):
 
 class Queue(Reader):
     group = "queue"
+    outlives_topic = True
 
     def advance(self, node: Node) -> None:
         response = call(node, "/take", {"topic": TOPIC, "group": self.group, "max": 100, "timeout_ms": WAIT_MS, "lease_ms": 5000})
@@ -148,7 +168,15 @@ class GrpcStream(Reader):
 class Command(Reader):
     def __init__(self, cluster: Cluster, directory: Path) -> None:
         super().__init__(cluster, directory)
-        command: processes.Command = [cluster.nodes[0].program, "sub", TOPIC, "--server", cluster.servers, "--from=earliest", "--json"]
+        command: processes.Command = [
+            cluster.nodes[0].program,
+            "sub",
+            TOPIC,
+            "--server",
+            cluster.servers,
+            "--from=earliest",
+            "--json",
+        ]
         self.process = processes.start(command, directory / "subscriber.log", piped=True)
         threading.Thread(target=self._follow, daemon=True).start()
 

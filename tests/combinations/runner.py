@@ -13,10 +13,11 @@ import processes
 from cluster import Cluster, Node
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, ResourceType
+from devices import SUBSCRIBERS
 from doors import TOPIC, call, kafka_settings
 from history import Step
 from model import Message, Model, Record
-from readers import KINDS, Group, Queue, Reader
+from readers import KINDS, Reader
 from transactions import TransactionalProducer, transact
 from waiting import Failure, NotYet, eventually, expect
 from writers import Writers, send
@@ -42,12 +43,16 @@ class Run:
         self.with_id: tuple[Node, Message] | None = None
         # Counts the events after which a publisher's keys may take another way than before.
         self.era = 0
+        # The mode of the topic `mqtt`, if it exists. In gossip mode, each node stores the sessions of its clients.
+        self.session_mode: str | None = None
+        self.model = Model("leader", 0)
         self._create("leader")
 
     def close(self) -> None:
         for node in self.cluster.nodes:
             node.signal(signal.SIGCONT)
         self.writers.close()
+        self.writers.disconnect_devices()
         self.producers.clear()
         for reader in self.readers.values():
             reader.close()
@@ -64,6 +69,7 @@ class Run:
     def finish(self) -> None:
         self.heal()
         self.end_transaction("commit")
+        self.publish("exact_mqtt", "0", "0")
         for name in self.readers:
             self.read(name, "0")
         for node in "012":
@@ -76,7 +82,8 @@ class Run:
             if (self.mode_at_stop if self.has_missed_change else self.model.mode) != "gossip":
                 return
             # The other clients would wait for a paused node.
-            door = door if door in ("ndjson", "grpc") else "http"
+            has_local_sessions = self.session_mode == "gossip" and door in ("mqtt", "exact_mqtt")
+            door = door if door in ("ndjson", "grpc") or has_local_sessions else "http"
         # Only a read shows that `hark pub` has stored a line, and an open transaction holds reads back.
         door = "http" if door == "cli" and self.uncommitted else door
         # Kafka's producers move keys whenever they learn of more partitions, and `hark pub` changes its node.
@@ -112,7 +119,9 @@ class Run:
         self.model.end_transaction(messages, commits=bool(first))
         if first:
             other_door, other_node = "grpc" if door == "http" else "http", self._node(str((int(number) + 1) % 3))
-            expect(eventually(lambda: transact(other_door, other_node, name, messages)), (first[0], True), "a repeated transaction")
+            expect(
+                eventually(lambda: transact(other_door, other_node, name, messages)), (first[0], True), "a repeated transaction"
+            )
 
     def kafka_transaction(self, outcome: str, count: str) -> None:
         messages: list[Message] = []
@@ -133,15 +142,16 @@ class Run:
 
     def read(self, name: str, number: str) -> None:
         if name not in self.readers:
-            self.readers[name] = KINDS[name](self.cluster, self.directory)
+            new = self.readers[name] = (KINDS | SUBSCRIBERS)[name](self.cluster, self.directory)
+            new.earlier = set(self.model.messages) if new.starts_at_end else set()
         reader, node = self.readers[name], self._node(number)
 
         def catch_up() -> None:
             reader.advance(node)
-            may_repeat = bool(reader.group) and reader.has_seen_fault and not reader.is_exactly_once
-            self.model.check_read(f"the reader {name}", reader.records.copy(), in_order=reader.keeps_order, may_repeat=may_repeat)
+            reader.check(f"the reader {name}", self.model)
 
         eventually(catch_up)
+        reader.pause()
         if reader.has_seen_gap and len(self.model.required()) == len(self.model.messages):
             raise Failure(f"the reader {name} got a gap: nothing was deleted")
 
@@ -219,11 +229,13 @@ class Run:
         # No delayed message may reach the new topic.
         eventually(lambda: checks.stored(self.model, self.cluster, self.cluster.nodes[0]))
         self.writers.close()
-        # The groups and queues stay, and must start at the beginning of the new topic.
-        for name in [name for name, it in self.readers.items() if not isinstance(it, Group | Queue)]:
+        for name in [name for name, it in self.readers.items() if not it.outlives_topic]:
             self.readers.pop(name).close()
         for reader in self.readers.values():
             reader.records, reader.has_seen_gap = [], False
+            if reader.starts_at_end:
+                # Messages may be on their way to an MQTT client.
+                reader.earlier |= {it.value for it in self.model.messages.values() if not it.is_uncommitted}
         self.cluster.hark("topic", "delete", TOPIC, "--yes")
         self._until_known()
         self._create(mode)
@@ -231,6 +243,17 @@ class Run:
         if self.uncommitted:
             self.producers["long"].end(commits=True)
         self.producers, self.uncommitted = {}, []
+
+    def store_sessions(self, number: str, mode: str) -> None:
+        """Gives the topic `mqtt` this mode. It stays empty, but its mode decides where sessions are stored."""
+        self.heal()
+        if self.session_mode:
+            eventually(lambda: call(self._node(number), "/admin/topics/mqtt/mode", {"mode": mode}))
+        else:
+            self.cluster.create_topic("mqtt", mode=mode)
+        self._until_known()
+        self.session_mode = mode
+        self.model.had_local_sessions |= mode == "gossip"
 
     def restart(self, number: str, how: str) -> None:
         self.heal()
@@ -305,8 +328,14 @@ class Run:
         return self.cluster.nodes[int(number) - 1] if node is self.stopped else node
 
     def _create(self, mode: str) -> None:
-        self.cluster.create_topic(TOPIC, 2 if mode == "leader" else None, mode)
-        self.model = Model(mode, 2 if mode == "leader" else len(self.cluster.nodes), was_gossip=mode == "gossip")
+        options = ["--mode", mode, "--mqtt-filter=#", *(["--partitions=2"] if mode == "leader" else [])]
+        # An attempt that fails during an election may still take effect.
+        eventually(lambda: TOPIC in self.cluster.nodes[0].topics() or self.cluster.hark("topic", "create", TOPIC, *options))
+        self.cluster.wait_for_topic(TOPIC)
+        old, partitions = self.model, 2 if mode == "leader" else len(self.cluster.nodes)
+        self.model = Model(
+            mode, partitions, was_gossip=mode == "gossip", had_local_sessions=old.had_local_sessions, numbers=old.numbers
+        )
         self.admin, self.with_id = AdminClient(kafka_settings(self.cluster)), None
 
     def _change(self, number: str, mode: str, partitions: int, fields: dict[str, int]) -> None:
@@ -325,6 +354,8 @@ class Run:
 
     def _note_fault(self) -> None:
         self.era += 1
+        for message in self.writers.exact_device.unconfirmed.values():
+            message.may_repeat |= self.model.had_local_sessions
         for reader in self.readers.values():
             reader.has_seen_fault = True
 
@@ -332,7 +363,9 @@ class Run:
         """Waits until the running nodes have the same catalog."""
         running = [node for node in self.cluster.nodes if node is not self.stopped]
         revision = max(eventually(partial(node.get, "/status"))["revision"] for node in running)
-        eventually(lambda: expect(min(node.get("/status")["revision"] for node in running) >= revision, True, "the catalog spreads"))
+        eventually(
+            lambda: expect(min(node.get("/status")["revision"] for node in running) >= revision, True, "the catalog spreads")
+        )
 
 
 def _kafka(request: Callable[[], Any], done: int | None = None) -> None:

@@ -10,6 +10,7 @@ import processes
 import waiting
 from cluster import Cluster, Node, request
 from confluent_kafka import Producer
+from devices import ExactPublisher, Publisher
 from doors import TOPIC, call, kafka_settings, pb, stub
 from model import Message, Record
 from waiting import Failure, NotYet, eventually, expect
@@ -21,6 +22,8 @@ class Writers:
         self._log = directory / "publishers.log"
         self._commands: dict[Node, subprocess.Popen[str]] = {}
         self._producer: Producer | None = None
+        self._devices = {node: Publisher(node) for node in cluster.nodes}
+        self.exact_device = ExactPublisher()
 
     def close(self) -> None:
         while self._commands:
@@ -29,7 +32,17 @@ class Writers:
             self._producer.purge()
         self._producer = None
 
+    def disconnect_devices(self) -> None:
+        for publisher in self._devices.values():
+            publisher.session.drop()
+
     def publish(self, door: str, node: Node, messages: list[Message]) -> list[Record]:
+        if door == "mqtt":
+            self._devices[node].publish(messages)
+            return []
+        if door == "exact_mqtt":
+            self.exact_device.publish(node, messages)
+            return []
         if door in ("cli", "kafka"):
             return self._cli(node, messages) if door == "cli" else self._kafka(messages)
 
@@ -45,7 +58,15 @@ class Writers:
 
     def _cli(self, node: Node, messages: list[Message]) -> list[Record]:
         if node not in self._commands:
-            command: processes.Command = [node.program, "pub", TOPIC, "--server", node.address, "--key-separator= ", "--retry-for=10m"]
+            command: processes.Command = [
+                node.program,
+                "pub",
+                TOPIC,
+                "--server",
+                node.address,
+                "--key-separator= ",
+                "--retry-for=10m",
+            ]
             self._commands[node] = processes.start(command, self._log, piped=True)
         process = self._commands[node]
         assert process.stdin
