@@ -9,8 +9,7 @@ mod subscribers;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use anyhow::{Context as _, Result};
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
@@ -21,6 +20,7 @@ use self::subscribers::Subscribers;
 use crate::clock::WARM_UP;
 use crate::figure::{self, Figures, Metric};
 use crate::measure::used;
+use crate::process::raise_file_limit;
 use crate::report::note;
 use crate::run::Run;
 use crate::system::{Programs, System};
@@ -29,8 +29,6 @@ use crate::system::{Programs, System};
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Pause for subscriptions to reach all nodes before the first message, and for duplicates after the last one.
 const QUIET_PERIOD: Duration = Duration::from_millis(500);
-/// File descriptors needed in addition to the subscribers' sockets.
-const SPARE_FILES: u64 = 256;
 
 /// Starts the system, connects the subscribers, runs the workload and stops the system.
 pub(crate) async fn run(
@@ -103,15 +101,4 @@ async fn measure(
         figures.extend(figure::latency(&deliveries.times));
     }
     Ok((subscribers, figures))
-}
-
-/// Raises the limit on open files to its maximum, which the servers inherit.
-fn raise_file_limit(subscribers: u32) -> Result<()> {
-    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("read the limit on open files")?;
-    let needed = u64::from(subscribers) + SPARE_FILES;
-    ensure!(
-        hard >= needed,
-        "{needed} open files are needed, but the limit is {hard}: raise `ulimit -Hn`"
-    );
-    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).context("raise the limit on open files")
 }

@@ -38,6 +38,12 @@ pub(crate) enum Metric {
     OutOfOrder,
     /// The number of deliveries that were still missing at the timeout.
     Undelivered,
+    /// The number of publishes that were still unacknowledged at the timeout.
+    Unacknowledged,
+    /// The number of deliveries that repeated an earlier one.
+    Duplicates,
+    /// The time after which an unfinished set-up was abandoned.
+    SetupTimeout,
     /// The number of subscribers whose subscription ended early.
     Disconnected,
     /// The time from the end of the publisher's schedule to the last delivery.
@@ -75,6 +81,9 @@ impl Metric {
             Self::Lost => "lost",
             Self::OutOfOrder => "repeated or out of order",
             Self::Undelivered => "undelivered",
+            Self::Unacknowledged => "unacknowledged",
+            Self::Duplicates => "duplicates",
+            Self::SetupTimeout => "set-up timed out after",
             Self::Disconnected => "disconnected",
             Self::CatchUp => "catch-up",
             Self::Compiler => "JIT",
@@ -95,11 +104,21 @@ impl Metric {
             | Self::Lost
             | Self::OutOfOrder
             | Self::Undelivered
+            | Self::Unacknowledged
+            | Self::Duplicates
             | Self::Disconnected => "",
             Self::DiskReads | Self::Compiler => " %",
-            Self::Outage | Self::Start | Self::CatchUp => " s",
+            Self::Outage | Self::Start | Self::CatchUp | Self::SetupTimeout => " s",
             Self::IdleMemory | Self::PeakMemory => " MB",
         }
+    }
+
+    /// Returns whether an MQTT run with this metric has timed out.
+    pub(crate) const fn is_timeout(self) -> bool {
+        matches!(
+            self,
+            Self::Undelivered | Self::Unacknowledged | Self::SetupTimeout
+        )
     }
 
     pub(crate) fn format(self, value: f64) -> String {

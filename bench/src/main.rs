@@ -1,5 +1,5 @@
-//! Compares Hark with Apache Kafka and NATS JetStream. Each system is started on this machine, on free loopback ports
-//! and with empty data directories, and gets the same workloads. The result is Markdown on standard output.
+//! Compares Hark with Apache Kafka, NATS JetStream and Mosquitto. Each system is started on this machine, on free loopback
+//! ports and with empty data directories, and gets the same workloads. The result is Markdown on standard output.
 //!
 //! Publishers and servers share the CPU, so each row also shows the CPU time per message of the servers and of the
 //! client. Every run ends by counting the stored messages, the processed jobs or the deliveries.
@@ -16,10 +16,12 @@ mod machine;
 mod measure;
 mod message;
 mod meter;
+mod mqtt;
 mod nats;
 mod plan;
 mod process;
 mod queue;
+mod reassembly;
 mod report;
 mod run;
 mod system;
@@ -33,14 +35,14 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::plan::Plan;
 use crate::report::{Report, chart, note, table};
-use crate::run::{Load, Peer, Run};
+use crate::run::{Kind, Load, Peer, Run};
 use crate::system::Programs;
 
 /// Also replaces `malloc` for librdkafka, which allocates for every message and takes that time from the servers.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Compare Hark with Apache Kafka and NATS JetStream on this machine.
+/// Compare Hark with Apache Kafka, NATS JetStream and Mosquitto on this machine.
 #[derive(Debug, Parser)]
 #[command(args_override_self = true)]
 struct Args {
@@ -80,18 +82,25 @@ async fn compare(args: &Args) -> Result<()> {
     let runs = plan.runs(&programs.peers());
     ensure!(
         !runs.is_empty(),
-        "nothing to measure: pass --kafka, --nats or --systems, and loads that these support"
+        "nothing to measure: pass --kafka, --nats, --mosquitto or --systems, and loads that these support"
     );
     for run in &runs {
         programs.path(run.kind)?;
     }
     note(&format!("runs in each round: {}", runs.len()));
-    let machine = machine::describe(dir)?;
+    let mut machine = machine::describe(dir)?;
+    if runs.iter().any(|run| run.kind == Kind::Mosquitto) {
+        machine += &format!(
+            "Mosquitto has version {}.\n",
+            mqtt::mosquitto_version(programs)?
+        );
+    }
     let mut report = Report::default();
-    let (kafka, nats): (Vec<Run>, Vec<Run>) =
-        runs.iter().partition(|run| run.kind.peer() == Peer::Kafka);
+    let (kafka, others): (Vec<Run>, Vec<Run>) = runs
+        .iter()
+        .partition(|run| run.kind.belongs_to(Peer::Kafka));
     kafka::compare(plan, &kafka, programs, dir, &mut report).await;
-    compare_with_nats(args, &nats, &mut report).await;
+    compare_on_new_servers(args, &others, &mut report).await;
 
     let (rounds, seconds) = (plan.rounds, plan.length.as_secs_f64());
     let tables = table::markdown(&report);
@@ -112,7 +121,7 @@ async fn compare(args: &Args) -> Result<()> {
 }
 
 /// Measures each run on newly started servers.
-async fn compare_with_nats(args: &Args, runs: &[Run], report: &mut Report) {
+async fn compare_on_new_servers(args: &Args, runs: &[Run], report: &mut Report) {
     let (programs, dir, plan) = (&args.programs, &args.dir, &args.plan);
     let mut backlogs = vec![queue::FIRST_BACKLOG; runs.len()];
     for round in 0..plan.rounds + report::EXTRA_ROUNDS {
@@ -122,6 +131,7 @@ async fn compare_with_nats(args: &Args, runs: &[Run], report: &mut Report) {
             }
             let outcome = match run.load {
                 Load::FanOut => fan_out::run(run, programs, dir, plan.length).await,
+                load if load.is_mqtt() => mqtt::run(run, programs, dir, plan.length).await,
                 load if load.is_queue() => {
                     queue::run(run, programs, dir, plan.length, backlog).await
                 }

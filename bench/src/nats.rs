@@ -62,7 +62,7 @@ impl Cluster {
         };
         for (id, (address, peer)) in cluster.addresses.iter().zip(&peers).enumerate() {
             let mut config = format!("server_name: node-{id}\nlisten: \"{address}\"\n");
-            config += &storage(&dir.join(id.to_string()), run.kind);
+            config += &storage(&dir.join(id.to_string()), run.kind, "");
             if run.nodes > 1 {
                 config += &routes(*peer, &peers);
             }
@@ -226,14 +226,14 @@ pub(crate) fn subject(stream: u32) -> String {
     format!("load.{stream}")
 }
 
-/// Returns the `jetstream` block of a server's configuration.
-fn storage(data: &Path, kind: Kind) -> String {
+/// Returns the `jetstream` block of a server's configuration, with further `options`.
+pub(crate) fn storage(data: &Path, kind: Kind, options: &str) -> String {
     let sync = match kind {
         Kind::NatsCore => return String::new(),
         Kind::NatsSynced => "sync_interval: always",
         _ => "",
     };
-    format!("jetstream {{\n store_dir: {data:?}\n {sync}\n}}\n")
+    format!("jetstream {{\n store_dir: {data:?}\n {sync}\n {options}\n}}\n")
 }
 
 /// Returns the `cluster` block of a server's configuration.

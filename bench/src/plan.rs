@@ -14,7 +14,7 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1, 3],
         value_parser = clap::value_parser!(u16).range(1..=5))]
     nodes: Vec<u16>,
-    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, fan-out, transactions, share, the queues and the synced peers].
+    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, fan-out, transactions, share, the queues, MQTT and the synced peers].
     #[arg(long, value_name = "BYTES,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(20..=500_000))]
     sizes: Vec<u32>,
@@ -34,7 +34,7 @@ pub(crate) struct Plan {
     /// Workloads to run [default: all].
     #[arg(long, value_name = "LOAD,…", value_delimiter = ',', num_args = 1..)]
     loads: Vec<Load>,
-    /// Systems to measure [default: those of --kafka and --nats, and Hark over one protocol for each load, or three for fan-out].
+    /// Systems to measure [default: those of --kafka, --nats and --mosquitto, and Hark over one protocol for each load, or three for fan-out].
     #[arg(long, value_name = "SYSTEM,…", value_delimiter = ',', num_args = 1..)]
     systems: Vec<Kind>,
     /// Measured seconds per run, after half a second of warm-up. A queue gets a backlog that lasts about as long.
@@ -92,13 +92,15 @@ impl Plan {
             return self.systems.clone();
         }
         let all = Kind::value_variants().iter().copied();
-        all.filter(|kind| peers.contains(&kind.peer()) && !is_redundant(*kind, load))
+        all.filter(|kind| peers.iter().any(|peer| kind.belongs_to(*peer)))
+            .filter(|kind| !is_redundant(*kind, load))
             .collect()
     }
 
     fn sizes_under(&self, load: Load, kind: Kind) -> &[u32] {
         let has_one_size = load.is_queue()
             || load.needs_java()
+            || load.is_mqtt()
             || matches!(load, Load::Beside | Load::Crash | Load::FanOut)
             || matches!(kind, Kind::KafkaSynced | Kind::NatsSynced);
         let default: &[u32] = if has_one_size { &[100] } else { &[100, 1000] };
@@ -135,9 +137,10 @@ impl Plan {
 }
 
 fn is_supported(run: &Run) -> bool {
-    let is_nats = Peer::Nats.kinds().contains(&run.kind);
+    let is_nats = matches!(run.kind, Kind::Nats | Kind::NatsSynced);
     run.kind.supports(run.load)
         && (run.load != Load::Crash || run.nodes >= NODES_TO_KILL_ONE)
+        && (!run.load.is_mqtt() || run.nodes == 1)
         && (!is_nats || run.partitions <= STREAMS_MAX)
 }
 
@@ -192,6 +195,8 @@ mod tests {
             ("--loads consume-old", &Peer::ALL, 24),
             ("--loads crash", &Peer::ALL, 4),
             ("--loads fan-out", &Peer::ALL, 50),
+            ("--loads mqtt-fan-in", &Peer::ALL, 3),
+            ("--loads mqtt-backlog,singles", &[Peer::Mosquitto], 2),
             (
                 "--loads fan-out --systems hark --nodes 3 --subscribers 50 --rates 5",
                 &[],

@@ -1,4 +1,4 @@
-//! Server processes and free ports.
+//! Server processes, free ports and the limit on open files.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
@@ -6,9 +6,13 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use crate::meter::processor_time;
+
+/// File descriptors needed in addition to the clients' sockets.
+const SPARE_FILES: u64 = 256;
 
 /// A server process that is killed on drop.
 #[derive(Debug)]
@@ -75,4 +79,15 @@ pub(crate) fn free_addresses(nodes: u16) -> Result<(Vec<SocketAddr>, Vec<SocketA
     let mut addresses = Vec::from_iter(taken.into_iter().map(|(address, ..)| address));
     let peers = addresses.split_off(count);
     Ok((addresses, peers))
+}
+
+/// Raises the limit on open files to its maximum, which the servers inherit.
+pub(crate) fn raise_file_limit(clients: u32) -> Result<()> {
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("read the limit on open files")?;
+    let needed = u64::from(clients) + SPARE_FILES;
+    ensure!(
+        hard >= needed,
+        "{needed} open files are needed, but the limit is {hard}: raise `ulimit -Hn`"
+    );
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).context("raise the limit on open files")
 }

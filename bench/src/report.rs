@@ -29,6 +29,9 @@ struct Row {
     /// Hark's run, or the peer's if Hark was not measured.
     run: Run,
     metric: Metric,
+    peer: Peer,
+    /// Whether the peer has timed out, so that its figures cover only a part of the load.
+    is_partial: bool,
 }
 
 impl Report {
@@ -47,7 +50,11 @@ impl Report {
     }
 
     /// Returns true if a run needs the round with this index: a planned one, or an extra one because its results differ.
+    /// An MQTT run that has timed out is not repeated.
     pub(crate) fn needs_round(&self, run: &Run, round: u32, planned: u32) -> bool {
+        if run.load.is_mqtt() && self.has_timed_out(run) {
+            return false;
+        }
         let headline = match run.load {
             // A round that times out is long, and its figures cover only a part of the deliveries.
             Load::FanOut => match self.summary(*run, Metric::Undelivered) {
@@ -58,6 +65,12 @@ impl Report {
         };
         let spread = headline.and_then(|metric| self.summary(*run, *metric)?.spread);
         round < planned || round < planned + EXTRA_ROUNDS && spread > Some(RANGE_MAX / 2.0)
+    }
+
+    fn has_timed_out(&self, run: &Run) -> bool {
+        let samples = self.samples.iter().filter(|(other, _)| other == run);
+        let mut figures = samples.flat_map(|(_, figures)| figures);
+        figures.any(|(metric, _)| metric.is_timeout())
     }
 
     /// Returns each measured or failed run once, in order.
@@ -71,13 +84,17 @@ impl Report {
 
     fn rows(&self, peer: Peer) -> Vec<Row> {
         let mut runs = self.runs();
-        runs.retain(|run| run.kind.peer() == peer);
+        runs.retain(|run| run.kind.belongs_to(peer));
         // Hark sorts before its peers, whose runs then merge into its row.
         runs.dedup_by(|next, kept| !next.kind.is_hark() && next.with_kind(kept.kind) == *kept);
         let rows = |run: Run| {
-            headlines(run.load)
-                .iter()
-                .map(move |&metric| Row { run, metric })
+            let is_partial = self.has_timed_out(&run.with_kind(peer.kind()));
+            headlines(run.load).iter().map(move |&metric| Row {
+                run,
+                metric,
+                peer,
+                is_partial,
+            })
         };
         runs.into_iter().flat_map(rows).collect()
     }
@@ -99,8 +116,8 @@ impl Report {
 impl Row {
     /// Returns the runs of Hark, of the peer, and of the synced peer.
     fn runs(self) -> [Option<Run>; 3] {
-        let kinds = self.run.kind.peer().kinds();
-        let [peer, synced] = kinds.map(|kind| Some(self.run.with_kind(kind)));
+        let kinds = [Some(self.peer.kind()), self.peer.synced()];
+        let [peer, synced] = kinds.map(|kind| Some(self.run.with_kind(kind?)));
         [self.run.kind.is_hark().then_some(self.run), peer, synced]
     }
 

@@ -35,6 +35,12 @@ pub(crate) enum Load {
     QueueSingles,
     /// One publisher on a fixed schedule, and many subscribers with a connection each.
     FanOut,
+    /// 1,000 MQTT publishers with one message in flight each, and one subscriber. Needs one node.
+    MqttFanIn,
+    /// One MQTT publisher with 64 messages in flight, and 1,000 subscribers. Needs one node.
+    MqttFanOut,
+    /// 10,000 MQTT sessions reconnect, and each gets a backlog of 10 messages. Needs one node.
+    MqttBacklog,
     /// The start time and memory of a cluster that serves the Kafka protocol.
     #[value(skip)]
     Servers,
@@ -51,6 +57,8 @@ pub(crate) enum Kind {
     HarkGrpc,
     /// Hark over the Kafka protocol.
     HarkKafka,
+    /// Hark over MQTT.
+    HarkMqtt,
     /// Apache Kafka with its defaults: acknowledges without a sync.
     Kafka,
     /// Apache Kafka with `flush.messages=1`, which syncs every write.
@@ -61,6 +69,8 @@ pub(crate) enum Kind {
     Nats,
     /// NATS with `sync_interval: always`, which syncs every write.
     NatsSynced,
+    /// Mosquitto with persistence: acknowledges from memory, and saves every 30 minutes.
+    Mosquitto,
 }
 
 /// One system under one load.
@@ -89,6 +99,7 @@ pub(crate) struct FanOut {
 pub(crate) enum Peer {
     Kafka,
     Nats,
+    Mosquitto,
 }
 
 impl Load {
@@ -100,6 +111,10 @@ impl Load {
         self.needs_java() || matches!(self, Self::Produce | Self::ConsumeNew | Self::ConsumeOld)
     }
 
+    pub(crate) const fn is_mqtt(self) -> bool {
+        matches!(self, Self::MqttFanIn | Self::MqttFanOut | Self::MqttBacklog)
+    }
+
     pub(crate) const fn needs_java(self) -> bool {
         matches!(self, Self::Transactions | Self::Share)
     }
@@ -109,15 +124,17 @@ impl Kind {
     pub(crate) const fn is_hark(self) -> bool {
         matches!(
             self,
-            Self::Hark | Self::HarkSocket | Self::HarkGrpc | Self::HarkKafka
+            Self::Hark | Self::HarkSocket | Self::HarkGrpc | Self::HarkKafka | Self::HarkMqtt
         )
     }
 
-    /// Returns the comparison to which this system belongs.
-    pub(crate) const fn peer(self) -> Peer {
+    /// Returns whether this system is part of the comparison with `peer`.
+    pub(crate) fn belongs_to(self, peer: Peer) -> bool {
         match self {
-            Self::HarkKafka | Self::Kafka | Self::KafkaSynced => Peer::Kafka,
-            _ => Peer::Nats,
+            Self::HarkKafka | Self::Kafka | Self::KafkaSynced => peer == Peer::Kafka,
+            Self::HarkMqtt => peer != Peer::Kafka,
+            Self::Mosquitto => peer == Peer::Mosquitto,
+            _ => peer == Peer::Nats,
         }
     }
 
@@ -126,7 +143,9 @@ impl Kind {
             Self::HarkKafka | Self::Kafka | Self::KafkaSynced => {
                 load.is_kafka_only() || matches!(load, Load::Delivery | Load::Crash)
             }
-            Self::Hark | Self::Nats | Self::NatsSynced => !load.is_kafka_only(),
+            Self::Hark => !load.is_kafka_only() && !load.is_mqtt(),
+            Self::HarkMqtt | Self::Mosquitto => load.is_mqtt(),
+            Self::Nats | Self::NatsSynced => !load.is_kafka_only(),
             Self::NatsCore => matches!(load, Load::FanOut),
             Self::HarkSocket => matches!(load, Load::Singles | Load::Crash | Load::FanOut),
             Self::HarkGrpc => {
@@ -189,13 +208,23 @@ impl FanOut {
 }
 
 impl Peer {
-    pub(crate) const ALL: [Self; 2] = [Self::Kafka, Self::Nats];
+    pub(crate) const ALL: [Self; 3] = [Self::Kafka, Self::Nats, Self::Mosquitto];
 
-    /// Returns the broker with its default settings, and with a sync for every write.
-    pub(crate) const fn kinds(self) -> [Kind; 2] {
+    /// Returns the broker with its default settings.
+    pub(crate) const fn kind(self) -> Kind {
         match self {
-            Self::Kafka => [Kind::Kafka, Kind::KafkaSynced],
-            Self::Nats => [Kind::Nats, Kind::NatsSynced],
+            Self::Kafka => Kind::Kafka,
+            Self::Nats => Kind::Nats,
+            Self::Mosquitto => Kind::Mosquitto,
+        }
+    }
+
+    /// Returns the broker with a sync for every write, if it has such a setting.
+    pub(crate) const fn synced(self) -> Option<Kind> {
+        match self {
+            Self::Kafka => Some(Kind::KafkaSynced),
+            Self::Nats => Some(Kind::NatsSynced),
+            Self::Mosquitto => None,
         }
     }
 }
@@ -207,11 +236,13 @@ impl fmt::Display for Kind {
             Self::HarkSocket => "Hark, WebSocket",
             Self::HarkGrpc => "Hark, gRPC",
             Self::HarkKafka => "Hark, Kafka protocol",
+            Self::HarkMqtt => "Hark, MQTT",
             Self::Kafka => "Kafka",
             Self::KafkaSynced => "Kafka, synced",
             Self::NatsCore => "NATS, core",
             Self::Nats => "NATS",
             Self::NatsSynced => "NATS, synced",
+            Self::Mosquitto => "Mosquitto",
         })
     }
 }
@@ -234,6 +265,9 @@ impl fmt::Display for Load {
             Self::Queue => "work queue, takes of 100",
             Self::QueueSingles => "work queue, takes of 1",
             Self::FanOut => "fan-out",
+            Self::MqttFanIn => "MQTT, 1,000 publishers",
+            Self::MqttFanOut => "MQTT, 1,000 subscribers",
+            Self::MqttBacklog => "MQTT, 10,000 sessions reconnect",
         })
     }
 }

@@ -33,6 +33,9 @@ pub(crate) struct Programs {
     /// A directory with the jars of Apache Kafka's broker. Needs `java` on the path.
     #[arg(long, value_name = "DIR")]
     kafka: Option<PathBuf>,
+    /// The mosquitto binary.
+    #[arg(long, value_name = "FILE")]
+    mosquitto: Option<PathBuf>,
 }
 
 /// A running system with empty topics.
@@ -75,10 +78,11 @@ pub(crate) enum Start {
 impl Programs {
     /// Returns the absolute path of a system's program or jars.
     pub(crate) fn path(&self, kind: Kind) -> Result<PathBuf> {
-        let (path, option) = match kind.peer() {
+        let (path, option) = match kind {
             _ if kind.is_hark() => (&self.hark, "--hark"),
-            Peer::Kafka => (&self.kafka, "--kafka"),
-            Peer::Nats => (&self.nats, "--nats"),
+            Kind::Kafka | Kind::KafkaSynced => (&self.kafka, "--kafka"),
+            Kind::Mosquitto => (&self.mosquitto, "--mosquitto"),
+            _ => (&self.nats, "--nats"),
         };
         let path = path
             .as_ref()
@@ -90,7 +94,9 @@ impl Programs {
     /// Returns the peers whose paths were given.
     pub(crate) fn peers(&self) -> Vec<Peer> {
         let kafka = self.kafka.iter().map(|_| Peer::Kafka);
-        kafka.chain(self.nats.iter().map(|_| Peer::Nats)).collect()
+        let nats = self.nats.iter().map(|_| Peer::Nats);
+        let mosquitto = self.mosquitto.iter().map(|_| Peer::Mosquitto);
+        kafka.chain(nats).chain(mosquitto).collect()
     }
 }
 

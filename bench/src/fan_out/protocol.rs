@@ -8,6 +8,7 @@ mod nats;
 use anyhow::{Context as _, Result, bail};
 
 use crate::message;
+use crate::reassembly::Reassembly;
 use crate::run::Kind;
 
 /// The receiving side of one connection.
@@ -35,10 +36,6 @@ enum Protocol {
     Nats(nats::Subscription),
 }
 
-/// The incomplete frame at the end of a byte stream. Complete frames are parsed in place.
-#[derive(Debug, Default)]
-struct Reassembly(Vec<u8>);
-
 impl Decoder {
     /// Returns the decoder of subscriber `index`, and the bytes that open its subscription.
     pub(super) fn subscribe(kind: Kind, index: usize) -> Result<(Self, Vec<u8>)> {
@@ -59,7 +56,11 @@ impl Decoder {
                 };
                 (Protocol::Nats(subscription), subscription.request(index))
             }
-            Kind::HarkKafka | Kind::Kafka | Kind::KafkaSynced => bail!("{kind} has no subscriber"),
+            Kind::HarkKafka
+            | Kind::HarkMqtt
+            | Kind::Kafka
+            | Kind::KafkaSynced
+            | Kind::Mosquitto => bail!("{kind} has no subscriber"),
         };
         let frames = Reassembly::default();
         Ok((Self { protocol, frames }, request))
@@ -82,29 +83,6 @@ impl Output {
         let number = message::number(bytes);
         let number = number.with_context(|| format!("not a message: {}", excerpt(bytes)))?;
         self.numbers.push(number);
-        Ok(())
-    }
-}
-
-impl Reassembly {
-    /// Calls `parse` for each frame. It returns the length of the first frame, or `None` if that is incomplete.
-    fn feed(
-        &mut self,
-        bytes: &[u8],
-        mut parse: impl FnMut(&[u8]) -> Result<Option<usize>>,
-    ) -> Result<()> {
-        let mut joined = std::mem::take(&mut self.0);
-        let mut rest = bytes;
-        if !joined.is_empty() {
-            joined.extend_from_slice(bytes);
-            rest = &joined;
-        }
-        while !rest.is_empty()
-            && let Some(length) = parse(rest)?
-        {
-            rest = rest.split_at(length).1;
-        }
-        self.0.extend_from_slice(rest);
         Ok(())
     }
 }

@@ -46,14 +46,14 @@ pub(crate) fn svg(report: &Report) -> String {
             .filter_map(|row| Some((row, report.ratio(row)?)));
         let (rates, costs): (Vec<_>, Vec<_>) =
             bars.partition(|(row, _)| row.metric == Metric::Rate);
-        let [name, _] = peer.kinds();
+        let name = peer.kind();
         canvas.section(
             &format!("Hark ÷ {name}: throughput, higher is better"),
             &rates,
         );
         let subject = match peer {
             Peer::Kafka => "time and memory",
-            Peer::Nats => "time",
+            Peer::Nats | Peer::Mosquitto => "time",
         };
         canvas.section(
             &format!("Hark ÷ {name}: {subject}, lower is better"),
@@ -120,9 +120,15 @@ impl Canvas {
         let (x, (width, tip)) = (self.axis(row.run.nodes), extent(ratio));
         let is_ahead = (ratio > 1.0) == (row.metric == Metric::Rate);
         self.shape(x, width, tip, if is_ahead { "ahead" } else { "behind" });
+        let remark = if row.is_partial {
+            " (peer timed out)"
+        } else {
+            ""
+        };
+        let text = number(ratio) + remark;
         match ratio > 1.0 {
-            true => self.text(x - 5.0, "text-anchor='end'", &number(ratio)),
-            false => self.text(x + 5.0, "", &number(ratio)),
+            true => self.text(x - 5.0, "text-anchor='end'", &text),
+            false => self.text(x + 5.0, "", &text),
         }
     }
 

@@ -6,12 +6,17 @@ use crate::run::{Peer, Run};
 
 const LEGEND: &str = "\
 Figures are medians of the rounds, ± half their range, or with the range if it is wider than twice the median.
-Rates are messages per second. A ratio above 1 favours Hark for
+Rates are messages per second, or deliveries for MQTT. A ratio above 1 favours Hark for
 rates, and one below 1 for times and memory. The last four columns list the systems in the same order: the latency of an
-acknowledgement or take, and the processor time per message. Processor time and memory are summed over all nodes.
+acknowledgement or take (for MQTT, until the last delivery), and the processor time per message. Processor time and memory are summed over all nodes.
 Kafka's processor time excludes JIT compilation; a cell shows its share of all processor time if that is 20% or more.
 ";
 const COMPILER_PERCENT_SHOWN: f64 = 20.0;
+const MQTT_FAULTS: [Metric; 3] = [
+    Metric::Unacknowledged,
+    Metric::Undelivered,
+    Metric::Duplicates,
+];
 const DETAILS: [Metric; 4] = [
     Metric::P50,
     Metric::P99,
@@ -32,19 +37,24 @@ pub(crate) fn markdown(report: &Report) -> String {
 }
 
 fn head(peer: Peer) -> String {
-    let [peer, synced] = peer.kinds();
+    let (synced, alignment) = match peer.synced() {
+        Some(kind) => (format!(" {kind} |"), "--:|"),
+        None => (String::new(), ""),
+    };
+    let peer = peer.kind();
     let details = DETAILS.map(|metric| format!("{},{}", metric.name(), metric.unit()));
     format!(
         "\n## Compared with {peer}\n\n\
-         | nodes | load | Hark | {peer} | {synced} | Hark ÷ {peer} | {} |\n\
-         |---|---|--:|--:|--:|--:|---|---|---|---|\n",
+         | nodes | load | Hark | {peer} |{synced} Hark ÷ {peer} | {} |\n\
+         |---|---|--:|--:|{alignment}--:|---|---|---|---|\n",
         details.join(" | ")
     )
 }
 
 fn line(report: &Report, row: Row) -> String {
     let mut cells = vec![row.run.nodes.to_string(), row.label()];
-    let runs = row.runs();
+    let systems = if row.peer.synced().is_some() { 3 } else { 2 };
+    let runs = row.runs().into_iter().take(systems);
     cells.extend(
         runs.map(|run| run.map_or_else(String::new, |run| headline(report, run, row.metric))),
     );
@@ -83,6 +93,14 @@ fn headline(report: &Report, run: Run, metric: Metric) -> String {
     let mut parts = median_and_spread(report, run, metric);
     if let Some(lost) = report.summary(run, Metric::Lost) {
         parts.push(format!("({} lost)", lost.total));
+    }
+    for fault in MQTT_FAULTS {
+        if let Some(count) = report.summary(run, fault) {
+            parts.push(format!("({} {})", count.total, fault.name()));
+        }
+    }
+    if let Some(timeout) = report.summary(run, Metric::SetupTimeout) {
+        parts.push(format!("(set-up timed out after {} s)", timeout.median));
     }
     if let (Metric::P50, Some(rate)) = (metric, report.summary(run, Metric::Background)) {
         parts.push(format!("(at {:.0} MB/s)", rate.median));
@@ -129,5 +147,30 @@ mod tests {
         let expected = "---|\n| 1 | produce, 100 B, 1 partition | 200/s ±10% | 400/s | (1 failed) | **0.50** \
                         | 1.00 / 1.00 |  |  |  |\n";
         assert!(text.ends_with(expected), "{text}");
+    }
+
+    #[test]
+    fn mqtt_is_compared_with_two_peers_and_shows_their_timeouts() {
+        let run = |kind| Run::servers(kind, 1).with_load(Load::MqttFanIn);
+        let partial = vec![(Metric::Rate, 100.0), (Metric::Undelivered, 7.0)];
+        let report = Report {
+            samples: vec![
+                (run(Kind::HarkMqtt), vec![(Metric::Rate, 200.0)]),
+                (run(Kind::Nats), vec![(Metric::SetupTimeout, 60.0)]),
+                (run(Kind::Mosquitto), partial),
+            ],
+            failures: Vec::new(),
+        };
+        let text = markdown(&report);
+        for expected in [
+            "| 200/s | (set-up timed out after 60 s) |  |  |  |  |  |  |\n",
+            "| Hark | Mosquitto | Hark ÷ Mosquitto |",
+            "| 200/s | 100/s (7 undelivered) | **2.00** |  |  |  |  |\n",
+        ] {
+            assert!(text.contains(expected), "{text}");
+        }
+        let kinds = [Kind::HarkMqtt, Kind::Nats, Kind::Mosquitto];
+        let is_repeated = kinds.map(|kind| report.needs_round(&run(kind), 1, 3));
+        assert_eq!(is_repeated, [true, false, false]);
     }
 }
