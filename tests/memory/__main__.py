@@ -10,6 +10,7 @@ import time
 from fnmatch import fnmatch
 from pathlib import Path
 
+import devices
 import groups
 import lists
 import outsiders
@@ -19,7 +20,7 @@ from flood import Case, expect_between
 from node import MIB, QUICK_S, LightClient, Node, memory_limit
 from waiting import Failure, eventually
 
-CASES = lists.CASES | groups.CASES | topics.CASES | outsiders.CASES
+CASES = lists.CASES | groups.CASES | topics.CASES | outsiders.CASES | devices.CASES
 
 
 def main() -> int:
