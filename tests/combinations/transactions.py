@@ -10,7 +10,7 @@ from cluster import Cluster, Node
 from confluent_kafka import KafkaError, KafkaException, Producer
 from doors import TOPIC, call, kafka_settings, pb, stub
 from model import Message, Record
-from waiting import Failure, NotYet, eventually
+from waiting import Failure, NotYet, eventually, until
 
 
 class TransactionalProducer:
@@ -36,11 +36,12 @@ class TransactionalProducer:
             if error.args[0].code() != KafkaError._STATE:
                 raise
         deadline = time.monotonic() + waiting.DEADLINE
-        # After an error, the remaining messages stay queued until the abort.
+        # After an error, the remaining messages stay queued until they are purged.
         while (unsent := self._producer.flush(0.1)) and time.monotonic() < deadline and not any(error for error, _ in reports):
             pass
         errors = [error for error, _ in reports if error]
         if any(it.code() == KafkaError.INVALID_RECORD for it in errors):
+            until("the producer has dropped its unsent messages", self._purge)
             return None
         if unsent or errors or len(reports) < len(messages):
             raise Failure(f"a transactional producer failed: {errors}, {unsent} unsent")
@@ -50,6 +51,11 @@ class TransactionalProducer:
     def end(self, *, commits: bool) -> None:
         _retry(self._producer.commit_transaction if commits else self._producer.abort_transaction)
         self._is_open = False
+
+    def _purge(self) -> bool:
+        """Returns whether all delivery reports are consumed. An abort waits for that, but consumes none itself."""
+        self._producer.purge(in_flight=False)
+        return not self._producer.flush(0.1)
 
 
 def transact(door: str, node: Node, name: str, messages: list[Message]) -> tuple[list[Record], bool] | None:
