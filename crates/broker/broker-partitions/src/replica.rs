@@ -205,6 +205,7 @@ impl Replica {
             origin: Origin {
                 skipped: held.skipped,
                 signer: OnceLock::new(),
+                final_end: OnceLock::new(),
             },
             extent: Watermarks {
                 start: AtomicU64::new(held.bounds.start.get()),

@@ -32,6 +32,7 @@ pub struct FaultyStore<S> {
     retentions: AtomicUsize,
     pub read_gate: Gate,
     pub creation_gate: Gate,
+    pub truncation_gate: Gate,
 }
 
 /// Blocks the threads that make one kind of call, as a hung disk does.
@@ -92,6 +93,7 @@ impl<S: Store> FaultyStore<S> {
             retentions: AtomicUsize::new(0),
             read_gate: Gate::default(),
             creation_gate: Gate::default(),
+            truncation_gate: Gate::default(),
         })
     }
 
@@ -136,6 +138,11 @@ macro_rules! forward {
 }
 
 impl<S: Store> Store for FaultyStore<S> {
+    fn set_end(&self, id: PartitionId, end: Offset) -> Result<Bounds, StoreError> {
+        self.truncation_gate.pass();
+        self.engine.set_end(id, end)
+    }
+
     fn create_partitions(
         &self,
         partitions: &[PartitionId],
@@ -177,7 +184,6 @@ impl<S: Store> Store for FaultyStore<S> {
         fn bounds(id: PartitionId) -> Result<Bounds, ReadError>;
         fn find_time(id: PartitionId, time: Timestamp) -> Result<Option<Offset>, ReadError>;
         fn delete_before(id: PartitionId, before: Offset) -> Result<Bounds, StoreError>;
-        fn set_end(id: PartitionId, end: Offset) -> Result<Bounds, StoreError>;
         fn damage_around(id: PartitionId, at: Offset) -> Result<Range<Offset>, ReadError>;
         fn restore(id: PartitionId, batches: Vec<Batch>) -> Result<(), StoreError>;
         fn finished(id: PartitionId) -> Result<Vec<FinishedPart>, ReadError>;

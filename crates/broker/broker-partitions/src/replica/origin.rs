@@ -24,6 +24,8 @@ pub struct Origin {
     pub skipped: SkippedOffsets,
     /// Set on this node's own log if the topic is signed.
     pub signer: OnceLock<Arc<Signer>>,
+    /// Set if the log is closed before its last record. Readers get the later records from the successor.
+    pub final_end: OnceLock<Offset>,
 }
 
 #[derive(Debug, Default)]

@@ -82,10 +82,12 @@ impl Replica {
 
     /// Returns the offset at which a read ends.
     pub fn visible_end(&self, isolation: Isolation) -> Offset {
-        match isolation {
+        let end = match isolation {
             Isolation::Committed => self.stable_end(),
             Isolation::Uncommitted => self.end(),
-        }
+        };
+        let final_end = self.origin.final_end.get();
+        final_end.map_or(end, |it| end.min(self.start().max(*it)))
     }
 
     /// Returns true if a batch below the high watermark belongs to a transaction that is not known to be committed. The

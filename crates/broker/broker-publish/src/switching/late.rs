@@ -77,6 +77,8 @@ impl Switching {
         log: &Arc<Replica>,
         end: Offset,
     ) -> Result<(), WaitingFor> {
+        // Until the truncation, a reader would get a republished message from both logs.
+        log.origin.final_end.get_or_init(|| end);
         if !log.is_written() {
             return Err(WaitingFor::ThisNode);
         }

@@ -115,8 +115,14 @@ async fn only_the_partition_of_an_absent_node_jumps_and_its_messages_follow() {
     // Readers do not wait for the absent node.
     assert_eq!(read(&nodes[1].broker, &name, 6).await.len(), 6);
 
+    // The node has republished its message, and still has it in its old log.
+    let gate = &nodes[2].store.truncation_gate;
+    gate.close();
     hub.set_down(NodeId(2), false);
-    read(&nodes[0].broker, &name, 7).await;
+    gate.until_blocked(1).await;
+    let all = texts(&nodes[2].read_all(&name).await);
+    assert_eq!(all.iter().filter(|it| *it == "late").count(), 1, "{all:?}");
+    gate.open();
     for node in &nodes {
         let mut all = texts(&read(&node.broker, &name, 7).await);
         all.sort();
