@@ -134,7 +134,10 @@ impl StateTopic {
         let places = topics.places(self.id, self.partitions, None).await?;
         let created = self.create(node, places, None).await;
         created.map_err(|error| TopicError::Unavailable(error.into()))?;
-        topics.refresh().await
+        match topics.refresh().await {
+            Err(error) if !self.exists_in(&node.catalog()) => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Creates the local log unless it exists. Without a majority, it is enough that all nodes have announced `version`.
