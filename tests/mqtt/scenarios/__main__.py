@@ -22,7 +22,8 @@ from world import in_background
 
 # The modules that register scenarios, those with the longest first.
 MODULES = (
-    "outages crashes scale wills sessions connecting delivery retained subscriptions sharing malformed ecosystem records rights"
+    "outages backups crashes scale wills sessions connecting delivery retained subscriptions sharing malformed ecosystem "
+    "records rights"
 )
 
 # Each failure may take a whole deadline.

@@ -152,9 +152,9 @@ def receive_maximum_limits_open_messages(scene: Scene) -> None:
 
 @scenario(GROUP, *BOTH)
 def the_window_has_a_limit(scene: Scene) -> None:
-    """Hark's own limits: 32 messages for 3.1.1, and 256 for version 5."""
+    """Hark's own limit."""
     scene.address = scene.servers.open.address
-    window = 256 if scene.version == V5 else 32
+    window = 256
     subscriber, texts = scene.subscriber(), [str(n) for n in range(window + 3)]
     scene.connect().publish_all(((scene.name(), it) for it in texts), window=100)
     messages = [subscriber.take(Kind.PUBLISH) for _ in range(window)]

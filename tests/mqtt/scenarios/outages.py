@@ -101,6 +101,20 @@ def nodes_share_sessions_and_wait_for_each_other(scene: Scene) -> None:
 
 
 @scenario(GROUP)
+def a_node_without_its_cluster_sends_its_clients_away(scene: Scene) -> None:
+    cluster = scene.own_cluster()
+    # Some have their coordinator on this node, and some elsewhere.
+    devices = [scene.subscriber() for _ in range(8)]
+    # A save that fails would close the connection too.
+    listing = "/admin/mqtt/sessions"
+    until("all are saved", lambda: sum(it["subscription_count"] for it in cluster.nodes[0].get(listing)["sessions"]) == 8)
+    for node in cluster.nodes[1:]:
+        processes.kill(node.process)
+    for device in devices:
+        device.expect_closed(0x89)
+
+
+@scenario(GROUP)
 def sessions_and_wills_move_between_gossip_nodes(scene: Scene) -> None:
     cluster = scene.own_cluster()
     cluster.create_topic("mqtt", mode="gossip")

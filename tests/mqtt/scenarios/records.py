@@ -10,7 +10,7 @@ from device import Device
 from packets import V5, Kind
 from processes import run
 from scene import BOTH, Scene, scenario
-from waiting import NotYet, expect
+from waiting import NotYet, eventually, expect
 from world import in_background
 
 GROUP = "model/records"
@@ -127,6 +127,37 @@ def a_topic_claims_names_while_sessions_exist(scene: Scene) -> None:
         expect_by_name(device, before + after)
         device.expect_only()
     expect_by_name(scene.subscriber(), after[:2])
+
+
+@scenario(GROUP)
+def retained_messages_outlast_the_start_of_a_claim(scene: Scene) -> None:
+    server, publisher = scene.servers.open, scene.connect()
+    publisher.publish_all([(scene.name(it), f"old {it}") for it in "abcd"], retain=True)
+    server.hark("topic", "create", scene.prefix, "--mqtt-filter", scene.name("#"))
+    publisher.publish_all([(scene.name("b"), "new b"), (scene.name("c"), ""), (scene.name("e"), "new e")], retain=True)
+    scene.subscriber().expect_next("old a", "new b", "old d", "new e")
+    listed = server.node.get(f"/admin/mqtt/retained?filter={scene.prefix}/%23")["messages"]
+    expect([it["name"] for it in listed], [scene.name(it) for it in "abde"], "the listed names")
+    server.hark("topic", "delete", scene.prefix, "--yes")
+    scene.subscriber().expect_only("old a", "old d")
+
+
+@scenario("model/operators")
+def the_figures_follow_subscriptions_and_deletions(scene: Scene) -> None:
+    server, subscriber = scene.own_node(), scene.subscriber()
+    scene.connect().publish_all([(scene.name(it), it) for it in "abc"], retain=True)
+    subscriber.expect_next("a", "b", "c")
+    eventually(lambda: expect(scene.name("#") in server.hark("mqtt", "describe", subscriber.id), True, "the filter"))
+
+    def expect_retained(count: int) -> None:
+        expect(len(server.node.get("/admin/mqtt/retained")["messages"]), count, "the listed names")
+        lines = server.node.get_bytes("/metrics").decode().splitlines()
+        figures = {"retained_messages": count, "connections": 2, "messages_received_total": 3, "messages_sent_total": 3}
+        expect([it for name, value in figures.items() if (it := f"hark_mqtt_{name} {value}") not in lines], [], "wrong metrics")
+
+    expect_retained(3)
+    server.hark("topic", "empty", "mqtt.retained", "--yes")
+    eventually(lambda: expect_retained(0))
 
 
 @scenario(GROUP)

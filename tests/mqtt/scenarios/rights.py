@@ -179,6 +179,14 @@ def a_will_needs_its_right_at_connect_and_at_publication(scene: Scene) -> None:
 
 
 @scenario(GROUP)
+def the_token_of_the_owner_can_leave_a_will(scene: Scene) -> None:
+    server = scene.servers.secured
+    watcher = administrator(scene).subscribe(scene.name())
+    scene.connect(at=server.address, user="any", password=server.node.token, will=Will(scene.name())).drop()
+    watcher.expect_only("gone")
+
+
+@scenario(GROUP)
 def a_shared_subscription_needs_its_group_and_no_denial(scene: Scene) -> None:
     user = User(scene)
     shared = f"$share/{scene.prefix}/{user.home}"

@@ -1,8 +1,8 @@
 //! The node's side of `hark backup` and `hark restore`, which drive it call by call and keep all state themselves.
 //!
 //! ```text
-//! backup:  groups ─► delayed messages ─► ends of the logs ─► batches           read.rs
-//! restore: hidden topics ─► batches ─► groups, delayed messages ─► reveal      restore.rs
+//! backup:  sessions, groups ─► delayed messages ─► ends of the logs ─► batches        read.rs
+//! restore: hidden topics ─► batches ─► groups, sessions, delayed messages ─► reveal   restore.rs
 //! ```
 //!
 //! A backup reads in that order, so that no commit lies beyond its records, and no delayed message slips between the list
@@ -14,6 +14,7 @@ mod fill;
 mod read;
 mod restore;
 pub mod rpc;
+mod sessions;
 
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use broker_access::Permit;
 use broker_api::Isolation;
 use broker_api::error::{BackupError, FetchError, Outage, TopicError};
 use broker_groups::Groups;
+use broker_mqtt::Mqtt;
 use broker_partitions::node::Node;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::Remote;
@@ -42,6 +44,7 @@ pub struct Backups {
     pub groups: Arc<Groups>,
     pub scheduler: Arc<Scheduler>,
     pub transactions: Arc<Transactions>,
+    pub mqtt: Arc<Mqtt>,
     pub directory: DataDirectory,
 }
 
@@ -68,6 +71,9 @@ impl Backups {
                     Request::ReadGroups { partition, after },
                 )
                 .await
+            }
+            Request::ReadSessions { partition, after } => {
+                self.read_sessions(partition, after).await
             }
             Request::ReadDelayed { topic, after } => {
                 self.read_delayed(&topic, after.as_deref()).await
@@ -102,6 +108,7 @@ impl Backups {
                 )
                 .await
             }
+            Request::PutSessions(sessions) => self.put_sessions(sessions).await,
             Request::PutDelayed { topic, messages } => self.put_delayed(topic, messages).await,
             Request::Finish { topics, access } => self.finish(topics, access).await,
         }

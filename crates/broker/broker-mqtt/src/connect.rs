@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use model::Mode;
-use mqtt::coordinator::{Connect, Farewell, Reply, Request};
+use mqtt::coordinator::{Connect, Disconnection, Reply, Request};
 use mqtt::session::Options;
 use mqtt::{ClientId, Expiry, Reason, Refusal, Starts, StoredSession, Will};
 use tokio::time::{Instant, sleep, timeout};
@@ -54,11 +54,11 @@ impl Mqtt {
             let handle = &*registration.handle;
             self.prepare(handle.home).await.map_err(unavailable)?;
             if handle.is_local() {
-                Box::pin(self.download(handle, caller.principal.user(), request.is_clean)).await?;
+                Box::pin(self.download(handle, caller.user(), request.is_clean)).await?;
             }
             let connect = Connect {
                 client: handle.client.clone(),
-                user: caller.principal.user().map(Arc::from),
+                user: caller.user().map(Arc::from),
                 connection: handle.id,
                 is_clean: request.is_clean,
                 expiry: request.expiry.unwrap_or_else(|| self.default_expiry()),
@@ -135,9 +135,9 @@ impl Mqtt {
             && !earlier.header.is_online()
         {
             tracing::warn!(%client, "cancelling an MQTT will that cannot be stored, because its client has returned");
-            let (connection, farewell) = (
+            let (connection, disconnection) = (
                 earlier.header.connection,
-                Farewell {
+                Disconnection {
                     discards_will: true,
                     expiry: None,
                 },
@@ -149,7 +149,7 @@ impl Mqtt {
                         client,
                         connection,
                         update: None,
-                        farewell,
+                        disconnection,
                     },
                 )
                 .await;

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
 use model::{Instant, Timestamp};
-use mqtt::coordinator::{Farewell, Request};
+use mqtt::coordinator::{Disconnection, Request};
 use mqtt::session::{Inbound, Input, Options, Outbound, Output, Session};
 use mqtt::{Refusal, Starts, StoredSession};
 use tokio::time::{Sleep, sleep};
@@ -172,7 +172,7 @@ impl MqttConnection {
     }
 
     /// Finishes the received packets, and stores the session. After a failure the coordinator learns of the end from a heartbeat.
-    pub fn close(mut self, mut farewell: Farewell) -> BoxFuture<'static, ()> {
+    pub fn close(mut self, mut disconnection: Disconnection) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.begin_closing();
             let settled = |cx: &mut Context<'_>| {
@@ -190,9 +190,9 @@ impl MqttConnection {
                 Arc::clone(self.service()),
                 Arc::clone(&self.registration.handle),
             );
-            farewell.discards_will |= handle
+            disconnection.discards_will |= handle
                 .eviction()
-                .is_some_and(|it| it != Eviction::TakenOver);
+                .is_some_and(|it| !matches!(it, Eviction::TakenOver | Eviction::CutOff));
             let (client, connection, update) =
                 (handle.client.clone(), handle.id, self.session.last_update());
             let disconnect = service.call(
@@ -201,7 +201,7 @@ impl MqttConnection {
                     client,
                     connection,
                     update,
-                    farewell,
+                    disconnection,
                 },
             );
             if let (Err(why), ()) = join(disconnect, self.memberships.release(&service)).await {

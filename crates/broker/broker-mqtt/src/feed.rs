@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
 use std::time::Duration;
 
-use broker_api::error::FetchError;
-use broker_api::{Polled, is_unresolved};
+use broker_api::error::{FetchError, Outage};
+use broker_api::{Polled, ReadMode, Start, is_unresolved};
 use model::TopicName;
-use mqtt::fanout::{CatchUp, Chunk, Dispatched, Fanout, SubscriberId};
+use mqtt::fanout::{CatchUp, Chunk, Fanout, SubscriberId};
 use mqtt::{ClientId, Filter};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, SetOnce};
-use tokio::time::sleep;
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep};
 use wire::Cursor;
 
 use crate::Mqtt;
@@ -22,6 +24,8 @@ use crate::route::RETRY_INTERVAL;
 const LIVE_WAIT: Duration = Duration::from_secs(30);
 /// A catch-up read waits only while the live read is ahead in a partition that it cannot reach.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(100);
+/// The time for which a catch-up read collects messages before it wakes their subscribers.
+const READ_AHEAD_MAX: Duration = Duration::from_millis(250);
 
 /// A topic, and the names that it claims.
 type Source = (TopicName, Option<Filter>);
@@ -137,7 +141,7 @@ impl Mqtt {
                 if dispatched.needs_catch_up {
                     feed.request_catch_up();
                 }
-                wake(dispatched).await;
+                wake(dispatched.wakers).await;
             }
         }
     }
@@ -149,6 +153,19 @@ impl Mqtt {
                 wanted.await;
                 continue;
             };
+            let wakers = self.read_ahead(feed, kind, from).await;
+            feed.request_catch_up();
+            wake(wakers).await;
+            if self.meter.is_full() {
+                sleep(RETRY_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Reads on while its subscribers have room, so that each gets its scattered messages together. Returns their wakers.
+    async fn read_ahead(&self, feed: &Feed, kind: CatchUp, mut from: Cursor) -> Vec<Waker> {
+        let (until, mut wakers) = (Instant::now() + READ_AHEAD_MAX, Vec::new());
+        loop {
             let polled = self.read_chunk(&feed.source.0, &from, CATCH_UP_WAIT).await;
             // A failed read counts as a turn too.
             let polled = polled.unwrap_or_else(|| Polled {
@@ -156,25 +173,20 @@ impl Mqtt {
                 ..Polled::before_topic()
             });
             let dispatched = feed.fanout.lock().on_catch_up(&self.chunk(&from, &polled));
-            feed.request_catch_up();
-            wake(dispatched).await;
-            if self.meter.is_full() {
-                sleep(RETRY_INTERVAL).await;
+            wakers.extend(dispatched.wakers);
+            let is_over = polled.cursor == from || Instant::now() >= until || self.meter.is_short();
+            if is_over || !dispatched.wants_more {
+                return wakers;
             }
+            from = polled.cursor;
+            *own_and_other(&mut feed.reading.lock(), kind).0 = Some(from.clone());
+            yield_now().await;
         }
     }
 
     /// Returns `None` after a pause if the read has failed.
     async fn read_chunk(&self, topic: &TopicName, from: &Cursor, wait: Duration) -> Option<Polled> {
-        let mut polled = self.read.poll(request(topic, from, wait)).await;
-        if matches!(polled, Err(FetchError::ForeignCursor)) {
-            // The topic was deleted and created again.
-            polled = self
-                .read
-                .poll(request(topic, &Cursor::awaiting(), wait))
-                .await;
-        }
-        let mut polled = match polled {
+        let mut polled = match self.poll_any_link(topic, from, wait).await {
             Ok(polled) => polled,
             Err(error) => {
                 tracing::debug!(%topic, %error, "could not read for MQTT subscribers; retrying");
@@ -199,6 +211,41 @@ impl Mqtt {
         Some(polled)
     }
 
+    /// Reads from a cursor that may be older than the topic. Such a reader gets all messages that were published to it, but not
+    /// those that a restore has put there.
+    async fn poll_any_link(
+        &self,
+        topic: &TopicName,
+        from: &Cursor,
+        wait: Duration,
+    ) -> Result<Polled, FetchError> {
+        let polled = match self.read.poll(request(topic, from, wait)).await {
+            Err(FetchError::ForeignCursor) => {
+                self.read
+                    .poll(request(topic, &Cursor::awaiting(), wait))
+                    .await
+            }
+            // A read that has waited for its topic begins at the first record.
+            polled if self.topics.has_no_topic(from) => polled,
+            polled => return polled,
+        };
+        let catalog = self.node.catalog();
+        let Some(at) = catalog
+            .topic(topic)
+            .and_then(|it| catalog.restored_at(it.id))
+        else {
+            return polled;
+        };
+        let start = self
+            .read
+            .resolve(topic, Start::Time(at), ReadMode::Subscribing);
+        let start = Box::pin(start).await?;
+        if start.positions().iter().any(|(_, at)| is_unresolved(*at)) {
+            return Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout));
+        }
+        self.read.poll(request(topic, &start, wait)).await
+    }
+
     fn chunk<'a>(&self, from: &'a Cursor, polled: &'a Polled) -> Chunk<'a> {
         Chunk {
             from,
@@ -210,21 +257,24 @@ impl Mqtt {
 }
 
 fn next_catch_up(feed: &Feed, kind: CatchUp) -> Option<Cursor> {
-    let [sweep, turn] = &mut *feed.reading.lock();
-    let (own, other) = if kind == CatchUp::Sweep {
-        (sweep, turn)
-    } else {
-        (turn, sweep)
-    };
-    *own = feed.fanout.lock().next_catch_up(kind, other.as_ref());
+    let mut reading = feed.reading.lock();
+    let (own, other) = own_and_other(&mut reading, kind);
+    *own = feed.fanout.lock().next_catch_up(kind, other);
     own.clone()
 }
 
+const fn own_and_other(
+    [sweep, turn]: &mut [Option<Cursor>; 2],
+    kind: CatchUp,
+) -> (&mut Option<Cursor>, Option<&Cursor>) {
+    match kind {
+        CatchUp::Sweep => (sweep, turn.as_ref()),
+        CatchUp::Turn => (turn, sweep.as_ref()),
+    }
+}
+
 /// Wakes the subscribers, and lets them run before the next read.
-async fn wake(dispatched: Dispatched) {
-    dispatched
-        .wakers
-        .into_iter()
-        .for_each(std::task::Waker::wake);
-    tokio::task::yield_now().await;
+async fn wake(wakers: Vec<Waker>) {
+    wakers.into_iter().for_each(Waker::wake);
+    yield_now().await;
 }

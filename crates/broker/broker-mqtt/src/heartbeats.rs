@@ -2,18 +2,21 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
 
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::join_all;
 use model::PartitionIndex;
 use mqtt::coordinator::{COORDINATORS, HEARTBEAT_INTERVAL, Reply, Request, digest};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::registry::{Eviction, Handle};
 use crate::{Mqtt, SESSIONS};
 
 /// One mismatch is normal while a client connects or disconnects.
 const MISMATCHES_BEFORE_RECONCILING: u32 = 2;
+/// The time without a majority after which clients are sent to other nodes. Their wills are due by then.
+const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Mqtt {
     pub(crate) async fn send_heartbeats(&self) {
@@ -34,8 +37,15 @@ impl Mqtt {
     /// Sends at least one heartbeat, which shows that the node has restarted. A node without connections then falls silent.
     async fn send_heartbeats_to(&self, index: PartitionIndex) {
         let (mut is_known_idle, mut mismatches) = (index == LOCAL_PARTITION, 0);
+        let mut in_contact_at = Instant::now();
         loop {
             let (open, _) = self.connections.known_to(index);
+            if open.is_empty() || self.node.cluster.has_majority() {
+                in_contact_at = Instant::now();
+            } else if in_contact_at.elapsed() >= CUT_OFF_TIMEOUT {
+                let dependent = open.iter().filter(|it| !it.is_local());
+                dependent.for_each(|it| it.evict(Eviction::CutOff));
+            }
             if !(open.is_empty() && is_known_idle) {
                 is_known_idle = false;
                 let (owner, digest) = (self.owner(), digest(open.iter().map(|it| it.id.number)));

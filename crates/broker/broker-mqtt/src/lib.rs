@@ -10,6 +10,7 @@
 //! `docs/decisions/2026-12-31-mqtt.md`.
 
 mod admin;
+mod backup;
 mod connect;
 mod connection;
 mod coordinator;

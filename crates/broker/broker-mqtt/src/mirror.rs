@@ -117,7 +117,9 @@ impl Mqtt {
             .and_then(|it| it.header_of(client));
         if !is_clean
             && connection.owner.node == self.node.id()
-            && local.as_ref().is_some_and(|it| it.connection == connection)
+            && local.as_ref().is_some_and(|it| {
+                it.connection == connection && it.revision >= copy.header.revision
+            })
         {
             return Ok(());
         }
@@ -231,8 +233,11 @@ impl Mqtt {
         {
             Reply::Full => return Err(Outage::NoLeader),
             Reply::Lost => self.evict_own(id, Eviction::Outdated).await,
-            Reply::Fenced => {
+            reply @ (Reply::Fenced | Reply::Merged(_)) => {
                 self.evict_own(id, Eviction::Superseded).await;
+                if let Reply::Merged(later) = reply {
+                    self.evict(later, Eviction::Outdated).await;
+                }
                 self.call_once(
                     LOCAL_PARTITION,
                     Request::Delete {
@@ -273,8 +278,10 @@ impl Mqtt {
                 is_known: false,
             },
         );
-        if let Reply::Occupied(replaced) = reply.await? {
-            self.evict_own(replaced, Eviction::Superseded).await;
+        match reply.await? {
+            Reply::Occupied(replaced) => self.evict_own(replaced, Eviction::Superseded).await,
+            Reply::Merged(later) => self.evict_own(later, Eviction::Outdated).await,
+            _ => {}
         }
         Ok(())
     }

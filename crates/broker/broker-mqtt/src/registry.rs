@@ -39,7 +39,7 @@ pub(crate) struct Handle {
     pub(crate) is_uploaded: AtomicBool,
     pub(crate) task: AtomicWaker,
     /// Set when a feed may have messages.
-    pub(crate) has_mail: AtomicBool,
+    pub(crate) has_deliveries: AtomicBool,
     /// Set when rights or claims have changed.
     pub(crate) is_outdated: AtomicBool,
     eviction: OnceLock<Eviction>,
@@ -60,6 +60,8 @@ pub(crate) enum Eviction {
     Superseded,
     /// The coordinator counted the connection as lost, or has an earlier session for it. The client must connect again.
     Outdated,
+    /// This node has no majority, and the session is stored in the cluster.
+    CutOff,
     Deleted,
 }
 
@@ -112,7 +114,7 @@ impl Registration {
             is_offered: AtomicBool::new(false),
             is_uploaded: AtomicBool::new(false),
             task: AtomicWaker::new(),
-            has_mail: AtomicBool::new(true),
+            has_deliveries: AtomicBool::new(true),
             is_outdated: AtomicBool::new(true),
             eviction: OnceLock::new(),
             closed: SetOnce::new(),
@@ -161,7 +163,7 @@ impl Handle {
 
 impl Wake for Handle {
     fn wake(self: Arc<Self>) {
-        self.has_mail.store(true, SeqCst);
+        self.has_deliveries.store(true, SeqCst);
         self.task.wake();
     }
 }
@@ -176,6 +178,10 @@ impl Eviction {
             Self::Outdated => Refusal::new(
                 Reason::Unavailable,
                 "the session has changed while this node was cut off from its cluster; connect again",
+            ),
+            Self::CutOff => Refusal::new(
+                Reason::Unavailable,
+                "this node is cut off from its cluster; connect to another",
             ),
             Self::Deleted => Refusal::new(Reason::Deleted, "the session was deleted"),
         }

@@ -7,17 +7,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
+use broker_api::{ReadMode, Start, is_unresolved};
 use broker_partitions::topic::Topic;
 use memory::Share;
-use model::{Mode, TopicName};
+use model::{Mode, Timestamp, TopicName};
 use mqtt::fanout::has_reached;
-use mqtt::{ByteString, Entry, Filter, Refusal, Replay, RetainedIndex};
+use mqtt::{ByteString, Entry, Refusal, Replay, RetainedIndex, RetainedView};
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
+use tokio::time::Instant;
 use wire::Cursor;
 
 use crate::Mqtt;
 use crate::lookup::request;
+use crate::rights::Rights;
+
+/// The time for which an index may keep names that have expired, or that an operator has deleted.
+const TRIM_INTERVAL: Duration = Duration::from_secs(1);
+/// More than the names of one read can take.
+const ROOM_BYTES_MIN: usize = 2 << 20;
 
 /// By the name of the companion.
 #[derive(Debug, Default)]
@@ -38,6 +46,8 @@ pub(crate) struct IndexState {
     pub(crate) memory: Share,
     cursor: Cursor,
     served: u64,
+    /// The start of the companion, and the time at which it was looked up.
+    start: Option<(Cursor, Instant)>,
     /// The memory that the names need which were left out for lack of it.
     lacking_bytes: usize,
 }
@@ -49,21 +59,30 @@ impl RetainedIndexes {
     }
 }
 
+impl IndexState {
+    fn make_room(&mut self, time: Timestamp) {
+        if self.memory.room() < ROOM_BYTES_MIN {
+            self.index.expire(time);
+            self.index.forget_deletions();
+            self.memory.set(self.index.bytes());
+        }
+    }
+}
+
 impl Mqtt {
     /// Returns the next retained messages of a replay, and the name after which it continues.
     pub(crate) async fn read_retained(
         &self,
+        rights: &Rights,
         replay: &Replay,
         max: usize,
     ) -> Result<(Vec<Arc<Entry>>, Option<ByteString>), Refusal> {
-        let Some(companion) = self.companion(&replay.topic) else {
-            return Ok((Vec::new(), None));
-        };
-        let page = self
-            .retained_page(&companion, &replay.filter, replay.after.as_deref(), max)
-            .await?;
-        let mut entries = Vec::with_capacity(page.positions.len());
-        let mut rest = page.positions.as_slice();
+        let page = self.view_retained(&replay.topic, rights, |view| {
+            view.positions(&replay.filter, replay.after.as_deref(), max)
+        });
+        let page = page.await?;
+        let mut entries = Vec::with_capacity(page.items.len());
+        let mut rest = page.items.as_slice();
         while !rest.is_empty() {
             let mut found = self.read_at(rest).await?;
             while let Some(entry) = rest.first().and_then(|it| found.remove(it)) {
@@ -85,24 +104,34 @@ impl Mqtt {
         if state.served < ticket {
             let requests = shared.requests.load(SeqCst);
             self.update_index(companion, &mut state).await?;
+            self.trim_index(companion, &mut state).await;
             state.served = requests;
             shared.messages.store(state.index.messages(), SeqCst);
         }
         Ok(state)
     }
 
-    async fn retained_page(
+    /// Looks at the current retained messages of a topic, as far as `rights` allow.
+    pub(crate) async fn view_retained<T>(
         &self,
-        companion: &Topic,
-        filter: &Filter,
-        after: Option<&str>,
-        max: usize,
-    ) -> Result<mqtt::RetainedPage, Refusal> {
-        Ok(self
-            .retained_index(companion)
-            .await?
-            .index
-            .page(filter, after, max, self.node.time()))
+        topic: &TopicName,
+        rights: &Rights,
+        look: impl FnOnce(RetainedView<'_>) -> T,
+    ) -> Result<T, Refusal> {
+        let routes = self.routes();
+        let lock = async |topic: Option<&TopicName>| match topic.and_then(|it| self.companion(it)) {
+            Some(companion) => self.retained_index(&companion).await.map(Some),
+            None => Ok(None),
+        };
+        // In this order, a topic without a leader delays no other.
+        let own = lock(Some(topic)).await?;
+        let inherited = lock(Some(&routes.default).filter(|it| *it != topic)).await?;
+        Ok(look(RetainedView {
+            own: own.as_ref().map(|it| &it.index),
+            inherited: inherited.as_ref().map(|it| &it.index),
+            is_wanted: &|name| routes.topic_of(name) == topic && rights.may_read(topic, name),
+            time: self.node.time(),
+        }))
     }
 
     fn shared_index(&self, companion: &TopicName) -> Arc<SharedIndex> {
@@ -116,6 +145,7 @@ impl Mqtt {
                 memory: self.node.budget.sessions.share(),
                 cursor: Cursor::awaiting(),
                 served: 0,
+                start: None,
                 lacking_bytes: 0,
             };
             Arc::new(SharedIndex {
@@ -127,7 +157,28 @@ impl Mqtt {
         Arc::clone(shared)
     }
 
+    async fn trim_index(&self, companion: &Topic, state: &mut IndexState) {
+        if (state.start.as_ref()).is_some_and(|(_, at)| at.elapsed() < TRIM_INTERVAL) {
+            return;
+        }
+        state.index.expire(self.node.time());
+        let start = (self.read).resolve(&companion.name, Start::Earliest, ReadMode::Subscribing);
+        let Ok(start) = Box::pin(start).await else {
+            return;
+        };
+        let known = start.positions().iter().copied();
+        let start = Cursor::new(start.topic(), known.filter(|(_, at)| !is_unresolved(*at)));
+        if state.start.as_ref().is_none_or(|it| it.0 != start) {
+            let deleted = self.node.catalog().before(start.topic());
+            let is_kept = |link| self.topics.by_id(link).is_some() && !deleted.contains(&link);
+            state.index.trim(&start, is_kept);
+            state.memory.set(state.index.bytes());
+        }
+        state.start = Some((start, Instant::now()));
+    }
+
     async fn update_index(&self, companion: &Topic, state: &mut IndexState) -> Result<(), Refusal> {
+        state.make_room(self.node.time());
         let catalog = self.node.catalog();
         let may_complete = (1..=state.memory.room()).contains(&state.lacking_bytes);
         if may_complete || catalog.newest(state.cursor.topic()) != catalog.newest(companion.id) {
@@ -166,6 +217,7 @@ impl Mqtt {
                 let topic = &companion.name;
                 tracing::warn!(%topic, skipped, "no memory is left to index retained MQTT messages; give the node more memory");
             }
+            state.make_room(self.node.time());
             state.cursor = polled.cursor;
             if end.is_none() {
                 end = Some(self.end_of(&companion.name).await?);

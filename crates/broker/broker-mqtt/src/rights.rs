@@ -14,6 +14,9 @@ use mqtt::{Filter, Reason, Refusal, Routes, Share};
 
 use crate::Mqtt;
 
+/// The user of the owner's sessions. No account can have this name.
+const OWNER: &str = "";
+
 /// The client behind a connection.
 #[derive(Debug, Clone)]
 pub struct MqttCaller {
@@ -38,6 +41,14 @@ struct Limited {
 struct Filters {
     allowed: Vec<Filter>,
     denied: Vec<Filter>,
+}
+
+impl MqttCaller {
+    /// Returns the user to whom the caller's session belongs.
+    pub(crate) fn user(&self) -> Option<&str> {
+        let owner = self.principal.is_owner().then_some(OWNER);
+        self.principal.user().or(owner)
+    }
 }
 
 impl Mqtt {
@@ -77,6 +88,7 @@ impl Mqtt {
     pub(crate) fn rights_by_name(&self, user: Option<&str>) -> Option<Rights> {
         let catalog = self.node.catalog();
         let has_all = match user {
+            Some(OWNER) => true,
             Some(name) => self.access.user(name)?.is_admin,
             None => !catalog.has_users(),
         };

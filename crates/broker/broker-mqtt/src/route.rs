@@ -58,7 +58,7 @@ impl Mqtt {
             .map_err(|_| Outage::NoMajority)??)
     }
 
-    /// Repeats a request while its coordinator moves. Gives up at once on a node that is cut off from the majority.
+    /// Repeats a request while its coordinator moves. Gives up at once if waiting cannot help.
     pub(crate) fn call(
         &self,
         index: PartitionIndex,
@@ -68,17 +68,24 @@ impl Mqtt {
             let until = Instant::now() + FAILOVER_TIMEOUT;
             loop {
                 let replied = self.call_once(index, request.clone()).await;
-                let is_cut_off = || index != LOCAL_PARTITION && !self.node.cluster.has_majority();
                 if replied.is_ok()
                     || Instant::now() >= until
                     || self.node.is_closed()
-                    || is_cut_off()
+                    || !self.may_recover(index)
                 {
                     return replied;
                 }
                 Box::pin(until_catalog_change(&*self.node.cluster, RETRY_INTERVAL)).await;
             }
         })
+    }
+
+    /// Returns false on a node that is cut off from the majority, or whose full disk has the only replica of the log.
+    fn may_recover(&self, index: PartitionIndex) -> bool {
+        let is_local = index == LOCAL_PARTITION;
+        let is_alone = is_local || self.node.catalog().hubs().count() == 1;
+        (is_local || self.node.cluster.has_majority())
+            && !(is_alone && self.node.store.health() == Health::Full)
     }
 
     pub(crate) fn call_once(

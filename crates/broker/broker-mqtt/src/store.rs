@@ -185,9 +185,33 @@ impl Mqtt {
             }
         }
         drop(state);
-        self.append(&companion.name, accepted, outcomes)
-            .await
-            .map(drop)
+        self.append(&companion.name, accepted, outcomes).await?;
+        self.delete_inherited(&topic.name, messages, outcomes).await
+    }
+
+    /// Deletes the values that the default topic has retained for these names before `topic` claimed them.
+    async fn delete_inherited(
+        &self,
+        topic: &TopicName,
+        messages: &[Pending<'_>],
+        outcomes: &mut [Outcome],
+    ) -> Result<(), Refusal> {
+        let routes = self.routes();
+        let Some(companion) =
+            (self.companion(&routes.default)).filter(|_| *topic != routes.default)
+        else {
+            return Ok(());
+        };
+        let state = self.retained_index(&companion).await?;
+        let replaced = messages.iter().filter(|it| {
+            let message = &it.publication.message;
+            message.retain && is_ok(outcomes, it.index) && state.index.has_value(&message.name)
+        });
+        let mut tombstones = Vec::from_iter(replaced.cloned());
+        drop(state);
+        tombstones.iter_mut().for_each(|it| it.record.value = None);
+        let appended = self.append(&companion.name, tombstones, outcomes);
+        appended.await.map(drop)
     }
 
     /// Appends records in their order, and returns the number of those that were not refused.

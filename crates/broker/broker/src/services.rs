@@ -162,6 +162,7 @@ impl Services {
             groups: groups.clone(),
             scheduler: scheduler.clone(),
             transactions: transactions.clone(),
+            mqtt: mqtt.clone(),
             directory: restored.directory,
         });
         let reconciler = Arc::new(Reconciler {

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use archive::contents::DelayedMessage;
-use archive::{Chunk, CopiedTopic};
+use archive::contents::{DelayedMessage, SavedSession};
+use archive::{Chunk, CopiedTopic, DataFile};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, Record, Timestamp};
+use mqtt::{ClientId, StoredSession};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use wire::Batch;
@@ -52,6 +53,32 @@ pub(crate) async fn check(
         note(&format!("hark: {failure}"));
     }
     outcomes.into_iter().collect()
+}
+
+/// Returns the number of MQTT sessions.
+pub(crate) async fn check_sessions(directory: &Directory, files: &[DataFile]) -> Outcome<usize> {
+    let mut count = 0;
+    for file in files.iter().copied() {
+        let sessions = directory.run(move |it| read_sessions(it, &file));
+        let sessions = sessions.await.map_err(|it| {
+            let message = format!("MQTT sessions: {it}; `hark backup` copies them again");
+            Failure::new(it.exit, message)
+        })?;
+        count += sessions.len();
+    }
+    Ok(count)
+}
+
+pub(crate) fn read_sessions(
+    directory: &Directory,
+    file: &DataFile,
+) -> Outcome<Vec<(ClientId, StoredSession)>> {
+    let saved: Vec<SavedSession> = directory.read(file)?;
+    let sessions: Option<_> = saved
+        .iter()
+        .map(|it| StoredSession::decode(&it.0))
+        .collect();
+    sessions.ok_or_else(|| directory.damaged(&name_of(file), "cannot be decoded"))
 }
 
 async fn check_topic(

@@ -4,7 +4,7 @@
 //! manifest       the last finished run; replaced at once
 //! manifest.copy  the same, in case of damage
 //! unfinished     what later runs have copied so far
-//! data/XX/NAME   batches or delayed messages; never changed
+//! data/XX/NAME   batches, delayed messages or MQTT sessions; never changed
 //! ```
 //!
 //! Each file is `HARKBACK`, a byte that is 1 if the contents are encrypted, the contents, and the CRC-32C of all that.
@@ -16,12 +16,12 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use archive::{Archive, DataFile, Manifest, Progress};
+use archive::{DataFile, Manifest, Progress, Versioned};
 use bytes::Bytes;
 use seglog::seal::OpenError;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
-use wire::codec::{Coded, DecodeFault};
+use wire::codec::DecodeFault;
 
 use crate::{Keys, hex, random};
 
@@ -151,6 +151,7 @@ impl Directory {
             .topics
             .iter()
             .flat_map(|it| it.files())
+            .chain(&manifest.sessions)
             .map(name_of)
             .collect();
         self.delete_all_but(&listed).while_doing(format!(
@@ -159,7 +160,7 @@ impl Directory {
         ))
     }
 
-    pub(crate) fn add(&self, value: &impl Coded<Archive>) -> Outcome<DataFile> {
+    pub(crate) fn add(&self, value: &impl Versioned) -> Outcome<DataFile> {
         let key = self.keys.as_ref().map(|keys| keys.current().0);
         let file = DataFile {
             name: random(),
@@ -189,7 +190,7 @@ impl Directory {
             && fs::metadata(self.path.join(name_of(file))).is_ok_and(|it| it.len() == file.bytes)
     }
 
-    pub(crate) fn read<T: Coded<Archive>>(&self, file: &DataFile) -> Outcome<T> {
+    pub(crate) fn read<T: Versioned>(&self, file: &DataFile) -> Outcome<T> {
         let name = name_of(file);
         let bytes = self
             .bytes_of(&name)?
@@ -214,7 +215,7 @@ impl Directory {
         ))
     }
 
-    fn read_if_present<T: Coded<Archive>>(&self, name: &str) -> Outcome<Option<Opened<T>>> {
+    fn read_if_present<T: Versioned>(&self, name: &str) -> Outcome<Option<Opened<T>>> {
         self.bytes_of(name)?
             .map(|bytes| self.open(name, bytes.into()))
             .transpose()
@@ -230,7 +231,7 @@ impl Directory {
         }
     }
 
-    fn open<T: Coded<Archive>>(&self, name: &str, bytes: Bytes) -> Outcome<Opened<T>> {
+    fn open<T: Versioned>(&self, name: &str, bytes: Bytes) -> Outcome<Opened<T>> {
         let checked = bytes
             .split_last_chunk()
             .filter(|(rest, sum)| crc32c::crc32c(rest) == u32::from_be_bytes(**sum));
@@ -274,7 +275,7 @@ impl Directory {
     }
 
     /// Returns the size and the checksum of the file.
-    fn write(&self, name: &str, value: &impl Coded<Archive>) -> Outcome<(u64, u32)> {
+    fn write(&self, name: &str, value: &impl Versioned) -> Outcome<(u64, u32)> {
         let (path, mut contents) = (self.path.join(name), archive::encode(value));
         if let Some(keys) = &self.keys {
             contents = keys

@@ -3,6 +3,7 @@
 mod contents;
 mod groups;
 mod select;
+mod sessions;
 mod topic;
 
 use std::path::PathBuf;
@@ -24,7 +25,7 @@ use tokio::sync::Semaphore;
 use self::groups::Relocation;
 use self::select::Selected;
 use crate::calls::{call, describe_cluster, unexpected};
-use crate::check::{Delivered, check};
+use crate::check::{Delivered, check, check_sessions};
 use crate::directory::{Directory, Opened};
 use crate::meter::Meter;
 use crate::{Keys, hex, in_topic};
@@ -39,7 +40,7 @@ pub struct RestoreArgs {
     /// Directory of the backup.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Restore only this topic, even a deleted one, with its commits, queues and delayed messages. Takes a name, or an id
+    /// Restore only this topic, even a deleted one, with its commits, queues, sessions and delayed messages. Takes a name, or an id
     /// from --check. Repeatable [default: all topics, users and rules].
     #[arg(
         long,
@@ -73,6 +74,8 @@ struct Summary {
     records: u64,
     groups: usize,
     delayed_messages: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mqtt_sessions: Option<usize>,
     users: usize,
     rules: usize,
 }
@@ -103,6 +106,7 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
         check(&directory, &topics).await?;
         return contents::show(
             &manifest,
+            check_sessions(&directory, &manifest.sessions).await?,
             is_encrypted,
             &topics,
             &mut Out::new(settings.format)?,
@@ -132,6 +136,7 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
         &Vec::from_iter(selected.iter().map(|it| it.copied)),
     )
     .await?;
+    check_sessions(&directory, &manifest.sessions).await?;
     let bytes = selected
         .iter()
         .flat_map(|it| it.copied.files())
@@ -209,6 +214,8 @@ impl Run {
                 .map(|it| relocation.relocated(it, None)),
         );
         let groups = groups::restore(&self.client, groups).await?;
+        let sessions = self.restore_sessions(&manifest.sessions, &topics, is_whole);
+        let sessions = sessions.await?;
         let (users, rules) = (access.users.len(), access.rules.len());
         let kept = self
             .finish(&Vec::from_iter(topics.iter().map(|it| it.current)), access)
@@ -223,6 +230,7 @@ impl Run {
             topics: topics.len(),
             records: topics.iter().map(|it| it.selected.copied.records()).sum(),
             delayed_messages: topics.iter().map(|it| it.delayed).sum(),
+            mqtt_sessions: (sessions > 0).then_some(sessions),
             users: users - kept.len(),
             groups,
             rules,
@@ -266,6 +274,7 @@ impl Summary {
         let others = [
             (self.groups, "group"),
             (self.delayed_messages, "delayed message"),
+            (self.mqtt_sessions.unwrap_or(0), "MQTT session"),
             (self.users, "user"),
             (self.rules, "rule"),
         ];

@@ -4,6 +4,7 @@ mod cut;
 mod delayed;
 mod groups;
 mod log;
+mod sessions;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -241,7 +242,8 @@ impl Run {
     }
 
     async fn copy(&self, cluster: ClusterSummary) -> Outcome<Manifest> {
-        // Groups come first, so that the records include every commit.
+        // Sessions and groups come first, so that the records include every cursor and commit.
+        let sessions = self.copy_sessions().await?;
         let (groups, cut) = cut::read_groups(&self.client).await?;
         let cut = cut.as_ref();
         let access = self.read_access().await?;
@@ -265,6 +267,7 @@ impl Run {
             queues: groups::distribute(groups, &mut topics),
             topics,
             access,
+            sessions,
         })
     }
 
@@ -330,6 +333,7 @@ impl Run {
             bytes: topics
                 .iter()
                 .flat_map(CopiedTopic::files)
+                .chain(&manifest.sessions)
                 .map(|it| it.bytes)
                 .sum(),
             copied_bytes: self.meter.bytes(),

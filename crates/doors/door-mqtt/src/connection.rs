@@ -9,14 +9,14 @@ use broker::MqttConnection;
 use bytes::BytesMut;
 use door::Door;
 use listener::{Connection, LimitError};
-use mqtt::coordinator::Farewell;
+use mqtt::coordinator::Disconnection;
 use mqtt::limits::RECEIVE_MAX;
 use mqtt::session::{Inbound, Outbound};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::decode::{Decoder, Packet};
-use crate::encode::Wishes;
+use crate::encode::ClientLimits;
 use crate::fault::{BUSY, Fault, KEEP_ALIVE_TIMEOUT, SHUTTING_DOWN, TAKEN_OVER};
 use crate::handshake;
 use crate::input::{Input, ReadError};
@@ -39,7 +39,7 @@ pub(crate) struct Established {
     pub(crate) session: MqttConnection,
     pub(crate) input: Input,
     pub(crate) decoder: Decoder,
-    pub(crate) wishes: Wishes,
+    pub(crate) limits: ClientLimits,
     pub(crate) keep_alive: Duration,
     pub(crate) connack: BytesMut,
 }
@@ -57,7 +57,7 @@ struct Sending<'a> {
     session: MqttConnection,
     stream: WriteHalf<&'a mut dyn Transport>,
     output: Output,
-    wishes: Wishes,
+    limits: ClientLimits,
     unanswered_pings: usize,
     /// False once a write has failed, or a refusal has gone unanswered.
     may_send: bool,
@@ -65,7 +65,7 @@ struct Sending<'a> {
 
 #[derive(Debug)]
 enum End {
-    Disconnect(Farewell),
+    Disconnect(Disconnection),
     Lost,
     Fault(Fault),
 }
@@ -102,7 +102,7 @@ pub(crate) async fn serve<'a>(
             session: it.session,
             stream: writer,
             output,
-            wishes: it.wishes,
+            limits: it.limits,
             unanswered_pings: 0,
             may_send: true,
         };
@@ -137,6 +137,7 @@ async fn run(
     let door = receiving.door;
     let (mut heard, mut memory_checked) = (Instant::now(), Instant::now());
     let mut closing = pin!(door.listener().closing());
+    let mut alarm = pin!(sleep_until(heard));
     loop {
         let may_read = match receiving.pass_packets(sending) {
             Ok(may_read) => may_read,
@@ -147,6 +148,9 @@ async fn run(
         // The client is not to blame for the time in which the node does not read.
         let silent = (may_read && !keep_alive.is_zero()).then(|| heard + keep_alive * 3 / 2);
         let timer = silent.into_iter().chain(stalled).min();
+        if let Some(sooner) = timer.filter(|it| *it < alarm.deadline()) {
+            alarm.as_mut().reset(sooner);
+        }
         let queued = sending.backlog();
         let pump = poll_fn(|cx| match sending.pump(cx) {
             Err(end) => Poll::Ready(Some(end)),
@@ -158,25 +162,27 @@ async fn run(
             Ok(()) => Poll::Pending,
         });
         tokio::select! {
-                   biased;
-                   end = pump => if let Some(end) = end { return end },
-                   () = &mut closing => return End::Fault(Fault::new(SHUTTING_DOWN, LimitError::Closing)),
-                   read = receiving.input.fill(door, &mut receiving.stream), if may_read => match read {
-                       Ok(()) => heard = Instant::now(),
-                       Err(ReadError::Gone) => return End::Lost,
-                       Err(ReadError::Fault(fault)) => return End::Fault(fault),
-                   },
-                   () = sleep_until(timer.unwrap_or(heard)), if timer.is_some() => {
-                       if timer == silent {
-                           return End::Fault(Fault::new(KEEP_ALIVE_TIMEOUT, "the client has sent nothing within its keep-alive time"));
-                       }
-                       let holds_messages = sending.output.has_large_payload() || sending.backlog().1 > 0;
-        if holds_messages && sending.session.is_memory_short() {
-                           return End::Fault(Fault::new(BUSY, door.budget().cut_off()));
-                       }
-                       memory_checked = Instant::now();
-                   }
-               }
+            biased;
+            end = pump => if let Some(end) = end { return end },
+            () = &mut closing => return End::Fault(Fault::new(SHUTTING_DOWN, LimitError::Closing)),
+            read = receiving.input.fill(door, &mut receiving.stream), if may_read => match read {
+                Ok(()) => heard = Instant::now(),
+                Err(ReadError::Gone) => return End::Lost,
+                Err(ReadError::Fault(fault)) => return End::Fault(fault),
+            },
+            // The alarm is set again only when it fires or must fire sooner, not for each packet.
+            () = &mut alarm, if timer.is_some() => match timer.filter(|it| *it > alarm.deadline()) {
+                Some(later) => alarm.as_mut().reset(later),
+                None if timer == silent => {
+                    let why = "the client has sent nothing within its keep-alive time";
+                    return End::Fault(Fault::new(KEEP_ALIVE_TIMEOUT, why));
+                }
+                None if sending.holds_scarce_memory() => {
+                    return End::Fault(Fault::new(BUSY, door.budget().cut_off()));
+                }
+                None => memory_checked = Instant::now(),
+            },
+        }
         if !may_read {
             heard = Instant::now();
         }
@@ -201,7 +207,7 @@ impl Receiving<'_> {
             {
                 Packet::Session(packet) => sending.session.receive(packet),
                 Packet::Ping => sending.unanswered_pings += 1,
-                Packet::Disconnect(farewell) => return Err(End::Disconnect(farewell)),
+                Packet::Disconnect(disconnection) => return Err(End::Disconnect(disconnection)),
             }
         }
     }
@@ -229,6 +235,11 @@ impl Sending<'_> {
     fn backlog(&self) -> (usize, usize) {
         let session = self.session.session();
         (session.queued_bytes(), session.unsent_packets())
+    }
+
+    fn holds_scarce_memory(&self) -> bool {
+        let holds_messages = self.output.has_large_payload() || self.backlog().1 > 0;
+        holds_messages && self.session.is_memory_short()
     }
 
     /// Drives the session and writes its packets, until either must wait.
@@ -262,16 +273,16 @@ impl Sending<'_> {
         while self.output.has_room() {
             if self.unanswered_pings > 0 {
                 self.unanswered_pings -= 1;
-                Wishes::pong(&mut self.output.buffer);
+                ClientLimits::pong(&mut self.output.buffer);
             } else if let Some(packet) = self.session.next_packet() {
                 let Outbound::Publish(outgoing) = packet else {
-                    self.wishes.answer(&mut self.output.buffer, packet)?;
+                    self.limits.answer(&mut self.output.buffer, packet)?;
                     has_added = true;
                     continue;
                 };
                 let time = *time.get_or_insert_with(|| self.session.time());
                 if self
-                    .wishes
+                    .limits
                     .publish_head(&mut self.output.buffer, &outgoing, time)
                 {
                     self.output.add_payload(outgoing.delivery.entry);
@@ -302,22 +313,25 @@ impl Sending<'_> {
             session,
             mut stream,
             mut output,
-            wishes,
+            limits,
             ..
         } = self;
-        let last_words = async {
+        let final_packets = async {
             output.write(&mut stream).await?;
             if let End::Fault(fault) = &end {
-                wishes.disconnect(&mut output.buffer, fault);
+                limits.disconnect(&mut output.buffer, fault);
                 output.write(&mut stream).await?;
             }
             stream.shutdown().await
         };
-        let farewell = if let End::Disconnect(farewell) = end {
-            farewell
+        let disconnection = if let End::Disconnect(disconnection) = end {
+            disconnection
         } else {
-            Farewell::default()
+            Disconnection::default()
         };
-        let _ = tokio::join!(session.close(farewell), timeout(CLOSE_TIMEOUT, last_words));
+        let _ = tokio::join!(
+            session.close(disconnection),
+            timeout(CLOSE_TIMEOUT, final_packets)
+        );
     }
 }

@@ -5,18 +5,18 @@ mod message;
 
 use bytes::BytesMut;
 use bytestring::ByteString;
-use mqtt::coordinator::Farewell;
+use mqtt::coordinator::Disconnection;
 use mqtt::session::{Inbound, RetainHandling, SubscriptionRequest};
 use mqtt::{Expiry, Filter, Share, SubscriptionOptions};
 use rmqtt_codec::{v3, v5};
 use tokio_util::codec::Decoder as _;
 
-pub(crate) use self::connect::{Hello, decode_connect, version_of};
+pub(crate) use self::connect::{ConnectPacket, decode_connect, version_of};
 use self::message::{Aliases, check_texts, qos};
 use crate::fault::{Fault, INVALID_FILTER, MALFORMED, PROTOCOL_ERROR};
 use crate::frame::{Fields, Frame, Version};
 
-const PUBLISH: u8 = 0x30;
+pub(crate) const PUBLISH: u8 = 0x30;
 const SUBSCRIBE: u8 = 0x82;
 const PINGREQ: u8 = 0xC0;
 const DISCONNECT: u8 = 0xE0;
@@ -26,7 +26,7 @@ const DUP: u8 = 0x08;
 pub(crate) enum Packet {
     Session(Inbound),
     Ping,
-    Disconnect(Farewell),
+    Disconnect(Disconnection),
 }
 
 #[derive(Debug)]
@@ -48,9 +48,8 @@ pub fn decode_stream(bytes: &[u8]) -> usize {
     {
         let decoded = match &mut decoder {
             Some(decoder) => decoder.decode(frame, &mut input).map(drop),
-            None => {
-                decode_connect(frame, &mut input).map(|hello| decoder = Some(Decoder::new(&hello)))
-            }
+            None => decode_connect(frame, &mut input)
+                .map(|packet| decoder = Some(Decoder::new(&packet))),
         };
         if decoded.is_err() {
             break;
@@ -61,11 +60,11 @@ pub fn decode_stream(bytes: &[u8]) -> usize {
 }
 
 impl Decoder {
-    pub(crate) fn new(hello: &Hello) -> Self {
+    pub(crate) fn new(packet: &ConnectPacket) -> Self {
         Self {
-            version: hello.wishes.version,
-            is_bridge: hello.is_bridge,
-            is_persistent: hello.connect.expiry.is_none_or(Expiry::is_persistent),
+            version: packet.limits.version,
+            is_bridge: packet.is_bridge,
+            is_persistent: packet.connect.expiry.is_none_or(Expiry::is_persistent),
             aliases: Aliases::default(),
         }
     }
@@ -144,7 +143,7 @@ impl Decoder {
             } => Inbound::Unsubscribe(packet_id, filters(&topic_filters)?),
             v3::Packet::PingRequest => return Ok(Packet::Ping),
             v3::Packet::Disconnect => {
-                return Ok(Packet::Disconnect(Farewell {
+                return Ok(Packet::Disconnect(Disconnection {
                     discards_will: true,
                     expiry: None,
                 }));
@@ -178,13 +177,13 @@ impl Decoder {
             }
             v5::Packet::PingRequest => return Ok(Packet::Ping),
             v5::Packet::Disconnect(disconnect) => {
-                return self.farewell(&disconnect).map(Packet::Disconnect);
+                return self.disconnection(&disconnect).map(Packet::Disconnect);
             }
             _ => return Err(unexpected()),
         }))
     }
 
-    fn farewell(&self, disconnect: &v5::Disconnect) -> Result<Farewell, Fault> {
+    fn disconnection(&self, disconnect: &v5::Disconnect) -> Result<Disconnection, Fault> {
         let expiry = disconnect.session_expiry_interval_secs.map(Expiry);
         let text = "a session that began without an expiry interval cannot get one in DISCONNECT";
         Fault::unless(
@@ -193,7 +192,7 @@ impl Decoder {
             text,
         )?;
         let discards_will = disconnect.reason_code == v5::DisconnectReasonCode::NormalDisconnection;
-        Ok(Farewell {
+        Ok(Disconnection {
             discards_will,
             expiry,
         })

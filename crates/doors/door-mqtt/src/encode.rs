@@ -7,17 +7,18 @@ use bytestring::ByteString;
 use model::Timestamp;
 use mqtt::limits::{ALIASES_MAX, RECEIVE_MAX};
 use mqtt::session::{Outbound, Outgoing};
-use mqtt::{PacketId, Qos, Refusal};
+use mqtt::{Delivery, PacketId, Qos, Refusal};
 use rmqtt_codec::types::{Publish, QoS};
 use rmqtt_codec::{v3, v5};
 use tokio_util::codec::Encoder as _;
 
+use crate::decode::PUBLISH;
 use crate::fault::{self, Fault};
 use crate::frame::{Frame, Version, put_header};
 
 /// The version and the limits that a client has stated in CONNECT.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Wishes {
+pub(crate) struct ClientLimits {
     pub(crate) version: Version,
     pub(crate) packet_bytes_max: usize,
     /// Request Problem Information (section 3.1.2.11.7).
@@ -26,13 +27,13 @@ pub(crate) struct Wishes {
 
 /// The contents of a successful CONNACK.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Welcome<'a> {
+pub(crate) struct ConnAck<'a> {
     pub(crate) is_resumed: bool,
     pub(crate) assigned_id: Option<&'a str>,
     pub(crate) packet_bytes_max: usize,
 }
 
-impl Wishes {
+impl ClientLimits {
     pub(crate) const fn of(version: Version) -> Self {
         Self {
             version,
@@ -41,9 +42,9 @@ impl Wishes {
         }
     }
 
-    pub(crate) fn welcome(self, to: &mut BytesMut, welcome: Welcome<'_>) {
+    pub(crate) fn connack(self, to: &mut BytesMut, connack: ConnAck<'_>) {
         if self.version != Version::V5 {
-            let session_present = welcome.is_resumed && self.version == Version::V311;
+            let session_present = connack.is_resumed && self.version == Version::V311;
             let return_code = v3::ConnectAckReason::ConnectionAccepted;
             return put_3(
                 to,
@@ -54,10 +55,10 @@ impl Wishes {
             );
         }
         let ack = v5::ConnectAck {
-            session_present: welcome.is_resumed,
+            session_present: connack.is_resumed,
             receive_max: NonZeroU16::new(RECEIVE_MAX).unwrap_or(NonZeroU16::MAX),
-            max_packet_size: u32::try_from(welcome.packet_bytes_max).ok(),
-            assigned_client_id: welcome.assigned_id.map(ByteString::from),
+            max_packet_size: u32::try_from(connack.packet_bytes_max).ok(),
+            assigned_client_id: connack.assigned_id.map(ByteString::from),
             topic_alias_max: ALIASES_MAX,
             ..v5::ConnectAck::default()
         };
@@ -126,25 +127,48 @@ impl Wishes {
         outgoing: &Outgoing,
         time: Timestamp,
     ) -> bool {
-        let (start, payload_bytes) = (to.len(), outgoing.delivery.entry.message.payload.len());
-        let publish = Box::new(self.publish(outgoing, time));
-        match self.version {
-            Version::V5 => drop(v5::Codec::default().encode(v5::Packet::Publish(publish), to)),
-            _ => put_3(to, v3::Packet::Publish(publish)),
+        let (start, Delivery { entry, grant }) = (to.len(), &outgoing.delivery);
+        let has_properties = entry.message.properties.is_some()
+            || entry.expires.is_some()
+            || !grant.subscription_ids.is_empty();
+        match self.version == Version::V5 && has_properties {
+            true => put_head_with_properties(to, outgoing, time),
+            false => self.put_plain_head(to, outgoing),
         }
-        // The codec would copy the payload, which all subscribers share. So only the length is written again.
-        let head = Vec::from(to.get(start..).unwrap_or_default());
-        to.truncate(start);
-        let Ok(Some(frame)) = Frame::parse(&head) else {
-            return false;
-        };
-        put_header(to, frame.first_byte, frame.body_bytes() + payload_bytes);
-        to.extend_from_slice(head.get(frame.header_bytes..).unwrap_or_default());
-        let fits = to.len() - start + payload_bytes <= self.packet_bytes_max;
+        let bytes = to.len() - start;
+        let fits = bytes > 0 && bytes + entry.message.payload.len() <= self.packet_bytes_max;
         if !fits {
             to.truncate(start);
         }
         fits
+    }
+
+    /// Bypasses the codec, which allocates for each packet (section 3.3.1).
+    fn put_plain_head(self, to: &mut BytesMut, outgoing: &Outgoing) {
+        let Delivery { entry, grant } = &outgoing.delivery;
+        let (name, id) = (
+            &entry.message.name,
+            outgoing.id.map(|it| it.get().to_be_bytes()),
+        );
+        let id = id.as_ref().map_or(&[][..], |it| it);
+        let properties: &[u8] = if self.version == Version::V5 {
+            &[0]
+        } else {
+            &[]
+        };
+        let flags = u8::from(outgoing.is_duplicate) << 3
+            | qos(grant.qos).value() << 1
+            | u8::from(grant.retain);
+        let body_bytes = 2 + name.len() + id.len() + properties.len() + entry.message.payload.len();
+        put_header(to, PUBLISH | flags, body_bytes);
+        for part in [
+            &(name.len() as u16).to_be_bytes(),
+            name.as_bytes().as_ref(),
+            id,
+            properties,
+        ] {
+            to.extend_from_slice(part);
+        }
     }
 
     /// Writes any packet but PUBLISH. Fails for a refusal that the version cannot express, which must end the connection.
@@ -284,40 +308,46 @@ impl Wishes {
             to.truncate(start);
         }
     }
+}
 
-    fn publish(self, outgoing: &Outgoing, time: Timestamp) -> Publish {
-        let (entry, grant) = (&outgoing.delivery.entry, &outgoing.delivery.grant);
-        let properties = || {
-            let given = entry
-                .message
-                .properties
-                .as_deref()
-                .cloned()
-                .unwrap_or_default();
-            v5::PublishProperties {
-                topic_alias: None,
-                correlation_data: given.correlation_data,
-                message_expiry_interval: entry.seconds_left(time).and_then(NonZeroU32::new),
-                content_type: given.content_type,
-                user_properties: given.user,
-                is_utf8_payload: given.is_utf8,
-                response_topic: given.response_topic,
-                subscription_ids: grant
-                    .subscription_ids
-                    .iter()
-                    .filter_map(|it| NonZeroU32::new(*it))
-                    .collect(),
-            }
-        };
-        Publish {
-            dup: outgoing.is_duplicate,
-            retain: grant.retain,
-            qos: qos(grant.qos),
-            topic: entry.message.name.clone(),
-            packet_id: outgoing.id,
-            payload: Bytes::new(),
-            properties: (self.version == Version::V5).then(properties),
-        }
+/// Writes nothing if the codec refuses the packet.
+fn put_head_with_properties(to: &mut BytesMut, outgoing: &Outgoing, time: Timestamp) {
+    let Delivery { entry, grant } = &outgoing.delivery;
+    let given = entry
+        .message
+        .properties
+        .as_deref()
+        .cloned()
+        .unwrap_or_default();
+    let ids = grant.subscription_ids.iter().copied();
+    let publish = Publish {
+        dup: outgoing.is_duplicate,
+        retain: grant.retain,
+        qos: qos(grant.qos),
+        topic: entry.message.name.clone(),
+        packet_id: outgoing.id,
+        payload: Bytes::new(),
+        properties: Some(v5::PublishProperties {
+            topic_alias: None,
+            correlation_data: given.correlation_data,
+            message_expiry_interval: entry.seconds_left(time).and_then(NonZeroU32::new),
+            content_type: given.content_type,
+            user_properties: given.user,
+            is_utf8_payload: given.is_utf8,
+            response_topic: given.response_topic,
+            subscription_ids: ids.filter_map(NonZeroU32::new).collect(),
+        }),
+    };
+    let mut head = BytesMut::new();
+    let encoded = v5::Codec::default().encode(v5::Packet::Publish(Box::new(publish)), &mut head);
+    // The codec would copy the payload, which all subscribers share. So only the length is written again.
+    if let (Ok(()), Ok(Some(frame))) = (encoded, Frame::parse(&head)) {
+        put_header(
+            to,
+            frame.first_byte,
+            frame.body_bytes() + entry.message.payload.len(),
+        );
+        to.extend_from_slice(head.get(frame.header_bytes..).unwrap_or_default());
     }
 }
 

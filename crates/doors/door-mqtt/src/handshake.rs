@@ -12,8 +12,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::connection::{Established, Transport};
-use crate::decode::{Decoder, Hello, decode_connect, version_of};
-use crate::encode::{Welcome, Wishes};
+use crate::decode::{ConnectPacket, Decoder, decode_connect, version_of};
+use crate::encode::{ClientLimits, ConnAck};
 use crate::fault::{BAD_LOGIN, BUSY, Fault, MALFORMED, NOT_AUTHORIZED, SHUTTING_DOWN, UNAVAILABLE};
 use crate::frame::Version;
 use crate::input::{Input, ReadError};
@@ -32,22 +32,22 @@ pub(crate) async fn accept(
     connection: &Connection,
     forwarded_for: &[Vec<u8>],
 ) -> Option<Established> {
-    let (mut input, mut wishes) = (
+    let (mut input, mut limits) = (
         Input::new(door, CONNECT_BYTES_MAX),
-        Wishes::of(Version::V311),
+        ClientLimits::of(Version::V311),
     );
     let opened = door.unless_closing(async {
-        let hello = receive_connect(door, &mut input, &mut stream, &mut wishes.version);
-        let hello = timeout(door.limits().header_timeout, hello)
+        let packet = receive_connect(door, &mut input, &mut stream, &mut limits.version);
+        let packet = timeout(door.limits().header_timeout, packet)
             .await
             .map_err(|_| ReadError::Gone)??;
-        wishes = hello.wishes;
+        limits = packet.limits;
         let (decoder, keep_alive, has_id) = (
-            Decoder::new(&hello),
-            hello.keep_alive,
-            hello.connect.client.is_some(),
+            Decoder::new(&packet),
+            packet.keep_alive,
+            packet.connect.client.is_some(),
         );
-        let session = open_session(door, connection, forwarded_for, hello)
+        let session = open_session(door, connection, forwarded_for, packet)
             .await
             .map_err(ReadError::Fault)?;
         Ok((session, decoder, keep_alive, has_id))
@@ -60,17 +60,17 @@ pub(crate) async fn accept(
             connection.activity.set_agent(session.client_id());
             input.packet_bytes_max = session.message_bytes_max().max(CONNECT_BYTES_MAX);
             let mut connack = BytesMut::new();
-            let welcome = Welcome {
+            let contents = ConnAck {
                 is_resumed: session.is_resumed(),
                 assigned_id: (!has_id).then(|| session.client_id()),
                 packet_bytes_max: input.packet_bytes_max,
             };
-            wishes.welcome(&mut connack, welcome);
+            limits.connack(&mut connack, contents);
             Some(Established {
                 session,
                 input,
                 decoder,
-                wishes,
+                limits,
                 keep_alive,
                 connack,
             })
@@ -79,7 +79,7 @@ pub(crate) async fn accept(
         Err(ReadError::Fault(fault)) => {
             tracing::info!(client = %connection.client, why = %fault, "refused an MQTT connection");
             let mut connack = BytesMut::new();
-            wishes.refuse_connect(&mut connack, &fault);
+            limits.refuse_connect(&mut connack, &fault);
             let _ = timeout(REFUSAL_TIMEOUT, end_with(stream, &connack)).await;
             None
         }
@@ -109,7 +109,7 @@ pub(crate) fn refusal(why: LimitError, received: &[u8]) -> Vec<u8> {
     };
     let mut connack = BytesMut::new();
     if let Some(version) = version_of(received) {
-        Wishes::of(version).refuse_connect(&mut connack, &fault);
+        ClientLimits::of(version).refuse_connect(&mut connack, &fault);
     }
     connack.into()
 }
@@ -120,7 +120,7 @@ async fn receive_connect(
     input: &mut Input,
     stream: &mut &mut dyn Transport,
     version: &mut Version,
-) -> Result<Hello, ReadError> {
+) -> Result<ConnectPacket, ReadError> {
     loop {
         input.fill(door, stream).await?;
         *version = version_of(&input.buffer).unwrap_or(*version);
@@ -141,11 +141,11 @@ async fn open_session(
     door: &Door,
     connection: &Connection,
     forwarded_for: &[Vec<u8>],
-    hello: Hello,
+    packet: ConnectPacket,
 ) -> Result<MqttConnection, Fault> {
     let visitor = door.visitor(
         connection,
-        hello.proof,
+        packet.proof,
         None,
         forwarded_for.iter().map(Vec::as_slice),
     );
@@ -156,7 +156,7 @@ async fn open_session(
             .await
             .map_err(|error| login_fault(&error, &visitor.proof))?,
     };
-    Ok(door.client().connect_mqtt(hello.connect).await?)
+    Ok(door.client().connect_mqtt(packet.connect).await?)
 }
 
 fn login_fault(error: &AccessError, proof: &LoginProof) -> Fault {

@@ -11,7 +11,7 @@ use model::{
 };
 use wire::{Batch, BatchHeader};
 
-use crate::contents::{Access, DelayedMessage, SavedGroup, SavedTopic};
+use crate::contents::{Access, DelayedMessage, SavedGroup, SavedSession, SavedTopic};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
@@ -19,6 +19,11 @@ pub enum Request {
     ReadAccess,
     /// Reads a page of the groups and queues in one partition of `__groups`.
     ReadGroups {
+        partition: PartitionIndex,
+        after: Option<String>,
+    },
+    /// Reads a page of the MQTT sessions in one partition of `__hark_mqtt`.
+    ReadSessions {
         partition: PartitionIndex,
         after: Option<String>,
     },
@@ -46,6 +51,8 @@ pub enum Request {
     Append(Append),
     /// Adds commits to a group, or replaces the state of a queue.
     PutGroup(Box<SavedGroup>),
+    /// Stores sessions, each with those of its topics that are being restored. Returns [`Response::SessionsStored`].
+    PutSessions(Vec<(SavedSession, Vec<TopicName>)>),
     PutDelayed {
         topic: TopicId,
         messages: Vec<DelayedMessage>,
@@ -67,6 +74,12 @@ pub enum Response {
         groups: Vec<SavedGroup>,
         has_more: bool,
     },
+    Sessions {
+        sessions: Vec<SavedSession>,
+        next: Option<String>,
+    },
+    /// False if the memory for sessions is used up.
+    SessionsStored(bool),
     /// `is_incomplete` is true if a node that may hold further ones did not answer.
     Delayed {
         messages: Vec<DelayedMessage>,

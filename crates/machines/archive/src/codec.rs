@@ -1,4 +1,5 @@
-//! The encoding of calls and of a backup's files: the version 1, and a value in [`wire::codec`] with varints.
+//! The encoding of calls and of a backup's files: the version 1, and a value in [`wire::codec`] with varints. A manifest with
+//! MQTT sessions has the version 2, and ends with the list of their files.
 //!
 //! Backups outlive releases, so existing entries must never change.
 
@@ -14,7 +15,8 @@ use wire::Batch;
 use wire::codec::{Coded, DecodeError, Format};
 
 use crate::contents::{
-    Access, DelayedMessage, GroupState, Link, Log, SavedCommit, SavedGroup, SavedTopic,
+    Access, DelayedMessage, GroupState, Link, Log, SavedCommit, SavedGroup, SavedSession,
+    SavedTopic,
 };
 use crate::{
     Append, BatchPage, Chunk, ClusterSummary, CopiedLog, CopiedTopic, DataFile, LogCut, Manifest,
@@ -22,6 +24,7 @@ use crate::{
 };
 
 const VERSION: u8 = 1;
+const VERSION_OF_SESSIONS: u8 = 2;
 
 #[derive(Debug)]
 pub struct Archive;
@@ -35,20 +38,81 @@ impl Format for Archive {
 type Reader<'a> = wire::codec::Reader<'a, Archive>;
 type Writer = wire::codec::Writer<Archive>;
 
-pub fn encode(value: &impl Coded<Archive>) -> Vec<u8> {
-    Writer::default().u8(VERSION).put(value).finish()
+/// A whole call or file.
+pub trait Versioned: Sized {
+    fn encode(&self) -> Vec<u8>;
+    fn decode(bytes: &Bytes) -> Result<Self, DecodeError>;
+}
+
+pub fn encode(value: &impl Versioned) -> Vec<u8> {
+    value.encode()
 }
 
 /// Decodes a value. Its batches share the buffer.
-pub fn decode<T: Coded<Archive>>(bytes: &Bytes) -> Result<T, DecodeError> {
-    Reader::shared(bytes).version(VERSION)?.last()
+pub fn decode<T: Versioned>(bytes: &Bytes) -> Result<T, DecodeError> {
+    T::decode(bytes)
+}
+
+impl<T: Coded<Archive>> Versioned for T {
+    fn encode(&self) -> Vec<u8> {
+        Writer::default().u8(VERSION).put(self).finish()
+    }
+
+    fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
+        Reader::shared(bytes).version(VERSION)?.last()
+    }
+}
+
+/// Has the earlier version unless it needs the later one, so that earlier releases can read it.
+impl Versioned for Manifest {
+    fn encode(&self) -> Vec<u8> {
+        let (mut to, has_sessions) = (Writer::default(), !self.sessions.is_empty());
+        to.u8(if has_sessions {
+            VERSION_OF_SESSIONS
+        } else {
+            VERSION
+        });
+        to.put(&self.id).put(&self.cluster).put(&self.begun);
+        to.put(&self.is_cluster_encrypted);
+        to.put(&self.topics).put(&self.queues).put(&self.access);
+        if has_sessions {
+            to.put(&self.sessions);
+        }
+        to.finish()
+    }
+
+    fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
+        let has_sessions = bytes.first() == Some(&VERSION_OF_SESSIONS);
+        let version = if has_sessions {
+            VERSION_OF_SESSIONS
+        } else {
+            VERSION
+        };
+        let mut from = Reader::shared(bytes).version(version)?;
+        let manifest = Self {
+            id: from.get()?,
+            cluster: from.get()?,
+            begun: from.get()?,
+            is_cluster_encrypted: from.get()?,
+            topics: from.get()?,
+            queues: from.get()?,
+            access: from.get()?,
+            sessions: if has_sessions {
+                from.get()?
+            } else {
+                Vec::new()
+            },
+        };
+        from.check(has_sessions != manifest.sessions.is_empty(), "sessions")?;
+        from.finish().map(|()| manifest)
+    }
 }
 
 /// Decodes the bytes as each kind of call and file. Returns the name of each kind that accepts them, with the value
 /// encoded again. For tests and fuzzing.
 #[doc(hidden)]
 pub fn reread(bytes: &Bytes) -> Vec<(&'static str, Vec<u8>)> {
-    fn again<T: Coded<Archive>>(bytes: &Bytes) -> Option<Vec<u8>> {
+    fn again<T: Versioned>(bytes: &Bytes) -> Option<Vec<u8>> {
         Some(encode(&decode::<T>(bytes).ok()?))
     }
     let kinds = [
@@ -58,6 +122,7 @@ pub fn reread(bytes: &Bytes) -> Vec<(&'static str, Vec<u8>)> {
         ("progress", again::<Progress>(bytes)),
         ("batches", again::<Vec<Batch>>(bytes)),
         ("delayed", again::<Vec<DelayedMessage>>(bytes)),
+        ("sessions", again::<Vec<SavedSession>>(bytes)),
     ];
     kinds
         .into_iter()
@@ -83,6 +148,7 @@ wire::coded! { Archive:
     struct DelayedMessage { id, deliver_at, partition, record }
     struct Record { key, value, headers, timestamp }
     struct Header { name, value }
+    struct SavedSession { 0 }
     struct Access { users, rules }
     struct User { name, credential }
     struct AclEntry { principal, operation, resource, effect }
@@ -93,7 +159,6 @@ wire::coded! { Archive:
     enum Resource { 0 => Cluster, 1 => Topic(name), 2 => Group(name), 3 => TransactionalId(name), 4 => Mqtt(filter) }
     enum Effect { 0 => Allow, 1 => Deny }
 
-    struct Manifest { id, cluster, begun, is_cluster_encrypted, topics, queues, access }
     struct CopiedTopic { topic, copied, is_deleted, logs, groups, delayed => Self::is_valid }
     struct CopiedLog { id, since, next, last, chunks }
     struct Chunk { file, end, records }
@@ -116,6 +181,8 @@ wire::coded! { Archive:
         13 => Cut(pause),
         14 => DescribePastOpen(name),
         15 => ReadPastOpen(read),
+        16 => ReadSessions { partition, after },
+        17 => PutSessions(sessions),
     }
     enum Response {
         0 => Done,
@@ -131,6 +198,8 @@ wire::coded! { Archive:
         12 => Paused(pause),
         13 => Cut(logs),
         15 => BatchesPastOpen { page, superseding_end },
+        16 => Sessions { sessions, next },
+        17 => SessionsStored(has_room),
     }
     struct Pause { id, epochs }
     struct LogCut { log, start, end, open }

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use catalog::{AclEntry, ReplicationSettings, TopicSettings, User};
 use model::{
     Mode, NodeId, Offset, PartitionId, PartitionIndex, Record, Timestamp, TopicId, TopicName,
@@ -71,6 +72,10 @@ pub struct DelayedMessage {
     pub partition: Option<PartitionIndex>,
     pub record: Record,
 }
+
+/// A persistent MQTT session with its client id, as `mqtt::StoredSession::encode` writes it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SavedSession(pub Bytes);
 
 /// The users, with the hashes of their passwords and tokens, and the rules.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

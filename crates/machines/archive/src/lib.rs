@@ -13,5 +13,5 @@ pub mod contents;
 mod manifest;
 
 pub use calls::{Append, BatchPage, ClusterSummary, LogCut, Pause, Read, Request, Response};
-pub use codec::{Archive, decode, encode, reread};
+pub use codec::{Archive, Versioned, decode, encode, reread};
 pub use manifest::{Chunk, CopiedLog, CopiedTopic, DataFile, Manifest, Progress};

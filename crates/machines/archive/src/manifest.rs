@@ -19,6 +19,8 @@ pub struct Manifest {
     /// The queues that read none of the topics.
     pub queues: Vec<SavedGroup>,
     pub access: Access,
+    /// Each file holds a list of [MQTT sessions](crate::contents::SavedSession).
+    pub sessions: Vec<DataFile>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

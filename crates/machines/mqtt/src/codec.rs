@@ -15,11 +15,11 @@ use wire::Cursor;
 use wire::codec::{Coded, DecodeError, Format};
 use wire::mqtt::check_name;
 
-use crate::coordinator::{Connect, Farewell, Reply, Request, SessionSummary, StateRecord};
+use crate::coordinator::{Connect, Disconnection, Reply, Request, SessionSummary, StateRecord};
 use crate::{
-    ConnectionId, Edit, Expiry, Filter, Grant, InFlight, Intent, Message, MessageId, Owner,
-    PacketId, Position, Progress, Properties, Qos, Replay, SessionHeader, Stage, StoredSession,
-    Subscription, SubscriptionOptions, Update, Will,
+    ClientId, ConnectionId, Edit, Expiry, Filter, Grant, InFlight, Intent, Message, MessageId,
+    Owner, PacketId, Position, Progress, Properties, Qos, Replay, SessionHeader, Stage,
+    StoredSession, Subscription, SubscriptionOptions, Update, Will,
 };
 
 const VERSION: u8 = 1;
@@ -49,6 +49,20 @@ macro_rules! versioned {
     )+ };
 }
 versioned! { StateRecord, Request, Reply }
+
+impl StoredSession {
+    /// Returns the record that stores this session whole.
+    pub fn encode(self, client: ClientId) -> Vec<u8> {
+        StateRecord::Session(client, self.into()).encode()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<(ClientId, Self)> {
+        match StateRecord::decode(bytes) {
+            Ok(StateRecord::Session(client, session)) => Some((client, *session)),
+            _ => None,
+        }
+    }
+}
 
 wire::coded! { SessionFormat:
     enum StateRecord {
@@ -83,7 +97,7 @@ wire::coded! { SessionFormat:
     enum Request {
         1 => Connect(connect),
         2 => Save { client, connection, update },
-        3 => Disconnect { client, connection, update, farewell },
+        3 => Disconnect { client, connection, update, disconnection },
         4 => Heartbeat { owner, digest },
         5 => Reconcile { owner, below, open },
         6 => HasShare(filter),
@@ -91,9 +105,11 @@ wire::coded! { SessionFormat:
         8 => Import { client, session, is_known },
         9 => Delete { client, connection },
         10 => List { prefix, after, max },
+        11 => Backup { after },
+        12 => Restore { client, session, topics },
     }
     struct Connect { client, user, connection, is_clean, expiry, will, evicted }
-    struct Farewell { discards_will, expiry }
+    struct Disconnection { discards_will, expiry }
     struct SessionSummary { client, user, node, connected_at, offline_since, expiry, subscriptions }
     enum Reply {
         1 => Done,
@@ -108,6 +124,8 @@ wire::coded! { SessionFormat:
         10 => Missing,
         11 => Lost,
         12 => Sessions { sessions, has_more },
+        13 => Merged(connection),
+        14 => Backup { sessions, has_more },
     }
 }
 

@@ -3,6 +3,7 @@
 //! Every change is a [`StateRecord`]. Replies and wills are held until all earlier records are [persisted](Input::Persisted).
 //! Messages never pass through the coordinator.
 
+mod backup;
 mod connecting;
 mod copies;
 mod listing;
@@ -21,7 +22,7 @@ pub use self::listing::SessionSummary;
 use self::liveness::Liveness;
 pub use self::liveness::{HEARTBEAT_INTERVAL, ROUND_INTERVAL, digest};
 pub use self::protocol::{
-    CallId, Connect, DueWill, Farewell, Input, Output, Reply, Request, StateRecord, WriteId,
+    CallId, Connect, Disconnection, DueWill, Input, Output, Reply, Request, StateRecord, WriteId,
 };
 pub use self::table::SessionTable;
 use crate::{ClientId, ConnectionId, Owner, SessionHeader};
@@ -128,8 +129,8 @@ impl Coordinator {
                 client,
                 connection,
                 update,
-                farewell,
-            } => self.disconnect(&client, connection, update, farewell),
+                disconnection,
+            } => self.disconnect(&client, connection, update, disconnection),
             Request::Heartbeat { owner, digest } => self.on_heartbeat(owner, digest),
             Request::Reconcile { owner, below, open } => self.reconcile(owner, below, open),
             Request::HasShare(filter) => Reply::Verdict(self.table.has_share(&filter)),
@@ -141,6 +142,12 @@ impl Coordinator {
             } => self.import(client, *session, is_known),
             Request::Delete { client, connection } => self.delete(client, connection),
             Request::List { prefix, after, max } => self.list(&prefix, after.as_deref(), max),
+            Request::Backup { after } => self.back_up(after.as_deref()),
+            Request::Restore {
+                client,
+                session,
+                topics,
+            } => self.restore(client, *session, &topics),
         }
     }
 

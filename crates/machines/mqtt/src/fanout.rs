@@ -18,6 +18,7 @@ use model::{Delivered, Offset, TopicId, TopicName};
 use wire::Cursor;
 
 pub use self::subscriber::has_reached;
+pub(crate) use self::subscriber::is_before;
 use self::subscriber::{Subscriber, advance};
 use self::tree::FilterTree;
 use crate::{ClientId, Delivery, Filter, Meter, Subscription};
@@ -60,6 +61,8 @@ pub struct Dispatched {
     pub unnamed: u64,
     /// True if a subscriber that waits has begun to lag.
     pub needs_catch_up: bool,
+    /// True if a member of a catch-up read has room for the records that follow.
+    pub wants_more: bool,
 }
 
 /// The way in which a catch-up read chooses its start.
@@ -154,8 +157,8 @@ impl Fanout {
         )
     }
 
-    pub fn has_mail(&self, id: SubscriberId) -> bool {
-        matches!(self.subscribers.get(id.0), Some(Some(it)) if it.has_mail())
+    pub fn has_deliveries(&self, id: SubscriberId) -> bool {
+        matches!(self.subscribers.get(id.0), Some(Some(it)) if it.has_deliveries())
     }
 
     /// Returns up to `max` deliveries. If none are left, `waker` is woken by the next one, and the flag says whether that needs
@@ -230,7 +233,7 @@ impl Fanout {
                 members.push(*id);
             }
         }
-        let dispatched = self.dispatch(chunk, Some(&members));
+        let mut dispatched = self.dispatch(chunk, Some(&members));
         for id in members {
             if let Some(Some(subscriber)) = self.subscribers.get_mut(id.0)
                 && core::mem::take(&mut subscriber.is_in_read)
@@ -239,7 +242,7 @@ impl Fanout {
                     .lag
                     .iter_mut()
                     .for_each(|it| advance(it, &chunk.end));
-                self.rejoin(id);
+                dispatched.wants_more |= !self.rejoin(id);
             }
         }
         dispatched
@@ -249,7 +252,10 @@ impl Fanout {
     pub fn shed(&mut self) {
         let all = self.subscribers.iter().enumerate();
         let all = all.filter_map(|(index, it)| {
-            Some((it.as_ref().filter(|it| it.has_mail())?.last_take, index))
+            Some((
+                it.as_ref().filter(|it| it.has_deliveries())?.last_take,
+                index,
+            ))
         });
         for (_, index) in BTreeSet::from_iter(all) {
             if let Some(Some(subscriber)) = self

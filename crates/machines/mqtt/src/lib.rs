@@ -19,6 +19,7 @@ pub mod fanout;
 pub mod limits;
 mod message;
 mod refusal;
+mod relocation;
 mod retained;
 mod routes;
 pub mod session;
@@ -31,7 +32,8 @@ pub use wire::mqtt::{Filter, NameError, check_name};
 pub use self::entry::{Delivery, Entry, Grant, Meter, Position};
 pub use self::message::{Message, MessageId, Properties, Qos};
 pub use self::refusal::{Reason, Refusal};
-pub use self::retained::{RetainedIndex, RetainedPage, RetainedSummary};
+pub use self::relocation::RestoredTopics;
+pub use self::retained::{RetainedIndex, RetainedPage, RetainedSummary, RetainedView};
 pub use self::routes::{DEFAULT_TOPIC, Routes, companion_of};
 pub use self::stored::{
     ConnectionId, Edit, Expiry, InFlight, Intent, Owner, Progress, Replay, SessionHeader, Stage,

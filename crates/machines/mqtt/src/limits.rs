@@ -4,8 +4,6 @@
 pub const RECEIVE_MAX: u16 = 1024;
 /// The open publishes towards a client, however many it allows.
 pub const WINDOW_MAX: u16 = 256;
-/// The open publishes towards a client of MQTT 3, which cannot state a limit.
-pub const WINDOW_OF_VERSION_3: u16 = 32;
 pub const ALIASES_MAX: u16 = 16;
 pub const SUBSCRIPTIONS_MAX: usize = 10_000;
 /// The stored size of a session's subscriptions. Keeps a whole session within one batch.

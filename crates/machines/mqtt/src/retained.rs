@@ -1,31 +1,38 @@
 //! The index of a topic's retained messages (section 3.3.1.3). The payloads stay on disk.
 
-mod listing;
+mod view;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
-use core::ops::Bound::{Excluded, Included, Unbounded};
 
-use bytestring::ByteString;
 use model::{Delivered, Timestamp, TopicId};
+use wire::Cursor;
 use wire::mqtt::name_of;
 
-pub use self::listing::RetainedSummary;
+pub use self::view::{RetainedPage, RetainedSummary, RetainedView};
+use crate::Position;
+use crate::fanout::is_before;
 use crate::message::expiry_of;
-use crate::{Filter, Position};
 
 /// The size of an entry besides its name, with the unused part of the map's nodes.
 const ENTRY_BYTES: usize = 128;
-/// The names that one page examines, so that a filter with a leading wildcard does not hold the index for long.
-const PAGE_NAMES_MAX: usize = 10_000;
-const PAGE_BYTES_MAX: usize = 256 << 10;
+/// Deletions are worth a pass over the index once they have this fraction of its memory.
+const DELETED_DIVISOR: usize = 64;
 
 #[derive(Debug, Default)]
 pub struct RetainedIndex {
     names: BTreeMap<Box<str>, Retained>,
+    totals: Totals,
+}
+
+#[derive(Debug, Default)]
+struct Totals {
     messages: usize,
     bytes: usize,
+    /// The part of `bytes` that remembers deletions.
+    deleted_bytes: usize,
+    /// No message expires earlier.
+    next_expiry: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -33,15 +40,8 @@ struct Retained {
     position: Position,
     timestamp: Timestamp,
     expires: Timestamp,
-    /// 0 for a deletion.
+    /// 0 for a deletion, and after expiry.
     size: u32,
-}
-
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct RetainedPage {
-    pub positions: Vec<Position>,
-    /// The name after which the next page begins, if there is one.
-    pub after: Option<ByteString>,
 }
 
 impl RetainedIndex {
@@ -51,15 +51,20 @@ impl RetainedIndex {
     }
 
     pub const fn messages(&self) -> usize {
-        self.messages
+        self.totals.messages
     }
 
     pub const fn bytes(&self) -> usize {
-        self.bytes
+        self.totals.bytes
     }
 
     pub fn contains(&self, name: &str) -> bool {
         self.names.contains_key(name)
+    }
+
+    /// Returns true unless the name is unknown or deleted.
+    pub fn has_value(&self, name: &str) -> bool {
+        self.names.get(name).is_some_and(|it| it.size > 0)
     }
 
     /// Applies the next record of the companion topic. Returns false if it has a new name that exceeds `room`.
@@ -95,48 +100,64 @@ impl RetainedIndex {
             _ => {}
         }
         if let Some(old) = self.names.remove(name) {
-            self.messages -= usize::from(old.size > 0);
-            self.bytes -= Self::cost_of(name);
+            self.totals.remove(name, &old);
         }
         if is_kept {
             self.names.insert(name.into(), new);
-            self.messages += usize::from(!is_deletion);
-            self.bytes += Self::cost_of(name);
+            self.totals.add(name, &new);
         }
         true
     }
 
-    /// Returns up to `max` messages that match `filter`, by name.
-    pub fn page(
-        &self,
-        filter: &Filter,
-        after: Option<&str>,
-        max: usize,
-        time: Timestamp,
-    ) -> RetainedPage {
-        let prefix = filter.prefix();
-        let from = after.map_or(Included(prefix), Excluded);
-        let names = self.names.range::<str, _>((from, Unbounded));
-        let has_wildcard = prefix != filter.as_str();
-        let mut names = names
-            .take_while(|(name, _)| {
-                name.starts_with(prefix) && (has_wildcard || name.len() == prefix.len())
-            })
-            .peekable();
-        let (mut page, mut bytes, mut examined) = (RetainedPage::default(), 0, 0);
-        while let Some((name, retained)) = names.next() {
-            if retained.size > 0 && retained.expires > time && filter.matches(name) {
-                page.positions.push(retained.position);
-                bytes += retained.size as usize;
-            }
-            examined += 1;
-            if page.positions.len() >= max || bytes >= PAGE_BYTES_MAX || examined >= PAGE_NAMES_MAX
-            {
-                page.after = names.peek().map(|_| ByteString::from(&**name));
-                break;
+    /// Forgets the records before the topic's `start`, and those of the links that `is_kept` rejects.
+    pub fn trim(&mut self, start: &Cursor, is_kept: impl Fn(TopicId) -> bool) {
+        self.remove_if(|it| !is_kept(it.position.link) || is_before(it.position, start));
+    }
+
+    /// Turns the messages that have expired into deletions.
+    pub fn expire(&mut self, time: Timestamp) {
+        if self.totals.next_expiry.is_some_and(|at| at <= time) {
+            self.totals = Totals::default();
+            for (name, it) in &mut self.names {
+                if it.expires <= time {
+                    it.size = 0;
+                }
+                self.totals.add(name, it);
             }
         }
-        page
+    }
+
+    /// Frees the memory of deletions. An earlier value that arrives afterwards from another origin log is then retained again.
+    pub fn forget_deletions(&mut self) {
+        if self.totals.deleted_bytes > self.totals.bytes / DELETED_DIVISOR {
+            self.remove_if(|it| it.size == 0);
+        }
+    }
+
+    fn remove_if(&mut self, is_removed: impl Fn(&Retained) -> bool) {
+        for (name, it) in self.names.extract_if(.., |_, it| is_removed(it)) {
+            self.totals.remove(&name, &it);
+        }
+    }
+}
+
+impl Totals {
+    fn add(&mut self, name: &str, it: &Retained) {
+        self.bytes += RetainedIndex::cost_of(name);
+        if it.size == 0 {
+            self.deleted_bytes += RetainedIndex::cost_of(name);
+        } else {
+            self.messages += 1;
+            self.next_expiry = Some(self.next_expiry.map_or(it.expires, |at| at.min(it.expires)));
+        }
+    }
+
+    const fn remove(&mut self, name: &str, it: &Retained) {
+        self.bytes -= RetainedIndex::cost_of(name);
+        match it.size {
+            0 => self.deleted_bytes -= RetainedIndex::cost_of(name),
+            _ => self.messages -= 1,
+        }
     }
 }
 

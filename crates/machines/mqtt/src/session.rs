@@ -176,7 +176,7 @@ impl Session {
 
     /// Returns the changes that are not known to be saved, for the request that ends the connection.
     pub fn last_update(&mut self) -> Option<Update> {
-        self.saver.abandon_save().then(|| self.begin_update())
+        (self.saver.abandon_save() && self.is_persistent()).then(|| self.begin_update())
     }
 
     fn on_packet(&mut self, packet: Inbound) {

@@ -45,6 +45,7 @@ pub struct StoredSession {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionHeader {
+    /// Empty for the token of a node's owner.
     pub user: Option<Arc<str>>,
     /// The current connection, or the last one.
     pub connection: ConnectionId,
@@ -178,6 +179,12 @@ impl SessionHeader {
 }
 
 impl StoredSession {
+    /// Returns the approximate size of the subscriptions and the progress in memory.
+    pub fn size(&self) -> usize {
+        let subscriptions = self.subscriptions.values().map(|it| it.size());
+        self.progress.size() + subscriptions.sum::<usize>()
+    }
+
     /// Returns the session as a copy that another coordinator can resume, and that publishes no will there.
     #[must_use]
     pub fn detached(mut self, time: Timestamp) -> Self {
@@ -189,6 +196,24 @@ impl StoredSession {
 }
 
 impl Progress {
+    pub(crate) fn has_cursor(&self, topic: &TopicName, cursor: &Cursor) -> bool {
+        (self.cursors.iter()).any(|it| it.0 == *topic && it.1 == *cursor)
+    }
+
+    pub(crate) fn set_cursor(&mut self, topic: &TopicName, cursor: Cursor) {
+        self.cursors.retain(|it| it.0 != *topic);
+        self.cursors.push((topic.clone(), cursor));
+    }
+
+    /// Moves a cursor back to the first open publish of each partition.
+    pub(crate) fn before_open(&self, cursor: &Cursor) -> Cursor {
+        let open = self.outgoing.iter().filter_map(|it| match it.stage {
+            Stage::Published(at, _) if at.link == cursor.topic() => Some((at.partition, at.offset)),
+            _ => None,
+        });
+        cursor.clone().before(open)
+    }
+
     /// Gives up the open publishes that lie beyond `end`, and moves the cursor back to them. This node does not have them yet,
     /// which happens in a gossip topic.
     pub fn rewind_to(&mut self, end: &Cursor) {

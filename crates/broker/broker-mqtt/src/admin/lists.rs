@@ -1,14 +1,12 @@
 //! Pages of sessions from all coordinators, and of retained messages from all topics.
 
-use std::sync::Arc;
-
 use broker_api::error::MqttError;
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::{BoxFuture, join_all};
 use model::{PartitionIndex, TopicName};
 use mqtt::coordinator::{COORDINATORS, Reply, Request, SessionSummary};
 use mqtt::limits::LIST_BYTES_MAX;
-use mqtt::{Filter, RetainedSummary, Routes};
+use mqtt::{ByteString, Filter, RetainedPage, RetainedSummary};
 use tokio::time::{Instant, timeout_at};
 
 use super::page::MergedPage;
@@ -44,7 +42,6 @@ struct RetainedSearch {
     after: Option<String>,
     max: usize,
     rights: Rights,
-    routes: Arc<Routes>,
     until: Instant,
 }
 
@@ -109,10 +106,9 @@ impl Mqtt {
                 after,
                 max,
                 rights,
-                routes: self.routes(),
                 until: Instant::now() + 2 * REQUEST_TIMEOUT,
             };
-            let topics = Vec::from_iter(search.routes.topics_of(&search.filter).cloned());
+            let topics = Vec::from_iter(self.routes().topics_of(&search.filter).cloned());
             let mut unavailable = Vec::new();
             for some in topics.chunks(CONCURRENT_TOPICS_MAX) {
                 let mut searches = Vec::new();
@@ -167,23 +163,13 @@ impl Mqtt {
         topic: &TopicName,
         search: &RetainedSearch,
     ) -> Option<(Vec<RetainedSummary>, bool)> {
-        let Some(companion) = self.companion(topic) else {
-            return Some((Vec::new(), false));
-        };
-        let (mut found, mut after) = (Vec::new(), search.after.clone());
+        let (mut found, mut after) = (Vec::new(), search.after.as_deref().map(ByteString::from));
         loop {
-            let state = self.retained_index(&companion).await.ok()?;
-            let (some, next) = state.index.list(
-                &search.filter,
-                after.as_deref(),
-                search.max - found.len(),
-                self.node.time(),
-                &|name| {
-                    search.routes.topic_of(name) == topic && search.rights.may_read(topic, name)
-                },
-            );
-            drop(state);
-            found.extend(some);
+            let page = self.view_retained(topic, &search.rights, |view| {
+                view.list(&search.filter, after.as_deref(), search.max - found.len())
+            });
+            let RetainedPage { items, after: next } = page.await.ok()?;
+            found.extend(items);
             let bytes: usize = found.iter().map(|it: &RetainedSummary| it.name.len()).sum();
             if next.is_none() || found.len() >= search.max || bytes >= LIST_BYTES_MAX {
                 return Some((found, next.is_some()));

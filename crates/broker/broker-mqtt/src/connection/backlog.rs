@@ -86,7 +86,7 @@ impl MqttConnection {
         });
         if frees_claims {
             self.sources.backlog.before_claims = None;
-            self.handle().has_mail.store(true, SeqCst);
+            self.handle().has_deliveries.store(true, SeqCst);
         }
         if frees_retained {
             self.sources.backlog.last_delivery = None;

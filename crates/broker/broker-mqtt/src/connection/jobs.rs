@@ -194,12 +194,7 @@ impl Mqtt {
     }
 
     async fn replay(&self, rights: &Rights, replay: Replay, max: usize) -> Result<Input, Refusal> {
-        let (mut entries, after) = self.read_retained(&replay, max).await?;
-        let (routes, topic) = (self.routes(), &replay.topic);
-        // The value of a name that another topic has claimed since could never be replaced.
-        entries.retain(|it| {
-            routes.topic_of(&it.message.name) == topic && rights.may_read(topic, &it.message.name)
-        });
+        let (entries, after) = self.read_retained(rights, &replay, max).await?;
         Ok(Input::Retained {
             replay,
             entries,

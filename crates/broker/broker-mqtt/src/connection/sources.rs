@@ -47,7 +47,6 @@ impl Sources {
             backlog: Backlog::new(&online_since, service.node.now()),
             online_since,
             feeds: Vec::new(),
-
             memory: service.attachments.share(),
             bytes: 0,
         }
@@ -137,7 +136,7 @@ impl MqttConnection {
                 self.sources.charge(attached_size(&subscription.filter), 0);
             }
         }
-        self.handle().has_mail.store(true, SeqCst);
+        self.handle().has_deliveries.store(true, SeqCst);
     }
 
     pub(super) fn detach(&mut self, subscription: &Subscription) {
@@ -159,10 +158,9 @@ impl MqttConnection {
     /// Passes waiting messages to the session. Returns true if there were any.
     pub(super) fn take_messages(&mut self) -> bool {
         let handle = &self.registration.handle;
-
         if self.sources.feeds.is_empty()
             || self.session.wanted() == 0
-            || !handle.has_mail.swap(false, SeqCst)
+            || !handle.has_deliveries.swap(false, SeqCst)
         {
             return false;
         }
@@ -177,7 +175,7 @@ impl MqttConnection {
             }
             let mut fanout = feed.fanout.lock();
             let (mut deliveries, needs_catch_up) = fanout.take(id, self.session.wanted(), &waker);
-            let has_more = fanout.has_mail(id);
+            let has_more = fanout.has_deliveries(id);
             let cursor = (self.session.is_persistent() && !deliveries.is_empty())
                 .then(|| fanout.cursor(id))
                 .flatten();
@@ -189,7 +187,7 @@ impl MqttConnection {
                 continue;
             }
             self.handle()
-                .has_mail
+                .has_deliveries
                 .fetch_or(has_more || self.sources.feeds.len() > 1, SeqCst);
             let (topic, time, rights) = (&feed.source.0, self.time(), &self.publisher.rights);
             deliveries.retain(|it| {

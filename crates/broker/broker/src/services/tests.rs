@@ -25,11 +25,13 @@ use super::Services;
 async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, Tasks, TempDir) {
     let dir = data_dir();
     let store = open_log(dir.path());
-    let options = BrokerOptions {
+    let mut options = BrokerOptions {
         auto_create_topics: false,
         initial_rebalance_delay,
         ..options()
     };
+    // The smallest budget, which a test can exceed quickly.
+    options.memory.groups = 64 << 20;
     let (clock, entropy) = (TestClock::running(), Arc::new(OsEntropy));
     let standalone = StandaloneCluster::open(dir.path(), clock.clone(), entropy.clone()).await;
     let environment = Environment {

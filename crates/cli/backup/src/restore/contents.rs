@@ -15,6 +15,7 @@ struct Contents {
     encrypted: bool,
     users: usize,
     rules: usize,
+    mqtt_sessions: usize,
     topics: Vec<Row>,
 }
 
@@ -32,6 +33,7 @@ struct Row {
 
 pub(super) fn show(
     manifest: &Manifest,
+    mqtt_sessions: usize,
     encrypted: bool,
     topics: &[&CopiedTopic],
     out: &mut Out,
@@ -52,6 +54,7 @@ pub(super) fn show(
         encrypted,
         users: manifest.access.users.len(),
         rules: manifest.access.rules.len(),
+        mqtt_sessions,
         topics: rows.collect(),
     };
     out.show_text(&contents, || contents.text())
@@ -80,8 +83,12 @@ impl Contents {
             counted(self.users as u64, "user"),
             counted(self.rules as u64, "rule"),
         );
+        let sessions = match self.mqtt_sessions {
+            0 => String::new(),
+            count => format!("{}, ", counted(count as u64, "MQTT session")),
+        };
         format!(
-            "{}\nthe {}encrypted backup of {} is intact, and has {users} and {rules}",
+            "{}\nthe {}encrypted backup of {} is intact, and has {sessions}{users} and {rules}",
             table.text(),
             if self.encrypted { "" } else { "un" },
             rfc3339(self.begun_ms)

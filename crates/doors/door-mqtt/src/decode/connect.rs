@@ -6,7 +6,7 @@ use broker::MqttConnect;
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 use login::{LoginProof, Token};
-use mqtt::limits::{RECEIVE_MAX, WINDOW_MAX, WINDOW_OF_VERSION_3};
+use mqtt::limits::{RECEIVE_MAX, WINDOW_MAX};
 use mqtt::session::Options;
 use mqtt::{Expiry, Will};
 use rmqtt_codec::types::Publish;
@@ -15,7 +15,7 @@ use tokio_util::codec::Decoder as _;
 
 use super::complete;
 use super::message::{check_texts, message};
-use crate::encode::Wishes;
+use crate::encode::ClientLimits;
 use crate::fault::{
     BAD_AUTHENTICATION_METHOD, Fault, INVALID_CLIENT_ID, MALFORMED, PROTOCOL_ERROR,
     UNSUPPORTED_VERSION,
@@ -33,8 +33,8 @@ const USER_NAME: u8 = 0x80;
 
 /// A valid CONNECT.
 #[derive(Debug)]
-pub(crate) struct Hello {
-    pub(crate) wishes: Wishes,
+pub(crate) struct ConnectPacket {
+    pub(crate) limits: ClientLimits,
     pub(crate) is_bridge: bool,
     /// Zero turns the timer off.
     pub(crate) keep_alive: Duration,
@@ -58,7 +58,7 @@ pub(crate) fn version_of(input: &[u8]) -> Option<Version> {
 }
 
 /// Removes and decodes the complete packet at the start of `input`.
-pub(crate) fn decode_connect(frame: Frame, input: &mut BytesMut) -> Result<Hello, Fault> {
+pub(crate) fn decode_connect(frame: Frame, input: &mut BytesMut) -> Result<ConnectPacket, Fault> {
     let mut packet = input.split_to(frame.bytes);
     let Some(version) = version_of(&packet) else {
         let is_mqtt = frame.first_byte == CONNECT
@@ -87,7 +87,7 @@ pub(crate) fn decode_connect(frame: Frame, input: &mut BytesMut) -> Result<Hello
             _ => return Err(super::unexpected()),
         },
     };
-    hello(connect, version, is_bridge, is_clean)
+    convert(connect, version, is_bridge, is_clean)
 }
 
 /// Checks what the codec does not, and rewrites the valid values that it refuses. Returns the bridge flag and the clean flag.
@@ -141,12 +141,12 @@ fn as_version_5(connect: v3::Connect) -> v5::Connect {
     }
 }
 
-fn hello(
+fn convert(
     connect: v5::Connect,
     version: Version,
     is_bridge: bool,
     is_clean: bool,
-) -> Result<Hello, Fault> {
+) -> Result<ConnectPacket, Fault> {
     let is_version_5 = version == Version::V5;
     check_texts(
         [Some(&connect.client_id), connect.username.as_ref()],
@@ -169,8 +169,8 @@ fn hello(
         INVALID_CLIENT_ID,
         "this session needs a client id",
     )?;
-    Ok(Hello {
-        wishes: Wishes {
+    Ok(ConnectPacket {
+        limits: ClientLimits {
             version,
             packet_bytes_max: connect
                 .max_packet_size
@@ -188,12 +188,7 @@ fn hello(
             will: connect.last_will.map(will).transpose()?,
             stops_at_refusal: !is_version_5,
             options: Options {
-                window: match is_version_5 {
-                    true => connect
-                        .receive_max
-                        .map_or(WINDOW_MAX, |it| it.get().min(WINDOW_MAX)),
-                    false => WINDOW_OF_VERSION_3,
-                },
+                window: (connect.receive_max).map_or(WINDOW_MAX, |it| it.get().min(WINDOW_MAX)),
                 receive_max: is_version_5.then_some(RECEIVE_MAX),
             },
         },

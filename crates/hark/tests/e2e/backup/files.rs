@@ -292,3 +292,15 @@ async fn a_backup_in_the_first_format_is_restored() {
     assert_eq!(read("sub orders --group billing -n 2"), "m1\nm2\n");
     assert_eq!(read("sub sales --from earliest -n 2"), "m0\nm1\n");
 }
+
+/// Like `format-1`, `format-2` must never be regenerated.
+#[tokio::test]
+async fn a_backup_with_mqtt_sessions_is_restored() {
+    let (_temp, node) = single(&[]).await;
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/backup/format-2");
+    assert_eq!(summary(&node, "restore", &dir, "")["mqtt_sessions"], 1);
+    let described = run(&node.url(), "mqtt describe pump --output json").ok();
+    let described: Value = serde_json::from_str(&described).unwrap();
+    assert_eq!(described["subscriptions"][0]["filter"], "plant/#");
+    assert_eq!(described["topics"], json!([{"topic": "mqtt", "lag": 1}]));
+}

@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::table::header_size;
-use super::{Connect, Coordinator, Farewell, Reply, StateRecord, after};
+use super::{Connect, Coordinator, Disconnection, Reply, StateRecord, after};
 use crate::{ClientId, ConnectionId, Edit, Expiry, Progress, SessionHeader, StoredSession, Update};
 
 const CLOSED_PER_GENERATION: usize = 4096;
@@ -55,7 +55,7 @@ impl Coordinator {
         &mut self,
         client: &ClientId,
         connection: ConnectionId,
-        update: Update,
+        mut update: Update,
     ) -> Reply {
         let Some(session) = self.session_of(client, connection) else {
             return Reply::Fenced;
@@ -70,7 +70,12 @@ impl Coordinator {
             _ => 0,
         });
         if added.sum::<usize>() > self.room {
-            return Reply::Full;
+            let is_shared = |it: &Edit| matches!(it, Edit::Subscribe(it) if it.is_shared());
+            if session.header.expiry.is_persistent() || update.edits.iter().any(is_shared) {
+                return Reply::Full;
+            }
+            // Only operators would have seen these subscriptions.
+            update.edits.retain(|it| matches!(it, Edit::Unsubscribe(_)));
         }
         self.write(StateRecord::Updated(client.clone(), update));
         Reply::Done
@@ -81,13 +86,13 @@ impl Coordinator {
         client: &ClientId,
         connection: ConnectionId,
         update: Option<Update>,
-        farewell: Farewell,
+        disconnection: Disconnection,
     ) -> Reply {
         if self.session_of(client, connection).is_none() {
             // The connection counts as lost already, but its will can still be cancelled.
             let has_will =
                 |it: &StoredSession| it.header.connection == connection && it.header.will.is_some();
-            if farewell.discards_will && self.table.get(client).is_some_and(has_will) {
+            if disconnection.discards_will && self.table.get(client).is_some_and(has_will) {
                 self.change_header(client, |it| it.will = None);
             }
             return Reply::Fenced;
@@ -95,19 +100,19 @@ impl Coordinator {
         if let Some(update) = update {
             self.save(client, connection, update);
         }
-        self.go_offline(client, farewell);
+        self.go_offline(client, disconnection);
         Reply::Done
     }
 
-    pub(super) fn go_offline(&mut self, client: &ClientId, farewell: Farewell) {
+    pub(super) fn go_offline(&mut self, client: &ClientId, disconnection: Disconnection) {
         let time = self.time;
         if let Some(session) = self.table.get(client) {
             self.closed.insert(session.header.connection);
         }
         self.change_header(client, |header| {
             header.offline_since = Some(time);
-            header.expiry = farewell.expiry.unwrap_or(header.expiry);
-            header.will.take_if(|_| farewell.discards_will);
+            header.expiry = disconnection.expiry.unwrap_or(header.expiry);
+            header.will.take_if(|_| disconnection.discards_will);
         });
     }
 
@@ -128,7 +133,7 @@ impl Coordinator {
             if connect.evicted != Some(old.connection) {
                 return Some(Reply::Occupied(old.connection));
             }
-            self.go_offline(client, Farewell::default());
+            self.go_offline(client, Disconnection::default());
         }
         let old = &self.table.get(client)?.header;
         if connect.is_clean && old.will.is_some() && old.expiry.is_persistent() {

@@ -6,9 +6,9 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 
 use super::table::header_size;
-use super::{Coordinator, Reply, StateRecord};
+use super::{Coordinator, Disconnection, Reply, StateRecord};
 use crate::fanout::earliest;
-use crate::{ClientId, ConnectionId, SessionHeader, Stage, StoredSession};
+use crate::{ClientId, ConnectionId, SessionHeader, StoredSession};
 
 impl Coordinator {
     pub(super) fn export(&self, client: &str) -> Reply {
@@ -33,6 +33,13 @@ impl Coordinator {
             None if size(&client, &copy) > self.room => return Reply::Full,
             None => {}
             Some(old) if old.header.connection == new.connection => {
+                // One of the two copies may have been merged since the last exchange.
+                if self.lacks(new, &old.header) {
+                    return self.export(&client);
+                }
+                if self.lacks(&old.header, new) && new.revision <= old.header.revision {
+                    return self.merge(client, old.clone(), copy);
+                }
                 let old = &old.header;
                 if new.revision < old.revision {
                     return Reply::Done;
@@ -42,11 +49,10 @@ impl Coordinator {
                 }
             }
             Some(old) if rank(&old.header) > rank(new) => {
-                if !old.header.is_online() && self.lacks(&old.header, new) {
-                    let merged = merged(old.clone(), copy);
-                    self.write(StateRecord::Session(client, Box::new(merged)));
-                }
-                return Reply::Fenced;
+                return match self.lacks(&old.header, new) {
+                    true => self.merge(client, old.clone(), copy),
+                    false => Reply::Fenced,
+                };
             }
             Some(old) if old.header.is_closed_to(new.user.as_deref(), self.time) => {
                 return Reply::Fenced;
@@ -70,6 +76,22 @@ impl Coordinator {
         reply
     }
 
+    /// Stores the union of two sessions. An open connection loses the session, without its will.
+    fn merge(&mut self, client: ClientId, later: StoredSession, earlier: StoredSession) -> Reply {
+        let (connection, is_online) = (later.header.connection, later.header.is_online());
+        let session = Box::new(merged(later, earlier));
+        self.write(StateRecord::Session(client.clone(), session));
+        if !is_online {
+            return Reply::Fenced;
+        }
+        let disconnection = Disconnection {
+            discards_will: true,
+            expiry: None,
+        };
+        self.go_offline(&client, disconnection);
+        Reply::Merged(connection)
+    }
+
     /// Returns true if `later` would have resumed `earlier`, had it been found.
     fn lacks(&self, later: &SessionHeader, earlier: &SessionHeader) -> bool {
         later.lacks_predecessor
@@ -85,9 +107,8 @@ fn rank(header: &SessionHeader) -> impl Ord {
     (header.connected_at, header.connection)
 }
 
-fn size(client: &str, session: &StoredSession) -> usize {
-    let subscriptions = session.subscriptions.values().map(|it| it.size());
-    header_size(client, &session.header) + subscriptions.sum::<usize>()
+pub(super) fn size(client: &str, session: &StoredSession) -> usize {
+    header_size(client, &session.header) + session.size()
 }
 
 /// Joins the subscriptions, and continues at the earlier positions. The client has dropped the earlier session's open packets,
@@ -101,21 +122,11 @@ fn merged(mut later: StoredSession, earlier: StoredSession) -> StoredSession {
         }
         later.subscriptions.insert(filter, subscription);
     }
-    for (topic, cursor) in earlier.progress.cursors {
-        let link = cursor.topic();
-        let open = earlier
-            .progress
-            .outgoing
-            .iter()
-            .filter_map(|it| match it.stage {
-                Stage::Published(at, _) if at.link == link => Some((at.partition, at.offset)),
-                _ => None,
-            });
+    for (topic, cursor) in &earlier.progress.cursors {
         // The earlier session may be ahead in a partition, such as the origin log of its own node.
         let own = later.progress.cursors.iter().map(|it| &it.1);
-        let cursor = earliest(&cursor.before(open), own);
-        later.progress.cursors.retain(|it| it.0 != topic);
-        later.progress.cursors.push((topic, cursor));
+        let cursor = earliest(&earlier.progress.before_open(cursor), own);
+        later.progress.set_cursor(topic, cursor);
     }
     later
 }

@@ -27,7 +27,7 @@ impl SessionSummary {
         let header = &session.header;
         Self {
             client: Arc::clone(client),
-            user: header.user.clone(),
+            user: header.user.clone().filter(|it| !it.is_empty()),
             node: header.connection.owner.node,
             connected_at: header.connected_at,
             offline_since: header.offline_since,

@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use model::{NodeId, mix};
 
-use super::{Coordinator, Farewell, Reply};
+use super::{Coordinator, Disconnection, Reply};
 use crate::Owner;
 
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
@@ -76,7 +76,7 @@ impl Coordinator {
         }
         closed
             .iter()
-            .for_each(|it| self.go_offline(it, Farewell::default()));
+            .for_each(|it| self.go_offline(it, Disconnection::default()));
         Reply::Unknown(unknown.into_iter().collect())
     }
 

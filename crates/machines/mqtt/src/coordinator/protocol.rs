@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use model::NodeId;
+use model::{NodeId, TopicName};
 
 use super::SessionSummary;
 use crate::{
@@ -64,7 +64,7 @@ pub enum Request {
         client: ClientId,
         connection: ConnectionId,
         update: Option<Update>,
-        farewell: Farewell,
+        disconnection: Disconnection,
     },
     /// Shows that a node is alive. The `Verdict` says whether the [`digest`](super::digest) of its connections is as stored.
     Heartbeat { owner: Owner, digest: u64 },
@@ -83,6 +83,7 @@ pub enum Request {
     ///
     /// - `Done`, or `Occupied` if the copy has replaced a connection that must be closed;
     /// - `Fenced` if the stored session is from a later connection, or is another user's;
+    /// - `Merged` if that later connection began without this session, and must be closed so that its client resumes it;
     /// - `Session` if the copy began without this earlier session, which the sender must import first;
     /// - `Lost` or `Full`.
     Import {
@@ -101,6 +102,15 @@ pub enum Request {
         after: Option<String>,
         max: usize,
     },
+    /// Reads the persistent sessions whose client ids follow `after`. Replied to with `Backup`.
+    Backup { after: Option<String> },
+    /// Offers a session from a backup, and is replied to like `Import`. If the session still exists, it only continues from the
+    /// backup in the restored `topics`.
+    Restore {
+        client: ClientId,
+        session: Box<StoredSession>,
+        topics: Vec<TopicName>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -117,7 +127,7 @@ pub struct Connect {
 
 /// The effect of a DISCONNECT packet. The default is that of a lost connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Farewell {
+pub struct Disconnection {
     pub discards_will: bool,
     pub expiry: Option<Expiry>,
 }
@@ -143,6 +153,11 @@ pub enum Reply {
     Lost,
     Sessions {
         sessions: Vec<SessionSummary>,
+        has_more: bool,
+    },
+    Merged(ConnectionId),
+    Backup {
+        sessions: Vec<(ClientId, StoredSession)>,
         has_more: bool,
     },
 }

@@ -2,6 +2,7 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cell::OnceCell;
 
 use model::TopicName;
 use wire::Cursor;
@@ -12,6 +13,9 @@ use super::tree::FilterTree;
 use super::{Chunk, Dispatched, Fanout, SubscriberId};
 use crate::{Delivery, Entry, Grant, Position, Qos, Subscription};
 
+/// The cost of adding a filter to a tree, in matches.
+const MATCHES_PER_INSERTION: usize = 32;
+
 impl Fanout {
     /// Distributes a chunk to the live subscribers, or to the `members` of a catch-up read. One without room lags from that record on.
     pub(super) fn dispatch(
@@ -19,7 +23,11 @@ impl Fanout {
         chunk: &Chunk<'_>,
         members: Option<&[SubscriberId]>,
     ) -> Dispatched {
-        let (is_live, own_tree) = (members.is_none(), members.and_then(|it| self.tree_of(it)));
+        let (is_live, own_tree) = (members.is_none(), OnceCell::new());
+        // A catch-up read gets a tree of its own once the matches of other subscribers have cost as much.
+        let mut waste_left = members.map_or(usize::MAX, |it| {
+            MATCHES_PER_INSERTION * self.filter_count(it)
+        });
         let link = chunk.end.topic();
         let positions = chunk.records.iter().map(|it| (it.partition, it.offset));
         let mut next = chunk.end.clone().before(positions);
@@ -30,12 +38,13 @@ impl Fanout {
             match record.record.key.as_deref().and_then(name_of) {
                 Some(name) if self.claim.as_ref().is_none_or(|it| it.matches(name)) => {
                     own_tree
-                        .as_ref()
+                        .get()
                         .unwrap_or(&self.filters)
                         .find(name, &mut matches);
                 }
                 _ => dispatched.unnamed += 1,
             }
+            let found = matches.len();
             matches.retain(|(id, _)| match self.subscribers.get(id.0) {
                 Some(Some(it)) => match &it.lag {
                     Some(lag) => it.is_in_read && !is_before(position, lag),
@@ -43,6 +52,10 @@ impl Fanout {
                 },
                 _ => false,
             });
+            waste_left = waste_left.saturating_sub(found - matches.len());
+            if let Some(members) = members.filter(|_| waste_left == 0) {
+                own_tree.get_or_init(|| self.tree_of(members));
+            }
             let entry = matches
                 .first()
                 .and_then(|_| Entry::of(link, record, &self.meter));
@@ -75,21 +88,21 @@ impl Fanout {
         dispatched
     }
 
-    /// Returns the filters of a few subscribers, so that a read for them does not match those of all others.
-    fn tree_of(&self, members: &[SubscriberId]) -> Option<FilterTree> {
-        let found = members
-            .iter()
-            .filter_map(|id| Some((*id, &self.subscribers.get(id.0)?.as_ref()?.filters)));
-        let count: usize = found.clone().map(|(_, filters)| filters.len()).sum();
-        (2 * count < self.subscribers.len() - self.free.len()).then(|| {
-            let mut tree = FilterTree::default();
-            for (id, filters) in found {
-                filters
-                    .values()
-                    .for_each(|it| tree.insert(id, Arc::clone(it)));
-            }
-            tree
-        })
+    fn filter_count(&self, members: &[SubscriberId]) -> usize {
+        self.found(members).map(|(_, it)| it.filters.len()).sum()
+    }
+
+    fn tree_of(&self, members: &[SubscriberId]) -> FilterTree {
+        let mut tree = FilterTree::default();
+        for (id, subscriber) in self.found(members) {
+            (subscriber.filters.values()).for_each(|it| tree.insert(id, Arc::clone(it)));
+        }
+        tree
+    }
+
+    fn found(&self, ids: &[SubscriberId]) -> impl Iterator<Item = (SubscriberId, &Subscriber)> {
+        ids.iter()
+            .filter_map(|id| Some((*id, self.subscribers.get(id.0)?.as_ref()?)))
     }
 }
 

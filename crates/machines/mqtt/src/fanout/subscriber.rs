@@ -52,7 +52,7 @@ impl Subscriber {
         }
     }
 
-    pub(super) fn has_mail(&self) -> bool {
+    pub(super) fn has_deliveries(&self) -> bool {
         !self.inbox.is_empty()
     }
 
@@ -69,7 +69,7 @@ impl Subscriber {
     }
 
     pub(super) fn has_room_for(&self, entry: &Entry, meter: &Meter) -> bool {
-        match (self.has_mail(), meter.is_full()) {
+        match (self.has_deliveries(), meter.is_full()) {
             (false, _) => !meter.is_full_without(entry) || entry.size() <= SMALL_ENTRY_BYTES,
             (true, true) => false,
             (true, false) if meter.is_ample() => self.inbox_bytes < INBOX_BYTES_MAX,
@@ -157,7 +157,7 @@ pub(super) fn pass(cursor: &mut Cursor, record: Position) {
     cursor.set(record.partition, record.offset.saturating_add(1));
 }
 
-pub(super) fn is_before(record: Position, cursor: &Cursor) -> bool {
+pub(crate) fn is_before(record: Position, cursor: &Cursor) -> bool {
     record.link == cursor.topic()
         && cursor
             .position(record.partition)

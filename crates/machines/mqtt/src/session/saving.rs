@@ -9,6 +9,9 @@ use model::Instant;
 use super::Outbound;
 use crate::{Edit, Share};
 
+/// Bounds the memory of a client that changes its subscriptions faster than they are saved.
+const DEFERRED_EDITS_MAX: usize = 64;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Urgency {
     /// Something waits for the save.
@@ -80,17 +83,19 @@ impl Saver {
         }
     }
 
-    /// Like [`Self::note`], for a subscription. A shared one is always saved, because its queue exists while it has members.
+    /// Like [`Self::note`], for a subscription. A shared one is always awaited, because its queue exists while it has members.
+    /// Other subscriptions of a session that ends with its connection are saved later, for operators to see.
     pub(super) fn note_edit(&mut self, edit: Edit) -> Revision {
         let is_shared = match &edit {
             Edit::Subscribe(subscription) => subscription.is_shared(),
             Edit::Unsubscribe(filter) => Share::is_prefix_of(filter),
         };
-        if !self.is_persistent && !is_shared {
-            return Revision::default();
-        }
         self.edits.push(edit);
-        self.schedule(Urgency::Now)
+        if self.is_persistent || is_shared || self.edits.len() > DEFERRED_EDITS_MAX {
+            return self.schedule(Urgency::Now);
+        }
+        self.schedule(Urgency::Soon);
+        Revision::default()
     }
 
     pub(super) fn send(&mut self, packet: Outbound) {

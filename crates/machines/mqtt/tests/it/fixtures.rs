@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{NodeId, Timestamp, TopicName};
 use mqtt::coordinator::{
-    CallId, Connect, Coordinator, Farewell, Input, Output, Reply, Request, SessionTable,
+    CallId, Connect, Coordinator, Disconnection, Input, Output, Reply, Request, SessionTable,
 };
 use mqtt::{
     ConnectionId, Expiry, Message, Owner, Qos, StoredSession, Subscription, SubscriptionOptions,
@@ -68,7 +68,7 @@ impl Host {
         update: Option<Update>,
         discards_will: bool,
     ) {
-        let farewell = Farewell {
+        let disconnection = Disconnection {
             discards_will,
             expiry: None,
         };
@@ -76,7 +76,7 @@ impl Host {
             client: CLIENT.into(),
             connection,
             update,
-            farewell,
+            disconnection,
         };
         assert_eq!(self.call(request), Reply::Done);
     }

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use model::{NodeId, Offset, PartitionIndex, Rng, Timestamp};
-use mqtt::coordinator::{Connect, Farewell, Reply, Request, SessionTable, StateRecord};
+use mqtt::coordinator::{Connect, Disconnection, Reply, Request, SessionTable, StateRecord};
 use mqtt::{
     ByteString, ConnectionId, Edit, Expiry, Filter, Grant, InFlight, Intent, Message, MessageId,
     Owner, PacketId, Position, Progress, Properties, Qos, Replay, SessionHeader, Stage,
@@ -98,7 +98,7 @@ impl Generator {
         ]
     }
 
-    fn requests(&mut self) -> [Request; 9] {
+    fn requests(&mut self) -> [Request; 11] {
         let connect = Connect {
             client: self.client(),
             user: self.maybe(Self::client),
@@ -108,7 +108,7 @@ impl Generator {
             will: self.maybe(Self::will),
             evicted: self.maybe(Self::connection),
         };
-        let farewell = Farewell {
+        let disconnection = Disconnection {
             discards_will: self.flag(),
             expiry: self.maybe(Self::expiry),
         };
@@ -123,7 +123,7 @@ impl Generator {
                 client: self.client(),
                 connection: self.connection(),
                 update: self.maybe(Self::update),
-                farewell,
+                disconnection,
             },
             Request::Heartbeat {
                 owner: self.connection().owner,
@@ -141,6 +141,14 @@ impl Generator {
                 session: self.session(),
                 is_known: self.flag(),
             },
+            Request::Backup {
+                after: self.maybe(|it| it.client().to_string()),
+            },
+            Request::Restore {
+                client: self.client(),
+                session: self.session(),
+                topics: vec![topic()],
+            },
             Request::Delete {
                 client: self.client(),
                 connection: self.maybe(Self::connection),
@@ -148,7 +156,7 @@ impl Generator {
         ]
     }
 
-    fn replies(&mut self) -> [Reply; 11] {
+    fn replies(&mut self) -> [Reply; 13] {
         [
             Reply::Done,
             Reply::Session(self.session()),
@@ -161,6 +169,11 @@ impl Generator {
             Reply::Unknown(self.list(Self::number)),
             Reply::Missing,
             Reply::Lost,
+            Reply::Merged(self.connection()),
+            Reply::Backup {
+                sessions: self.list(|it| (it.client(), *it.session())),
+                has_more: self.flag(),
+            },
         ]
     }
 

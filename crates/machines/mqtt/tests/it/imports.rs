@@ -2,7 +2,8 @@
 
 use mqtt::coordinator::{Connect, Input, Reply, Request};
 use mqtt::{
-    ConnectionId, Edit, Grant, InFlight, PacketId, Position, Progress, Stage, StoredSession, Update,
+    ConnectionId, Edit, Grant, InFlight, PacketId, Position, Progress, RestoredTopics, Stage,
+    StoredSession, Update,
 };
 
 use crate::fixtures::{CLIENT, Host, connect, connection, subscription, time, topic};
@@ -88,6 +89,80 @@ fn the_latest_connection_wins_and_inherits_the_session_that_it_missed() {
         assert_eq!(summary(&hub), expected);
         import(&mut hub, edge.session().unwrap(), true);
         assert_eq!(summary(&hub), expected, "after a repeat");
+    }
+}
+
+/// The client has moved to the hub, or to a second edge node, before its first node could upload its session.
+#[test]
+fn a_connection_that_missed_its_session_is_closed_and_then_resumes_it() {
+    let earlier = visited(connection(3, 1), 10, false, "earlier", 5);
+    for (node, unsent_saves) in [(HUB, 0), (EDGE, 0), (EDGE, 1), (EDGE, 3)] {
+        let (mut hub, mut edge, id) = (Host::new(HUB), Host::new(EDGE), connection(node, 1));
+        let home = if node == HUB { &mut hub } else { &mut edge };
+        home.advance_to(20);
+        home.connect(Connect {
+            is_clean: false,
+            ..connect(id, 100, Some(0))
+        });
+        if node == EDGE {
+            import(&mut hub, edge.session().unwrap(), false);
+        }
+        let reply = import(&mut hub, earlier.session().unwrap(), false);
+        assert_eq!(reply, Reply::Merged(id));
+        if node == EDGE {
+            let update = Update {
+                revision: unsent_saves,
+                ..Update::default()
+            };
+            edge.disconnect(id, Some(update), true);
+            let Reply::Session(merged) = import(&mut hub, edge.session().unwrap(), true) else {
+                panic!("the upload has replaced the merged session");
+            };
+            import(&mut edge, &merged.detached(time(20)), false);
+            assert_eq!(summary(&edge), (vec!["earlier"], 4));
+            assert_eq!(import(&mut hub, edge.session().unwrap(), true), Reply::Done);
+        }
+        assert_eq!(summary(&hub), (vec!["earlier"], 4));
+        assert_eq!(hub.wills, []);
+    }
+}
+
+#[test]
+fn a_restored_session_continues_in_the_new_links_within_their_ends() {
+    let mut old = visited(connection(HUB, 1), 10, false, "a", 5);
+    let Reply::Backup { sessions, has_more } = old.call(Request::Backup { after: None }) else {
+        panic!("no page");
+    };
+    let ([(client, saved)], false) = (sessions.as_slice(), has_more) else {
+        panic!("{sessions:?}");
+    };
+    // The end of the backup, and the offsets of a new and of a surviving session. The latter sends its open message again.
+    for (end, expected) in [(9, [5, 4]), (3, [3, 3])] {
+        let ends = vec![cursor(1, [end]).positions()[0].1];
+        let restored = RestoredTopics {
+            topics: [(topic(), link_id(1))].into(),
+            links: [(link_id(0), (link_id(1), ends))].into(),
+        };
+        let mut session = saved.clone();
+        session.progress.received.push(PacketId::MIN);
+        restored.relocate(&mut session);
+        let hosts = [
+            Host::new(HUB),
+            visited(connection(HUB, 1), 10, false, "a", 7),
+        ];
+        for (mut host, offset) in hosts.into_iter().zip(expected) {
+            for _ in 0..2 {
+                let reply = host.call(Request::Restore {
+                    client: client.clone(),
+                    session: Box::new(session.clone()),
+                    topics: restored.read_by(&session),
+                });
+                assert_eq!(reply, Reply::Done);
+                let progress = &host.session().unwrap().progress;
+                assert_eq!(progress.cursors, [(topic(), cursor(1, [offset]))], "{end}");
+                assert_eq!(progress.received, []);
+            }
+        }
     }
 }
 

@@ -1,10 +1,10 @@
 //! The index of retained messages.
 
 use model::{Delivered, Offset, PartitionIndex};
-use mqtt::{Message, RetainedIndex};
+use mqtt::{Message, RetainedIndex, RetainedView};
 
 use crate::fixtures::{message, time};
-use crate::log::link_id;
+use crate::log::{cursor, link_id};
 
 /// Returns a record whose offset is its timestamp in seconds. An empty payload is a deletion.
 fn record(
@@ -38,14 +38,27 @@ fn index_of(records: impl IntoIterator<Item = Delivered>, has_origins: bool) -> 
 
 /// Returns the offsets in each page.
 fn pages(index: &RetainedIndex, filter: &str, max: usize, second: i64) -> Vec<Vec<u64>> {
+    pages_of(&view(index, second), filter, max)
+}
+
+fn view(index: &RetainedIndex, second: i64) -> RetainedView<'_> {
+    RetainedView {
+        own: Some(index),
+        inherited: None,
+        is_wanted: &|_| true,
+        time: time(second),
+    }
+}
+
+fn pages_of(view: &RetainedView<'_>, filter: &str, max: usize) -> Vec<Vec<u64>> {
     let (filter, mut pages, mut after) = (
         filter.parse().unwrap(),
         Vec::new(),
         None::<mqtt::ByteString>,
     );
     loop {
-        let page = index.page(&filter, after.as_deref(), max, time(second));
-        pages.push(page.positions.iter().map(|it| it.offset.get()).collect());
+        let page = view.positions(&filter, after.as_deref(), max);
+        pages.push(page.items.iter().map(|it| it.offset.get()).collect());
         after = page.after;
         if after.is_none() {
             return pages;
@@ -151,5 +164,47 @@ fn only_a_new_name_needs_room() {
     for step @ (name, payload, room, is_accepted, bytes) in steps {
         let applied = index.apply(link_id(0), &record(name, payload, 0, 0, None), false, room);
         assert_eq!((applied, index.bytes()), (is_accepted, bytes), "{step:?}");
+    }
+}
+
+#[test]
+fn an_inherited_value_stays_until_it_is_deleted() {
+    let index = |records: &[(&str, &str, i64)]| {
+        let records = records.iter();
+        index_of(records.map(|it| record(it.0, it.1, 0, it.2, None)), true)
+    };
+    let own = index(&[("b", "1", 11), ("c", "1", 12), ("e", "1", 13)]);
+    let inherited = index(&[("a", "1", 1), ("b", "", 2), ("c", "1", 3), ("d", "1", 4)]);
+    let view = RetainedView {
+        inherited: Some(&inherited),
+        is_wanted: &|name| name != "d",
+        ..view(&own, 0)
+    };
+    for max in [1, 2, 100] {
+        assert_eq!(pages_of(&view, "#", max).concat(), [1, 11, 3, 13], "{max}");
+    }
+}
+
+#[test]
+fn deleted_records_give_their_memory_back() {
+    let records = ["a", "b", "c"].into_iter().zip(0..);
+    let mut index = index_of(records.map(|(it, at)| record(it, "1", 0, at, None)), false);
+    let start = wire::Cursor::new(link_id(0), [(PartitionIndex(0), Offset::new(2).unwrap())]);
+    index.trim(&start, |_| true);
+    assert_eq!(pages(&index, "#", 9, 0), [[2]]);
+    assert_eq!(index.bytes(), RetainedIndex::cost_of("c"));
+    index.trim(&cursor(1, [0]), |link| link == link_id(1));
+    assert_eq!((index.messages(), index.bytes()), (0, 0));
+}
+
+#[test]
+fn expired_and_deleted_names_can_give_their_memory_back() {
+    let records = [("a", "1", Some(5)), ("b", "", None), ("c", "1", Some(9))];
+    let mut index = index_of(records.map(|it| record(it.0, it.1, 0, 0, it.2)), true);
+    for (second, messages) in [(4, 2), (5, 1), (9, 0)] {
+        index.expire(time(second));
+        assert_eq!(index.messages(), messages, "{second}");
+        index.forget_deletions();
+        assert_eq!(index.bytes(), messages * RetainedIndex::cost_of("a"));
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Wake, Waker};
 
 use model::Instant;
-use mqtt::coordinator::{Connect, Farewell, Reply, Request};
+use mqtt::coordinator::{Connect, Disconnection, Reply, Request};
 use mqtt::fanout::SubscriberId;
 use mqtt::session::{Input, Output, Publication, Session};
 use mqtt::{ConnectionId, Entry, Owner, StoredSession};
@@ -212,7 +212,7 @@ impl World {
             client: self.clients[it.client].id.clone(),
             connection: it.id,
             update: session.last_update(),
-            farewell: Farewell {
+            disconnection: Disconnection {
                 discards_will: it.discards_will,
                 expiry: None,
             },
@@ -304,7 +304,7 @@ impl World {
         let (now, waker) = (self.instant(), Waker::from(Arc::clone(&it.mail)));
         let fanout = &mut self.nodes[it.node].fanout;
         let (deliveries, needs_catch_up) = fanout.take(id, session.wanted(), &waker);
-        it.mail.0.fetch_or(fanout.has_mail(id), Relaxed);
+        it.mail.0.fetch_or(fanout.has_deliveries(id), Relaxed);
         let has_taken = !deliveries.is_empty();
         if has_taken {
             session.handle(now, Input::Deliver(deliveries));

@@ -218,11 +218,11 @@ impl World {
             (
                 Request::Disconnect {
                     connection,
-                    farewell,
+                    disconnection,
                     ..
                 },
                 Reply::Done,
-            ) if farewell.discards_will => {
+            ) if disconnection.discards_will => {
                 let it = histories.entry(*connection).or_default();
                 it.is_will_discarded = true;
                 assert!(

@@ -60,11 +60,11 @@ impl World {
     ) -> usize {
         if let Request::Disconnect {
             connection,
-            farewell,
+            disconnection,
             ..
         } = &request
         {
-            self.cluster.history(*connection).has_asked_to_discard |= farewell.discards_will;
+            self.cluster.history(*connection).has_asked_to_discard |= disconnection.discards_will;
         }
         self.cluster.calls.push((request, Some(Box::new(then))));
         self.cluster.calls.len() - 1

@@ -1,0 +1,75 @@
+//! Moves MQTT sessions to the new ids of their topics, and stores them.
+
+use archive::contents::SavedSession;
+use archive::{DataFile, Request, Response};
+use model::TopicName;
+use mqtt::RestoredTopics;
+use terminal::exit::{Failure, Outcome};
+
+use super::Run;
+use super::topic::Restored;
+use crate::calls::{call, unexpected};
+use crate::check::read_sessions;
+
+/// The size after which a call ends.
+const CALL_BYTES: usize = 1 << 20;
+
+impl Run {
+    /// Returns the number of sessions. A partial restore has only those that read its topics.
+    pub(super) async fn restore_sessions(
+        &self,
+        files: &[DataFile],
+        topics: &[Restored<'_>],
+        is_whole: bool,
+    ) -> Outcome<usize> {
+        let (restored, mut count) = (restored_topics(topics), 0);
+        for file in files.iter().copied() {
+            let sessions = self.directory.run(move |it| read_sessions(it, &file));
+            let (mut part, mut bytes) = (Vec::new(), 0);
+            for (client, mut session) in sessions.await? {
+                let read = restored.read_by(&session);
+                if is_whole || !read.is_empty() {
+                    restored.relocate(&mut session);
+                    let encoded = session.encode(client);
+                    (bytes, count) = (bytes + encoded.len(), count + 1);
+                    part.push((SavedSession(encoded.into()), read));
+                }
+                if bytes >= CALL_BYTES {
+                    self.put_sessions(std::mem::take(&mut part)).await?;
+                    bytes = 0;
+                }
+            }
+            if !part.is_empty() {
+                self.put_sessions(part).await?;
+            }
+        }
+        Ok(count)
+    }
+
+    async fn put_sessions(&self, sessions: Vec<(SavedSession, Vec<TopicName>)>) -> Outcome {
+        match call(&self.client, &Request::PutSessions(sessions)).await? {
+            Response::SessionsStored(true) => Ok(()),
+            Response::SessionsStored(false) => Err(Failure::refused(
+                "a node's memory for MQTT sessions is used up; give the nodes more memory",
+            )),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+/// Leaves out a topic with a new name, which no session reads.
+fn restored_topics(topics: &[Restored<'_>]) -> RestoredTopics {
+    let mut restored = RestoredTopics::default();
+    for topic in topics {
+        let saved = &topic.selected.copied.topic;
+        if saved.name == topic.selected.name {
+            let first = topic.links.first().map(|id| (saved.name.clone(), *id));
+            restored.topics.extend(first);
+            for (link, id) in saved.links.iter().zip(&topic.links) {
+                let ends = link.logs.iter().map(|it| it.end).collect();
+                restored.links.insert(link.id, (*id, ends));
+            }
+        }
+    }
+    restored
+}

@@ -1,0 +1,70 @@
+//! Moves a session from a backup to the ids that its topics have got in a restore.
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use model::{Offset, TopicId, TopicName};
+use wire::Cursor;
+
+use crate::{Stage, StoredSession};
+
+#[derive(Debug, Default)]
+pub struct RestoredTopics {
+    /// The new id of each topic's first link.
+    pub topics: BTreeMap<TopicName, TopicId>,
+    /// The new id of each link and the ends of its logs, by its old id.
+    pub links: BTreeMap<TopicId, (TopicId, Vec<Offset>)>,
+}
+
+impl RestoredTopics {
+    /// Returns the topics of a session that are restored.
+    pub fn read_by(&self, session: &StoredSession) -> Vec<TopicName> {
+        let starts = session.subscriptions.values().flat_map(|it| &it.starts);
+        let cursors = session.progress.cursors.iter().map(|it| &it.0);
+        let names = starts.map(|it| &it.0).chain(cursors);
+        let mut names = Vec::from_iter(names.filter(|it| self.topics.contains_key(*it)));
+        names.sort_unstable();
+        names.dedup();
+        names.into_iter().cloned().collect()
+    }
+
+    pub fn relocate(&self, session: &mut StoredSession) {
+        for subscription in session.subscriptions.values_mut() {
+            for (topic, start) in &mut Arc::make_mut(subscription).starts {
+                self.relocate_cursor(topic, Arc::make_mut(start));
+            }
+        }
+        let progress = &mut session.progress;
+        for (topic, cursor) in &mut progress.cursors {
+            self.relocate_cursor(topic, cursor);
+        }
+        for open in &mut progress.outgoing {
+            // A position beyond the backup keeps its old link, because a new message will get its offset.
+            if let Stage::Published(at, _) = &mut open.stage
+                && let Some((id, ends)) = self.links.get(&at.link)
+                && ends.get(at.partition.0 as usize) > Some(&at.offset)
+            {
+                at.link = *id;
+            }
+        }
+        // The client may have used these packet ids for new messages since, which would be dropped as repeats.
+        (progress.received, progress.intents) = (Vec::new(), Vec::new());
+    }
+
+    fn relocate_cursor(&self, topic: &TopicName, cursor: &mut Cursor) {
+        let Some(first) = self.topics.get(topic) else {
+            return;
+        };
+        *cursor = match self.links.get(&cursor.topic()) {
+            Some((id, ends)) => {
+                let positions = cursor.positions().iter();
+                let within = positions
+                    .filter_map(|(index, at)| Some((*index, *at.min(ends.get(index.0 as usize)?))));
+                Cursor::new(*id, within)
+            }
+            // The link was deleted before the backup, so all records are later.
+            None => Cursor::new(*first, []),
+        };
+    }
+}

@@ -1,0 +1,130 @@
+//! Finds the retained messages of a topic by filter, a page at a time.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::iter::from_fn;
+use core::ops::Bound::{Excluded, Included, Unbounded};
+
+use bytestring::ByteString;
+use model::Timestamp;
+
+use super::{Retained, RetainedIndex};
+use crate::{Filter, Position};
+
+/// The names that one page examines, so that a filter with a leading wildcard does not hold the index for long.
+const PAGE_NAMES_MAX: usize = 10_000;
+const PAGE_BYTES_MAX: usize = 256 << 10;
+
+#[derive(Clone, Copy)]
+pub struct RetainedView<'a> {
+    pub own: Option<&'a RetainedIndex>,
+    /// For a topic with a claim, the index of the default topic. A publish removes its name from there, so a value that is still
+    /// there is the later one.
+    pub inherited: Option<&'a RetainedIndex>,
+    /// Selects the names that belong to the topic, and that the client may read.
+    pub is_wanted: &'a dyn Fn(&str) -> bool,
+    pub time: Timestamp,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct RetainedPage<T> {
+    pub items: Vec<T>,
+    /// The name after which the next page begins, if there is one.
+    pub after: Option<ByteString>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RetainedSummary {
+    pub name: String,
+    /// The size of the record, with the name and the properties.
+    pub size: u32,
+    pub timestamp: Timestamp,
+}
+
+impl RetainedView<'_> {
+    /// Returns the positions of up to `max` messages, by name.
+    pub fn positions(
+        &self,
+        filter: &Filter,
+        after: Option<&str>,
+        max: usize,
+    ) -> RetainedPage<Position> {
+        self.page(filter, after, max, |_, it| (it.position, it.size as usize))
+    }
+
+    /// Describes up to `max` messages, by name.
+    pub fn list(
+        &self,
+        filter: &Filter,
+        after: Option<&str>,
+        max: usize,
+    ) -> RetainedPage<RetainedSummary> {
+        self.page(filter, after, max, |name, it| {
+            let summary = RetainedSummary {
+                name: name.into(),
+                size: it.size,
+                timestamp: it.timestamp,
+            };
+            (summary, name.len())
+        })
+    }
+
+    /// `item` returns an item of the page, and its size.
+    fn page<T>(
+        &self,
+        filter: &Filter,
+        after: Option<&str>,
+        max: usize,
+        item: impl Fn(&str, &Retained) -> (T, usize),
+    ) -> RetainedPage<T> {
+        let mut names = self.candidates(filter, after).zip(1..);
+        let (mut items, mut bytes) = (Vec::new(), 0);
+        while let Some(((name, it), examined)) = names.next() {
+            let is_live = it.size > 0 && it.expires > self.time;
+            if is_live && filter.matches(name) && (self.is_wanted)(name) {
+                let (item, size) = item(name, it);
+                items.push(item);
+                bytes += size;
+            }
+            if items.len() >= max || bytes >= PAGE_BYTES_MAX || examined >= PAGE_NAMES_MAX {
+                let after = names.next().map(|_| name.into());
+                return RetainedPage { items, after };
+            }
+        }
+        RetainedPage { items, after: None }
+    }
+
+    /// Merges the names of both indexes that begin as the filter does.
+    fn candidates<'a>(
+        &'a self,
+        filter: &'a Filter,
+        after: Option<&'a str>,
+    ) -> impl Iterator<Item = (&'a str, &'a Retained)> {
+        let prefix = filter.prefix();
+        let has_wildcard = prefix != filter.as_str();
+        let from = after.filter(|it| *it >= prefix);
+        let range = (from.map_or(Included(prefix), Excluded), Unbounded);
+        let [mut own, mut inherited] = [self.own, self.inherited].map(|index| {
+            let names = index.map(|it| it.names.range::<str, _>(range));
+            let names = names.into_iter().flatten().map(|(name, it)| (&**name, it));
+            let is_candidate = move |(name, _): &(&str, _)| match has_wildcard {
+                true => name.starts_with(prefix),
+                false => *name == prefix,
+            };
+            names.take_while(is_candidate).peekable()
+        });
+        from_fn(move || {
+            let next = own.peek().into_iter().chain(inherited.peek());
+            let name = next.map(|it| it.0).min()?;
+            let own = own.next_if(|it| it.0 == name);
+            let inherited = inherited.next_if(|it| it.0 == name);
+            inherited.filter(|it| it.1.size > 0).or(own).or(inherited)
+        })
+    }
+}
+
+impl core::fmt::Debug for RetainedView<'_> {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("RetainedView").finish_non_exhaustive()
+    }
+}
