@@ -58,7 +58,7 @@ pub(crate) async fn check(
 /// Returns the number of MQTT sessions.
 pub(crate) async fn check_sessions(directory: &Directory, files: &[DataFile]) -> Outcome<usize> {
     let mut count = 0;
-    for file in files.iter().copied() {
+    for &file in files {
         let sessions = directory.run(move |it| read_sessions(it, &file));
         let sessions = sessions.await.map_err(|it| {
             let message = format!("MQTT sessions: {it}; `hark backup` copies them again");

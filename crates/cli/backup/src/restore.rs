@@ -102,15 +102,7 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
         is_encrypted,
     } = read_manifest(&directory)?;
     if args.check {
-        let topics = select::for_check(&manifest, &args.topic)?;
-        check(&directory, &topics).await?;
-        return contents::show(
-            &manifest,
-            check_sessions(&directory, &manifest.sessions).await?,
-            is_encrypted,
-            &topics,
-            &mut Out::new(settings.format)?,
-        );
+        return list(&directory, (&manifest, is_encrypted), &args.topic, settings).await;
     }
     let Context {
         client, mut out, ..
@@ -160,6 +152,20 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
         note("hark: the restore is not finished, and its topics stay hidden; the same command continues it");
     })?;
     out.show_text(&summary, || summary.text())
+}
+
+/// Checks the files of the `wanted` topics, and shows the contents.
+async fn list(
+    directory: &Directory,
+    (manifest, is_encrypted): (&Manifest, bool),
+    wanted: &[String],
+    settings: &Settings,
+) -> Outcome {
+    let topics = select::for_check(manifest, wanted)?;
+    check(directory, &topics).await?;
+    let sessions = check_sessions(directory, &manifest.sessions).await?;
+    let mut out = Out::new(settings.format)?;
+    contents::show(manifest, sessions, is_encrypted, &topics, &mut out)
 }
 
 fn read_manifest(directory: &Directory) -> Outcome<Opened<Manifest>> {

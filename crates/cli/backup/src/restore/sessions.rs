@@ -23,7 +23,7 @@ impl Run {
         is_whole: bool,
     ) -> Outcome<usize> {
         let (restored, mut count) = (restored_topics(topics), 0);
-        for file in files.iter().copied() {
+        for &file in files {
             let sessions = self.directory.run(move |it| read_sessions(it, &file));
             let (mut part, mut bytes) = (Vec::new(), 0);
             for (client, mut session) in sessions.await? {
