@@ -205,7 +205,7 @@ impl Replica {
             origin: Origin {
                 skipped: held.skipped,
                 signer: OnceLock::new(),
-                final_end: OnceLock::new(),
+                final_end: AtomicU64::new(u64::MAX),
             },
             extent: Watermarks {
                 start: AtomicU64::new(held.bounds.start.get()),

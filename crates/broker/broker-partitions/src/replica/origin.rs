@@ -2,7 +2,7 @@
 //! ISR, so a record is committed once it is on the local disk.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use broker_api::error::PublishError;
@@ -24,8 +24,8 @@ pub struct Origin {
     pub skipped: SkippedOffsets,
     /// Set on this node's own log if the topic is signed.
     pub signer: OnceLock<Arc<Signer>>,
-    /// Set if the log is closed before its last record. Readers get the later records from the successor.
-    pub final_end: OnceLock<Offset>,
+    /// The offset at which readers leave the log, or `u64::MAX`.
+    pub(super) final_end: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -35,6 +35,11 @@ pub struct GrownLogs {
 }
 
 impl Replica {
+    /// Hides the records from `end` on, which readers get from the topic's successor.
+    pub fn hide_from(&self, end: Offset) {
+        self.origin.final_end.store(end.get(), Ordering::SeqCst);
+    }
+
     /// Sets the epoch of the batches that this node appends to its own log.
     pub fn write_in_epoch(&self, epoch: LeaderEpoch) {
         self.role.leader_epoch.store(epoch.0, Ordering::Release);

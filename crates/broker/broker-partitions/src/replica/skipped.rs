@@ -11,7 +11,7 @@ use crate::log_reader::batch_at;
 
 /// One range per epoch.
 #[derive(Debug, Default)]
-pub struct SkippedOffsets(Mutex<Vec<Range<Offset>>>);
+pub struct SkippedOffsets(Mutex<Box<[Range<Offset>]>>);
 
 impl SkippedOffsets {
     /// Recovers the ranges from a stored log. Reads one batch per epoch.
@@ -29,19 +29,21 @@ impl SkippedOffsets {
             end = range.as_ref().map_or(base, |range| range.start.min(base));
             ranges.extend(range);
         }
-        Self(Mutex::new(ranges))
+        Self(Mutex::new(ranges.into()))
     }
 
     /// Records the range of an appended batch, if it is an epoch marker.
     pub(super) fn note(&self, batch: &Batch) {
         let mut ranges = self.0.lock();
         // The same marker is appended again if its first write failed.
-        let range = range_of(batch).filter(|range| !ranges.contains(range));
-        ranges.extend(range);
+        if let Some(range) = range_of(batch).filter(|range| !ranges.contains(range)) {
+            *ranges = ranges.iter().cloned().chain([range]).collect();
+        }
     }
 
     pub(super) fn truncate(&self, end: Offset) {
-        self.0.lock().retain(|range| range.end <= end);
+        let mut ranges = self.0.lock();
+        *ranges = ranges.iter().filter(|it| it.end <= end).cloned().collect();
     }
 
     /// Returns the half-open ranges.

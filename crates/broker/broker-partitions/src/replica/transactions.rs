@@ -13,6 +13,7 @@ mod recovery;
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 
 use broker_api::{Isolation, Watermarks};
 use memory::Share;
@@ -86,8 +87,8 @@ impl Replica {
             Isolation::Committed => self.stable_end(),
             Isolation::Uncommitted => self.end(),
         };
-        let final_end = self.origin.final_end.get();
-        final_end.map_or(end, |it| end.min(self.start().max(*it)))
+        let final_end = Offset::new(self.origin.final_end.load(SeqCst));
+        final_end.map_or(end, |it| end.min(self.start().max(it)))
     }
 
     /// Returns true if a batch below the high watermark belongs to a transaction that is not known to be committed. The

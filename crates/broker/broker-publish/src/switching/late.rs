@@ -78,7 +78,7 @@ impl Switching {
         end: Offset,
     ) -> Result<(), WaitingFor> {
         // Until the truncation, a reader would get a republished message from both logs.
-        log.origin.final_end.get_or_init(|| end);
+        log.hide_from(end);
         if !log.is_written() {
             return Err(WaitingFor::ThisNode);
         }

@@ -79,21 +79,18 @@ async fn measure() {
             clients.push(send(&node, &raw_request.replace("NUMBER", &number.to_string())).await);
         }
         waiting_polls(&node, CLIENTS as u64).await;
-        let waiting = each();
-        assert!(
-            waiting <= WAITING_BYTES_MAX,
-            "{waiting} bytes for {raw_request}"
-        );
+        // A poll counts as waiting while the node still frees what it needed to start it.
+        let settle = async |what: &str| {
+            let measure = async || (each(), format!("bytes {what} {raw_request}"));
+            test_broker::until(measure, |it| it.0 <= WAITING_BYTES_MAX).await;
+        };
+        settle("for").await;
         node.publish("t", "news").await;
         for client in &mut clients {
             read(client, Some("news")).await;
         }
         if !raw_request.contains("HTTP/1.0") && !raw_request.contains("Close") {
-            let idle = each();
-            assert!(
-                idle <= WAITING_BYTES_MAX,
-                "{idle} bytes after {raw_request}"
-            );
+            settle("after").await;
         }
         drop(clients);
         let connections = async || node.get_ok("/status").await["connections"].as_u64();
