@@ -210,13 +210,23 @@ impl Log {
     /// Waits until the files of dropped partitions with these ids are removed, so that recreated partitions start
     /// clean.
     fn forget_dropped(&self, partitions: &[PartitionId]) -> Result<(), StoreError> {
-        while self.garbage.lock().holds_any(partitions) {
-            // Wait for a commit in progress, which may contain the drop. The flush step sees only finished groups.
+        self.run_background_steps_while(|| self.garbage.lock().holds_any(partitions))
+    }
+
+    /// Runs the background steps until they have done what the caller waits for, or the log is full or stopped.
+    pub(super) fn run_background_steps_while(
+        &self,
+        is_pending: impl Fn() -> bool,
+    ) -> Result<(), StoreError> {
+        while is_pending() {
+            // Wait for a commit in progress. The flush step sees only finished groups.
             drop(self.journal.lock());
-            let worked = self.run_background_steps() == StepOutcome::Worked;
-            if !worked && self.garbage.lock().holds_any(partitions) {
-                let stopped = self.poison.reason().map(StoreError::Stopped);
-                return Err(stopped.unwrap_or(StoreError::Full));
+            // A round without progress is no failure in itself: another thread may have run the step that unblocks the next.
+            if self.run_background_steps() != StepOutcome::Worked && is_pending() {
+                if let Some(reason) = self.poison.reason() {
+                    return Err(StoreError::Stopped(reason));
+                }
+                self.queue.lock().check_open().map_err(store_error)?;
             }
         }
         Ok(())

@@ -73,15 +73,7 @@ impl Log {
             .groups
             .back()
             .map_or(0, |it| it.sequence);
-        while self.backlog.lock().waits_up_to(last) {
-            if self.run_background_steps() != StepOutcome::Worked
-                && self.backlog.lock().waits_up_to(last)
-            {
-                let stopped = self.poison.reason().map(StoreError::Stopped);
-                return Err(stopped.unwrap_or(StoreError::Full));
-            }
-        }
-        Ok(())
+        self.run_background_steps_while(|| self.backlog.lock().waits_up_to(last))
     }
 
     /// Returns the truncated version of the segment that contains `end`, if there is one.

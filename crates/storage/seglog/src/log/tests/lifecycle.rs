@@ -281,3 +281,31 @@ fn new_appends_do_not_starve_a_flush_at_the_open_file_limit() {
         assert_eq!(read, [batch(0, 10), batch(1, 10), batch(2, 10)]);
     }
 }
+
+#[test]
+fn a_checkpoint_by_another_thread_is_not_taken_for_a_full_disk() {
+    let changes: [fn(&Log) -> Result<(), StoreError>; 2] = [
+        |log| log.create_partitions(&[partition(5)], settings(4096)),
+        |log| log.set_end(partition(0), offset(0)).map(drop),
+    ];
+    for change in changes {
+        let rig = Rig::empty(LogOptions {
+            open_files_max: 4,
+            ..options()
+        });
+        rig.create(&Vec::from_iter((0..6).map(partition)), settings(4096));
+        (0..6).for_each(|index| rig.queue(index, 0, 10).unwrap());
+        rig.log.drop_partitions(&[partition(5)]).unwrap();
+        while rig.log.make_journal_step() == StepOutcome::Worked {}
+        std::thread::scope(|scope| {
+            let mut last = rig.log.checkpointing.lock();
+            let changing = scope.spawn(|| change(&rig.log));
+            let is_blocked = || rig.log.flushing.lock().interrupted.is_some();
+            eventually("a flush at the open-file limit", TIMEOUT, is_blocked);
+            let saved = (rig.log).save_after(&mut last, checkpoint::CheckpointMode::IfChanged);
+            assert_eq!(saved, StepOutcome::Worked);
+            drop(last);
+            changing.join().unwrap().unwrap();
+        });
+    }
+}
