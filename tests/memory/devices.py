@@ -8,7 +8,7 @@ from typing import Any
 
 import packets
 from connection import Connection, Refused
-from device import Closed, Device
+from device import Device
 from flood import FACTOR, Case, Check, expect_between, flood, long_name
 from node import MIB, Node
 from packets import V5, Kind
@@ -145,17 +145,13 @@ def connections(node: Node) -> Check:
 
 @contextmanager
 def _connect(node: Node, client_id: str, **options: Any) -> Iterator[Device]:
-    """Raises Refused for a reason in CONNACK or DISCONNECT."""
+    """Raises Refused for a reason in CONNACK."""
     with closing(Stream(node.address)) as stream:
         device = Device(stream, V5, client_id)
-        try:
-            device.send(packets.connect(V5, client_id, keep_alive=0, **options))
-            device.connack = device.take(Kind.CONNACK)
-            _check(device.connack.reason)
-            yield device
-        except Closed:
-            _check(*(it.reason for it in device.pending if it.kind == Kind.DISCONNECT))
-            raise
+        device.send(packets.connect(V5, client_id, keep_alive=0, **options))
+        device.connack = device.take(Kind.CONNACK)
+        _check(device.connack.reason)
+        yield device
 
 
 def _check(*reasons: int) -> None:

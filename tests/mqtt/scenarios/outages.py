@@ -131,6 +131,11 @@ def sessions_and_wills_move_between_gossip_nodes(scene: Scene) -> None:
     scene.persistent(device.id, at=first.address).disconnect()
 
     watcher = scene.connect(at=third.address).subscribe(scene.name("status"))
+    device = scene.persistent(at=first.address, will=Will(scene.name("status"), "restarted", properties={"will_delay": 3600}))
+    until("the cluster has the session", lambda: device.id in str(third.get("/admin/mqtt/sessions")))
+    device.drop()
+    scene.connect(device.id, at=second.address)
+    watcher.expect_next("restarted")
     devices = [scene.persistent(at=first.address, will=Will(scene.name("status"))) for _ in range(10)]
     first.process.terminate()
     watcher.expect_next(*["gone"] * len(devices))

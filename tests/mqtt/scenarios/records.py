@@ -10,7 +10,7 @@ from device import Device
 from packets import V5, Kind
 from processes import run
 from scene import BOTH, Scene, scenario
-from waiting import NotYet, eventually, expect
+from waiting import NotYet, eventually, expect, until
 from world import in_background
 
 GROUP = "model/records"
@@ -127,6 +127,27 @@ def a_topic_claims_names_while_sessions_exist(scene: Scene) -> None:
         expect_by_name(device, before + after)
         device.expect_only()
     expect_by_name(scene.subscriber(), after[:2])
+
+
+@scenario(GROUP)
+def sessions_outlast_the_end_of_a_claim(scene: Scene) -> None:
+    """The subscribers use a node that has no replica of the topic `mqtt`."""
+    cluster = scene.own_cluster()
+    cluster.create_topic("mqtt", partitions=1, replication_factor=1)
+    cluster.wait_for_topic("mqtt")
+    leader = eventually(lambda: cluster.nodes[0].get("/replicas/mqtt"))["partitions"][0]["leader"]
+    scene.address = cluster.nodes[leader - 1].address
+    publisher = scene.connect()
+    publisher.publish(scene.name(), "before the subscription")
+    cluster.hark("topic", "create", "commands", "--mqtt-filter", scene.name("#"))
+    cluster.wait_for_topic("commands")
+    connected, offline = scene.subscriber(), scene.persistent().subscribe(scene.name("#"))
+    offline.disconnect()
+    cluster.hark("topic", "delete", "commands", "--yes")
+    until("the node knows of the deletion", lambda: all("commands" not in it.topics() for it in cluster.nodes))
+    publisher.publish(scene.name(), "after the claim")
+    for device in connected, scene.resume(offline):
+        device.expect_only("after the claim")
 
 
 @scenario(GROUP)

@@ -6,9 +6,19 @@ use core::borrow::Borrow;
 use core::fmt;
 use core::str::{FromStr, Split};
 
+use model::{Record, Timestamp};
 use thiserror::Error;
 
 const LEVELS_MAX: usize = 128;
+
+/// The topic with all names that no other claims.
+pub const DEFAULT_TOPIC: &str = "mqtt";
+/// Turns a topic's name into that of its companion, which has its retained messages.
+pub const RETAINED_SUFFIX: &str = ".retained";
+/// Begins the filter of a shared subscription.
+pub const SHARE_PREFIX: &str = "$share/";
+/// The header with the time at which a message expires.
+pub const EXPIRES_HEADER: &[u8] = b"mqtt-expires";
 
 /// Matches one level.
 pub const ONE_LEVEL: &str = "+";
@@ -47,6 +57,15 @@ pub fn check_name(name: &str) -> Result<(), NameError> {
 pub fn name_of(key: &[u8]) -> Option<&str> {
     let name = str::from_utf8(key).ok()?;
     check_name(name).is_ok().then_some(name)
+}
+
+pub fn expiry_of(record: &Record) -> Option<Timestamp> {
+    let header = record
+        .headers
+        .iter()
+        .rfind(|it| it.name == EXPIRES_HEADER)?;
+    let digits = str::from_utf8(header.value.as_deref()?).ok()?;
+    Timestamp::from_millis(digits.parse().ok()?)
 }
 
 /// Returns true if a wildcard in the first level does not match this name or filter.

@@ -135,24 +135,13 @@ impl Mqtt {
             && !earlier.header.is_online()
         {
             tracing::warn!(%client, "cancelling an MQTT will that cannot be stored, because its client has returned");
-            let (connection, disconnection) = (
-                earlier.header.connection,
-                Disconnection {
-                    discards_will: true,
-                    expiry: None,
-                },
-            );
-            let _ = self
-                .call(
-                    handle.home,
-                    Request::Disconnect {
-                        client,
-                        connection,
-                        update: None,
-                        disconnection,
-                    },
-                )
-                .await;
+            let request = Request::Disconnect {
+                client,
+                connection: earlier.header.connection,
+                update: None,
+                disconnection: Disconnection::WITHOUT_WILL,
+            };
+            let _ = self.call(handle.home, request).await;
         }
         sleep(WILL_PAUSE).await;
     }

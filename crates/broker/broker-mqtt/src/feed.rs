@@ -1,13 +1,14 @@
 //! The reads that feed this node's subscribers of one topic: the live read, and two catch-up reads.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
 use std::time::Duration;
 
-use broker_api::error::{FetchError, Outage};
-use broker_api::{Polled, ReadMode, Start, is_unresolved};
+use broker_api::error::FetchError;
+use broker_api::{Polled, ReadMode, ReadRequest, Start, is_unresolved};
 use model::TopicName;
 use mqtt::fanout::{CatchUp, Chunk, Fanout, SubscriberId};
 use mqtt::{ClientId, Filter};
@@ -25,7 +26,12 @@ const LIVE_WAIT: Duration = Duration::from_secs(30);
 /// A catch-up read waits only while the live read is ahead in a partition that it cannot reach.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(100);
 /// The time for which a catch-up read collects messages before it wakes their subscribers.
-const READ_AHEAD_MAX: Duration = Duration::from_millis(250);
+const READ_AHEAD_MAX: Duration = Duration::from_secs(1);
+/// Arrivals are admitted after this long without another one, or after the maximum.
+const ARRIVAL_GAP: Duration = Duration::from_millis(25);
+const ARRIVAL_WAIT_MAX: Duration = Duration::from_secs(1);
+/// Each read visits all subscribers that lag, so it should have at least as many records.
+const CHUNK_RECORDS_MAX: usize = 4_000;
 
 /// A topic, and the names that it claims.
 type Source = (TopicName, Option<Filter>);
@@ -54,6 +60,24 @@ impl Feeds {
 impl Feed {
     pub(crate) fn request_catch_up(&self) {
         self.catch_up_wanted.notify_waiters();
+    }
+
+    /// Collects the sessions of a returning fleet, so that they share a pass over the log.
+    async fn admit_arrivals(&self) -> Infallible {
+        let count = || self.fanout.lock().arrivals();
+        loop {
+            let wanted = self.catch_up_wanted.notified();
+            if count() == 0 {
+                wanted.await;
+                continue;
+            }
+            let (until, mut seen) = (Instant::now() + ARRIVAL_WAIT_MAX, 0);
+            while std::mem::replace(&mut seen, count()) < seen && Instant::now() < until {
+                sleep(ARRIVAL_GAP).await;
+            }
+            self.fanout.lock().admit();
+            self.request_catch_up();
+        }
     }
 }
 
@@ -121,6 +145,7 @@ impl Mqtt {
             () = self.read_live(&feed) => {}
             () = self.catch_up(&feed, CatchUp::Sweep) => {}
             () = self.catch_up(&feed, CatchUp::Turn) => {}
+            never = feed.admit_arrivals() => match never {},
         }
     }
 
@@ -219,12 +244,14 @@ impl Mqtt {
         from: &Cursor,
         wait: Duration,
     ) -> Result<Polled, FetchError> {
-        let polled = match self.read.poll(request(topic, from, wait)).await {
-            Err(FetchError::ForeignCursor) => {
-                self.read
-                    .poll(request(topic, &Cursor::awaiting(), wait))
-                    .await
-            }
+        let poll = |from: &Cursor| {
+            self.read.poll(ReadRequest {
+                max_records: CHUNK_RECORDS_MAX,
+                ..request(topic, from, wait)
+            })
+        };
+        let polled = match poll(from).await {
+            Err(FetchError::ForeignCursor) => poll(&Cursor::awaiting()).await,
             // A read that has waited for its topic begins at the first record.
             polled if self.topics.has_no_topic(from) => polled,
             polled => return polled,
@@ -237,13 +264,9 @@ impl Mqtt {
             return polled;
         };
         let start = self
-            .read
-            .resolve(topic, Start::Time(at), ReadMode::Subscribing);
-        let start = Box::pin(start).await?;
-        if start.positions().iter().any(|(_, at)| is_unresolved(*at)) {
-            return Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout));
-        }
-        self.read.poll(request(topic, &start, wait)).await
+            .resolve(topic, Start::Time(at), ReadMode::Subscribing)
+            .await?;
+        poll(&start).await
     }
 
     fn chunk<'a>(&self, from: &'a Cursor, polled: &'a Polled) -> Chunk<'a> {

@@ -6,11 +6,11 @@ use std::time::Duration;
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::BoxFuture;
 use model::NodeId;
-use mqtt::coordinator::Request;
-use mqtt::{ClientId, SessionHeader};
+use mqtt::coordinator::{Disconnection, Request};
+use mqtt::{ClientId, Expiry, SessionHeader};
 use tokio::time::{sleep, timeout};
 
-use crate::registry::{EVICTION_TIMEOUT, Eviction};
+use crate::registry::Eviction;
 use crate::{Mqtt, rpc};
 
 /// The time for which wills that are due may delay a move, and a shutdown.
@@ -20,22 +20,30 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Mqtt {
     /// Asks the node that last served a client to upload its session, and to drop its own copy.
-    pub(crate) async fn request_hand_over(&self, node: NodeId, client: &ClientId) {
-        let request = rpc::Request::HandOver {
-            client: client.clone(),
-        };
-        let limit = EVICTION_TIMEOUT + 4 * self.node.round_trip(node);
-        if let Err(error) = self.remote.request(node, 0, request, limit).await {
-            tracing::debug!(%node, why = error.into_text(), "could not get an MQTT session from its previous node");
-        }
+    pub(crate) async fn request_hand_over(&self, node: NodeId, client: &ClientId, is_clean: bool) {
+        let client = client.clone();
+        let request = rpc::Request::HandOver { client, is_clean };
+        self.close_on(node, request).await;
     }
 
     /// A copy that stayed here would bring the session back after the cluster has ended it.
-    pub(crate) async fn hand_over(&self, client: ClientId) {
+    pub(crate) async fn hand_over(&self, client: ClientId, is_clean: bool) {
         let header = || self.coordinators.get(LOCAL_PARTITION)?.header_of(&client);
         let connection = header().map(|it| it.connection);
         if let Some(connection) = connection {
             self.evict_own(connection, Eviction::TakenOver).await;
+            if is_clean {
+                let end = Request::Disconnect {
+                    client: client.clone(),
+                    connection,
+                    update: None,
+                    disconnection: Disconnection {
+                        discards_will: false,
+                        expiry: Some(Expiry::AT_DISCONNECT),
+                    },
+                };
+                let _ = self.call_once(LOCAL_PARTITION, end).await;
+            }
         }
         let is_will_due = || header().is_some_and(|it| self.is_will_due(&it));
         let published = async {

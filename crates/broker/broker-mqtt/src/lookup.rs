@@ -13,13 +13,14 @@ use broker_partitions::topic::Topic;
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use mqtt::{Entry, MessageId, Position, Refusal};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use wire::Cursor;
 
 use crate::route::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
 use crate::{Mqtt, refusal};
 
-const READ_RECORDS_MAX: usize = 1_000;
+const KNOWN_END_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const READ_RECORDS_MAX: usize = 1_000;
 const READ_BYTES: usize = 1 << 20;
 /// Wanted records that are at most this far apart share a read.
 const SKIPPED_RECORDS_MAX: u64 = 64;
@@ -51,15 +52,38 @@ impl Mqtt {
     ) -> BoxFuture<'a, Result<Arc<Cursor>, Refusal>> {
         self.through_failover(move || {
             Box::pin(async move {
-                let end = self
-                    .read
-                    .resolve(topic, Start::Latest, ReadMode::Subscribing)
-                    .await?;
-                match end.positions().iter().any(|(_, at)| is_unresolved(*at)) {
-                    true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
-                    false => Ok(Arc::new(end)),
-                }
+                let end = self.resolve(topic, Start::Latest, ReadMode::Subscribing);
+                end.await.map(Arc::new)
             })
+        })
+    }
+
+    /// Returns a position at or before the end of a topic, without waiting for a new leader or subscribing the node.
+    pub(crate) async fn known_end(&self, name: &TopicName) -> Arc<Cursor> {
+        let Some(topic) = self.topics.by_name(name) else {
+            return Arc::new(Cursor::awaiting());
+        };
+        let end = self.resolve(name, Start::Latest, ReadMode::Passive);
+        let end = timeout(KNOWN_END_TIMEOUT, end)
+            .await
+            .ok()
+            .and_then(Result::ok);
+        Arc::new(end.unwrap_or_else(|| local_end(&topic)))
+    }
+
+    /// Fails unless the position is known in all partitions.
+    pub(crate) fn resolve<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        start: Start,
+        mode: ReadMode,
+    ) -> BoxFuture<'a, Result<Cursor, FetchError>> {
+        Box::pin(async move {
+            let cursor = self.read.resolve(topic, start, mode).await?;
+            match cursor.positions().iter().any(|(_, at)| is_unresolved(*at)) {
+                true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
+                false => Ok(cursor),
+            }
         })
     }
 

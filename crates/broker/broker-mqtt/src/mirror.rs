@@ -128,7 +128,7 @@ impl Mqtt {
             self.evict(connection, Eviction::TakenOver).await;
         }
         if previous != self.node.id() {
-            self.request_hand_over(previous, client).await;
+            self.request_hand_over(previous, client, is_clean).await;
         }
         if is_online || previous != self.node.id() {
             match export().await {

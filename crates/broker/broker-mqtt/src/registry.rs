@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::task::AtomicWaker;
-use model::PartitionIndex;
+use model::{NodeId, PartitionIndex};
 use mqtt::{ClientId, ConnectionId, Reason, Refusal};
 use parking_lot::Mutex;
 use tokio::sync::SetOnce;
@@ -200,6 +200,11 @@ impl Mqtt {
             number: id.number,
             is_deleted: why == Eviction::Deleted,
         };
+        self.close_on(node, request).await;
+    }
+
+    /// Sends a request that closes a connection on another node. The caller continues without it after a failure.
+    pub(crate) async fn close_on(&self, node: NodeId, request: rpc::Request) {
         let limit = EVICTION_TIMEOUT + 4 * self.node.round_trip(node);
         if let Err(error) = self.remote.request(node, 0, request, limit).await {
             tracing::debug!(%node, why = error.into_text(), "could not close an MQTT connection on another node");

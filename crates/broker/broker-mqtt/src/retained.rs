@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use wire::Cursor;
 
 use crate::Mqtt;
-use crate::lookup::request;
+use crate::lookup::{READ_RECORDS_MAX, request};
 use crate::rights::Rights;
 
 /// The time for which an index may keep names that have expired, or that an operator has deleted.
@@ -48,6 +48,7 @@ pub(crate) struct IndexState {
     served: u64,
     /// The start of the companion, and the time at which it was looked up.
     start: Option<(Cursor, Instant)>,
+    expired_at: Option<Instant>,
     /// The memory that the names need which were left out for lack of it.
     lacking_bytes: usize,
 }
@@ -60,9 +61,20 @@ impl RetainedIndexes {
 }
 
 impl IndexState {
+    /// Scans the index for expired messages, unless it has just done so.
+    fn expire(&mut self, time: Timestamp) {
+        if self
+            .expired_at
+            .is_none_or(|it| it.elapsed() >= TRIM_INTERVAL)
+        {
+            self.index.expire(time);
+            self.expired_at = Some(Instant::now());
+        }
+    }
+
     fn make_room(&mut self, time: Timestamp) {
         if self.memory.room() < ROOM_BYTES_MIN {
-            self.index.expire(time);
+            self.expire(time);
             self.index.forget_deletions();
             self.memory.set(self.index.bytes());
         }
@@ -146,6 +158,7 @@ impl Mqtt {
                 cursor: Cursor::awaiting(),
                 served: 0,
                 start: None,
+                expired_at: None,
                 lacking_bytes: 0,
             };
             Arc::new(SharedIndex {
@@ -161,7 +174,7 @@ impl Mqtt {
         if (state.start.as_ref()).is_some_and(|(_, at)| at.elapsed() < TRIM_INTERVAL) {
             return;
         }
-        state.index.expire(self.node.time());
+        state.expire(self.node.time());
         let start = (self.read).resolve(&companion.name, Start::Earliest, ReadMode::Subscribing);
         let Ok(start) = Box::pin(start).await else {
             return;
@@ -217,6 +230,10 @@ impl Mqtt {
                 let topic = &companion.name;
                 tracing::warn!(%topic, skipped, "no memory is left to index retained MQTT messages; give the node more memory");
             }
+            // These records may have expired long ago.
+            state
+                .expired_at
+                .take_if(|_| polled.records.len() >= READ_RECORDS_MAX);
             state.make_room(self.node.time());
             state.cursor = polled.cursor;
             if end.is_none() {

@@ -26,8 +26,9 @@ pub enum Request {
         number: u64,
         is_deleted: bool,
     },
-    /// Moves a session from the receiver's local log to the cluster, and closes its connection.
-    HandOver { client: ClientId },
+    /// Moves a session from the receiver's local log to the cluster, and closes its connection. With `is_clean` the
+    /// session is about to end, so a delayed will is published first.
+    HandOver { client: ClientId, is_clean: bool },
 }
 
 #[derive(Debug)]
@@ -41,7 +42,7 @@ wire::coded! { Rpc:
     enum Request {
         200 => Coordinator { coordinator, request },
         201 => Evict { boot, number, is_deleted },
-        202 => HandOver { client },
+        202 => HandOver { client, is_clean },
     }
     enum Response {
         200 => Replied(reply),
@@ -109,8 +110,8 @@ impl RpcHandler for Mqtt {
                     self.evict_own(ConnectionId { owner, number }, why).await;
                     Ok(Response::Evicted)
                 }
-                Request::HandOver { client } => {
-                    self.hand_over(client).await;
+                Request::HandOver { client, is_clean } => {
+                    self.hand_over(client, is_clean).await;
                     Ok(Response::Evicted)
                 }
             }

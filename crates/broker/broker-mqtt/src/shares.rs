@@ -21,6 +21,8 @@ use crate::{Mqtt, SESSIONS, refusal};
 
 /// Lets a member that is joining store its subscription, so that its queue is not deleted under it.
 const CLEAN_UP_DELAY: Duration = Duration::from_secs(5);
+/// The delay doubles after each failure, so they last for over an hour.
+const CLEAN_UP_ATTEMPTS: u32 = 10;
 
 pub(crate) fn queue_name(share: &Filter, topic: &TopicName) -> String {
     shared_queue_name(share, Some(topic).filter(|it| it.as_str() != DEFAULT_TOPIC))
@@ -30,7 +32,7 @@ impl Mqtt {
     /// Prepares the queues for a new member. `starts` must be older than the call: of two first members, each then resets the
     /// queue to a position before the other's SUBACK.
     pub(crate) async fn open_share(&self, share: &Filter, starts: &Starts) -> Result<(), Refusal> {
-        let is_first = !self.may_have_members(share).await;
+        let is_first = self.has_members(share).await == Some(false);
         for (topic, start) in starts {
             let name = queue_name(share, topic);
             if is_first {
@@ -66,26 +68,35 @@ impl Mqtt {
     }
 
     pub(crate) async fn clean_up_share(&self, share: Filter) {
-        sleep(CLEAN_UP_DELAY).await;
-        let Ok(Some(parts)) = Share::of(&share) else {
-            return;
-        };
-        if !self.may_have_members(&share).await {
-            let routes = self.routes();
-            let claiming = routes
-                .topics_of(&parts.filter)
-                .filter(|it| **it != routes.default);
-            for name in Vec::from_iter(
-                claiming
-                    .chain([&routes.default])
-                    .map(|it| queue_name(&share, it)),
-            ) {
-                self.delete_queue(name).await;
+        for attempt in 0..CLEAN_UP_ATTEMPTS {
+            sleep(CLEAN_UP_DELAY * (1 << attempt)).await;
+            match self.has_members(&share).await {
+                Some(true) => return,
+                Some(false) if self.delete_queues(&share).await => return,
+                _ => {}
             }
         }
     }
 
-    async fn may_have_members(&self, share: &Filter) -> bool {
+    /// Returns false after a failure.
+    async fn delete_queues(&self, share: &Filter) -> bool {
+        let Ok(Some(parts)) = Share::of(share) else {
+            return true;
+        };
+        let routes = self.routes();
+        let topics = routes.topics_of(&parts.filter);
+        let topics = topics
+            .filter(|it| **it != routes.default)
+            .chain([&routes.default]);
+        let mut are_deleted = true;
+        for name in Vec::from_iter(topics.map(|it| queue_name(share, it))) {
+            are_deleted &= self.delete_queue(name).await;
+        }
+        are_deleted
+    }
+
+    /// Returns `None` if no member is known, but a coordinator has not replied.
+    async fn has_members(&self, share: &Filter) -> Option<bool> {
         let in_cluster = if SESSIONS.exists_in(&self.node.catalog()) {
             COORDINATORS
         } else {
@@ -95,22 +106,20 @@ impl Mqtt {
         let indexes = (0..in_cluster).map(PartitionIndex).chain(local);
         let replies =
             join_all(indexes.map(|it| self.call_once(it, Request::HasShare(share.clone())))).await;
-        replies
-            .iter()
-            .any(|it| !matches!(it, Ok(Reply::Verdict(false))))
+        let has_members = replies.contains(&Ok(Reply::Verdict(true)));
+        (has_members || replies.iter().all(Result::is_ok)).then_some(has_members)
     }
 
-    async fn delete_queue(&self, group: String) {
-        match self
-            .groups
-            .call_group(GroupRequest::Delete {
-                group: group.clone(),
-            })
-            .await
-        {
-            Ok(_) | Err(GroupError::Unknown { .. }) => {}
+    /// Returns false after a failure.
+    async fn delete_queue(&self, group: String) -> bool {
+        let request = GroupRequest::Delete {
+            group: group.clone(),
+        };
+        match self.groups.call_group(request).await {
+            Ok(_) | Err(GroupError::Unknown { .. }) => true,
             Err(error) => {
                 tracing::debug!(queue = %group, %error, "could not delete the queue of a shared subscription");
+                false
             }
         }
     }

@@ -126,7 +126,7 @@ impl Decoder {
                 topic_filters,
             } => {
                 let requests = topic_filters.iter().map(|(text, qos)| {
-                    let is_bridged = self.is_bridge && !text.starts_with("$share/");
+                    let is_bridged = self.is_bridge && !text.starts_with(mqtt::SHARE_PREFIX);
                     let options = v5::SubscriptionOptions {
                         qos: *qos,
                         no_local: is_bridged,
@@ -142,12 +142,7 @@ impl Decoder {
                 topic_filters,
             } => Inbound::Unsubscribe(packet_id, filters(&topic_filters)?),
             v3::Packet::PingRequest => return Ok(Packet::Ping),
-            v3::Packet::Disconnect => {
-                return Ok(Packet::Disconnect(Disconnection {
-                    discards_will: true,
-                    expiry: None,
-                }));
-            }
+            v3::Packet::Disconnect => return Ok(Packet::Disconnect(Disconnection::WITHOUT_WILL)),
             _ => return Err(unexpected()),
         }))
     }

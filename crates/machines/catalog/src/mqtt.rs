@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use model::limits::TOPIC_NAME_BYTES_MAX;
 use model::{TopicId, TopicName};
-use wire::mqtt::Filter;
+use wire::mqtt::{DEFAULT_TOPIC, Filter, RETAINED_SUFFIX, SHARE_PREFIX};
 
 use crate::{Catalog, Refusal};
 
@@ -21,9 +21,6 @@ pub const MQTT_CLAIM_PROPERTY: &str = "hark.mqtt.filter";
 const CLAIMS_MAX: usize = 256;
 /// The maximum length of the filter of a claim or a rule.
 const FILTER_BYTES_MAX: usize = 1024;
-const DEFAULT_TOPIC: &str = "mqtt";
-/// Turns a topic's name into that of the topic with its retained messages.
-const RETAINED_SUFFIX: &str = ".retained";
 
 /// Parses the filter of a claim or a rule.
 pub fn parse_mqtt_filter(text: &str) -> Result<Filter, Refusal> {
@@ -31,7 +28,7 @@ pub fn parse_mqtt_filter(text: &str) -> Result<Filter, Refusal> {
         format!(
             "an MQTT filter has 1 to {FILTER_BYTES_MAX} bytes here, on one line and without control characters"
         )
-    } else if text.starts_with("$share/") {
+    } else if text.starts_with(SHARE_PREFIX) {
         "'$share/GROUP/' is not part of an MQTT name; give only the filter that follows it".into()
     } else {
         match text.parse() {

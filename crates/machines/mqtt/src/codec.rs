@@ -126,6 +126,7 @@ wire::coded! { SessionFormat:
         12 => Sessions { sessions, has_more },
         13 => Merged(connection),
         14 => Backup { sessions, has_more },
+        15 => Refused(filters),
     }
 }
 

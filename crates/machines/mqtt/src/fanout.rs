@@ -3,7 +3,7 @@
 //! One *live* read follows the end of the topic. Each record is matched once, and its subscribers get references to one
 //! [`Entry`]. A subscriber whose inbox is full *lags*: it keeps only a cursor, which avoids both head-of-line blocking
 //! and message loss. A *catch-up* read serves all lagging subscribers that it passes, and they rejoin the live read when
-//! they have reached it.
+//! they have reached it. Subscribers that join far behind are *arrivals*: they wait until the host admits them together.
 
 mod dispatch;
 mod subscriber;
@@ -38,6 +38,7 @@ pub struct Fanout {
     /// The position of the live read. `None` until the host has found the topic's end.
     live: Option<Cursor>,
     lagging: BTreeSet<SubscriberId>,
+    arrivals: BTreeSet<SubscriberId>,
     /// Orders takes and reads, to find the subscribers that have waited longest.
     sequence: u64,
 }
@@ -85,6 +86,7 @@ impl Fanout {
             filters: FilterTree::default(),
             live: None,
             lagging: BTreeSet::new(),
+            arrivals: BTreeSet::new(),
             sequence: 0,
         }
     }
@@ -119,6 +121,7 @@ impl Fanout {
             .keys()
             .for_each(|it| self.filters.remove(it, id));
         self.lagging.remove(&id);
+        self.arrivals.remove(&id);
         self.free.push(id);
     }
 
@@ -127,7 +130,16 @@ impl Fanout {
     }
 
     pub fn lagging(&self) -> usize {
-        self.lagging.len()
+        self.lagging.len() + self.arrivals.len()
+    }
+
+    pub fn arrivals(&self) -> usize {
+        self.arrivals.len()
+    }
+
+    /// Lets the catch-up reads serve the arrivals.
+    pub fn admit(&mut self) {
+        self.lagging.append(&mut self.arrivals);
     }
 
     /// Adds a subscription, or replaces the one with its filter. Returns true if it is new.
@@ -162,15 +174,21 @@ impl Fanout {
     }
 
     /// Returns up to `max` deliveries. If none are left, `waker` is woken by the next one, and the flag says whether that needs
-    /// a catch-up read.
+    /// a catch-up read or an admission.
     pub fn take(&mut self, id: SubscriberId, max: usize, waker: &Waker) -> (Vec<Delivery>, bool) {
         let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) else {
             return (Vec::new(), false);
         };
         self.sequence += 1;
+        let is_arrival = !subscriber.has_begun() && subscriber.is_far_behind(self.live.as_ref());
         subscriber.last_take = self.sequence;
         let was_waiting = subscriber.is_waiting();
         let deliveries = subscriber.take(max, waker, &self.meter);
+        if is_arrival {
+            self.lagging.remove(&id);
+            self.arrivals.insert(id);
+            return (deliveries, self.arrivals.len() == 1);
+        }
         let awaits_catch_up = !was_waiting && subscriber.awaits_catch_up();
         (deliveries, awaits_catch_up && !self.rejoin(id))
     }

@@ -27,14 +27,14 @@ mod stored;
 mod subscription;
 
 pub use bytestring::ByteString;
-pub use wire::mqtt::{Filter, NameError, check_name};
+pub use wire::mqtt::{DEFAULT_TOPIC, Filter, NameError, SHARE_PREFIX, check_name};
 
 pub use self::entry::{Delivery, Entry, Grant, Meter, Position};
 pub use self::message::{Message, MessageId, Properties, Qos};
 pub use self::refusal::{Reason, Refusal};
 pub use self::relocation::RestoredTopics;
 pub use self::retained::{RetainedIndex, RetainedPage, RetainedSummary, RetainedView};
-pub use self::routes::{DEFAULT_TOPIC, Routes, companion_of};
+pub use self::routes::{Routes, companion_of};
 pub use self::stored::{
     ConnectionId, Edit, Expiry, InFlight, Intent, Owner, Progress, Replay, SessionHeader, Stage,
     StoredSession, Update, Will,

@@ -21,12 +21,11 @@ use core::time::Duration;
 use bytes::Bytes;
 use bytestring::ByteString;
 use model::{Header, Record, Timestamp};
-use wire::mqtt::name_of;
+use wire::mqtt::{EXPIRES_HEADER, expiry_of, name_of};
 
 const QOS: &[u8] = b"mqtt-qos";
 const CLIENT: &[u8] = b"mqtt-client";
 const RETAIN: &[u8] = b"mqtt-retain";
-const EXPIRES: &[u8] = b"mqtt-expires";
 const CONTENT_TYPE: &[u8] = b"mqtt-content-type";
 const RESPONSE_TOPIC: &[u8] = b"mqtt-response-topic";
 const CORRELATION_DATA: &[u8] = b"mqtt-correlation-data";
@@ -125,7 +124,7 @@ impl Message {
         }
         if let Some(seconds) = self.expiry_seconds {
             let expires = now.after(Duration::from_secs(seconds.into()));
-            add(EXPIRES, expires.to_string().into());
+            add(EXPIRES_HEADER, expires.to_string().into());
         }
         if let Some(properties) = &self.properties {
             let bytes = |text: &Option<ByteString>| text.clone().map(ByteString::into_bytes);
@@ -191,7 +190,7 @@ impl ParsedRecord {
                 (QOS, b"2") => message.qos = Qos::ExactlyOnce,
                 (CLIENT, _) => publisher = copy(),
                 (RETAIN, b"1") => message.retain = true,
-                (EXPIRES, _) => expires = timestamp(value),
+                (EXPIRES_HEADER, _) => expires = expiry_of(record),
                 (CONTENT_TYPE, _) => properties.content_type = text(value),
                 (RESPONSE_TOPIC, _) => properties.response_topic = name_of(value).map(Into::into),
                 (CORRELATION_DATA, _) => properties.correlation_data = copy(),
@@ -211,12 +210,6 @@ impl ParsedRecord {
             expires,
         })
     }
-}
-
-/// Returns the expiry time of a record, without copying it.
-pub(crate) fn expiry_of(record: &Record) -> Option<Timestamp> {
-    let header = record.headers.iter().rfind(|it| it.name == EXPIRES)?;
-    timestamp(header.value.as_deref()?)
 }
 
 fn user_header((name, value): &(ByteString, ByteString)) -> Header {
@@ -241,10 +234,6 @@ fn text(bytes: &[u8]) -> Option<ByteString> {
         .ok()
         .filter(|_| is_valid)
         .map(Into::into)
-}
-
-fn timestamp(digits: &[u8]) -> Option<Timestamp> {
-    Timestamp::from_millis(str::from_utf8(digits).ok()?.parse().ok()?)
 }
 
 #[cfg(test)]
@@ -289,7 +278,6 @@ mod tests {
         assert_eq!(parsed.message, message);
         assert_eq!(parsed.publisher.unwrap(), "ann");
         assert_eq!(parsed.expires, Timestamp::from_millis(3500));
-        assert_eq!(expiry_of(&record), parsed.expires);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use model::{Offset, TopicId, TopicName};
 use wire::Cursor;
 
+use crate::subscription::without_fallback;
 use crate::{Stage, StoredSession};
 
 #[derive(Debug, Default)]
@@ -20,7 +21,10 @@ pub struct RestoredTopics {
 impl RestoredTopics {
     /// Returns the topics of a session that are restored.
     pub fn read_by(&self, session: &StoredSession) -> Vec<TopicName> {
-        let starts = session.subscriptions.values().flat_map(|it| &it.starts);
+        let starts = session
+            .subscriptions
+            .values()
+            .flat_map(|it| without_fallback(&it.starts));
         let cursors = session.progress.cursors.iter().map(|it| &it.0);
         let names = starts.map(|it| &it.0).chain(cursors);
         let mut names = Vec::from_iter(names.filter(|it| self.topics.contains_key(*it)));

@@ -7,12 +7,11 @@ use alloc::collections::BTreeMap;
 
 use model::{Delivered, Timestamp, TopicId};
 use wire::Cursor;
-use wire::mqtt::name_of;
+use wire::mqtt::{expiry_of, name_of};
 
 pub use self::view::{RetainedPage, RetainedSummary, RetainedView};
 use crate::Position;
 use crate::fanout::is_before;
-use crate::message::expiry_of;
 
 /// The size of an entry besides its name, with the unused part of the map's nodes.
 const ENTRY_BYTES: usize = 128;

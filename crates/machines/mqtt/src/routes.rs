@@ -4,10 +4,9 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use model::TopicName;
+use wire::mqtt::RETAINED_SUFFIX;
 
 use crate::Filter;
-
-pub const DEFAULT_TOPIC: &str = "mqtt";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Routes {
@@ -18,7 +17,7 @@ pub struct Routes {
 
 /// Returns the compacted topic that holds the retained messages of `topic`.
 pub fn companion_of(topic: &TopicName) -> Option<TopicName> {
-    format!("{topic}.retained").parse().ok()
+    format!("{topic}{RETAINED_SUFFIX}").parse().ok()
 }
 
 impl Routes {

@@ -107,6 +107,7 @@ impl Session {
                 after,
             } => self.on_retained(&replay, entries, after),
             Input::Saved => self.saver.on_saved(),
+            Input::SavedWithout(filters, why) => self.on_refused(filters, &why),
             Input::Behind(is_behind) => self.is_behind = is_behind,
             Input::Closing => self.is_closing = true,
             Input::Tick => {}

@@ -6,15 +6,18 @@ use alloc::vec::Vec;
 use model::TopicName;
 use thiserror::Error;
 use wire::Cursor;
+use wire::mqtt::{DEFAULT_TOPIC, SHARE_PREFIX};
 
 use crate::{Filter, Qos};
 
-const SHARE_PREFIX: &str = "$share/";
 /// The allocations of a subscription, and its entry in a map.
 const OVERHEAD_BYTES: usize = 192;
 const START_OVERHEAD_BYTES: usize = 128;
 
 /// The end of each topic that a filter reads, at the time of the subscription.
+///
+/// The default topic comes first. If other topics claim all the filter's names, it comes last instead, as the *fallback*: it is
+/// read only once a claim has ended.
 pub type Starts = Vec<(TopicName, Arc<Cursor>)>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +48,13 @@ pub struct Share<'a> {
 #[error("a shared subscription is $share/GROUP/FILTER, with a group name that has no wildcard")]
 pub struct ShareError;
 
+pub(crate) fn without_fallback(starts: &Starts) -> &[(TopicName, Arc<Cursor>)] {
+    match starts.split_last() {
+        Some(((last, _), read)) if !read.is_empty() && last.as_str() == DEFAULT_TOPIC => read,
+        _ => starts,
+    }
+}
+
 impl Subscription {
     pub fn is_shared(&self) -> bool {
         Share::is_prefix_of(&self.filter)
@@ -53,6 +63,13 @@ impl Subscription {
     pub fn start_in(&self, topic: &TopicName) -> Option<&Arc<Cursor>> {
         let mut starts = self.starts.iter();
         starts.find(|it| it.0 == *topic).map(|it| &it.1)
+    }
+
+    /// Returns true if the filter read this topic at the time of the subscription.
+    pub fn began_in(&self, topic: &TopicName) -> bool {
+        without_fallback(&self.starts)
+            .iter()
+            .any(|it| it.0 == *topic)
     }
 
     /// Returns the approximate size in memory, which exceeds the stored size.

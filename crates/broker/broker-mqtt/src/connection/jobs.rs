@@ -87,7 +87,7 @@ impl MqttConnection {
             }
             Output::Save(update) => {
                 let handle = Arc::clone(&self.registration.handle);
-                Box::pin(async move { service.save(&handle, update).await.map(|()| Input::Saved) })
+                Box::pin(async move { service.save(&handle, update).await })
             }
             Output::Attach(_) | Output::Detach(_) | Output::Settle(_) => return,
         };
@@ -119,6 +119,18 @@ impl Mqtt {
             match self.locate_one(rights, filter, &mut room, &mut known).await {
                 Err(refusal) if refusal.reason == Reason::Unavailable => return Err(refusal),
                 starts => located.push(starts),
+            }
+        }
+        let (default, mut fallback) = (self.routes().default.clone(), None);
+        for (filter, starts) in filters.iter().zip(&mut located) {
+            if let Ok(starts) = starts
+                && !Share::is_prefix_of(filter)
+                && starts.iter().all(|it| it.0 != default)
+            {
+                if fallback.is_none() {
+                    fallback = Some(self.known_end(&default).await);
+                }
+                starts.extend(fallback.clone().map(|it| (default.clone(), it)));
             }
         }
         Ok(located)
@@ -202,25 +214,20 @@ impl Mqtt {
         })
     }
 
-    async fn save(&self, handle: &Handle, update: Update) -> Result<(), Refusal> {
-        let (client, connection) = (handle.client.clone(), handle.id);
-        match self
-            .call(
-                handle.home,
-                Request::Save {
-                    client,
-                    connection,
-                    update,
-                },
-            )
-            .await
-            .map_err(unavailable)?
-        {
-            Reply::Done if handle.is_local() => self.mirror.mark(&handle.client, None),
-            Reply::Done => {}
-            Reply::Full => return Err(memory_exhausted()),
+    async fn save(&self, handle: &Handle, update: Update) -> Result<Input, Refusal> {
+        let request = Request::Save {
+            client: handle.client.clone(),
+            connection: handle.id,
+            update,
+        };
+        let saved = match self.call(handle.home, request).await.map_err(unavailable)? {
+            Reply::Done => Input::Saved,
+            Reply::Refused(filters) => Input::SavedWithout(filters, memory_exhausted()),
             _ => return Err(handle.eviction().unwrap_or(Eviction::Outdated).refusal()),
+        };
+        if handle.is_local() {
+            self.mirror.mark(&handle.client, None);
         }
-        Ok(())
+        Ok(saved)
     }
 }

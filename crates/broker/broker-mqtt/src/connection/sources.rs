@@ -64,11 +64,14 @@ impl Sources {
         has_changed
     }
 
-    /// Returns the topics that a filter reads. One that began in the default topic stays there after a claim, for its backlog.
+    /// Returns the topics that a filter reads. One that is older than a claim stays in the default topic, for its backlog.
     pub(super) fn topics_of(&self, filter: &Filter, subscription: &Subscription) -> Vec<TopicName> {
         let mut topics = Vec::from_iter(self.routes.topics_of(filter).cloned());
         let default = &self.routes.default;
-        if !topics.contains(default) && subscription.start_in(default).is_some() {
+        let has_backlog = subscription.began_in(default)
+            || subscription.start_in(default).is_some()
+                && !topics.iter().all(|it| subscription.began_in(it));
+        if has_backlog && !topics.contains(default) {
             topics.insert(0, default.clone());
         }
         topics
@@ -76,7 +79,8 @@ impl Sources {
 
     /// Returns the position at which a subscription begins in a topic that its session has not read.
     pub(super) fn start_of(&self, subscription: &Subscription, topic: &TopicName) -> Cursor {
-        // Without a start, the topic got the filter's names after the subscription. The default topic has older records too.
+        // Without a start, the topic got the filter's names after the subscription. A shared subscription has no fallback, and
+        // the default topic has older records too.
         let default = || {
             self.service
                 .topics

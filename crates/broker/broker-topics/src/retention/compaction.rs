@@ -23,6 +23,7 @@ use broker_partitions::topic::Topic;
 use model::{Offset, PartitionId};
 use seglog::{FinishedPart, Health, Store, StoreError};
 use tokio::time::Instant;
+use wire::mqtt::RETAINED_SUFFIX;
 
 use self::offset_map::OffsetMap;
 pub use self::predecessor::LaterKeys;
@@ -242,12 +243,15 @@ impl Retention {
             drop_tombstones_before: older_than(tombstone_retention),
             drop_before: older_than(retention),
         };
+        let is_companion = topic.name.as_str().ends_with(RETAINED_SUFFIX);
+        let expired_by = is_companion.then(|| self.node.time());
         let read = self.node.try_on_disk(move |store| {
             let duplicates = topic.duplicates();
             let is_pinned = |base| duplicates.is_some_and(|it| it.has_duplicate((id.index, base)));
             let filter = RecordFilter {
                 newest: &newest,
                 limits,
+                expired_by,
                 is_pinned: &is_pinned,
                 is_aborted: &|header| log.withholds(header),
             };

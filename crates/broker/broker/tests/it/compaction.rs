@@ -10,12 +10,13 @@ use broker::{
 };
 use bytes::Bytes;
 use model::limits::{SEGMENT_BYTES_MIN, TAIL_CACHE_BYTES_PER_PARTITION_MAX};
-use model::{Mode, NodeId, ProducerEpoch, Record, Sequence, TopicName};
+use model::{Header, Mode, NodeId, ProducerEpoch, Record, Sequence, TopicName};
 use seglog::{LogOptions, LogStore};
 use simdisk::SimDisk;
 use test_broker::{FaultyStore, Retry, until};
 use wire::batch::Producer;
 use wire::cursor::BrowseKind;
+use wire::mqtt::EXPIRES_HEADER;
 use wire::{Batch, BatchBuilder};
 
 use crate::browse::{first_page, pages, records};
@@ -31,6 +32,7 @@ const KEYS: u32 = 40;
 on_both_engines!(
     compaction_keeps_the_newest_record_of_each_key,
     tombstones_expire,
+    expired_retained_messages_go_like_tombstones,
     a_share_group_passes_over_the_records_that_compaction_removed,
     later_records_supersede_those_from_before_a_change,
     compaction_honours_the_topics_lag_and_tombstone_retention,
@@ -41,14 +43,19 @@ on_both_engines!(
 
 async fn compacted(engine: Engine) -> (Node, TopicName) {
     let node = Node::with(engine, frequent_retention(20)).await;
+    let name = add_compacted(&node, "t").await;
+    (node, name)
+}
+
+async fn add_compacted(node: &Node, name: &str) -> TopicName {
     let settings = TopicSettings {
         segment_bytes: Some(SEGMENT_BYTES_MIN),
         ..TopicSettings::default()
     };
-    let name = node.add_topic_with("t", 1, settings).await;
+    let name = node.add_topic_with(name, 1, settings).await;
     let topic = node.set_compaction(&name, true).await.unwrap();
     assert!(topic.is_compacted);
-    (node, name)
+    name
 }
 
 /// Returns a publish of numbered 1 KB records that cycle through the keys.
@@ -193,6 +200,35 @@ async fn tombstones_expire(engine: Engine) {
         found(None).await,
         [Some(Bytes::from_static(b"without a key"))]
     );
+}
+
+async fn expired_retained_messages_go_like_tombstones(engine: Engine) {
+    let (node, ordinary) = compacted(engine).await;
+    let companion = add_compacted(&node, "t.retained").await;
+    let expiring = |key, millis: &'static str| Record {
+        headers: vec![Header {
+            name: EXPIRES_HEADER.into(),
+            value: Some(millis.into()),
+        }],
+        ..keyed(key, "new")
+    };
+    let records = [
+        keyed("expired", "old"),
+        expiring("expired", "1"),
+        expiring("valid", "99999999999999"),
+    ];
+    for name in [&ordinary, &companion] {
+        node.submit(Publish::new(name, records.to_vec())).await;
+        write(&node, name, 0..2_000).await;
+        until_small(&node, name).await;
+    }
+    node.clock.pass(Duration::from_secs(8 * 24 * 3600));
+    for (name, kept) in [(&ordinary, &records[1..]), (&companion, &records[2..])] {
+        write(&node, name, 2_000..6_000).await;
+        let all = until_small(&node, name).await.into_iter();
+        let first = all.filter(|it| it.offset.get() < 3).map(|it| it.record.key);
+        assert!(first.eq(kept.iter().map(|it| it.key.clone())), "{name}");
+    }
 }
 
 async fn compaction_honours_the_topics_lag_and_tombstone_retention(engine: Engine) {

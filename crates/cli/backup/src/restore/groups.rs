@@ -10,7 +10,7 @@ use model::{ErrorCode, Mode, Offset, PartitionId, PartitionIndex, TopicId, Topic
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 
-use super::topic::Restored;
+use super::topic::{NewLink, Restored};
 use crate::calls::call;
 
 const GROUPS_AT_ONCE: usize = 32;
@@ -23,29 +23,10 @@ pub(super) struct Relocation {
     is_same_cluster: bool,
 }
 
-struct NewLink {
-    id: TopicId,
-    mode: Mode,
-    ends: Vec<Offset>,
-}
-
 impl Relocation {
     pub(super) fn new(topics: &[Restored<'_>], is_same_cluster: bool) -> Self {
-        let links = topics
-            .iter()
-            .flat_map(|it| it.selected.copied.topic.links.iter().zip(&it.links));
-        let links = links.map(|(link, id)| {
-            (
-                link.id,
-                NewLink {
-                    id: *id,
-                    mode: link.mode,
-                    ends: link.logs.iter().map(|it| it.end).collect(),
-                },
-            )
-        });
         Self {
-            links: links.collect(),
+            links: topics.iter().flat_map(Restored::new_links).collect(),
             is_same_cluster,
         }
     }

@@ -65,10 +65,8 @@ fn restored_topics(topics: &[Restored<'_>]) -> RestoredTopics {
         if saved.name == topic.selected.name {
             let first = topic.links.first().map(|id| (saved.name.clone(), *id));
             restored.topics.extend(first);
-            for (link, id) in saved.links.iter().zip(&topic.links) {
-                let ends = link.logs.iter().map(|it| it.end).collect();
-                restored.links.insert(link.id, (*id, ends));
-            }
+            let links = topic.new_links();
+            (restored.links).extend(links.map(|(old, it)| (old, (it.id, it.ends))));
         }
     }
     restored

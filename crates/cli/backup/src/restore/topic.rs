@@ -3,7 +3,7 @@
 use archive::contents::{DelayedMessage, Log};
 use archive::{Append, CopiedLog, Request, Response};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use model::{Offset, PartitionId, TopicId};
+use model::{Mode, Offset, PartitionId, TopicId};
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use wire::Batch;
@@ -23,6 +23,23 @@ pub(super) struct Restored<'a> {
     /// The id of the link that has the name.
     pub(super) current: TopicId,
     pub(super) delayed: usize,
+}
+
+pub(super) struct NewLink {
+    pub(super) id: TopicId,
+    pub(super) mode: Mode,
+    pub(super) ends: Vec<Offset>,
+}
+
+impl Restored<'_> {
+    /// Returns each restored link, with its old id.
+    pub(super) fn new_links(&self) -> impl Iterator<Item = (TopicId, NewLink)> {
+        let saved = self.selected.copied.topic.links.iter();
+        saved.zip(&self.links).map(|(link, &id)| {
+            let (mode, ends) = (link.mode, link.logs.iter().map(|it| it.end).collect());
+            (link.id, NewLink { id, mode, ends })
+        })
+    }
 }
 
 impl Run {

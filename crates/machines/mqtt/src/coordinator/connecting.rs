@@ -2,10 +2,14 @@
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 
 use super::table::header_size;
-use super::{Connect, Coordinator, Disconnection, Reply, StateRecord, after};
-use crate::{ClientId, ConnectionId, Edit, Expiry, Progress, SessionHeader, StoredSession, Update};
+use super::{Connect, Coordinator, Disconnection, Output, Reply, StateRecord, after};
+use crate::{
+    ClientId, ConnectionId, Edit, Expiry, Filter, Progress, SessionHeader, Share, StoredSession,
+    Update,
+};
 
 const CLOSED_PER_GENERATION: usize = 4096;
 
@@ -60,25 +64,30 @@ impl Coordinator {
         let Some(session) = self.session_of(client, connection) else {
             return Reply::Fenced;
         };
-        // A repeat, or a request that its retry has overtaken.
-        if update.revision <= session.header.revision {
-            return Reply::Done;
+        let is_persistent = session.header.expiry.is_persistent();
+        // Otherwise it is a repeat, or a request that its retry has overtaken.
+        let is_new = update.revision > session.header.revision;
+        let mut added = added_by(&update, session);
+        if is_new && added.values().sum::<usize>() <= self.room {
+            added.clear();
         }
-        // Progress is never refused: the windows bound it, and a backlog could not be drained without it.
-        let added = update.edits.iter().map(|edit| match edit {
-            Edit::Subscribe(it) if !session.subscriptions.contains_key(&it.filter) => it.size(),
-            _ => 0,
-        });
-        if added.sum::<usize>() > self.room {
-            let is_shared = |it: &Edit| matches!(it, Edit::Subscribe(it) if it.is_shared());
-            if session.header.expiry.is_persistent() || update.edits.iter().any(is_shared) {
-                return Reply::Full;
-            }
-            // Only operators would have seen these subscriptions.
-            update.edits.retain(|it| matches!(it, Edit::Unsubscribe(_)));
+        if is_new {
+            // Progress is never refused: the windows bound it, and a backlog could not be drained without it.
+            update
+                .edits
+                .retain(|it| !matches!(it, Edit::Subscribe(it) if added.contains_key(&it.filter)));
+            self.write(StateRecord::Updated(client.clone(), update));
         }
-        self.write(StateRecord::Updated(client.clone(), update));
-        Reply::Done
+        // Of a session that ends with its connection, only operators would have seen the others.
+        let refused = added.into_keys();
+        let refused = Vec::from_iter(refused.filter(|it| is_persistent || Share::is_prefix_of(it)));
+        for share in refused.iter().filter(|it| Share::is_prefix_of(it)) {
+            self.hold(Output::ShareVacated(share.clone()));
+        }
+        match refused.is_empty() {
+            true => Reply::Done,
+            false => Reply::Refused(refused),
+        }
     }
 
     pub(super) fn disconnect(
@@ -89,11 +98,11 @@ impl Coordinator {
         disconnection: Disconnection,
     ) -> Reply {
         if self.session_of(client, connection).is_none() {
-            // The connection counts as lost already, but its will can still be cancelled.
+            // The connection counts as lost already, but its will can still be cancelled, or made due.
             let has_will =
                 |it: &StoredSession| it.header.connection == connection && it.header.will.is_some();
-            if disconnection.discards_will && self.table.get(client).is_some_and(has_will) {
-                self.change_header(client, |it| it.will = None);
+            if self.table.get(client).is_some_and(has_will) {
+                self.change_header(client, |it| apply(disconnection, it));
             }
             return Reply::Fenced;
         }
@@ -111,8 +120,7 @@ impl Coordinator {
         }
         self.change_header(client, |header| {
             header.offline_since = Some(time);
-            header.expiry = disconnection.expiry.unwrap_or(header.expiry);
-            header.will.take_if(|_| disconnection.discards_will);
+            apply(disconnection, header);
         });
     }
 
@@ -162,6 +170,24 @@ impl ClosedConnections {
         }
         newer.insert(connection.seed());
     }
+}
+
+fn apply(disconnection: Disconnection, header: &mut SessionHeader) {
+    header.expiry = disconnection.expiry.unwrap_or(header.expiry);
+    header.will.take_if(|_| disconnection.discards_will);
+}
+
+/// Returns the subscriptions that an update has and the session lacks, with their sizes.
+fn added_by(update: &Update, session: &StoredSession) -> BTreeMap<Filter, usize> {
+    let mut added = BTreeMap::new();
+    for edit in &update.edits {
+        match edit {
+            Edit::Subscribe(it) if session.subscriptions.contains_key(&it.filter) => None,
+            Edit::Subscribe(it) => added.insert(it.filter.clone(), it.size()),
+            Edit::Unsubscribe(filter) => added.remove(filter),
+        };
+    }
+    added
 }
 
 fn empty_session(header: SessionHeader) -> Box<StoredSession> {

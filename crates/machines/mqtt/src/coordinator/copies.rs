@@ -84,11 +84,7 @@ impl Coordinator {
         if !is_online {
             return Reply::Fenced;
         }
-        let disconnection = Disconnection {
-            discards_will: true,
-            expiry: None,
-        };
-        self.go_offline(&client, disconnection);
+        self.go_offline(&client, Disconnection::WITHOUT_WILL);
         Reply::Merged(connection)
     }
 

@@ -53,7 +53,7 @@ pub struct DueWill {
 pub enum Request {
     /// Replied to with `Session`, `Occupied`, `WillPending`, `OtherUser`, `Full` or `Fenced`.
     Connect(Box<Connect>),
-    /// Replied to with `Done`, `Full` or `Fenced`.
+    /// Replied to with `Done`, `Refused` or `Fenced`.
     Save {
         client: ClientId,
         connection: ConnectionId,
@@ -132,6 +132,13 @@ pub struct Disconnection {
     pub expiry: Option<Expiry>,
 }
 
+impl Disconnection {
+    pub const WITHOUT_WILL: Self = Self {
+        discards_will: true,
+        expiry: None,
+    };
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     Done,
@@ -160,6 +167,8 @@ pub enum Reply {
         sessions: Vec<(ClientId, StoredSession)>,
         has_more: bool,
     },
+    /// The update is stored without these new subscriptions, because the memory for sessions is used up.
+    Refused(Vec<Filter>),
 }
 
 /// The records of a coordinator's log. They are replayed in order, and have no keys.

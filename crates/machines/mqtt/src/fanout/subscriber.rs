@@ -15,6 +15,8 @@ const INBOX_BYTES_MIN: usize = 16 << 10;
 /// The size of a message that a subscriber gets even if the node's memory is used up.
 const SMALL_ENTRY_BYTES: usize = 2 << 10;
 const TAKE_BYTES_MAX: usize = 64 << 10;
+/// The distance from the live read within which a catch-up is too cheap to wait for others.
+const NEAR_RECORDS: u64 = 4_000;
 
 #[derive(Debug)]
 pub(super) struct Subscriber {
@@ -66,6 +68,14 @@ impl Subscriber {
 
     pub(super) const fn awaits_catch_up(&self) -> bool {
         self.is_waiting() && self.lag.is_some()
+    }
+
+    pub(super) fn is_far_behind(&self, live: Option<&Cursor>) -> bool {
+        self.lag.as_ref().zip(live).is_some_and(|(lag, live)| {
+            let distances = (live.positions().iter())
+                .map(|(index, at)| at.since(lag.position(*index).unwrap_or_default()));
+            distances.fold(0, u64::saturating_add) > NEAR_RECORDS
+        })
     }
 
     pub(super) fn has_room_for(&self, entry: &Entry, meter: &Meter) -> bool {

@@ -95,6 +95,8 @@ pub enum Input {
     },
     /// Answers [`Output::Save`].
     Saved,
+    /// Answers [`Output::Save`], which is stored without these new subscriptions.
+    SavedWithout(Vec<Filter>, Refusal),
     /// At most [`wanted`](super::Session::wanted) messages. `Advanced` must follow before the next poll.
     Deliver(Vec<Delivery>),
     DeliverShared(Delivery, LeaseId),

@@ -1,13 +1,13 @@
 //! Decides when a session is saved, and holds the packets that must wait for that.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::Instant;
 
 use super::Outbound;
-use crate::{Edit, Share};
+use crate::{Edit, Filter, PacketId, Qos, Refusal, Share};
 
 /// Bounds the memory of a client that changes its subscriptions faster than they are saved.
 const DEFERRED_EDITS_MAX: usize = 64;
@@ -40,6 +40,8 @@ pub(super) struct Saver {
     /// In the order of sending, each with the save that it waits for.
     packets: VecDeque<(Revision, Outbound)>,
     messages: usize,
+    /// The filters of each SUBACK that waits for a save, which may refuse them.
+    unconfirmed: Vec<(Revision, Vec<Filter>)>,
 }
 
 impl Urgency {
@@ -64,6 +66,7 @@ impl Saver {
             saved: Revision::default(),
             packets: VecDeque::new(),
             messages: 0,
+            unconfirmed: Vec::new(),
         }
     }
 
@@ -113,6 +116,44 @@ impl Saver {
         self.packets.push_back((revision, packet));
     }
 
+    pub(super) fn send_suback(
+        &mut self,
+        revision: Revision,
+        id: PacketId,
+        (filters, granted): (Vec<Filter>, Vec<Result<Qos, Refusal>>),
+    ) {
+        if !self.is_saved(revision) {
+            self.unconfirmed.push((revision, filters));
+        }
+        self.send_after(revision, Outbound::SubAck(id, granted));
+    }
+
+    /// Refuses filters in the SUBACKs of the save in flight. Returns those that the next save does not decide again.
+    pub(super) fn refuse(
+        &mut self,
+        mut refused: BTreeSet<Filter>,
+        why: &Refusal,
+    ) -> BTreeSet<Filter> {
+        let subacks = self.packets.iter_mut().filter_map(|it| match it {
+            (revision, Outbound::SubAck(_, granted)) if *revision == self.begun => Some(granted),
+            _ => None,
+        });
+        for (granted, (_, filters)) in subacks.zip(&self.unconfirmed) {
+            let results = granted.iter_mut().zip(filters);
+            for (result, _) in
+                results.filter(|(result, it)| result.is_ok() && refused.contains(*it))
+            {
+                *result = Err(why.clone());
+            }
+        }
+        for edit in &self.edits {
+            if let Edit::Subscribe(it) = edit {
+                refused.remove(&it.filter);
+            }
+        }
+        refused
+    }
+
     pub(super) fn pop_packet(&mut self) -> Option<Outbound> {
         let saved = self.saved;
         let (_, packet) = self.packets.pop_front_if(|(needed, _)| *needed <= saved)?;
@@ -155,6 +196,8 @@ impl Saver {
 
     pub(super) fn on_saved(&mut self) {
         (self.saving, self.saved) = (None, self.begun);
+        self.unconfirmed
+            .retain(|(revision, _)| *revision > self.saved);
     }
 
     /// Gives up the save in flight, so that the next one repeats its edits. Returns true if anything is unsaved.

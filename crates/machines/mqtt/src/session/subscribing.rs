@@ -11,6 +11,7 @@ use super::incoming::Next;
 use super::saving::{Revision, Urgency};
 use super::{Outbound, Output, RetainHandling, Session, SubscriptionRequest};
 use crate::limits::{SUBSCRIPTION_BYTES_MAX, SUBSCRIPTIONS_MAX};
+use crate::subscription::without_fallback;
 use crate::{
     Delivery, Edit, Entry, Filter, Grant, PacketId, Qos, Reason, Refusal, Replay, Share, Starts,
     Subscription,
@@ -31,6 +32,7 @@ impl Session {
         let Some((id, requests)) = self.receiver.take_subscribe() else {
             return;
         };
+        let filters = Vec::from_iter(requests.iter().map(|it| it.filter.clone()));
         let (mut granted, mut needed) = (Vec::new(), Revision::default());
         for (request, starts) in requests.into_iter().zip(starts) {
             granted.push(starts.and_then(|it| self.subscribe(request, it)).map(
@@ -40,7 +42,16 @@ impl Session {
                 },
             ));
         }
-        self.saver.send_after(needed, Outbound::SubAck(id, granted));
+        self.saver.send_suback(needed, id, (filters, granted));
+    }
+
+    pub(super) fn on_refused(&mut self, filters: Vec<Filter>, why: &Refusal) {
+        for filter in self.saver.refuse(filters.into_iter().collect(), why) {
+            self.remove_subscription(&filter);
+        }
+        self.drop_stale_replays();
+        self.saver.note(Urgency::Soon);
+        self.saver.on_saved();
     }
 
     pub(super) fn on_retained(
@@ -110,14 +121,14 @@ impl Session {
         } else if sends_retained {
             self.replays.retain(|it| it.filter != filter);
         }
-        for (topic, start) in starts.into_iter().filter(|_| !is_shared) {
-            if self.cursor(&topic).is_none() {
-                self.cursors.push((topic.clone(), Cursor::clone(&start)));
+        for (topic, start) in without_fallback(&starts).iter().filter(|_| !is_shared) {
+            if self.cursor(topic).is_none() {
+                self.cursors.push((topic.clone(), Cursor::clone(start)));
             }
             let filter = filter.clone();
             self.replays.extend(sends_retained.then_some(Replay {
                 filter,
-                topic,
+                topic: topic.clone(),
                 after: None,
             }));
         }
@@ -142,17 +153,28 @@ impl Session {
     fn unsubscribe(&mut self, id: PacketId, filters: Vec<Filter>) {
         let (mut existed, mut needed) = (Vec::new(), Revision::default());
         for filter in filters {
-            let old = self.subscriptions.remove(&filter);
-            existed.push(old.is_some());
-            if let Some(old) = old {
-                self.subscription_bytes -= old.size();
-                self.outputs.push_back(Output::Detach(old));
+            existed.push(self.subscriptions.contains_key(&filter));
+            if self.remove_subscription(&filter) {
                 needed = needed.max(self.saver.note_edit(Edit::Unsubscribe(filter)));
             }
         }
-        self.replays
-            .retain(|it| self.subscriptions.contains_key(&it.filter));
+        self.drop_stale_replays();
         self.saver
             .send_after(needed, Outbound::UnsubAck(id, existed));
+    }
+
+    /// Returns true if the subscription existed.
+    fn remove_subscription(&mut self, filter: &Filter) -> bool {
+        let Some(old) = self.subscriptions.remove(filter) else {
+            return false;
+        };
+        self.subscription_bytes -= old.size();
+        self.outputs.push_back(Output::Detach(old));
+        true
+    }
+
+    fn drop_stale_replays(&mut self) {
+        self.replays
+            .retain(|it| self.subscriptions.contains_key(&it.filter));
     }
 }

@@ -72,6 +72,25 @@ fn a_fleet_catches_up_in_few_passes_over_the_log() {
 }
 
 #[test]
+fn only_a_subscriber_far_behind_waits_for_admission() {
+    let mut fanout = Fanout::new(topic(), None, Meter::new(1 << 20));
+    fanout.start(cursor(0, [50_000, 50_000]));
+    let (far, near) = (cursor(0, [0, 50_000]), cursor(0, [49_000, 49_000]));
+    for start in [&far, &near] {
+        let id = fanout.join("reader".into(), start.clone(), None);
+        fanout.take(id, 1, Waker::noop());
+    }
+    assert_eq!(
+        fanout.next_catch_up(CatchUp::Turn, None),
+        Some(near.clone())
+    );
+    assert_eq!(fanout.next_catch_up(CatchUp::Turn, Some(&near)), None);
+    assert_eq!((fanout.arrivals(), fanout.lagging()), (1, 2));
+    fanout.admit();
+    assert_eq!(fanout.next_catch_up(CatchUp::Turn, Some(&near)), Some(far));
+}
+
+#[test]
 fn a_message_that_fills_the_meter_alone_is_delivered() {
     let (mut log, meter) = (Log::new(1), Meter::new(4 << 10));
     let large = Message {

@@ -156,7 +156,7 @@ impl Generator {
         ]
     }
 
-    fn replies(&mut self) -> [Reply; 13] {
+    fn replies(&mut self) -> [Reply; 14] {
         [
             Reply::Done,
             Reply::Session(self.session()),
@@ -164,6 +164,7 @@ impl Generator {
             Reply::WillPending,
             Reply::OtherUser,
             Reply::Full,
+            Reply::Refused(self.list(|it| it.subscription().filter.clone())),
             Reply::Fenced,
             Reply::Verdict(self.flag()),
             Reply::Unknown(self.list(Self::number)),

@@ -1,10 +1,16 @@
 //! The paths of a session that the simulation's clients do not take.
 
 use model::Instant;
-use mqtt::session::{Inbound, Input, Options, Outbound, Output, Session};
-use mqtt::{Grant, InFlight, Message, PacketId, Position, Progress, Qos, Reason, Stage};
+use mqtt::coordinator::{Reply, Request};
+use mqtt::session::{
+    Inbound, Input, Options, Outbound, Output, RetainHandling, Session, SubscriptionRequest,
+};
+use mqtt::{
+    Grant, InFlight, Message, PacketId, Position, Progress, Qos, Reason, Refusal, Stage,
+    SubscriptionOptions,
+};
 
-use crate::fixtures::{Host, connect, connection, message};
+use crate::fixtures::{CLIENT, Host, connect, connection, message};
 use crate::log::{cursor, link_id};
 
 fn resume(progress: Progress) -> Session {
@@ -114,4 +120,52 @@ fn a_deleted_message_frees_its_slot_and_with_qos_2_also_its_id() {
     assert_eq!(session.wanted(), 1);
     session.handle(Instant::ZERO, Input::Packet(Inbound::PubComp(id(2))));
     assert_eq!(session.wanted(), 2);
+}
+
+#[test]
+fn a_subscription_without_room_is_refused_in_its_suback() {
+    let (mut host, link) = (Host::new(1), connection(1, 1));
+    host.connect(connect(link, 100, None));
+    let mut session = resume(Progress::default());
+    let mut subscribe = |filters: &[&str], room| {
+        let request = |filter: &&str| SubscriptionRequest {
+            filter: filter.parse().unwrap(),
+            options: SubscriptionOptions::default(),
+            retained: RetainHandling::Never,
+        };
+        let packet = Inbound::Subscribe(id(1), filters.iter().map(request).collect());
+        session.handle(Instant::ZERO, Input::Packet(packet));
+        host.machine.set_room(room);
+        while let Some(output) = session.poll() {
+            let input = match output {
+                Output::Locate(filters) => Input::Located(vec![Ok(Vec::new()); filters.len()]),
+                Output::Save(update) => {
+                    let request = Request::Save {
+                        client: CLIENT.into(),
+                        connection: link,
+                        update,
+                    };
+                    let reply = host.call(request.clone());
+                    assert_eq!(host.call(request), reply, "a repeat");
+                    match reply {
+                        Reply::Refused(filters) => {
+                            Input::SavedWithout(filters, Refusal::new(Reason::Quota, "full"))
+                        }
+                        _ => Input::Saved,
+                    }
+                }
+                _ => continue,
+            };
+            session.handle(Instant::ZERO, input);
+        }
+        let stored = host.session().unwrap().subscriptions.values();
+        assert!(stored.eq(session.subscriptions()));
+        let Some(Outbound::SubAck(_, granted)) = session.poll_packet() else {
+            panic!("no SUBACK");
+        };
+        Vec::from_iter(granted.iter().map(Result::is_ok))
+    };
+    assert_eq!(subscribe(&["a"], 1000), [true]);
+    assert_eq!(subscribe(&["b", "a", "c"], 0), [false, true, false]);
+    assert_eq!(subscribe(&["b"], 1000), [true]);
 }

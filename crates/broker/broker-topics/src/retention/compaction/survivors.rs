@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use broker_partitions::log_reader::Visibility;
-use model::{LeaderEpoch, Offset, PartitionId, Record};
+use model::{LeaderEpoch, Offset, PartitionId, Record, Timestamp};
 use seglog::{ReadError, Store};
+use wire::mqtt::expiry_of;
 use wire::transaction::Marker;
 use wire::{Batch, BatchBuilder, BatchHeader, CompactedRange};
 
@@ -38,6 +39,8 @@ pub(super) struct ExpiryOffsets {
 pub(super) struct RecordFilter<'a> {
     pub(super) newest: &'a OffsetMap,
     pub(super) limits: ExpiryOffsets,
+    /// Set for retained MQTT messages. One that has expired by this time counts as a tombstone.
+    pub(super) expired_by: Option<Timestamp>,
     /// Returns whether the batch at a base offset must stay unchanged.
     pub(super) is_pinned: &'a dyn Fn(Offset) -> bool,
     pub(super) is_aborted: &'a dyn Fn(&BatchHeader) -> bool,
@@ -49,8 +52,10 @@ impl RecordFilter<'_> {
             return false;
         }
         let Some(key) = &record.key else { return true };
+        let has_expired = |time| expiry_of(record).is_some_and(|at| at <= time);
         // Keep tombstones beyond the scanned range: the records that they delete may still exist.
-        let is_expired_tombstone = record.value.is_none()
+        let is_expired_tombstone = (record.value.is_none()
+            || self.expired_by.is_some_and(has_expired))
             && offset < self.newest.end
             && offset < self.limits.drop_tombstones_before;
         !is_expired_tombstone && !self.newest.replaces(key, offset)

@@ -145,6 +145,7 @@ impl World {
             if reading[index].is_some() {
                 continue;
             }
+            fanout.admit();
             reading[index] = fanout.next_catch_up(kind, reading[1 - index].as_ref());
             let Some(from) = reading[index].clone() else {
                 continue;
