@@ -141,13 +141,25 @@ def sessions_outlast_the_end_of_a_claim(scene: Scene) -> None:
     publisher.publish(scene.name(), "before the subscription")
     cluster.hark("topic", "create", "commands", "--mqtt-filter", scene.name("#"))
     cluster.wait_for_topic("commands")
-    connected, offline = scene.subscriber(), scene.persistent().subscribe(scene.name("#"))
-    offline.disconnect()
+    connected = [scene.subscriber(), scene.subscriber().subscribe(f"{scene.prefix}-unclaimed")]
+    filters = [share + scene.name("#") for share in ("", "$share/early/", "", "$share/late/")]
+    offline = [scene.persistent().subscribe(it) for it in filters]
+    for device in offline:
+        device.disconnect()
     cluster.hark("topic", "delete", "commands", "--yes")
-    until("the node knows of the deletion", lambda: all("commands" not in it.topics() for it in cluster.nodes))
-    publisher.publish(scene.name(), "after the claim")
-    for device in connected, scene.resume(offline):
-        device.expect_only("after the claim")
+    until("the nodes know of the deletion", lambda: all("commands" not in it.topics() for it in cluster.nodes))
+    publisher.publish(scene.name(), "between the claims")
+    for device in *connected, *map(scene.resume, offline[:2]):
+        device.expect_next("between the claims")
+
+    cluster.hark("topic", "create", "commands", "--mqtt-filter", scene.name("#"))
+    cluster.wait_for_topic("commands")
+    publisher.publish(scene.name(), "in the new claim")
+    scene.resume(offline[2]).expect_next("between the claims", "in the new claim")
+    member = scene.resume(offline[3])
+    expect({member.receive().text for _ in range(2)}, {"between the claims", "in the new claim"}, "the shared messages")
+    for device in connected:
+        device.expect_next("in the new claim")
 
 
 @scenario(GROUP)

@@ -177,7 +177,7 @@ impl Eviction {
             ),
             Self::Outdated => Refusal::new(
                 Reason::Unavailable,
-                "the session has changed while this node was cut off from its cluster; connect again",
+                "the session has changed on another node; connect again",
             ),
             Self::CutOff => Refusal::new(
                 Reason::Unavailable,

@@ -57,10 +57,7 @@ impl MqttConnection {
             .by_name(default)
             .map(|it| local_end(&it));
         let at_connect = sources.online_since.iter().find(|it| it.0 == *default);
-        let feed = sources
-            .feeds
-            .iter()
-            .find(|(feed, _)| feed.source.0 == *default);
+        let feed = sources.feed_of(default);
         let live = feed.and_then(|(feed, _)| feed.fanout.lock().live().cloned());
         let end = local.filter(|it| !it.positions().is_empty()).or(live);
         self.sources.backlog.before_claims =
@@ -105,12 +102,8 @@ impl MqttConnection {
     }
 
     fn has_passed(&self, topic: &TopicName, end: &Cursor) -> bool {
-        let feed = self
-            .sources
-            .feeds
-            .iter()
-            .find(|(feed, _)| feed.source.0 == *topic);
-        let cursor = feed.and_then(|(feed, id)| feed.fanout.lock().cursor(*id));
+        let feed = self.sources.feed_of(topic);
+        let cursor = feed.and_then(|(feed, id)| feed.fanout.lock().cursor(id));
         cursor.is_none_or(|it| match it.topic() == end.topic() {
             true => has_reached(&it, end),
             false => !self

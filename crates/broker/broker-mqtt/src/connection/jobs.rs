@@ -122,11 +122,8 @@ impl Mqtt {
             }
         }
         let (default, mut fallback) = (self.routes().default.clone(), None);
-        for (filter, starts) in filters.iter().zip(&mut located) {
-            if let Ok(starts) = starts
-                && !Share::is_prefix_of(filter)
-                && starts.iter().all(|it| it.0 != default)
-            {
+        for starts in located.iter_mut().flatten() {
+            if starts.iter().all(|it| it.0 != default) {
                 if fallback.is_none() {
                     fallback = Some(self.known_end(&default).await);
                 }

@@ -16,6 +16,7 @@ use mqtt::{Delivery, Entry, Filter, Grant, Reason, Refusal, Share, Subscription}
 use tokio::time::{sleep, timeout};
 use wire::Cursor;
 
+use super::sources::start_of;
 use super::{MqttConnection, State};
 use crate::Mqtt;
 use crate::route::RETRY_INTERVAL;
@@ -162,7 +163,7 @@ impl MqttConnection {
         let is_allowed = rights
             .check_subscription(&routes, &subscription.filter)
             .is_ok();
-        let mut topics = self.sources.topics_of(&share.filter, subscription);
+        let mut topics = self.topics_of(&share.filter, subscription);
         topics.retain(|it| {
             is_allowed && self.state == State::Open && rights.may_subscribe(it, &share.filter)
         });
@@ -175,7 +176,7 @@ impl MqttConnection {
             match members.iter_mut().find(|it| it.queue == queue) {
                 Some(member) => member.subscription = Arc::clone(subscription),
                 None => members.push(Member {
-                    start: Start::Cursor(self.sources.start_of(subscription, &topic)),
+                    start: Start::Cursor(start_of(subscription, &topic)),
                     subscription: Arc::clone(subscription),
                     topic,
                     queue,

@@ -15,7 +15,6 @@ use super::MqttConnection;
 use super::backlog::Backlog;
 use crate::Mqtt;
 use crate::feed::Feed;
-use crate::lookup::local_end;
 
 /// The memory of a subscription besides its filter, and of one level in a feed's trie.
 const SUBSCRIPTION_BYTES: usize = 512;
@@ -37,6 +36,12 @@ pub(super) struct Sources {
 /// Returns the memory that a subscription takes in one feed.
 pub(super) fn attached_size(filter: &Filter) -> usize {
     SUBSCRIPTION_BYTES + 2 * filter.as_str().len() + LEVEL_BYTES * filter.levels().count()
+}
+
+/// Returns the position at which a subscription begins in a topic. A topic without a start is newer than the subscription.
+pub(super) fn start_of(subscription: &Subscription, topic: &TopicName) -> Cursor {
+    let start = subscription.start_in(topic);
+    start.map_or_else(Cursor::awaiting, |it| Cursor::clone(it))
 }
 
 impl Sources {
@@ -64,33 +69,17 @@ impl Sources {
         has_changed
     }
 
-    /// Returns the topics that a filter reads. One that is older than a claim stays in the default topic, for its backlog.
-    pub(super) fn topics_of(&self, filter: &Filter, subscription: &Subscription) -> Vec<TopicName> {
-        let mut topics = Vec::from_iter(self.routes.topics_of(filter).cloned());
-        let default = &self.routes.default;
-        let has_backlog = subscription.began_in(default)
-            || subscription.start_in(default).is_some()
-                && !topics.iter().all(|it| subscription.began_in(it));
-        if has_backlog && !topics.contains(default) {
-            topics.insert(0, default.clone());
-        }
-        topics
+    pub(super) fn feed_of(&self, topic: &TopicName) -> Option<(Arc<Feed>, SubscriberId)> {
+        let mut feeds = self.feeds.iter();
+        feeds.find(|(feed, _)| feed.source.0 == *topic).cloned()
     }
 
-    /// Returns the position at which a subscription begins in a topic that its session has not read.
-    pub(super) fn start_of(&self, subscription: &Subscription, topic: &TopicName) -> Cursor {
-        // Without a start, the topic got the filter's names after the subscription. A shared subscription has no fallback, and
-        // the default topic has older records too.
-        let default = || {
-            self.service
-                .topics
-                .by_name(topic)
-                .filter(|_| *topic == self.routes.default)
-        };
-        let start = subscription.start_in(topic).map(|it| Cursor::clone(it));
-        start
-            .or_else(|| default().map(|it| local_end(&it)))
-            .unwrap_or_else(Cursor::awaiting)
+    fn subscribe(&mut self, topic: &TopicName, subscription: &Arc<Subscription>) {
+        if let Some((feed, id)) = self.feed_of(topic)
+            && feed.fanout.lock().subscribe(id, Arc::clone(subscription))
+        {
+            self.charge(attached_size(&subscription.filter), 0);
+        }
     }
 
     fn charge(&mut self, added: usize, freed: usize) {
@@ -128,19 +117,47 @@ impl MqttConnection {
         if subscription.is_shared() {
             return self.join_share(subscription);
         }
-        for topic in self.sources.topics_of(&subscription.filter, subscription) {
-            let joined = self
-                .sources
-                .feeds
-                .iter()
-                .find(|(feed, _)| feed.source.0 == topic)
-                .cloned();
-            let (feed, id) = joined.unwrap_or_else(|| self.join_feed(topic, subscription));
-            if feed.fanout.lock().subscribe(id, Arc::clone(subscription)) {
-                self.sources.charge(attached_size(&subscription.filter), 0);
+        let default = self.sources.routes.default.clone();
+        let had_default = self.sources.feed_of(&default).is_some();
+        for topic in self.topics_of(&subscription.filter, subscription) {
+            if self.sources.feed_of(&topic).is_none() {
+                self.join_feed(topic.clone(), subscription);
+            }
+            self.sources.subscribe(&topic, subscription);
+        }
+        // A session that reads the default topic has all its filters there. Otherwise its cursor could pass the first messages after
+        // the end of a claim.
+        self.sources.subscribe(&default, subscription);
+        if !had_default && self.sources.feed_of(&default).is_some() {
+            for other in self.session.subscriptions().filter(|it| !it.is_shared()) {
+                self.sources.subscribe(&default, other);
             }
         }
         self.handle().has_deliveries.store(true, SeqCst);
+    }
+
+    /// Returns the topics that a filter reads. One that is older than a claim reads the default topic too, for its backlog.
+    pub(super) fn topics_of(&self, filter: &Filter, subscription: &Subscription) -> Vec<TopicName> {
+        let routes = &self.sources.routes;
+        let mut topics = Vec::from_iter(routes.topics_of(filter).cloned());
+        if !topics.contains(&routes.default)
+            && (subscription.began_in(&routes.default)
+                || topics.iter().any(|it| self.is_new_claim(it, subscription)))
+        {
+            topics.insert(0, routes.default.clone());
+        }
+        topics
+    }
+
+    /// Returns true if a topic has claimed names after the subscription, or was recreated after the session last read it.
+    fn is_new_claim(&self, topic: &TopicName, subscription: &Subscription) -> bool {
+        let cursor = self
+            .session
+            .cursor(topic)
+            .filter(|_| !subscription.is_shared());
+        let is_gone = |start| self.service().topics.has_no_topic(cursor.unwrap_or(start));
+        *topic != self.sources.routes.default
+            && subscription.start_in(topic).is_none_or(|it| is_gone(it))
     }
 
     pub(super) fn detach(&mut self, subscription: &Subscription) {
@@ -232,21 +249,13 @@ impl MqttConnection {
         !self.sources.feeds.is_empty()
     }
 
-    fn join_feed(
-        &mut self,
-        topic: TopicName,
-        subscription: &Subscription,
-    ) -> (Arc<Feed>, SubscriberId) {
-        if subscription.start_in(&topic).is_none()
-            && subscription
-                .start_in(&self.sources.routes.default)
-                .is_some()
-        {
+    fn join_feed(&mut self, topic: TopicName, subscription: &Subscription) {
+        if self.is_new_claim(&topic, subscription) {
             self.hold_claims();
         }
         let sources = &self.sources;
         let cursor = self.session.cursor(&topic).cloned();
-        let cursor = cursor.unwrap_or_else(|| sources.start_of(subscription, &topic));
+        let cursor = cursor.unwrap_or_else(|| start_of(subscription, &topic));
         let online_since = sources
             .online_since
             .iter()
@@ -260,7 +269,6 @@ impl MqttConnection {
             online_since,
         );
         self.feed(Input::Advanced(topic, Some(cursor)));
-        self.sources.feeds.push(joined.clone());
-        joined
+        self.sources.feeds.push(joined);
     }
 }

@@ -12,6 +12,7 @@ use crate::{
 };
 
 const CLOSED_PER_GENERATION: usize = 4096;
+const SMALL_SESSION_BYTES: usize = 1024;
 
 /// The seeds of the connections that ended last, in two generations. A late repeat of a connect must not revive one.
 ///
@@ -45,7 +46,7 @@ impl Coordinator {
         };
         let client = connect.client;
         let freed = old.map_or(0, |it| header_size(&client, it));
-        if header_size(&client, &header).saturating_sub(freed) > self.room {
+        if header_size(&client, &header).saturating_sub(freed) > self.room_for(&header) {
             return Reply::Full;
         }
         self.write(match is_resumed {
@@ -150,6 +151,15 @@ impl Coordinator {
         let due = self.table.get(client)?.header.will_due_at()?;
         let is_pending = self.publishing.contains(client) || due <= self.time;
         is_pending.then_some(Reply::WillPending)
+    }
+
+    /// A small session that ends with its connection always fits, so that stored ones cannot lock all clients out. The limit of
+    /// connections bounds their number.
+    pub(super) fn room_for(&self, header: &SessionHeader) -> usize {
+        match header.expiry.is_persistent() {
+            true => self.room,
+            false => self.room.max(SMALL_SESSION_BYTES),
+        }
     }
 
     fn session_of(&self, client: &str, connection: ConnectionId) -> Option<&StoredSession> {

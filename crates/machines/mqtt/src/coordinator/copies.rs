@@ -30,7 +30,7 @@ impl Coordinator {
         let mut reply = Reply::Done;
         match self.table.get(&client) {
             None if is_known && awaits_will => return Reply::Lost,
-            None if size(&client, &copy) > self.room => return Reply::Full,
+            None if size(&client, &copy) > self.room_for(new) => return Reply::Full,
             None => {}
             Some(old) if old.header.connection == new.connection => {
                 // One of the two copies may have been merged since the last exchange.
