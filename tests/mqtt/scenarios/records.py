@@ -133,7 +133,7 @@ def a_topic_claims_names_while_sessions_exist(scene: Scene) -> None:
 def sessions_outlast_the_end_of_a_claim(scene: Scene) -> None:
     """The subscribers use a node that has no replica of the topic `mqtt`."""
     cluster = scene.own_cluster()
-    cluster.create_topic("mqtt", partitions=1, replication_factor=1)
+    cluster.hark("topic", "create", "mqtt", "--partitions=1", "--replication-factor=1")
     cluster.wait_for_topic("mqtt")
     leader = eventually(lambda: cluster.nodes[0].get("/replicas/mqtt"))["partitions"][0]["leader"]
     scene.address = cluster.nodes[leader - 1].address
