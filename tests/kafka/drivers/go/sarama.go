@@ -66,18 +66,21 @@ func saramaProduce(j *job) error {
 	if err != nil {
 		return err
 	}
-	var reporters sync.WaitGroup
+	var reporters, unanswered sync.WaitGroup
 	reporters.Go(func() {
 		for m := range producer.Successes() {
 			j.acked(m.Partition, m.Offset, must(m.Value.Encode()))
+			unanswered.Done()
 		}
 	})
 	reporters.Go(func() {
 		for err := range producer.Errors() {
 			j.fail(err)
+			unanswered.Done()
 		}
 	})
 	for m := range j.messages {
+		unanswered.Add(1)
 		producer.Input() <- &sarama.ProducerMessage{
 			Topic:     j.topic(),
 			Key:       sarama.ByteEncoder(m.key),
@@ -86,6 +89,8 @@ func saramaProduce(j *job) error {
 			Headers:   []sarama.RecordHeader{{Key: []byte("key"), Value: m.key}},
 		}
 	}
+	// A producer that is closing gives up its retries.
+	unanswered.Wait()
 	producer.AsyncClose()
 	reporters.Wait()
 	return nil

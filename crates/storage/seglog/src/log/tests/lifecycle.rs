@@ -284,7 +284,8 @@ fn new_appends_do_not_starve_a_flush_at_the_open_file_limit() {
 
 #[test]
 fn a_checkpoint_by_another_thread_is_not_taken_for_a_full_disk() {
-    let changes: [fn(&Log) -> Result<(), StoreError>; 2] = [
+    type Change = fn(&Log) -> Result<(), StoreError>;
+    let changes: [Change; 2] = [
         |log| log.create_partitions(&[partition(5)], settings(4096)),
         |log| log.set_end(partition(0), offset(0)).map(drop),
     ];
