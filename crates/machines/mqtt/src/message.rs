@@ -181,7 +181,7 @@ impl ParsedRecord {
             qos: Qos::AtLeastOnce,
             ..Message::default()
         };
-        let (mut properties, mut publisher, mut expires) = (Properties::default(), None, None);
+        let (mut properties, mut publisher) = (Properties::default(), None);
         for header in &record.headers {
             let value = header.value.as_deref().unwrap_or_default();
             let copy = || (value.len() <= FIELD_BYTES_MAX).then(|| Bytes::copy_from_slice(value));
@@ -190,7 +190,6 @@ impl ParsedRecord {
                 (QOS, b"2") => message.qos = Qos::ExactlyOnce,
                 (CLIENT, _) => publisher = copy(),
                 (RETAIN, b"1") => message.retain = true,
-                (EXPIRES_HEADER, _) => expires = expiry_of(record),
                 (CONTENT_TYPE, _) => properties.content_type = text(value),
                 (RESPONSE_TOPIC, _) => properties.response_topic = name_of(value).map(Into::into),
                 (CORRELATION_DATA, _) => properties.correlation_data = copy(),
@@ -207,7 +206,7 @@ impl ParsedRecord {
         Some(Self {
             message,
             publisher,
-            expires,
+            expires: expiry_of(record),
         })
     }
 }
