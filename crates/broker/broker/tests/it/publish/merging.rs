@@ -48,7 +48,12 @@ async fn the_batches_do_not_grow_in_number_with_the_publishers() {
                 0 => record(&n.to_string()),
                 _ => timed(1_000 - n, &n.to_string()),
             }));
-            publish_at_once(node, &name, &records).await;
+            // Otherwise the store's thread may complete the first append before the second publish begins.
+            nodes.iter().for_each(|it| it.store.hold());
+            tokio::join!(publish_at_once(node, &name, &records), async {
+                sleep(Duration::from_millis(1)).await;
+                nodes.iter().for_each(|it| it.store.release());
+            });
             let after = (first.partition.0, first.offset.get() + 1);
             let stored = node.fetch(fetch(&name, &[after])).await.remove(0);
             let batches = stored.batches.unwrap();
