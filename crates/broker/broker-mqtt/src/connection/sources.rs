@@ -69,9 +69,9 @@ impl Sources {
         has_changed
     }
 
-    pub(super) fn feed_of(&self, topic: &TopicName) -> Option<(Arc<Feed>, SubscriberId)> {
-        let mut feeds = self.feeds.iter();
-        feeds.find(|(feed, _)| feed.source.0 == *topic).cloned()
+    pub(super) fn feed_of(&self, topic: &TopicName) -> Option<(&Feed, SubscriberId)> {
+        let (feed, id) = self.feeds.iter().find(|it| it.0.source.0 == *topic)?;
+        Some((feed, *id))
     }
 
     fn subscribe(&mut self, topic: &TopicName, subscription: &Arc<Subscription>) {
@@ -119,15 +119,18 @@ impl MqttConnection {
         }
         let default = self.sources.routes.default.clone();
         let had_default = self.sources.feed_of(&default).is_some();
-        for topic in self.topics_of(&subscription.filter, subscription) {
-            if self.sources.feed_of(&topic).is_none() {
+        let topics = self.topics_of(&subscription.filter, subscription);
+        for topic in &topics {
+            if self.sources.feed_of(topic).is_none() {
                 self.join_feed(topic.clone(), subscription);
             }
-            self.sources.subscribe(&topic, subscription);
+            self.sources.subscribe(topic, subscription);
         }
         // A session that reads the default topic has all its filters there. Otherwise its cursor could pass the first messages after
         // the end of a claim.
-        self.sources.subscribe(&default, subscription);
+        if !topics.contains(&default) {
+            self.sources.subscribe(&default, subscription);
+        }
         if !had_default && self.sources.feed_of(&default).is_some() {
             for other in self.session.subscriptions().filter(|it| !it.is_shared()) {
                 self.sources.subscribe(&default, other);

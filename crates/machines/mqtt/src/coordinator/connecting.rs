@@ -66,13 +66,12 @@ impl Coordinator {
             return Reply::Fenced;
         };
         let is_persistent = session.header.expiry.is_persistent();
-        // Otherwise it is a repeat, or a request that its retry has overtaken.
-        let is_new = update.revision > session.header.revision;
         let mut added = added_by(&update, session);
-        if is_new && added.values().sum::<usize>() <= self.room {
-            added.clear();
-        }
-        if is_new {
+        // Otherwise it is a repeat, or a request that its retry has overtaken.
+        if update.revision > session.header.revision {
+            if added.values().sum::<usize>() <= self.room {
+                added.clear();
+            }
             // Progress is never refused: the windows bound it, and a backlog could not be drained without it.
             update
                 .edits
