@@ -129,9 +129,8 @@ def a_topic_claims_names_while_sessions_exist(scene: Scene) -> None:
     expect_by_name(scene.subscriber(), after[:2])
 
 
-@scenario(GROUP)
-def sessions_outlast_the_end_of_a_claim(scene: Scene) -> None:
-    """The subscribers use a node that has no replica of the topic `mqtt`."""
+def claim_on_a_node_without_a_replica(scene: Scene) -> tuple[Cluster, Device]:
+    """Moves the scene to a node with no replica of `mqtt`, and claims its names. Returns the cluster and a publisher."""
     cluster = scene.own_cluster()
     cluster.hark("topic", "create", "mqtt", "--partitions=1", "--replication-factor=1")
     cluster.wait_for_topic("mqtt")
@@ -141,6 +140,12 @@ def sessions_outlast_the_end_of_a_claim(scene: Scene) -> None:
     publisher.publish(scene.name(), "before the subscription")
     cluster.hark("topic", "create", "commands", "--mqtt-filter", scene.name("#"))
     cluster.wait_for_topic("commands")
+    return cluster, publisher
+
+
+@scenario(GROUP)
+def sessions_outlast_the_end_of_a_claim(scene: Scene) -> None:
+    cluster, publisher = claim_on_a_node_without_a_replica(scene)
     connected = [scene.subscriber(), scene.subscriber().subscribe(f"{scene.prefix}-unclaimed")]
     filters = [share + scene.name("#") for share in ("", "$share/early/", "", "$share/late/")]
     offline = [scene.persistent().subscribe(it) for it in filters]
@@ -160,6 +165,22 @@ def sessions_outlast_the_end_of_a_claim(scene: Scene) -> None:
     expect({member.receive().text for _ in range(2)}, {"between the claims", "in the new claim"}, "the shared messages")
     for device in connected:
         device.expect_next("in the new claim")
+
+
+@scenario(GROUP)
+def the_only_subscriber_gets_its_backlog_before_a_recreated_claim(scene: Scene) -> None:
+    cluster, publisher = claim_on_a_node_without_a_replica(scene)
+    offline = scene.persistent().subscribe(scene.name("#"))
+    offline.disconnect()
+    cluster.hark("topic", "delete", "commands", "--yes")
+    until("the nodes know of the deletion", lambda: all("commands" not in it.topics() for it in cluster.nodes))
+    publisher.publish(scene.name(), "not for an offline session", qos=0)
+    between = [(scene.name(), f"between the claims {n}") for n in range(1500)]
+    publisher.publish_all(between)
+    cluster.hark("topic", "create", "commands", "--mqtt-filter", scene.name("#"))
+    cluster.wait_for_topic("commands")
+    publisher.publish(scene.name(), "in the new claim")
+    scene.resume(offline).expect_next(*(text for _, text in between), "in the new claim")
 
 
 @scenario(GROUP)

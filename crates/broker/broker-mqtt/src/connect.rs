@@ -146,9 +146,14 @@ impl Mqtt {
         sleep(WILL_PAUSE).await;
     }
 
+    /// Returns the ends of the topics that a session reads. After the end of a claim, those include the default topic.
     async fn ends_of_session(&self, stored: &StoredSession) -> Starts {
+        let (cursors, routes) = (&stored.progress.cursors, self.routes());
+        let falls_back = cursors.iter().all(|it| it.0 != routes.default)
+            && cursors.iter().any(|it| self.topics.has_no_topic(&it.1));
+        let names = cursors.iter().map(|it| &it.0);
         let mut ends = Starts::new();
-        for (name, _) in &stored.progress.cursors {
+        for name in Vec::from_iter(names.chain(falls_back.then_some(&routes.default))) {
             if let Some(topic) = self.topics.by_name(name) {
                 self.keep_stored(&topic).await;
                 ends.extend(self.end_of(name).await.ok().map(|end| (name.clone(), end)));
