@@ -5,7 +5,7 @@
 
 #![no_main]
 
-use std::collections::BTreeSet;
+use sorted::SortedSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ const PARTITION: PartitionId = PartitionId {
 
 begin_with!(|| {
     let group: GroupName = "g".parse().unwrap();
-    let topics = BTreeSet::from(["t".parse().unwrap()]);
+    let topics = SortedSet::from(["t".parse().unwrap()]);
     let member = |id: &str, assigns, assignment| StoredMember {
         member: id.parse().unwrap(),
         instance: Some("i".parse().unwrap()),
@@ -213,7 +213,7 @@ fn newcomer(group: GroupName, topic: TopicName) -> Join {
         session_timeout: Duration::from_secs(10),
         rebalance_timeout: Duration::from_secs(10),
         subscription: MemberSubscription::ByServer {
-            topics: BTreeSet::from([topic]),
+            topics: SortedSet::from([topic]),
         },
         member_id_required: false,
     }

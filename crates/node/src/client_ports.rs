@@ -6,10 +6,11 @@ use door::Door;
 use door_kafka::{KafkaDoor, OwnHost, Port};
 use door_mqtt::MqttDoor;
 use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use listener::SharedPort;
 use listener_http::websocket::{BinaryService, BinaryStream};
 use listener_http::{Connection, ConnectionReuse, Handler, HttpService};
+use tasks::join_all;
 use tokio::net::TcpListener;
 
 use crate::extra_ports::{ExtraPorts, PortProtocol};

@@ -1,10 +1,10 @@
 //! Keeps an edge node connected to every hub. The hubs call it over these connections, so it needs no open port.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::{Entropy as _, NodeId, Rng};
+use sorted::{SortedMap, SortedSet};
 use system::OsEntropy;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
@@ -23,7 +23,7 @@ pub(crate) async fn connect_to_hubs(join: Arc<Join>) {
 }
 
 async fn follow_hub_list(join: &Join) {
-    let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<NodeId, AbortHandle>::new());
+    let (mut tasks, mut running) = (JoinSet::new(), SortedMap::<NodeId, AbortHandle>::new());
     loop {
         let hubs = known_hubs(join);
         for (_, task) in running.extract_if(.., |hub, _| !hubs.contains(hub)) {
@@ -52,9 +52,9 @@ async fn look_for_hubs(join: &Join) {
 }
 
 /// Returns the hubs in the catalog, and those that have answered a probe: the catalog arrives through one of them.
-fn known_hubs(join: &Join) -> BTreeSet<NodeId> {
+fn known_hubs(join: &Join) -> SortedSet<NodeId> {
     if join.control.identity().member.is_none() {
-        return BTreeSet::new();
+        return SortedSet::new();
     }
     let catalog = join.control.view();
     let mut hubs = join.links.book().hinted_nodes();

@@ -1,11 +1,10 @@
 //! Keeps the records of a cluster that encrypts off nodes that do not. Members refuse such a node when it joins.
 
-use std::collections::BTreeSet;
-
 use catalog::{Encryption, EncryptionRequired};
 use control::Control;
-use futures_util::future::join_all;
 use peer::{Peers, Target};
+use sorted::SortedSet;
+use tasks::join_all;
 
 use crate::PeerAddress;
 use crate::join::CLAIM_TIMEOUT;
@@ -15,7 +14,7 @@ use crate::join::CLAIM_TIMEOUT;
 pub(crate) async fn check_founder(
     control: &Control,
     peers: &Peers,
-    addresses: impl Future<Output = BTreeSet<PeerAddress>>,
+    addresses: impl Future<Output = SortedSet<PeerAddress>>,
 ) -> Result<(), EncryptionRequired> {
     if Encryption::of(control.boot()) != Some(Encryption::Off) {
         return Ok(());

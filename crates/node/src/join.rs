@@ -9,7 +9,6 @@ mod progress;
 mod search;
 mod sources;
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use control::{Control, ControlError, JoinSettings};
 use model::{ClusterId, NodeId};
 use peer::Target;
 use serde::Serialize;
+use sorted::SortedSet;
 use system::SystemClock;
 use tokio::time::Instant;
 
@@ -181,7 +181,7 @@ impl Join {
     /// Waits until no other process uses a copy of this data directory. A single voter must check this itself, because
     /// it would approve its own registration at once.
     async fn wait_for_duplicates(&self, reported: &mut String) -> Result {
-        let mut known = self.probe_round(BTreeSet::new()).await?;
+        let mut known = self.probe_round(SortedSet::new()).await?;
         while self.progress.has_duplicate() {
             self.report_waiting("both would agree with themselves", reported);
             tokio::time::sleep(ANNOUNCE_INTERVAL).await;
@@ -279,7 +279,7 @@ impl Join {
 
     /// Repeatedly announces this node's address and learns those of its peers. Returns only if the node is rejected.
     async fn announce(&self) -> StartError {
-        let mut reported = BTreeSet::new();
+        let mut reported = SortedSet::new();
         loop {
             reported = match self.probe_round(reported).await {
                 Ok(reported) => reported,
@@ -290,7 +290,10 @@ impl Join {
     }
 
     /// Probes all known addresses and those in `reported` once. Returns the addresses that the members report.
-    async fn probe_round(&self, reported: BTreeSet<PeerAddress>) -> Result<BTreeSet<PeerAddress>> {
+    async fn probe_round(
+        &self,
+        reported: SortedSet<PeerAddress>,
+    ) -> Result<SortedSet<PeerAddress>> {
         let configured_peers = self.configured_peers().await;
         let responses = self
             .probe_all(configured_peers.iter().cloned().chain(reported))
@@ -319,7 +322,7 @@ impl Join {
 
     /// Lets clients read before this boot is registered, unless the local catalog may still accept revoked logins.
     /// Registration brings the catalog up to date.
-    async fn admit_readers(&self, members: BTreeSet<NodeId>) {
+    async fn admit_readers(&self, members: SortedSet<NodeId>) {
         if self.progress.is_readable() {
             return;
         }
@@ -357,7 +360,7 @@ impl Join {
             let response = probe(self.links.peers(), &address, &request);
             async move { (response.await, address) }
         });
-        futures_util::future::join_all(probes).await
+        tasks::join_all(probes).await
     }
 
     /// Keeps announcing this node's address while any node is fenced. If both nodes have changed addresses, the fenced
@@ -387,7 +390,7 @@ impl Join {
         &self,
         mine: ClusterId,
         responses: &[(Result<ProbeResponse, ProbeError>, PeerAddress)],
-    ) -> Result<Option<BTreeSet<NodeId>>> {
+    ) -> Result<Option<SortedSet<NodeId>>> {
         let (identity, catalog) = (self.control.identity(), self.control.view());
         let known = identity.node().and_then(|id| catalog.node(id));
         let known = known.filter(|known| known.storage == identity.storage);
@@ -432,7 +435,7 @@ impl Join {
         }
     }
 
-    async fn configured_peers(&self) -> BTreeSet<PeerAddress> {
+    async fn configured_peers(&self) -> SortedSet<PeerAddress> {
         let entries = self.sources.lookup().await;
         let listed = entries.into_iter().filter_map(|entry| entry.addresses.ok());
         listed.flatten().collect()

@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
 use serde::Deserialize;
+use sorted::Order as _;
 use tokio::net::{TcpListener, TcpSocket};
 
 use crate::PeerAddress;
@@ -91,7 +92,7 @@ impl ListenAddress {
         let found = peer::names::look_up(&self.to_string()).await;
         let mut found = found.map_err(|error| self.error(option, ListenError::Resolve(error)))?;
         // /etc/hosts may list an address twice.
-        found.sort_unstable();
+        found.order();
         found.dedup();
         if name != "localhost" && found.iter().all(|address| address.ip().is_loopback()) {
             tracing::warn!(

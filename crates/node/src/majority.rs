@@ -1,9 +1,8 @@
 //! Decides whether a majority of the Raft voters is reachable. Without one, the catalog cannot change.
 
-use std::collections::BTreeSet;
-
 use control::Status;
 use model::NodeId;
+use sorted::SortedSet;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Majority {
@@ -15,7 +14,7 @@ impl Majority {
     /// Evaluates the voters in `status`. `is_led` says that this node hears from a controller; without one there is no
     /// majority, whatever `is_silent` says.
     pub(crate) fn of(status: &Status, is_led: bool, is_silent: impl Fn(NodeId) -> bool) -> Self {
-        let voters: BTreeSet<NodeId> = status.voters.iter().map(|voter| voter.node()).collect();
+        let voters: SortedSet<NodeId> = status.voters.iter().map(|voter| voter.node()).collect();
         let all = voters.len();
         let silent: Vec<NodeId> = voters.into_iter().filter(|id| is_silent(*id)).collect();
         // If this node is the controller, the voters' Raft acknowledgements already prove a majority.
@@ -62,7 +61,7 @@ mod tests {
             term: 1,
             controller: controller.map(id),
             voters: voters.iter().copied().map(id).collect(),
-            learners: BTreeSet::new(),
+            learners: SortedSet::new(),
             stable: true,
             last: None,
             committed: None,

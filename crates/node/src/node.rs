@@ -1,6 +1,5 @@
 //! Starts the parts of a node in dependency order, and closes them in reverse order.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
@@ -17,6 +16,7 @@ use http_api::BrokerMap;
 use listener::{Limits, Listener};
 use model::NodeId;
 use peer::membership::Gossip;
+use sorted::SortedSet;
 use system::{OsEntropy, SystemClock};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -381,7 +381,7 @@ fn map_listener(control: &Control, links: &Links) -> impl Fn(BrokerMap) + Clone 
 /// Waits for a failure that forces this process to stop: a Raft failure, or a rejection by the catalog or by a member.
 /// Being suspected in gossip is not fatal.
 async fn fatal_failure(control: &Control, links: &Links) -> StartError {
-    let (mut catalogs, mut reported) = (control.watch(), BTreeSet::new());
+    let (mut catalogs, mut reported) = (control.watch(), SortedSet::new());
     let failure = loop {
         if let Some(why) = control.status().failure {
             break StartError::Control(why);

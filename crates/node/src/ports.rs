@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use catalog::Addresses;
 use door_kafka::WaitingService;
-use futures_util::future::join_all;
+use tasks::join_all;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::timeout;
 

@@ -6,7 +6,6 @@ mod outdated;
 pub(crate) mod services;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
@@ -22,6 +21,7 @@ use peer::{
     Rejection, RejectionCode, Routes, Security, SentFlag, Service, Side, Target,
 };
 use redact::escape::escaped;
+use sorted::{Order as _, SortedMap, SortedSet};
 use system::{OsEntropy, SystemClock};
 use tokio::time::Instant;
 
@@ -46,11 +46,11 @@ struct Inner {
     routes: Routes,
     clock: SystemClock,
     /// The members that have called this process's data directory outdated or removed.
-    final_rejections: Mutex<BTreeMap<NodeId, Rejection>>,
+    final_rejections: Mutex<SortedMap<NodeId, Rejection>>,
     outdated: OutdatedPeers,
     missed_recovery: Once,
     /// The last connection error for each node. A call during the reconnect backoff would otherwise see only a timeout.
-    last_errors: Mutex<BTreeMap<NodeId, CallError>>,
+    last_errors: Mutex<SortedMap<NodeId, CallError>>,
 }
 
 #[derive(Debug)]
@@ -133,12 +133,12 @@ impl Links {
 
     /// Returns a member's permanent rejection of this process. A removed or replaced node gets no catalog updates, so
     /// this is the only way for it to find out.
-    pub(crate) fn final_rejections(&self) -> BTreeMap<NodeId, Rejection> {
+    pub(crate) fn final_rejections(&self) -> SortedMap<NodeId, Rejection> {
         self.0.final_rejections.lock().clone()
     }
 
     /// Returns the peers that keep running although this node takes their data directories for old copies.
-    pub(crate) fn outdated_peers(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn outdated_peers(&self) -> SortedSet<NodeId> {
         self.0.outdated.persistent()
     }
 
@@ -290,7 +290,7 @@ impl DirectLinks for Links {
                 is_up.then_some((is_fenced, Reverse(round_trip.is_some()), round_trip, id))
             })
             .collect();
-        others.sort_unstable();
+        others.order();
         others.into_iter().map(|(.., id)| id).collect()
     }
 

@@ -65,7 +65,8 @@ const EXCLUDED: &[(&str, &str)] = &[
 ];
 
 /// Crates that cannot use files, sockets, clocks or threads.
-const NO_STD: &str = "model wire overlay catalog replica groups queue transactions archive mqtt";
+const NO_STD: &str =
+    "model sorted wire overlay catalog replica groups queue transactions archive mqtt";
 
 struct Package<'a> {
     name: &'a str,

@@ -1,13 +1,13 @@
 //! A memory budget that counts reservations. When it runs out, it evicts its oldest *holders*: the cached values and
 //! uploads whose memory can be reclaimed.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -45,9 +45,9 @@ pub(crate) struct PoolRegistry(Mutex<Vec<Weak<PoolState>>>);
 #[derive(Default)]
 struct Holders {
     next: u64,
-    all: BTreeMap<u64, Holder>,
+    all: SortedMap<u64, Holder>,
     /// Holders that were asked to release their memory and have not done so yet.
-    asked: BTreeMap<u64, Arc<dyn Reclaimable>>,
+    asked: SortedMap<u64, Arc<dyn Reclaimable>>,
 }
 
 struct Holder {

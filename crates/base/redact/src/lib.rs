@@ -16,6 +16,8 @@ mod url;
 
 use std::borrow::Cow;
 
+use sorted::Order as _;
+
 pub use password::{is_plausible_path, is_secret_name};
 pub use registry::{SecretRegistry, redacted, register};
 pub use shape::{contains_credential, group_name_contains_credential};
@@ -47,7 +49,7 @@ pub fn excerpt(message: &str, chars_max: usize) -> String {
 }
 
 fn mask(text: &str, mut secrets: Vec<std::ops::Range<usize>>) -> String {
-    secrets.sort_by_key(|secret| secret.start);
+    secrets.order_by_key(|secret| secret.start);
     let (mut masked, mut end) = (String::new(), None);
     for secret in secrets {
         if end.is_none_or(|end| end < secret.start) {

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use sorted::Order as _;
+
 const TOKEN_PREFIX: &str = "hark_";
 const SEALING_KEY_PREFIX: &str = "hark-secret-";
 const PUBLIC_KEY_PREFIX: &str = "hark-public-";
@@ -34,7 +36,7 @@ pub fn group_name_contains_credential(name: &str) -> bool {
 pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
     let mut secrets = Vec::from_iter(tokens(text).chain(keys(text)).chain(private_keys(text)));
     secrets.extend(base64(text));
-    secrets.sort_by_key(|secret| secret.start);
+    secrets.order_by_key(|secret| secret.start);
     // A stray character splits a secret, and the rest may be too short to be recognised alone.
     let mut end = 0;
     for secret in &mut secrets {

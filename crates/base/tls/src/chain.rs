@@ -1,10 +1,10 @@
 //! Orders the certificates of a file into a chain.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::Timestamp;
 use rustls_pki_types::{CertificateDer, UnixTime};
+use sorted::SortedSet;
 
 use crate::certificate::{Certificate, Subject};
 
@@ -25,7 +25,7 @@ pub(crate) struct Chain {
 impl Chain {
     /// Follows issuer names from `leaf` through `others`, and removes duplicates.
     pub(crate) fn new(leaf: Certificate, mut others: Vec<Certificate>) -> Self {
-        let mut seen = BTreeSet::from([leaf.der.to_vec()]);
+        let mut seen = SortedSet::from([leaf.der.to_vec()]);
         others.retain(|it| seen.insert(it.der.to_vec()));
         let mut issuers = Vec::new();
         while issuers.len() < PATH_MAX {

@@ -1,10 +1,10 @@
 //! Problems with certificates that can be loaded: they expire, or peers will refuse them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use der::DateTime;
 use model::Timestamp;
+use sorted::{Order as _, SortedMap};
 
 use crate::advice::{reissue, unusable_authority};
 use crate::certificate::{Certificate, TlsRole};
@@ -59,9 +59,9 @@ impl CertificateReport {
     /// last counts.
     pub fn add_authorities(&mut self, option: &str, authorities: &Authorities) {
         let mut by_expiry = Vec::from_iter(&authorities.certificates);
-        by_expiry.sort_by_key(|it| it.subject.expires);
+        by_expiry.order_by_key(|it| it.subject.expires);
         let latest = by_expiry.into_iter().map(|it| (&it.subject_der, it));
-        for authority in BTreeMap::from_iter(latest).into_values() {
+        for authority in SortedMap::from_iter(latest).into_values() {
             let name = format!("the authority {} in {option}", authority.label());
             self.add_key_defect(option, authority);
             self.add_period(name, authority, "renew it, or remove it from the file");

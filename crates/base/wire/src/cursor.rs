@@ -30,6 +30,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::limits::{CURSOR_IN_HEAD_BYTES_MAX, CURSOR_TEXT_BYTES_MAX, PARTITIONS_PER_TOPIC_MAX};
 use model::{Offset, PartitionIndex, TopicId};
+use sorted::Order as _;
 use thiserror::Error;
 
 pub use self::browse::{BrowseCursor, BrowseKind, BrowsePosition, BrowsedTopic};
@@ -66,7 +67,7 @@ impl Cursor {
     ) -> Self {
         let mut positions: Vec<_> = positions.into_iter().collect();
         positions.reverse();
-        positions.sort_by_key(|(partition, _)| *partition);
+        positions.order_by_key(|(partition, _)| *partition);
         positions.dedup_by_key(|(partition, _)| *partition);
         Self { topic, positions }
     }

@@ -2,18 +2,17 @@
 //!
 //! They address a topic and its predecessors as one topic. Most of their requests are those of the `groups` crate.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::{LeaderEpoch, Offset, PartitionIndex, TopicName};
+use sorted::SortedMap;
 use thiserror::Error;
 
 use crate::error::{Denied, GroupError};
-use crate::map_of;
 
 /// A value for each of some partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PartitionMap<T>(pub BTreeMap<TopicName, BTreeMap<PartitionIndex, T>>);
+pub struct PartitionMap<T>(pub SortedMap<TopicName, SortedMap<PartitionIndex, T>>);
 
 pub type PartitionSet = PartitionMap<()>;
 
@@ -59,7 +58,7 @@ impl From<Denied> for ClassicError {
 
 impl<T> Default for PartitionMap<T> {
     fn default() -> Self {
-        Self(BTreeMap::new())
+        Self(SortedMap::new())
     }
 }
 
@@ -71,7 +70,10 @@ impl<T> PartitionMap<T> {
     pub fn insert(&mut self, topic: &TopicName, partition: PartitionIndex, value: T) {
         match self.0.get_mut(topic) {
             Some(partitions) => drop(partitions.insert(partition, value)),
-            None => drop(self.0.insert(topic.clone(), map_of([(partition, value)]))),
+            None => drop(
+                self.0
+                    .insert(topic.clone(), SortedMap::from_iter([(partition, value)])),
+            ),
         }
     }
 }

@@ -1,8 +1,7 @@
 //! The age of a group's backlog, and the reasons why the group does not advance.
 
-use std::collections::BTreeMap;
-
 use model::{Offset, PartitionIndex, Timestamp, TopicName};
+use sorted::SortedMap;
 
 use super::{GroupCommit, GroupDescription};
 
@@ -15,7 +14,7 @@ pub struct GroupReport {
     /// At most one finding per reason, most important first.
     pub diagnosis: Vec<Finding>,
     /// The timestamp of the first record at or after each position that has lag.
-    pub timestamps: BTreeMap<PositionKey, Timestamp>,
+    pub timestamps: SortedMap<PositionKey, Timestamp>,
     /// Counted before hidden topics are removed, which makes their readers look idle.
     pub idle_members: usize,
 }
@@ -38,7 +37,7 @@ impl From<GroupDescription> for GroupReport {
             idle_members: idle.count(),
             group,
             diagnosis: Vec::new(),
-            timestamps: BTreeMap::new(),
+            timestamps: SortedMap::new(),
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Recognises the records that a redrive would deliver as messages of a queue.
 
-use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use memchr::memmem;
 use model::limits::GROUP_NAME_BYTES_MAX;
 use model::{Header, Record, TopicName};
+use sorted::SortedSet;
 use wire::batch::Records;
 
 use crate::error::COPY_SOURCES_MAX;
@@ -25,7 +25,7 @@ pub struct CopySource {
 ///
 /// Holds at most one more than `COPY_SOURCES_MAX`, so that an excess can be detected.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct FailedCopies(pub BTreeSet<CopySource>);
+pub struct FailedCopies(pub SortedSet<CopySource>);
 
 impl FailedCopies {
     pub fn among<'a>(records: impl IntoIterator<Item = &'a Record>) -> Self {
@@ -42,7 +42,7 @@ impl FailedCopies {
     }
 
     fn from_sources(sources: impl Iterator<Item = CopySource>) -> Self {
-        let mut distinct = BTreeSet::new();
+        let mut distinct = SortedSet::new();
         for source in sources {
             distinct.insert(source);
             if distinct.len() > COPY_SOURCES_MAX {

@@ -1,11 +1,11 @@
 //! The request and response types of reads that follow several topics.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::limits::{TOPIC_NAME_BYTES_MAX, TOPICS_MAX};
 use model::{Delivered, NodeId, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 use thiserror::Error;
 use wire::TopicSelector;
 
@@ -29,7 +29,7 @@ pub enum TopicSelection {
 /// Topic names, patterns, and exclusions from the patterns. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicSet {
-    names: Arc<BTreeSet<TopicName>>,
+    names: Arc<SortedSet<TopicName>>,
     patterns: Arc<[TopicSelector]>,
     excluded: Arc<[TopicSelector]>,
 }
@@ -104,7 +104,7 @@ pub struct MultiPolled {
     pub unavailable: Vec<(TopicName, Unavailable)>,
     pub cursor: MultiCursor,
     /// The id that is read under the name of each topic. Omits a topic whose start is unknown.
-    pub ids: BTreeMap<TopicName, TopicId>,
+    pub ids: SortedMap<TopicName, TopicId>,
     /// `None` without a group.
     pub assignment: Option<Assignment>,
 }
@@ -135,8 +135,8 @@ impl TopicSelection {
 impl TopicSet {
     /// Parses texts that each hold one name, pattern or exclusion.
     pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, SelectionError> {
-        let (mut names, mut patterns) = (BTreeSet::new(), BTreeSet::new());
-        let mut excluded = BTreeSet::new();
+        let (mut names, mut patterns) = (SortedSet::new(), SortedSet::new());
+        let mut excluded = SortedSet::new();
         for (count, whole) in texts.into_iter().enumerate() {
             let text = whole.strip_prefix(EXCLUDE).unwrap_or(whole);
             if text.len() > TOPIC_NAME_BYTES_MAX {
@@ -167,7 +167,7 @@ impl TopicSet {
     }
 
     /// Returns the topics that are named explicitly.
-    pub fn names(&self) -> &BTreeSet<TopicName> {
+    pub fn names(&self) -> &SortedSet<TopicName> {
         &self.names
     }
 

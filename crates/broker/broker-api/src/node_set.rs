@@ -87,10 +87,10 @@ impl fmt::Debug for NodeSet {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use proptest::collection::vec;
     use proptest::prelude::*;
+    use sorted::SortedSet;
 
     use super::*;
 
@@ -98,7 +98,7 @@ mod tests {
         #[test]
         fn a_union_is_sorted_and_allocates_only_if_large(a in vec(0..20_u16, 0..16), b in vec(0..20_u16, 0..16)) {
             let set = |ids: &[u16]| ids.iter().copied().map(NodeId).collect::<NodeSet>();
-            let expected: BTreeSet<NodeId> = a.iter().chain(&b).copied().map(NodeId).collect();
+            let expected: SortedSet<NodeId> = a.iter().chain(&b).copied().map(NodeId).collect();
             let union = set(&a).union(&set(&b));
             prop_assert_eq!(matches!(union.0, Storage::Inline(..)), expected.len() <= INLINE_MAX);
             prop_assert_eq!(union.to_vec(), Vec::from_iter(expected));

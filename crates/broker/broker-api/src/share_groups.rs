@@ -1,6 +1,5 @@
 //! The request and response types of share groups (KIP-932). A share group has one queue for each of its topics.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use groups::GroupName;
@@ -10,6 +9,7 @@ pub use queue::{
     MemberError as ShareMemberError, MemberIdentity as ShareMemberIdentity, ShareStart, Sharing,
     SharingChange,
 };
+use sorted::SortedSet;
 
 use super::{Lease, LeasedRecord, QueueSettings, Verdict};
 
@@ -37,7 +37,7 @@ pub struct ShareFetch {
 pub struct ShareFetchTopic {
     pub name: TopicName,
     /// The partitions to take from.
-    pub partitions: BTreeSet<PartitionIndex>,
+    pub partitions: SortedSet<PartitionIndex>,
     pub answers: Vec<(Verdict, Vec<Lease>)>,
 }
 
@@ -52,7 +52,7 @@ pub struct ShareFetched {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShareFetchedTopic {
     /// The leases whose answers had no effect.
-    pub refused: BTreeSet<Lease>,
+    pub refused: SortedSet<Lease>,
     pub records: Vec<LeasedRecord>,
 }
 

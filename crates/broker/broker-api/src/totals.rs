@@ -1,8 +1,7 @@
 //! Sums over the partitions of a topic and of its predecessors.
 
-use std::collections::BTreeSet;
-
 use model::{Mode, NodeId, Timestamp, TopicId};
+use sorted::SortedSet;
 
 use super::{PartitionDescription, TopicDescription};
 
@@ -49,7 +48,8 @@ impl TopicDescription {
     }
 
     pub fn leaders(&self) -> Vec<NodeId> {
-        let leaders: BTreeSet<NodeId> = self.partitions.iter().filter_map(|it| it.leader).collect();
+        let leaders: SortedSet<NodeId> =
+            self.partitions.iter().filter_map(|it| it.leader).collect();
         leaders.into_iter().collect()
     }
 }

@@ -3,15 +3,14 @@
 //! The client pauses commits, reads the groups, and asks for the cut, which ends the pause. It then reads past open
 //! transactions, and leaves out the batches that the cut excludes.
 
-use std::collections::BTreeMap;
-
 use archive::{LogCut, Pause, Response};
 use broker_api::error::{BackupError, FetchError, Outage, TopicError};
 use broker_partitions::topic::led_locally;
 use broker_remote::version::VERSION_OF_OUTCOMES;
 use broker_transactions::Transactions;
-use futures_util::future::try_join_all;
 use model::{NodeId, PartitionId};
+use sorted::SortedMap;
+use tasks::try_join_all;
 
 use crate::Backups;
 use crate::read::until_committed;
@@ -47,7 +46,7 @@ impl Backups {
 
     /// Asks the leaders of these logs.
     pub(crate) async fn cuts_of(&self, logs: Vec<PartitionId>) -> Result<Vec<LogCut>, BackupError> {
-        let (catalog, mut by_leader) = (self.node.catalog(), BTreeMap::<NodeId, Vec<_>>::new());
+        let (catalog, mut by_leader) = (self.node.catalog(), SortedMap::<NodeId, Vec<_>>::new());
         for log in logs {
             let state = catalog
                 .partition(log)

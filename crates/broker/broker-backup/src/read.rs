@@ -1,6 +1,5 @@
 //! Reads a cluster for a backup. Nothing here changes it, or subscribes a node to a gossip topic.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +14,10 @@ use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::read_failed;
 use broker_partitions::topic::{GossipTopic, Topic, led_locally};
 use broker_topics::log_extent::LogExtent;
-use futures_util::future::join_all;
 use model::{NodeId, Offset, PartitionIndex, TopicId, TopicName};
 use seglog::ReadError;
+use sorted::{Order as _, SortedMap};
+use tasks::join_all;
 use tokio::time::{Instant, sleep};
 use wire::Batch;
 
@@ -94,7 +94,7 @@ impl Backups {
                 }
             }
         }
-        unreachable.sort_unstable();
+        unreachable.order();
         unreachable.dedup();
         Ok(Response::Topic {
             topic: Box::new(topic),
@@ -104,7 +104,7 @@ impl Backups {
     }
 
     async fn measure_partitions(&self, topic: &Topic, logs: &mut [Log]) -> Result<(), BackupError> {
-        let mut by_leader = BTreeMap::<NodeId, Vec<PartitionIndex>>::new();
+        let mut by_leader = SortedMap::<NodeId, Vec<PartitionIndex>>::new();
         for index in topic.indexes().take(logs.len()) {
             let leader = topic.partition(index).and_then(|it| it.agreed().leader);
             let leader = leader.ok_or(FetchError::LeaderUnavailable(Outage::NoLeader))?;
@@ -158,7 +158,7 @@ impl Backups {
     async fn measure_origin_logs(&self, topic: &GossipTopic, logs: &mut [Log]) -> Vec<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let mut others = self.node.others();
-        others.sort_by_key(|node| catalog.is_edge(*node));
+        others.order_by_key(|node| catalog.is_edge(*node));
         let calls = others
             .iter()
             .map(|node| broker_read::rpc::logs(&self.remote, *node, topic.id));

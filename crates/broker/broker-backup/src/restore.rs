@@ -13,6 +13,7 @@ use catalog::{Command, EARLIER_USERS_MAX, Refusal, Resource, VERSION_OF_MQTT};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, TopicId};
 use seglog::Store;
+use tasks::Concurrently as _;
 use wire::{Batch, CompactedRange};
 
 use crate::Backups;
@@ -124,7 +125,7 @@ impl Backups {
             .await?;
         let revealed = stream::iter(topics).map(|id| self.topics.finish_restore(id));
         revealed
-            .buffer_unordered(COMMANDS_AT_ONCE)
+            .run_unordered(COMMANDS_AT_ONCE)
             .try_collect::<()>()
             .await?;
         Ok(Response::Finished(kept))
@@ -133,7 +134,7 @@ impl Backups {
     async fn propose_all(&self, commands: Vec<Command>) -> Result<(), BackupError> {
         let mut outcomes = stream::iter(commands)
             .map(|it| self.node.cluster.propose(it))
-            .buffer_unordered(COMMANDS_AT_ONCE);
+            .run_unordered(COMMANDS_AT_ONCE);
         while let Some(outcome) = outcomes.next().await {
             match outcome {
                 // Stale: another client has just added a user of this name.

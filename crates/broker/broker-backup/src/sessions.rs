@@ -6,6 +6,7 @@ use broker_api::error::{BackupError, TopicError};
 use futures_util::{StreamExt as _, stream};
 use model::{PartitionIndex, TopicName};
 use mqtt::StoredSession;
+use tasks::Concurrently as _;
 
 use crate::Backups;
 
@@ -40,7 +41,7 @@ impl Backups {
         let invalid = || BackupError::Invalid("an MQTT session cannot be decoded".to_owned());
         let mut stored = stream::iter(sessions.ok_or_else(invalid)?)
             .map(|((client, it), topics)| self.mqtt.restore_session(client, it, topics))
-            .buffer_unordered(SESSIONS_AT_ONCE);
+            .run_unordered(SESSIONS_AT_ONCE);
         let mut has_room = true;
         while let Some(outcome) = stored.next().await {
             has_room &= outcome.map_err(TopicError::Unavailable)?;

@@ -1,6 +1,5 @@
 //! Starts and stops the coordinators of one state topic on this node.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt::Debug;
 use std::future::pending;
@@ -15,6 +14,7 @@ use broker_topics::Topics;
 use futures_util::future::BoxFuture;
 use model::PartitionIndex;
 use parking_lot::RwLock;
+use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -72,7 +72,7 @@ pub struct Host<C> {
     node: Arc<Node>,
     topics: Arc<Topics>,
     replication: Arc<Replication>,
-    running: RwLock<BTreeMap<PartitionIndex, Arc<C>>>,
+    running: RwLock<SortedMap<PartitionIndex, Arc<C>>>,
     /// Advances whenever a coordinator starts, and at shutdown.
     started: Revision,
     /// Wakes [`Self::run`] for a new local log, which no change of the catalog announces.
@@ -180,7 +180,7 @@ impl<C: Coordinator> Host<C> {
     /// Runs one task for each log that this node is responsible for, until shutdown.
     pub async fn run(self: &Arc<Self>, service: Arc<dyn Service<C>>, mut stopped: RevisionWatcher) {
         let (mut applied, shutdown) = (self.topics.applied.watcher(), Revision::default());
-        let (mut served, mut tasks) = (BTreeSet::new(), JoinSet::new());
+        let (mut served, mut tasks) = (SortedSet::new(), JoinSet::new());
         loop {
             applied.mark_seen();
             let topic = self.topics.any_by_id(self.topic.id);

@@ -1,16 +1,17 @@
 //! Waits until records of this node's origin log are stored on other nodes, for acknowledgements and at shutdown.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use broker_api::NodeSet;
 use broker_api::error::{InvalidSetting, Outage, PublishError, TopicError, TopicRef};
 use broker_partitions::topic::GossipTopic;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use model::{NodeId, Offset, PartitionId};
 use overlay::Peer;
+use sorted::{Order as _, SortedSet};
+use tasks::join_all;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Gossip;
@@ -61,13 +62,13 @@ impl Gossip {
         let Some(topic) = self.topics.gossip_by_id(log.topic) else {
             return Err(TopicError::Unknown(TopicRef::Id(log.topic)).into());
         };
-        let (mut confirmed, mut failed) = (BTreeSet::new(), BTreeSet::new());
-        let (mut asked, mut pending) = (BTreeSet::new(), FuturesUnordered::new());
+        let (mut confirmed, mut failed) = (SortedSet::new(), SortedSet::new());
+        let (mut asked, mut pending) = (SortedSet::new(), FuturesUnordered::new());
         loop {
             // Chosen again in each round, because nodes go down or fall sick meanwhile.
             let mut others = self.nodes_to_await(&topic, disks);
             others.retain(|node| !confirmed.contains(node));
-            others.sort_by_key(|node| failed.contains(node));
+            others.order_by_key(|node| failed.contains(node));
             let missing = match disks {
                 RequiredDisks::AtLeast(count) => {
                     usize::from(count).saturating_sub(confirmed.len() + 1)
@@ -170,7 +171,7 @@ impl Gossip {
         others.extend(rest.into_iter().filter(|peer| *peer != me));
         let mut others = Vec::from_iter(others.into_iter().filter_map(Peer::node));
         let (substitutes, sick) = (self.substitutes(topic), self.node.sick_nodes());
-        others.sort_by_key(|node| (sick.contains(node), substitutes.contains(node)));
+        others.order_by_key(|node| (sick.contains(node), substitutes.contains(node)));
         others.into()
     }
 

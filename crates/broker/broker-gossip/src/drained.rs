@@ -3,7 +3,6 @@
 //! A draining node forwards publishes to another node. Once active nodes store all of its logs, it writes a handoff
 //! marker to `__subscriptions`. Only then may it be removed.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -15,6 +14,8 @@ use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 use catalog::NodeState;
 use futures_util::{StreamExt, stream};
 use model::{Mode, NodeId, Offset, TopicId};
+use sorted::{Order as _, SortedMap};
+use tasks::Concurrently as _;
 use tokio::time::{Instant, sleep};
 
 use super::Gossip;
@@ -45,7 +46,7 @@ impl Gossip {
     /// Returns the nodes to which publishes can be forwarded, the most promising first.
     pub fn forwarding_targets(&self, topic: &GossipTopic) -> Vec<NodeId> {
         let (mut nodes, failures) = (self.active_peers(topic), self.unreliable_peers());
-        nodes.sort_by_key(|node| failures.get(node));
+        nodes.order_by_key(|node| failures.get(node));
         nodes
     }
 
@@ -53,7 +54,7 @@ impl Gossip {
         self.failed_forwards.lock().insert(to, self.node.now());
     }
 
-    fn unreliable_peers(&self) -> BTreeMap<NodeId, model::Instant> {
+    fn unreliable_peers(&self) -> SortedMap<NodeId, model::Instant> {
         let (mut failures, now) = (self.failed_forwards.lock(), self.node.now());
         failures.retain(|_, at| now.since(*at) < FAILURE_MEMORY);
         failures.clone()
@@ -104,7 +105,7 @@ impl Gossip {
         let checks = logs.into_iter().map(|(log, nodes)| async move {
             log.synced_end() == Offset::ZERO || self.is_on_one_of(&log, &nodes).await
         });
-        let checks = stream::iter(checks).buffer_unordered(CONCURRENT_CHECKS_MAX);
+        let checks = stream::iter(checks).run_unordered(CONCURRENT_CHECKS_MAX);
         checks.all(async |has_it| has_it).await
     }
 

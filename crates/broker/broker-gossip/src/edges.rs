@@ -8,7 +8,6 @@ mod attaching;
 mod parents;
 mod reports;
 
-use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 
 use broker_api::EdgeReport;
@@ -17,6 +16,7 @@ use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::feeds::{Feeds, Input, Output};
 use overlay::spread::{PushReply, PushedRange};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::Notify;
 
 use self::parents::Parents;
@@ -32,7 +32,7 @@ pub(crate) struct Edges {
     /// True once a client of this edge node has used a group or a queue.
     has_groups: AtomicBool,
     /// Used on a hub.
-    reports: Mutex<BTreeMap<NodeId, EdgeReport>>,
+    reports: Mutex<SortedMap<NodeId, EdgeReport>>,
 }
 
 impl Gossip {

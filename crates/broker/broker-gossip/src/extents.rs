@@ -1,10 +1,11 @@
 //! Finds the offset ranges of a gossip topic's logs, from another node if this one does not store the topic.
 
-use broker_api::sort_by;
 use broker_partitions::topic::GossipTopic;
 use broker_topics::log_extent::LogExtent;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use model::NodeId;
+use sorted::Order as _;
+use tasks::join_all;
 
 use super::Gossip;
 use crate::rpc;
@@ -48,7 +49,7 @@ impl Gossip {
                             None => logs.push(own),
                         }
                     }
-                    sort_by(&mut logs, |a, b| a.index.cmp(&b.index));
+                    logs.order_by(|a, b| a.index.cmp(&b.index));
                     return logs;
                 }
             }

@@ -3,12 +3,12 @@
 //! The receiver collects the fragments in memory, and tells the sender where to continue. So a transfer resumes after a
 //! broken connection. The batch's checksum rejects fragments that do not belong together.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use model::limits::FRAGMENTED_BYTES_MAX;
 use model::{Instant, Offset, PartitionId};
+use sorted::SortedMap;
 use wire::Batch;
 
 /// The time without a fragment after which a partial batch makes room for another.
@@ -49,7 +49,7 @@ pub(crate) enum Reassembled {
 
 /// The partial batches on a receiver, one for each log at most.
 #[derive(Debug, Default)]
-pub(crate) struct Reassembly(BTreeMap<PartitionId, Partial>);
+pub(crate) struct Reassembly(SortedMap<PartitionId, Partial>);
 
 #[derive(Debug)]
 struct Partial {

@@ -12,19 +12,18 @@ mod record;
 mod releasing;
 mod subscribing;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_api::error::{Outage, TopicError};
-use broker_api::map_of;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::GossipTopic;
 use broker_partitions::topic::lookup::last_of;
 use broker_topics::internal::SUBSCRIPTIONS_ID;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, Record, TopicId};
 use parking_lot::Mutex;
+use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -41,7 +40,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Interests {
     is_restored: AtomicBool,
     /// The latest announcement of each node, by origin log.
-    announced: Mutex<BTreeMap<PartitionIndex, Announcement>>,
+    announced: Mutex<SortedMap<PartitionIndex, Announcement>>,
     version: AtomicU64,
     /// True while this node's announcement contains the handoff marker.
     handed_off: AtomicBool,
@@ -102,17 +101,17 @@ impl Gossip {
     }
 
     /// Returns the nodes that store a gossip topic: its assigned replicas, their substitutes, and its subscribers.
-    pub fn storing_nodes(&self, topic: &GossipTopic) -> BTreeSet<NodeId> {
+    pub fn storing_nodes(&self, topic: &GossipTopic) -> SortedSet<NodeId> {
         self.with_subscribers(topic, self.topics.replicas_and_substitutes(topic))
     }
 
-    fn with_subscribers(&self, topic: &GossipTopic, replicas: Vec<NodeId>) -> BTreeSet<NodeId> {
+    fn with_subscribers(&self, topic: &GossipTopic, replicas: Vec<NodeId>) -> SortedSet<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let nodes = || catalog.nodes().filter(|node| !node.awaits_disk);
         if self.is_stored_everywhere(topic) {
             return nodes().map(|node| node.id).collect();
         }
-        let mut storing = BTreeSet::from_iter(replicas);
+        let mut storing = SortedSet::from_iter(replicas);
         let announced = self.interests.announced.lock();
         let subscribed = nodes().filter(|node| has_subscribed(&announced, node, topic.id));
         storing.extend(subscribed.map(|node| node.id));
@@ -270,7 +269,7 @@ impl Gossip {
     }
 
     fn subscriptions(&self) -> Subscriptions {
-        map_of(self.subscribed().map(|(topic, why)| (topic.id, why)))
+        SortedMap::from_iter(self.subscribed().map(|(topic, why)| (topic.id, why)))
     }
 
     /// Returns the gossip topics that this node is subscribed to. That includes predecessors that are still read here.
@@ -295,7 +294,7 @@ fn record_of(subscriptions: &Subscriptions) -> Record {
 }
 
 fn has_subscribed(
-    announced: &BTreeMap<PartitionIndex, Announcement>,
+    announced: &SortedMap<PartitionIndex, Announcement>,
     node: &catalog::Node,
     topic: TopicId,
 ) -> bool {

@@ -27,7 +27,6 @@ mod serving;
 pub(crate) mod signing;
 mod unsent;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -46,6 +45,7 @@ use model::{Instant, NodeId, Offset, PartitionId, PartitionIndex};
 use overlay::spread::{Disseminator, Input, OriginEnds, Output, RecordSource, Timings, ahead_of};
 use overlay::{Members, Peer, feeds};
 use parking_lot::Mutex;
+use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -80,20 +80,20 @@ pub struct Gossip {
     edges: Edges,
     grown: Arc<GrownLogs>,
     /// Makes the pulls from a node on a slow link take turns, so that together they queue only one transfer.
-    pull_turns: Mutex<BTreeMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
+    pull_turns: Mutex<SortedMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
     /// The number of the latest push of the broadcast tree to each node.
-    last_pushes: Mutex<BTreeMap<NodeId, u64>>,
+    last_pushes: Mutex<SortedMap<NodeId, u64>>,
     /// The logs that are being pushed to this node over a slow link, each with the time by which its next push is due.
-    slow_pushes: Mutex<BTreeMap<PartitionId, Instant>>,
+    slow_pushes: Mutex<SortedMap<PartitionId, Instant>>,
     /// The large batches for each node, in the order in which they are sent.
-    large_batches: Mutex<BTreeMap<NodeId, Vec<LargeBatch>>>,
+    large_batches: Mutex<SortedMap<NodeId, Vec<LargeBatch>>>,
     reassembly: Mutex<Reassembly>,
     membership_inputs: Mutex<Option<MembershipInputs>>,
     /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
     /// an older release that cannot accept them on its behalf.
     only_old_peers_until: AtomicU64,
     /// The time at which each node last failed to accept a publish on this node's behalf.
-    failed_forwards: Mutex<BTreeMap<NodeId, Instant>>,
+    failed_forwards: Mutex<SortedMap<NodeId, Instant>>,
     /// True while this node may have scheduled messages that no other node has. A drain waits for their transfer.
     pub holds_scheduled: AtomicBool,
     pub interests: Interests,
@@ -109,8 +109,8 @@ struct MembershipInputs {
     topics: usize,
     subscriptions: u64,
     up: Vec<NodeId>,
-    lost: Arc<BTreeSet<NodeId>>,
-    sick: Arc<BTreeSet<NodeId>>,
+    lost: Arc<SortedSet<NodeId>>,
+    sick: Arc<SortedSet<NodeId>>,
 }
 
 impl Gossip {
@@ -154,12 +154,12 @@ impl Gossip {
             self.feed_machine(Input::Tick);
             while let Some(output) = self.next_output() {
                 let gossip = Arc::clone(&self);
-                tasks.spawn(async move { gossip.execute(output).await });
+                tasks::spawn_in(&mut tasks, async move { gossip.execute(output).await });
             }
             self.update_feeds(feeds::Input::Tick);
             while let Some(output) = self.next_feed_output() {
                 let gossip = Arc::clone(&self);
-                tasks.spawn(async move { gossip.execute_feed(output).await });
+                tasks::spawn_in(&mut tasks, async move { gossip.execute_feed(output).await });
             }
             while tasks.try_join_next().is_some() {}
             tokio::select! {

@@ -7,9 +7,10 @@ use std::time::Duration;
 use broker_api::error::PublishError;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::GossipTopic;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use model::{NodeId, Offset, PartitionIndex, Timestamp};
 use replica::continuity::{JumpCause, OwnLog, Replicas};
+use tasks::join_all;
 use tokio::time::{sleep, timeout};
 
 use crate::logs::WRITE_POLL_INTERVAL;

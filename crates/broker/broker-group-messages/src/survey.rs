@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use broker_api::{GroupDescription, map_of};
+use broker_api::GroupDescription;
 use broker_remote::codec::Rpc;
 use broker_topics::log_extent::LogExtent;
 use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
+use sorted::SortedMap;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum SurveyRequest {
@@ -82,10 +83,10 @@ pub struct StalledPartition {
 impl Consumption {
     /// Adds a reader. It has finished nothing in the partitions that lack a position.
     pub fn add_reader(&mut self, positions: impl IntoIterator<Item = (PartitionIndex, Offset)>) {
-        let mut positions = map_of(positions);
+        let mut positions = SortedMap::from_iter(positions);
         if let Some(before) = &self.finished {
             let lower = |(index, at): &(_, Offset)| Some((*index, *at.min(positions.get(index)?)));
-            positions = map_of(before.iter().filter_map(lower));
+            positions = SortedMap::from_iter(before.iter().filter_map(lower));
         }
         self.finished = Some(positions.into_iter().collect());
     }

@@ -1,7 +1,7 @@
 //! Tracks the address and the last poll and commit of this node's consumers, to help operators find a stuck consumer.
 //! Kept in memory only.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -10,10 +10,11 @@ use broker_api::error::GroupError;
 use broker_api::{
     Commit, GroupDescription, GroupPoll, GroupPolled, MemberOptions, MultiGroupPoll, Start,
 };
-use futures_util::future::join_all;
 use model::limits::{GROUP_TOPICS_PER_MEMBER_MAX, SESSION_TIMEOUT_MAX};
 use model::{Timestamp, TopicName};
 use parking_lot::Mutex;
+use sorted::{Order as _, SortedMap};
+use tasks::join_all;
 
 use super::Groups;
 use crate::message::{ActivityReport, GroupRequest};
@@ -32,13 +33,13 @@ struct ConsumerState {
     is_leaving: bool,
     /// Topics that did not exist at the consumer's first poll. It reads them from the first record, even if the
     /// coordinator learns of the topic before it learns of the consumer.
-    subscribed_early: BTreeMap<TopicName, Arc<()>>,
+    subscribed_early: SortedMap<TopicName, Arc<()>>,
 }
 
 /// Beyond its limit, the table forgets the half that has been silent for longest.
 #[derive(Debug)]
 pub struct ConsumerActivity {
-    groups: Mutex<BTreeMap<String, BTreeMap<String, Box<ConsumerState>>>>,
+    groups: Mutex<SortedMap<String, SortedMap<String, Box<ConsumerState>>>>,
     /// Changed under the lock.
     count: AtomicUsize,
     count_max: usize,
@@ -75,9 +76,9 @@ impl ConsumerActivity {
             let consumers = groups.entry(group.to_owned()).or_default();
             consumers.insert(consumer.to_owned(), Box::new(known));
             if self.count.fetch_add(1, Relaxed) >= self.count_max {
-                let all = groups.values().flat_map(BTreeMap::values);
+                let all = groups.values().flat_map(SortedMap::values);
                 let mut times = Vec::from_iter(all.map(|it| it.visit.heard.as_millis()));
-                times.sort_unstable();
+                times.order();
                 drop(groups);
                 self.forget_before(times.get(times.len() / 2).map_or(i64::MAX, |it| it + 1));
             }
@@ -102,7 +103,7 @@ impl ConsumerActivity {
             !consumers.is_empty()
         });
         self.count
-            .store(groups.values().map(BTreeMap::len).sum(), Relaxed);
+            .store(groups.values().map(SortedMap::len).sum(), Relaxed);
     }
 }
 

@@ -1,16 +1,16 @@
 //! Lists, describes and deletes the groups that this node coordinates.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_api::error::GroupError;
-use broker_api::{GroupCommit, GroupDescription, GroupMember, map_of};
+use broker_api::{GroupCommit, GroupDescription, GroupMember};
 use broker_partitions::topic::Topic;
 use groups::consumer_protocol::decode_assignment;
 use groups::{
     Assignment, GroupName, GroupReply, MemberDescription, MemberSubscription, Request, StateName,
 };
 use model::{Offset, PartitionId, PartitionIndex, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 use super::Groups;
 use super::coordinator::Coordinator;
@@ -77,7 +77,7 @@ impl Groups {
         });
         let names = names.filter(|(name, _)| after.is_none_or(|after| name.as_str() > after));
         let (mut found, mut size) = (Vec::new(), 0_usize);
-        for (name, groups) in map_of(names) {
+        for (name, groups) in SortedMap::from_iter(names) {
             if size > bytes_max {
                 return (found, true);
             }
@@ -128,16 +128,16 @@ impl Groups {
         &self,
         commits: impl IntoIterator<Item = (PartitionId, Offset)>,
     ) -> Vec<GroupCommit> {
-        let commits = map_of(
+        let commits = SortedMap::from_iter(
             commits
                 .into_iter()
                 .map(|(id, offset)| (id, commit_at(offset))),
         );
-        let mut by_name = BTreeMap::<TopicName, (Arc<Topic>, BTreeSet<PartitionIndex>)>::new();
+        let mut by_name = SortedMap::<TopicName, (Arc<Topic>, SortedSet<PartitionIndex>)>::new();
         for id in commits.keys() {
             if let Some(link) = self.topics.by_id(id.topic) {
                 let entry = by_name.entry(link.name.clone());
-                entry.or_insert((link, BTreeSet::new())).1.insert(id.index);
+                entry.or_insert((link, SortedSet::new())).1.insert(id.index);
             }
         }
         let mut positions = Vec::new();

@@ -1,15 +1,16 @@
 //! Reads the timestamp of the first uncommitted record in each partition of a group.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::{GroupCommit, GroupReport};
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::lookup::timestamp_at;
-use futures_util::future::join_all;
 use model::limits::BACKLOG_POSITIONS_MAX;
 use model::{NodeId, Offset, PartitionId, Timestamp};
+use sorted::SortedMap;
+use tasks::join_all;
 
 use super::Groups;
 use crate::message::survey::{SurveyRequest, SurveyResponse};
@@ -27,7 +28,7 @@ impl Groups {
         &self,
         reports: &[GroupReport],
     ) -> HashMap<Position, Timestamp> {
-        let mut by_node = BTreeMap::<NodeId, Vec<Position>>::new();
+        let mut by_node = SortedMap::<NodeId, Vec<Position>>::new();
         let mut seen = HashSet::new();
         for commit in reports.iter().flat_map(|report| report.group.lagging()) {
             if seen.len() == BACKLOG_POSITIONS_MAX {

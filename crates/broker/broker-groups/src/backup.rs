@@ -1,12 +1,11 @@
 //! Saves commits and queues for a backup, and restores them, at their coordinator.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use archive::contents::{GroupState, SavedCommit, SavedGroup};
 use broker_api::error::GroupError;
 use broker_coordinator::StateTopic;
 use groups::{Commit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, Request};
 use model::PartitionIndex;
+use sorted::{SortedMap, SortedSet};
 
 use super::coordinator::Coordinator;
 use super::error::{refused, stopping};
@@ -29,7 +28,7 @@ impl Groups {
     ) -> Result<(Vec<SavedGroup>, bool), GroupError> {
         let (coordinator, catalog) = (self.local_coordinator(index).await?, self.node.catalog());
         // Only the gossiped progress knows a group that began at a fallback coordinator.
-        let mut names = BTreeSet::from_iter(self.progress.names());
+        let mut names = SortedSet::from_iter(self.progress.names());
         names.retain(|name| GROUPS.partition_of(&catalog, name.as_str().as_bytes()) == Some(index));
         names.extend(coordinator.names());
         let (mut page, mut entries) = (Vec::new(), 0);
@@ -123,7 +122,7 @@ fn saved_commits(
     let metadata = stored
         .into_iter()
         .filter_map(|(id, commit)| Some((id, commit?.metadata)));
-    let metadata = BTreeMap::from_iter(metadata);
+    let metadata = SortedMap::from_iter(metadata);
     let commits = coordinator
         .commits(group, None)
         .into_iter()

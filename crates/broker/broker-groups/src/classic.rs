@@ -10,7 +10,6 @@ mod offsets;
 mod reconcile;
 mod staged;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_api::ClassicError;
@@ -23,6 +22,7 @@ use groups::{
     MemberSubscription, Request, Summary, SyncReply,
 };
 use model::PartitionId;
+use sorted::SortedSet;
 use tokio::time::{Instant, sleep};
 
 use super::Groups;
@@ -180,7 +180,7 @@ impl Groups {
         let mut all = TopicPartitions::new();
         for share in partitions.chunk_by(|a, b| a.topic == b.topic) {
             if let Some(topic) = share.first().and_then(|it| self.topics.by_id(it.topic)) {
-                let indexes: &mut BTreeSet<_> = all.entry(topic.name.clone()).or_default();
+                let indexes: &mut SortedSet<_> = all.entry(topic.name.clone()).or_default();
                 indexes.extend(share.iter().map(|it| it.index));
             }
         }

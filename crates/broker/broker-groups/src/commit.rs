@@ -1,6 +1,5 @@
 //! Commits and fetches a group's offsets.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError};
@@ -12,6 +11,7 @@ use groups::{
     Request,
 };
 use model::{Offset, PartitionId};
+use sorted::SortedMap;
 use wire::cursor::Cursor;
 
 use super::Groups;
@@ -56,7 +56,7 @@ impl Coordinator {
         &self,
         group: &GroupName,
         partitions: Option<Vec<PartitionId>>,
-    ) -> BTreeMap<PartitionId, Offset> {
+    ) -> SortedMap<PartitionId, Offset> {
         let fetch = FetchCommits {
             group: group.clone(),
             partitions: partitions.clone(),
@@ -68,7 +68,7 @@ impl Coordinator {
                 };
                 commits.into_iter().filter_map(known).collect()
             }
-            _ => BTreeMap::new(),
+            _ => SortedMap::new(),
         };
         self.progress
             .merge(group, partitions.as_deref(), &mut known);

@@ -2,7 +2,6 @@
 //!
 //! That log is left unchanged, so that a cluster that is rolled back finds its groups as they were before the upgrade.
 
-use std::collections::BTreeMap;
 use std::sync::mpsc;
 
 use broker_coordinator::Chunk;
@@ -10,6 +9,7 @@ use bytes::Bytes;
 use groups::StateRecord;
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 use seglog::{ReadError, Store, StoreError};
+use sorted::SortedMap;
 
 use broker_coordinator::batches;
 
@@ -47,9 +47,9 @@ pub fn migrate_legacy_groups(
 }
 
 /// Returns the newest record of each key.
-fn read_legacy_log(store: &dyn Store) -> Result<BTreeMap<Bytes, StateRecord>, String> {
+fn read_legacy_log(store: &dyn Store) -> Result<SortedMap<Bytes, StateRecord>, String> {
     let bounds = store.bounds(legacy_log()).map_err(|it| it.to_string())?;
-    let (mut latest, mut next) = (BTreeMap::new(), bounds.start);
+    let (mut latest, mut next) = (SortedMap::new(), bounds.start);
     while next < bounds.end {
         next = match Chunk::read(store, legacy_log(), next..bounds.end) {
             Ok(chunk) => {

@@ -1,14 +1,12 @@
 //! Finds out how far all groups and queues together have come in a topic.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use broker_api::{map_of, set_of};
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_CONSUMPTION;
 use broker_topics::chain::Chain;
 use catalog::RETENTION_POLICY;
-use futures_util::future::join_all;
 use model::{PartitionIndex, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
+use tasks::join_all;
 
 use super::coordinator::Coordinator;
 use super::{GROUPS, Groups};
@@ -18,7 +16,7 @@ impl Groups {
     /// Asks every coordinator about these topics. Returns `None` unless all have answered, because any group may be the last.
     pub async fn consumption(&self, topics: &[TopicId]) -> Option<Vec<Consumption>> {
         let (others, _) = self.other_coordinators();
-        let mut unanswered = set_of(
+        let mut unanswered = SortedSet::from_iter(
             (0..)
                 .map(PartitionIndex)
                 .take(GROUPS.states(&self.node.catalog()).len()),
@@ -63,8 +61,8 @@ impl Groups {
             .iter()
             .filter_map(|id| self.topics.by_id(*id))
             .filter(|it| !it.is_superseded());
-        let chains = map_of(current.map(|it| (it.id, self.topics.chain(&it))));
-        let mut found = map_of(chains.keys().map(|id| (*id, Consumption::default())));
+        let chains = SortedMap::from_iter(current.map(|it| (it.id, self.topics.chain(&it))));
+        let mut found = SortedMap::from_iter(chains.keys().map(|id| (*id, Consumption::default())));
         let mut coordinators = Vec::new();
         for index in self.coordinators.led_partitions() {
             if let Some(coordinator) = self.coordinators.get(index) {
@@ -96,10 +94,10 @@ impl Groups {
     fn add_groups(
         &self,
         coordinator: &Coordinator,
-        chains: &BTreeMap<TopicId, Chain>,
-        found: &mut BTreeMap<TopicId, Consumption>,
+        chains: &SortedMap<TopicId, Chain>,
+        found: &mut SortedMap<TopicId, Consumption>,
     ) {
-        let wanted = set_of(chains.keys().copied());
+        let wanted = SortedSet::from_iter(chains.keys().copied());
         let readers = coordinator.machine.lock().coordinator.readers_of(&wanted);
         for (group, topic) in readers {
             let (Some(chain), Some(consumption)) = (chains.get(&topic), found.get_mut(&topic))
@@ -141,7 +139,7 @@ impl Groups {
         }
     }
 
-    pub(super) fn waiting_topics(&self) -> BTreeSet<TopicId> {
-        set_of(self.node.catalog().topics_with(RETENTION_POLICY))
+    pub(super) fn waiting_topics(&self) -> SortedSet<TopicId> {
+        SortedSet::from_iter(self.node.catalog().topics_with(RETENTION_POLICY))
     }
 }

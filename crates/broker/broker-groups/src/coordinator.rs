@@ -4,7 +4,7 @@
 //! the same lock, so tickets are in log order. One task waits for the writes to commit, reports them in order, and runs
 //! the timers.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,6 +17,7 @@ use groups::{
 };
 use model::limits::COMMIT_POSITIONS_IN_FLIGHT_MAX;
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use super::Progress;
@@ -60,7 +61,7 @@ pub(super) struct TaskInputs {
 #[derive(Debug)]
 pub(super) struct Machine {
     pub(super) coordinator: groups::Coordinator,
-    answers: BTreeMap<CallId, PendingRequest>,
+    answers: SortedMap<CallId, PendingRequest>,
     last_token: u64,
     /// Number of submitted writes whose outcome the state machine has not seen yet.
     pub(super) in_flight: usize,
@@ -103,7 +104,7 @@ impl Coordinator {
             may_have_staged,
             machine: Mutex::new(Machine {
                 coordinator,
-                answers: BTreeMap::new(),
+                answers: SortedMap::new(),
                 last_token: 0,
                 in_flight: 0,
                 held: None,

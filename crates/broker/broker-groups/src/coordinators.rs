@@ -10,9 +10,9 @@ use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use broker_topics::applied::Inventory;
 use futures_util::FutureExt as _;
-use futures_util::future::join_all;
 use groups::Options;
 use model::{PartitionIndex, TopicId, TopicName};
+use tasks::join_all;
 
 use super::Groups;
 use super::clock::CoordinatorClock;

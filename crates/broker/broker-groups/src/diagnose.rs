@@ -4,11 +4,12 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use broker_api::{GroupCommit, GroupReport};
-use futures_util::future::join_all;
 use model::Mode;
+use sorted::SortedMap;
+use tasks::join_all;
 
 use self::rules::{Evidence, LaggingPartition};
 use super::Groups;
@@ -72,7 +73,7 @@ impl Groups {
 
     /// Returns the stalled partitions by group, longest stall first.
     async fn stalls(&self, reports: &[GroupReport]) -> HashMap<String, Vec<StalledPartition>> {
-        let mut by_node = BTreeMap::<_, Vec<String>>::new();
+        let mut by_node = SortedMap::<_, Vec<String>>::new();
         for GroupReport { group, .. } in reports {
             let has_assignments = !group.members.is_empty() && group.queue.is_none();
             if has_assignments && group.lagging().next().is_some() {

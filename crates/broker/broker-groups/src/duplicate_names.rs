@@ -4,7 +4,6 @@
 //! A client has at most one poll per topic in flight, and a poll that it abandons is cancelled here too. So polls that
 //! overlap for long, or repeatedly, come from different clients.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
 use std::pin::Pin;
@@ -14,6 +13,7 @@ use broker_api::error::GroupError;
 use groups::{GroupName, InstanceId};
 use model::TopicName;
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::time::{Instant, sleep};
 
 use super::Groups;
@@ -30,7 +30,7 @@ const FLAG_DURATION: Duration = Duration::from_secs(60);
 type PollKey = (GroupName, InstanceId, TopicName);
 
 #[derive(Debug, Default)]
-pub(super) struct DuplicateNames(Mutex<BTreeMap<PollKey, PollStats>>);
+pub(super) struct DuplicateNames(Mutex<SortedMap<PollKey, PollStats>>);
 
 #[derive(Debug, Default)]
 struct PollStats {

@@ -1,14 +1,13 @@
 //! Finds the offset ranges of the topics that groups read.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_api::{map_of, sort_by};
 use broker_partitions::topic::Topic;
 use broker_topics::log_extent::LogExtent;
-use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use model::{NodeId, PartitionIndex, TopicId};
+use sorted::{Order as _, SortedMap, SortedSet};
+use tasks::{Concurrently as _, join_all};
 
 use super::Groups;
 use super::survey::is_unsupported;
@@ -20,17 +19,17 @@ const TOPICS_PER_REQUEST_MAX: usize = 5_000;
 /// A topic with the offset range of each partition, or the reason why that is unknown.
 pub(super) struct TopicExtents {
     pub(super) topic: Arc<Topic>,
-    pub(super) partitions: BTreeMap<PartitionIndex, Result<LogExtent, String>>,
+    pub(super) partitions: SortedMap<PartitionIndex, Result<LogExtent, String>>,
 }
 
 /// The logs of a topic that a node has reported, or the reason why it did not respond.
-type Reports = BTreeMap<(TopicId, NodeId), Result<Vec<LogExtent>, String>>;
+type Reports = SortedMap<(TopicId, NodeId), Result<Vec<LogExtent>, String>>;
 
 impl Groups {
     /// Returns the offset ranges of the topics, in order. Many topics share one request per node. Partitions that it
     /// misses, because their leader has moved or runs an earlier release, are then queried topic by topic.
     pub(super) async fn extents_of(&self, topics: Vec<Arc<Topic>>) -> Vec<TopicExtents> {
-        let mut by_node = BTreeMap::<NodeId, Vec<TopicId>>::new();
+        let mut by_node = SortedMap::<NodeId, Vec<TopicId>>::new();
         if topics.len() > CONCURRENT_TOPICS_MAX {
             for topic in &topics {
                 for node in self.remote_sources(topic) {
@@ -39,9 +38,9 @@ impl Groups {
             }
         }
         let asked = by_node.iter().map(|(node, it)| self.extents_on(*node, it));
-        let reports = map_of(join_all(asked).await.into_iter().flatten());
+        let reports = SortedMap::from_iter(join_all(asked).await.into_iter().flatten());
         let measured = stream::iter(topics).map(|topic| self.topic_extents(topic, &reports));
-        measured.buffered(CONCURRENT_TOPICS_MAX).collect().await
+        measured.run_in_order(CONCURRENT_TOPICS_MAX).collect().await
     }
 
     /// Returns the partitions that this node serves, or the origin logs that it stores.
@@ -53,7 +52,7 @@ impl Groups {
         topic.indexes().filter_map(led).collect()
     }
 
-    fn remote_sources(&self, topic: &Arc<Topic>) -> BTreeSet<NodeId> {
+    fn remote_sources(&self, topic: &Arc<Topic>) -> SortedSet<NodeId> {
         // All logs of a gossip topic have the same source.
         let count = if topic.needs_leaders() { usize::MAX } else { 1 };
         let indexes = topic.indexes().take(count);
@@ -89,8 +88,8 @@ impl Groups {
         };
         logs.extend(reported.into_iter().flatten().cloned());
         // The longest replica of a log comes last, and replaces the others.
-        sort_by(&mut logs, |a, b| a.extent.end.cmp(&b.extent.end));
-        let mut partitions = map_of(logs.into_iter().map(|log| (log.index, Ok(log))));
+        logs.order_by(|a, b| a.extent.end.cmp(&b.extent.end));
+        let mut partitions = SortedMap::from_iter(logs.into_iter().map(|log| (log.index, Ok(log))));
         if topic.needs_leaders() {
             let mut missing = Vec::from_iter(topic.indexes());
             missing.retain(|index| !partitions.contains_key(index));

@@ -126,7 +126,7 @@ impl Groups {
         );
         let (cluster, groups_too) = (Arc::clone(&self.node.cluster), Arc::clone(&groups));
         let host = Arc::clone(&self.coordinators);
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             tokio::select! {
                 () = Arc::clone(&groups_too).drive() => {}
                 () = until_not_needed(&*cluster) => groups_too.stop(),

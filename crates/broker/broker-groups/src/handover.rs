@@ -1,7 +1,7 @@
 //! Connects polls to the [`DeliveryTracker`] of their group, so that a partition has one reader at a time.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +12,14 @@ use groups::{
 };
 use model::{Instant, Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::RwLock;
 
 use super::coordinator::Coordinator;
 use super::slot::ConsumerSlot;
 
 #[derive(Debug, Default)]
-pub(super) struct Ledgers(Mutex<BTreeMap<GroupName, Arc<Ledger>>>);
+pub(super) struct Ledgers(Mutex<SortedMap<GroupName, Arc<Ledger>>>);
 
 /// The in-memory state of one group that outlives its members' sessions.
 #[derive(Debug, Default)]
@@ -164,7 +165,7 @@ impl Coordinator {
         polled: &mut Polled,
         will_commit: bool,
     ) -> bool {
-        let mut offsets = BTreeMap::new();
+        let mut offsets = SortedMap::new();
         for record in polled.records.iter().filter(|_| will_commit) {
             let end = record.offset.saturating_add(1);
             let range = offsets.entry(record.partition);

@@ -1,12 +1,11 @@
 //! Lists groups in two steps, so that only those on a page are described: first all names, then the descriptions.
 
-use std::collections::BTreeMap;
-
 use broker_api::error::Outage;
-use broker_api::{GroupDescription, GroupFilter, SilentCoordinator, map_of, name_matcher, sort_by};
+use broker_api::{GroupDescription, GroupFilter, SilentCoordinator, name_matcher};
 use broker_remote::{RpcError, unexpected_response};
-use futures_util::future::join_all;
 use model::NodeId;
+use sorted::{Order as _, SortedMap};
+use tasks::join_all;
 
 use super::Groups;
 use super::lag::topics_of;
@@ -18,7 +17,7 @@ const NAMES_PER_REQUEST_MAX: usize = 5_000;
 /// The groups that match a filter, and the source of each description.
 #[derive(Debug, Default)]
 pub struct GroupIndex {
-    groups: BTreeMap<String, Source>,
+    groups: SortedMap<String, Source>,
     pub silent: Vec<SilentCoordinator>,
 }
 
@@ -73,7 +72,7 @@ impl Groups {
         names: &[String],
         matches: impl Fn(&GroupDescription) -> bool,
     ) -> Vec<GroupDescription> {
-        let (mut groups, mut by_node) = (Vec::new(), BTreeMap::<NodeId, Vec<String>>::new());
+        let (mut groups, mut by_node) = (Vec::new(), SortedMap::<NodeId, Vec<String>>::new());
         for name in names {
             match index.groups.remove_entry(name) {
                 Some((name, Source::Coordinator(id))) => by_node.entry(id).or_default().push(name),
@@ -90,7 +89,7 @@ impl Groups {
             }
         }
         groups.retain(matches);
-        sort_by(&mut groups, |a, b| a.name.cmp(&b.name));
+        groups.order_by(|a, b| a.name.cmp(&b.name));
         self.add_offsets_and_lags(&mut groups).await;
         groups
     }
@@ -140,7 +139,7 @@ impl Groups {
         });
         let entry = |it: GroupDescription| (it.name.clone(), Source::Received(Box::new(it)));
         GroupIndex {
-            groups: map_of(groups.into_iter().map(entry)),
+            groups: SortedMap::from_iter(groups.into_iter().map(entry)),
             silent: Vec::from_iter(silent),
         }
     }

@@ -1,14 +1,14 @@
 //! Commits a group's initial offsets in a topic. They are fixed for all partitions at the first poll, so that "latest"
 //! means the same for every member and every later poll.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError};
-use broker_api::{Start, is_unresolved, map_of};
+use broker_api::{Start, is_unresolved};
 use broker_partitions::topic::Topic;
 use groups::Request;
 use model::{Offset, PartitionId, PartitionIndex};
+use sorted::SortedMap;
 
 use super::Groups;
 use super::commit::Positions;
@@ -25,7 +25,7 @@ impl Groups {
         topic: &Arc<Topic>,
         mine: &[PartitionId],
         start: &Start,
-    ) -> Result<BTreeMap<PartitionId, Offset>, GroupError> {
+    ) -> Result<SortedMap<PartitionId, Offset>, GroupError> {
         let _lock = slot.beginning.lock().await;
         let mut known = coordinator.commits(&slot.group, None);
         known.retain(|id, _| id.topic == topic.id);
@@ -70,7 +70,7 @@ pub(super) fn with_empty_logs(
     partitions: &[PartitionIndex],
     found: Vec<(PartitionIndex, Offset)>,
 ) -> Positions {
-    let mut places = map_of(found);
+    let mut places = SortedMap::from_iter(found);
     if topic.gains_partitions() {
         for index in partitions {
             places.entry(*index).or_default();

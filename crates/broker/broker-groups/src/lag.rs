@@ -1,11 +1,12 @@
 //! Computes the end offsets and lags of a group's partitions. Without a commit, the lag counts from the log start.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use broker_api::{GroupCommit, GroupDescription};
 use broker_partitions::topic::Topic;
 use broker_topics::log_extent::LogExtent;
 use model::{Offset, PartitionIndex, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 use super::Groups;
 use super::extents::TopicExtents;
@@ -26,7 +27,7 @@ impl Groups {
     }
 
     async fn measure_lags(&self, groups: &mut [GroupDescription], only_lags: bool) {
-        let names: BTreeSet<TopicName> = groups.iter().flat_map(topics_of).collect();
+        let names: SortedSet<TopicName> = groups.iter().flat_map(topics_of).collect();
         // Include the predecessors of each topic, oldest first.
         let mut topics = Vec::new();
         for topic in names.iter().filter_map(|name| self.topics.by_name(name)) {
@@ -114,10 +115,10 @@ impl Groups {
         group: &mut GroupDescription,
         name: &TopicName,
         links: &[&TopicExtents],
-    ) -> (BTreeSet<PartitionIndex>, usize) {
+    ) -> (SortedSet<PartitionIndex>, usize) {
         let final_end =
             |link: &TopicExtents, index| self.topics.succession(&link.topic)?.end_of(index);
-        let (mut positions, mut first) = (BTreeMap::<_, GroupCommit>::new(), None);
+        let (mut positions, mut first) = (SortedMap::<_, GroupCommit>::new(), None);
         for commit in group
             .commits
             .extract_if(.., |it| it.topic == *name && !links.is_empty())
@@ -148,7 +149,7 @@ impl Groups {
     /// Returns the start and the lag of each partition that has records in these links.
     fn unread(&self, name: &TopicName, links: &[&TopicExtents]) -> Vec<GroupCommit> {
         // Going back in time, each link that has records moves the start of its partition.
-        let mut uncommitted = BTreeMap::new();
+        let mut uncommitted = SortedMap::new();
         for link in links.iter().rev() {
             for (index, log) in &link.partitions {
                 let (start, is_empty) = match log {
@@ -228,7 +229,7 @@ fn summed<'a>(mut partitions: impl Iterator<Item = &'a GroupCommit>) -> Option<G
     Some(first)
 }
 
-pub(super) fn topics_of(group: &GroupDescription) -> BTreeSet<TopicName> {
+pub(super) fn topics_of(group: &GroupDescription) -> SortedSet<TopicName> {
     let held = group.members.iter().flat_map(|member| &member.partitions);
     let held = held.map(|(topic, _)| topic.clone());
     let committed = group.commits.iter().map(|commit| commit.topic.clone());

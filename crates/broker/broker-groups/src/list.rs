@@ -1,9 +1,10 @@
 //! Lists all groups by querying every coordinator node.
 
-use broker_api::{GroupDescription, GroupList, SilentCoordinator, set_of, sort_by};
+use broker_api::{GroupDescription, GroupList, SilentCoordinator};
 use broker_remote::{no_leader, unexpected_response};
-use futures_util::future::join_all;
 use model::NodeId;
+use sorted::{Order as _, SortedSet};
+use tasks::join_all;
 
 use super::{GROUPS, Groups};
 use crate::rpc::{Request, Response};
@@ -16,7 +17,7 @@ impl Groups {
         groups.extend(mine);
         // A group that has just moved may be listed twice. Its last description wins.
         groups.reverse();
-        sort_by(&mut groups, |a, b| a.name.cmp(&b.name));
+        groups.order_by(|a, b| a.name.cmp(&b.name));
         groups.dedup_by(|a, b| a.name == b.name);
         self.add_offsets_and_lags(&mut groups).await;
         GroupList { groups, silent }
@@ -31,7 +32,8 @@ impl Groups {
             node: None,
             reason: no_leader().into_text(),
         });
-        let others = set_of(states.iter().filter_map(|state| state.leader)).into_iter();
+        let others =
+            SortedSet::from_iter(states.iter().filter_map(|state| state.leader)).into_iter();
         let others = others.filter(|node| *node != self.node.cluster.me());
         (others.collect(), leaderless)
     }

@@ -3,7 +3,6 @@
 //! A consumer's name is its instance id (Kafka's static membership), so the coordinator recognizes it after a node
 //! restart. A join runs in its own task, so a cancelled request cannot leave the consumer half joined.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use groups::{
 };
 use model::limits::{SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_MIN};
 use model::{PartitionId, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 use super::Groups;
 use super::coordinator::Coordinator;
@@ -80,7 +80,7 @@ impl Coordinator {
     async fn join(
         &self,
         slot: &ConsumerSlot,
-        topics: BTreeSet<TopicName>,
+        topics: SortedSet<TopicName>,
         session_timeout: Duration,
         replace_topics: bool,
     ) -> Result<Arc<Membership>, GroupError> {
@@ -103,7 +103,7 @@ impl Coordinator {
     async fn join_now(
         &self,
         slot: &ConsumerSlot,
-        topics: BTreeSet<TopicName>,
+        topics: SortedSet<TopicName>,
         session_timeout: Duration,
     ) -> Result<Arc<Membership>, GroupError> {
         if slot.has_left() {
@@ -170,7 +170,7 @@ impl Coordinator {
     pub(super) async fn join_group(
         self: &Arc<Self>,
         slot: &Arc<ConsumerSlot>,
-        topics: BTreeSet<TopicName>,
+        topics: SortedSet<TopicName>,
         session_timeout: Duration,
         replace_topics: bool,
     ) -> Result<Arc<Membership>, GroupError> {
@@ -221,7 +221,7 @@ impl Groups {
         &self,
         partitions: &[PartitionId],
     ) -> Vec<(TopicName, Vec<model::PartitionIndex>)> {
-        let mut by_topic: BTreeMap<TopicName, Vec<_>> = BTreeMap::new();
+        let mut by_topic: SortedMap<TopicName, Vec<_>> = SortedMap::new();
         for partition in partitions {
             let topic = self.topics.by_id(partition.topic);
             if let Some(topic) = topic.filter(|topic| !topic.is_superseded()) {

@@ -4,19 +4,18 @@
 //! topics match, the waiting poll is cancelled and sent again. That loses nothing, because the coordinator never commits
 //! the records that it returns: for `auto_commit`, this node commits them before it responds.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use broker_api::error::{Denied, FetchError, GroupError, Limit, PermissionError};
 use broker_api::{
     MemberOptions, MultiCommit, MultiCursor, MultiGroupPoll, MultiPolled, TopicSet, deadline,
-    map_of,
 };
 use broker_partitions::topic::Topic;
 use broker_topics::matching::{Matches, MayRead, check_followed};
 use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
 use model::{Offset, PartitionId, StartAt, TopicName};
+use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 use wire::cursor::Cursor;
 
@@ -204,7 +203,7 @@ fn response(read: TopicsRead, matched: &[Arc<Topic>], after: Option<MultiCursor>
     cursor.revision = read.revision;
     read.cursors.iter().for_each(|(_, it)| cursor.insert(it));
     // The member has no partitions in a topic without a cursor. The group reads that topic's current id.
-    let mut ids = map_of(matched.iter().map(|it| (it.name.clone(), it.id)));
+    let mut ids = SortedMap::from_iter(matched.iter().map(|it| (it.name.clone(), it.id)));
     for (name, _) in &read.unavailable {
         ids.remove(name);
     }
@@ -225,7 +224,7 @@ fn response(read: TopicsRead, matched: &[Arc<Topic>], after: Option<MultiCursor>
 
 fn names_to_join(set: &TopicSet, matches: &Matches<'_>) -> Result<Vec<TopicName>, GroupError> {
     let matched = matches.topics.iter().map(|topic| &topic.name);
-    let names: BTreeSet<_> = matched.chain(set.names()).cloned().collect();
+    let names: SortedSet<_> = matched.chain(set.names()).cloned().collect();
     if names.len() > GROUP_TOPICS_PER_MEMBER_MAX {
         return Err(GroupError::Limit(Limit::MemberTopics));
     }

@@ -15,13 +15,14 @@ use std::time::Duration;
 use broker_api::error::{FetchError, GroupError};
 use broker_api::{
     Assignment, GroupPoll, GroupPolled, MemberOptions, Order, Polled, ReadAllowance, ReadMode,
-    Start, deadline, set_of,
+    Start, deadline,
 };
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
 use broker_read::{Decoder, Read, ReadPurpose, Scan};
 use groups::{DeliveryAllowance, DeliveryRequest};
 use model::{Offset, PartitionId, PartitionIndex, TopicId, TopicName};
+use sorted::SortedSet;
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 
@@ -59,7 +60,7 @@ impl Coordinator {
         topic: TopicName,
         deadline: Instant,
     ) -> Result<Option<Arc<Membership>>, GroupError> {
-        let topics = set_of([topic]);
+        let topics = SortedSet::from_iter([topic]);
         let join = self.join_group(slot, topics, poll.session_timeout, false);
         // Even a poll without a wait must allow time to persist a new member.
         let until = deadline.max(Instant::now() + JOIN_WAIT_MIN);

@@ -1,7 +1,6 @@
 //! Moves groups from a predecessor topic to its successor after a mode change. All members must read and commit the
 //! predecessor to its end before any member continues in the successor.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::FetchError;
@@ -9,6 +8,7 @@ use broker_api::{GroupPoll, MemberOptions, Polled, ReadMode, Start};
 use broker_partitions::topic::Topic;
 use groups::GroupName;
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
+use sorted::SortedMap;
 
 use super::Groups;
 use super::coordinator::Coordinator;
@@ -74,7 +74,7 @@ impl Groups {
             coordinator.commits(group, Some(ids.collect()))
         };
         let committed: Vec<_> = all.iter().map(commits).collect();
-        let has_begun = |commits: &BTreeMap<_, _>| !commits.is_empty();
+        let has_begun = |commits: &SortedMap<_, _>| !commits.is_empty();
         let first = match committed.iter().position(has_begun) {
             Some(first) => first,
             None if has_begun(&commits(&current)) => all.len(),
@@ -96,7 +96,7 @@ impl Groups {
     }
 
     /// Returns whether `commits` have reached the final offset of every partition of a predecessor.
-    fn is_finished(&self, topic: &Topic, commits: &BTreeMap<PartitionId, Offset>) -> bool {
+    fn is_finished(&self, topic: &Topic, commits: &SortedMap<PartitionId, Offset>) -> bool {
         let partitions = self.topics.succession(topic).map_or(0, |it| it.partitions);
         let positions = (0..partitions).map(PartitionIndex).map(|index| {
             let at = commits.get(&topic.partition_id(index));

@@ -10,7 +10,6 @@ mod queues;
 mod ranges;
 mod record;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -29,6 +28,7 @@ use catalog::Command;
 use groups::GroupName;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, Record};
 use parking_lot::Mutex;
+use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use wire::Batch;
@@ -60,19 +60,19 @@ struct GroupOffset {
     offset: Option<Offset>,
 }
 
-type GroupOffsets = BTreeMap<PartitionId, GroupOffset>;
+type GroupOffsets = SortedMap<PartitionId, GroupOffset>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    groups: Mutex<BTreeMap<GroupName, GroupOffsets>>,
-    queues: Mutex<BTreeMap<GroupName, SharedQueue>>,
-    ranges: Mutex<BTreeMap<GroupName, Vec<FinishedRange>>>,
+    groups: Mutex<SortedMap<GroupName, GroupOffsets>>,
+    queues: Mutex<SortedMap<GroupName, SharedQueue>>,
+    ranges: Mutex<SortedMap<GroupName, Vec<FinishedRange>>>,
     /// Groups with local changes that are not written to `__progress` yet.
-    unwritten: Mutex<BTreeSet<GroupName>>,
+    unwritten: Mutex<SortedSet<GroupName>>,
     /// The next offset to read in each log of `__progress`.
-    read: Mutex<BTreeMap<PartitionIndex, Offset>>,
+    read: Mutex<SortedMap<PartitionIndex, Offset>>,
     /// Nodes whose progress has been pulled since they last became reachable.
-    pulled_from: Mutex<BTreeSet<NodeId>>,
+    pulled_from: Mutex<SortedSet<NodeId>>,
     changed: Arc<Notify>,
     /// The approximate memory of `groups` and `queues`.
     bytes: AtomicUsize,
@@ -94,7 +94,7 @@ impl Progress {
         &self,
         group: &GroupName,
         partitions: Option<&[PartitionId]>,
-        commits: &mut BTreeMap<PartitionId, Offset>,
+        commits: &mut SortedMap<PartitionId, Offset>,
     ) {
         let groups = self.groups.lock();
         let Some(logs) = groups.get(group) else {
@@ -317,7 +317,7 @@ impl ProgressExchange {
         }
     }
 
-    async fn write_progress(&self, groups: &BTreeSet<GroupName>) -> Result<(), String> {
+    async fn write_progress(&self, groups: &SortedSet<GroupName>) -> Result<(), String> {
         let topic = match self.topics.gossip_by_id(PROGRESS_ID) {
             Some(topic) => topic,
             None => self.create_progress_topic().await?,

@@ -36,7 +36,6 @@ mod take;
 mod task;
 mod unreadable;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::GroupError;
@@ -45,11 +44,13 @@ use broker_publish::PublishService;
 use broker_read::ReadService;
 use broker_remote::Remote;
 use broker_topics::Topics;
-use futures_util::future::join_all;
+use futures_util::FutureExt as _;
 use groups::GroupName;
 use model::TopicId;
 use parking_lot::{Mutex, RwLock};
 use queue::{Input, Queue, Request};
+use sorted::SortedMap;
+use tasks::join_all;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
@@ -87,7 +88,7 @@ pub(super) struct QueueTable {
     services: Arc<QueueService>,
     log: Arc<Log>,
     /// `None` once the coordinator has stopped.
-    hosts: RwLock<Option<BTreeMap<GroupName, Arc<QueueHost>>>>,
+    hosts: RwLock<Option<SortedMap<GroupName, Arc<QueueHost>>>>,
     /// Passes new queues to [`Self::drive`], which takes the receiver.
     added: mpsc::UnboundedSender<Arc<QueueHost>>,
     to_drive: Mutex<Option<mpsc::UnboundedReceiver<Arc<QueueHost>>>>,
@@ -103,7 +104,7 @@ impl QueueTable {
         let this = Self {
             services,
             log,
-            hosts: RwLock::new(Some(BTreeMap::new())),
+            hosts: RwLock::new(Some(SortedMap::new())),
             added,
             to_drive: Mutex::new(Some(to_drive)),
         };
@@ -150,8 +151,8 @@ impl QueueTable {
                 biased;
                 Some(Ok(ended)) = tasks.join_next() => self.remove(&ended),
                 Some(host) = added.recv() => {
-                    tasks.spawn(Arc::clone(&host).drive());
-                    tasks.spawn(host.drive_reader());
+                    tasks.spawn(Arc::clone(&host).drive().boxed());
+                    tasks.spawn(host.drive_reader().boxed());
                 }
             }
         }

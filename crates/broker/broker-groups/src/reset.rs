@@ -1,6 +1,5 @@
 //! Moves a group to another position in a topic.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError};
@@ -8,6 +7,7 @@ use broker_api::{GroupDescription, GroupReset, ReadMode, Start};
 use broker_partitions::topic::Topic;
 use groups::GroupName;
 use model::{Offset, PartitionId, PartitionIndex};
+use sorted::SortedMap;
 
 use super::Groups;
 use super::commit::Positions;
@@ -41,7 +41,7 @@ impl Groups {
     async fn positions_after(
         &self,
         reset: &GroupReset,
-        commits: &BTreeMap<PartitionId, Offset>,
+        commits: &SortedMap<PartitionId, Offset>,
     ) -> Result<Positions, FetchError> {
         let (name, chosen) = (
             &reset.topic,

@@ -3,7 +3,6 @@
 //! The coordinator is the leader of the `__groups` partition that the group's name hashes to. That topic is created
 //! together with the first group.
 
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use std::time::Duration;
 use broker_api::GroupReset;
 use broker_api::environment::ProposeError;
 use broker_api::error::{FetchError, GroupError, Outage};
-use broker_api::{GroupPoll, MemberOptions, Start, deadline, set_of};
+use broker_api::{GroupPoll, MemberOptions, Start, deadline};
 use broker_coordinator::Location;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::node::until_catalog_change;
@@ -21,6 +20,7 @@ use broker_remote::version::{
 use broker_remote::{PartitionEpoch, RpcError, no_leader, unexpected_response};
 use futures_util::future::BoxFuture;
 use model::{LeaderEpoch, NodeId, PartitionIndex};
+use sorted::SortedSet;
 use tokio::time::{Instant, timeout};
 
 use super::coordinator::Coordinator;
@@ -145,10 +145,10 @@ impl Groups {
     }
 
     /// Returns the nodes that may hold a group's state: its coordinator, and the fallback coordinator if it needs one.
-    pub(super) fn coordinator_nodes(&self, group: &str) -> BTreeSet<NodeId> {
+    pub(super) fn coordinator_nodes(&self, group: &str) -> SortedSet<NodeId> {
         let regular = self.regular_coordinator(group).and_then(Result::ok);
         let regular = regular.map(|location| location.node);
-        set_of(regular.into_iter().chain(self.fallback_node(group)))
+        SortedSet::from_iter(regular.into_iter().chain(self.fallback_node(group)))
     }
 
     /// Returns this node's running coordinators that may have a group, the fallback coordinator first.

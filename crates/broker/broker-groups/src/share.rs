@@ -1,7 +1,5 @@
 //! Sends the requests of share groups to their coordinator, and dispatches them there. [`queues`](crate::queues) serves them.
 
-use std::collections::BTreeMap;
-
 use broker_api::error::GroupError;
 use broker_api::{
     ShareFetch, ShareFetched, ShareGateway, ShareGroupSummary, SharePosition, ShareProgress,
@@ -11,6 +9,7 @@ use futures_util::future::BoxFuture;
 use groups::GroupName;
 use model::limits::TAKE_RECORDS_MAX;
 use model::{Offset, PartitionIndex};
+use sorted::SortedMap;
 
 use crate::Groups;
 use crate::coordinator::Coordinator;
@@ -127,7 +126,7 @@ impl Groups {
         self.add_offsets_and_lags(std::slice::from_mut(&mut group))
             .await;
         let unread = group.commits.iter().chain(&group.uncommitted);
-        let unread = BTreeMap::from_iter(unread.map(|it| (it.partition, (it.offset, it.lag))));
+        let unread = SortedMap::from_iter(unread.map(|it| (it.partition, (it.offset, it.lag))));
         let position = |index| {
             let (next, lag) = unread
                 .get(&index)

@@ -3,7 +3,6 @@
 //! A slot caches the consumer's last known membership. The state machine is authoritative, so a lost or stale slot only
 //! costs an extra request to it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -14,13 +13,14 @@ use groups::{Error, GroupName, InstanceId, MemberFence, MemberId};
 use model::limits::SESSION_TIMEOUT_MAX;
 use model::{Instant, PartitionId, TopicName};
 use parking_lot::Mutex;
+use sorted::{Order as _, SortedMap, SortedSet};
 use tokio::sync::Notify;
 
 use super::error::refused;
 
 #[derive(Debug, Default)]
 pub(super) struct ConsumerSlots {
-    groups: Mutex<BTreeMap<GroupName, GroupSlots>>,
+    groups: Mutex<SortedMap<GroupName, GroupSlots>>,
     /// The number of slots that may be added before the next eviction. Changed under the lock.
     until_eviction: AtomicUsize,
 }
@@ -29,7 +29,7 @@ pub(super) struct ConsumerSlots {
 struct GroupSlots {
     changed: Arc<Notify>,
     beginning: Arc<tokio::sync::Mutex<()>>,
-    consumers: BTreeMap<InstanceId, Arc<ConsumerSlot>>,
+    consumers: SortedMap<InstanceId, Arc<ConsumerSlot>>,
     /// The earliest moment at which a consumer subscribed, or polled several topics.
     origin: Option<Origin>,
 }
@@ -65,7 +65,7 @@ struct State {
     subscription_epoch: SubscriptionEpoch,
     last_active: Instant,
     /// Topics that did not exist yet when the consumer subscribed to them.
-    subscribed_early: BTreeSet<TopicName>,
+    subscribed_early: SortedSet<TopicName>,
 }
 
 /// Changes when a consumer gives up topics by subscribing to others. A poll from an older epoch must not rejoin: it may
@@ -78,7 +78,7 @@ pub(super) struct Membership {
     pub(super) member: MemberId,
     pub(super) generation: u32,
     pub(super) session_timeout: Duration,
-    pub(super) topics: BTreeSet<TopicName>,
+    pub(super) topics: SortedSet<TopicName>,
     /// Sorted.
     pub(super) partitions: Arc<[PartitionId]>,
 }
@@ -187,7 +187,7 @@ impl ConsumerSlots {
                     .then(|| (state.last_active, Arc::clone(slot)))
             });
         let mut ended = Vec::from_iter(ended);
-        broker_api::sort_by(&mut ended, |a, b| a.0.cmp(&b.0));
+        ended.order_by(|a, b| a.0.cmp(&b.0));
         ended.truncate(ended.len().saturating_sub(kept));
         self.until_eviction
             .store(kept.max(all().count() - ended.len()) / 4, Relaxed);
@@ -234,7 +234,7 @@ impl ConsumerSlot {
                 has_left: false,
                 subscription_epoch: SubscriptionEpoch(0),
                 last_active: now,
-                subscribed_early: BTreeSet::new(),
+                subscribed_early: SortedSet::new(),
             }),
         }
     }
@@ -248,7 +248,7 @@ impl ConsumerSlot {
     }
 
     /// Starts a new subscription epoch if the consumer has a topic that is not in `topics`.
-    pub(super) async fn begin_subscribe(&self, topics: &BTreeSet<TopicName>) {
+    pub(super) async fn begin_subscribe(&self, topics: &SortedSet<TopicName>) {
         // A join in progress may still add topics.
         let _joining = self.joining.lock().await;
         let mut state = self.state.lock();
@@ -317,7 +317,7 @@ mod tests {
             member: "member".parse().unwrap(),
             generation,
             session_timeout: Duration::from_secs(30),
-            topics: BTreeSet::new(),
+            topics: SortedSet::new(),
             partitions: Arc::new([]),
         };
         let old = slot.remember(membership(1));

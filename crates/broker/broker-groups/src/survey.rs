@@ -1,16 +1,16 @@
 //! Sends and serves the queries that lists and diagnoses make about many groups or partitions at once.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::Outage;
-use broker_api::{GroupDescription, name_matcher, sort_by};
+use broker_api::{GroupDescription, name_matcher};
 use broker_partitions::topic::Topic;
 use broker_remote::{RpcError, unexpected_response};
 use groups::GroupName;
 use model::limits::FETCH_BYTES_MAX;
 use model::{NodeId, PartitionIndex, TopicName};
+use sorted::{Order as _, SortedMap};
 
 use super::Groups;
 use super::admin::size_estimate;
@@ -90,7 +90,7 @@ impl Groups {
         topic: Option<&TopicName>,
         after: Option<&str>,
     ) -> SurveyResponse {
-        let (matches, mut found) = (name_matcher(contains), BTreeMap::new());
+        let (matches, mut found) = (name_matcher(contains), SortedMap::new());
         let is_loading = self.late_coordinators().is_some();
         let coordinators = self.coordinators.all();
         for coordinator in &coordinators {
@@ -143,7 +143,7 @@ impl Groups {
             })
         });
         let mut stalls = Vec::from_iter(stalls);
-        sort_by(&mut stalls, |a, b| b.age.cmp(&a.age));
+        stalls.order_by(|a, b| b.age.cmp(&a.age));
         stalls.truncate(STALLS_PER_GROUP_MAX);
         stalls
     }

@@ -1,6 +1,5 @@
 //! Takes part in transactions: stages a cursor or acks, and applies or drops them when the marker arrives.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,6 +9,7 @@ use broker_api::{ClassicError, Positions, ReadMode, ReadRequest, Start, Transact
 use broker_partitions::topic::Topic;
 use groups::{CommitRequest, EndTransaction, Error, GroupName, GroupReply, Request};
 use model::{Offset, PartitionId};
+use sorted::SortedSet;
 use wire::Cursor;
 use wire::transaction::{Outcome, Transaction};
 
@@ -240,10 +240,10 @@ impl Groups {
 
 impl Coordinator {
     /// Returns the partitions whose commit an open transaction may change.
-    pub(crate) fn unstable_partitions(&self, group: &GroupName) -> BTreeSet<PartitionId> {
+    pub(crate) fn unstable_partitions(&self, group: &GroupName) -> SortedSet<PartitionId> {
         match self.may_have_staged.load(Ordering::SeqCst) {
             true => self.machine.lock().coordinator.unstable_partitions(group),
-            false => BTreeSet::new(),
+            false => SortedSet::new(),
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Drives the session coordinator of one log.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
@@ -20,6 +19,7 @@ use mqtt::coordinator::{
 };
 use mqtt::{Owner, SessionHeader};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::{Notify, Semaphore, SetOnce, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
@@ -41,7 +41,7 @@ pub(crate) struct Coordinator {
 #[derive(Debug)]
 struct Machine {
     coordinator: mqtt::coordinator::Coordinator,
-    answers: BTreeMap<CallId, oneshot::Sender<Reply>>,
+    answers: SortedMap<CallId, oneshot::Sender<Reply>>,
     last_call: u64,
     memory: Share,
     /// Wills to publish, and shared subscriptions to clean up.
@@ -120,7 +120,7 @@ impl Coordinator {
         let this = Arc::new(Self {
             machine: Mutex::new(Machine {
                 coordinator: mqtt::coordinator::Coordinator::new(replayed.state, own, node.time()),
-                answers: BTreeMap::new(),
+                answers: SortedMap::new(),
                 last_call: 0,
                 memory: node.budget.sessions.share(),
                 jobs,

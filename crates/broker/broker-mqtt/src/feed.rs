@@ -1,6 +1,5 @@
 //! The reads that feed this node's subscribers of one topic: the live read, and two catch-up reads.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,6 +12,7 @@ use model::TopicName;
 use mqtt::fanout::{CatchUp, Chunk, Fanout, SubscriberId};
 use mqtt::{ClientId, Filter};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::{Notify, SetOnce};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
@@ -38,7 +38,7 @@ type Source = (TopicName, Option<Filter>);
 
 /// The topics that have subscribers on this node.
 #[derive(Debug, Default)]
-pub(crate) struct Feeds(Mutex<BTreeMap<Source, Arc<Feed>>>);
+pub(crate) struct Feeds(Mutex<SortedMap<Source, Arc<Feed>>>);
 
 #[derive(Debug)]
 pub(crate) struct Feed {
@@ -103,7 +103,7 @@ impl Mqtt {
                 catch_up_wanted: Notify::new(),
                 stopped: SetOnce::new(),
             });
-            tokio::spawn(Arc::clone(self).run_feed(Arc::clone(&feed)));
+            tasks::spawn(Arc::clone(self).run_feed(Arc::clone(&feed)));
             feed
         });
         let id = feed.fanout.lock().join(client, cursor, online_since);

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use broker_coordinator::LOCAL_PARTITION;
-use futures_util::future::join_all;
 use model::PartitionIndex;
 use mqtt::coordinator::{COORDINATORS, HEARTBEAT_INTERVAL, Reply, Request, digest};
+use tasks::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::registry::{Eviction, Handle};

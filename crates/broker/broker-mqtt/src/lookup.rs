@@ -1,6 +1,5 @@
 //! Short reads for one session: the end of a topic, single records, and the search for a message id.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use broker_partitions::topic::Topic;
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use mqtt::{Entry, MessageId, Position, Refusal};
+use sorted::{Order as _, SortedMap};
 use tokio::time::{Instant, timeout};
 use wire::Cursor;
 
@@ -108,12 +108,12 @@ impl Mqtt {
     pub(crate) async fn read_at(
         &self,
         positions: &[Position],
-    ) -> Result<BTreeMap<Position, Option<Arc<Entry>>>, Refusal> {
+    ) -> Result<SortedMap<Position, Option<Arc<Entry>>>, Refusal> {
         let _turn = self.lookups.acquire().await;
         self.until_memory_is_free().await;
         let mut sorted = positions.to_vec();
-        sorted.sort_unstable();
-        let (mut found, mut bytes) = (BTreeMap::new(), 0);
+        sorted.order();
+        let (mut found, mut bytes) = (SortedMap::new(), 0);
         for first in positions {
             if bytes >= LOOKUP_BYTES_MAX {
                 break;
@@ -146,7 +146,7 @@ impl Mqtt {
         from: &Cursor,
         ids: &[MessageId],
     ) -> Result<Vec<MessageId>, Refusal> {
-        let mut wanted = BTreeMap::from_iter(ids.iter().map(|it| (it.header_value(), *it)));
+        let mut wanted = SortedMap::from_iter(ids.iter().map(|it| (it.header_value(), *it)));
         let (mut cursor, mut found) = (from.clone(), Vec::new());
         let end = self.end_of(topic).await?;
         while !wanted.is_empty() {

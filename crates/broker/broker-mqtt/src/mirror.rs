@@ -3,16 +3,16 @@
 //! The copy of a connected session has its will, which the cluster publishes if this node is lost. After a disconnect the will is
 //! this node's job.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_coordinator::LOCAL_PARTITION;
-use futures_util::future::join_all;
 use mqtt::coordinator::{Reply, Request};
 use mqtt::{ClientId, ConnectionId, Refusal, StoredSession};
 use parking_lot::Mutex;
+use sorted::SortedMap;
+use tasks::join_all;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -29,7 +29,7 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(crate) struct Mirror {
     /// The sessions that have changed. Each has its last closed connection, if the cluster may count that one as open.
-    marked: Mutex<BTreeMap<ClientId, Mark>>,
+    marked: Mutex<SortedMap<ClientId, Mark>>,
     wake: Notify,
     /// Set at shutdown, when the cluster takes over the wills that are not published yet.
     pub(crate) is_final: AtomicBool,

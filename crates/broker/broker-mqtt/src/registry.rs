@@ -1,6 +1,5 @@
 //! This node's connections, as other tasks see them: they can be woken and evicted.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::task::Wake;
@@ -11,6 +10,7 @@ use futures_util::task::AtomicWaker;
 use model::{NodeId, PartitionIndex};
 use mqtt::{ClientId, ConnectionId, Reason, Refusal};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
@@ -21,7 +21,7 @@ use crate::{Mqtt, rpc};
 pub(crate) const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
-pub(crate) struct Registry(Mutex<(u64, BTreeMap<u64, Arc<Handle>>)>);
+pub(crate) struct Registry(Mutex<(u64, SortedMap<u64, Arc<Handle>>)>);
 
 #[derive(Debug)]
 pub(crate) struct Handle {

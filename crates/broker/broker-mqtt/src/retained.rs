@@ -2,7 +2,6 @@
 //!
 //! A publish writes the companion first, and a subscription joins the feed first. So a value may arrive twice, but none is missed.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
@@ -14,6 +13,7 @@ use model::{Mode, Timestamp, TopicName};
 use mqtt::fanout::has_reached;
 use mqtt::{ByteString, Entry, Refusal, Replay, RetainedIndex, RetainedView};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 use wire::Cursor;
@@ -29,7 +29,7 @@ const ROOM_BYTES_MIN: usize = 2 << 20;
 
 /// By the name of the companion.
 #[derive(Debug, Default)]
-pub(crate) struct RetainedIndexes(Mutex<BTreeMap<TopicName, Arc<SharedIndex>>>);
+pub(crate) struct RetainedIndexes(Mutex<SortedMap<TopicName, Arc<SharedIndex>>>);
 
 #[derive(Debug)]
 struct SharedIndex {

@@ -10,10 +10,10 @@ use broker_coordinator::LOCAL_PARTITION;
 use broker_groups::message::GroupRequest;
 use broker_groups::message::queues::QueueRequest;
 use broker_groups::shared_queue_name;
-use futures_util::future::join_all;
 use model::{PartitionIndex, TopicName};
 use mqtt::coordinator::{COORDINATORS, Reply, Request};
 use mqtt::{DEFAULT_TOPIC, Filter, Reason, Refusal, Share, Starts};
+use tasks::join_all;
 use tokio::time::sleep;
 use wire::Cursor;
 

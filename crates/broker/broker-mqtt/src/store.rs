@@ -1,6 +1,5 @@
 //! Stores a round of messages in their topics, and waits through a failover.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,6 +14,7 @@ use bytes::Bytes;
 use model::{Header, Record, TopicName};
 use mqtt::session::Publication;
 use mqtt::{Qos, Reason, Refusal, RetainedIndex};
+use sorted::SortedMap;
 use tokio::time::Instant;
 
 use crate::rights::Rights;
@@ -52,7 +52,7 @@ impl Mqtt {
     ) -> Result<Vec<Outcome>, Refusal> {
         let (routes, time) = (self.routes(), self.node.time());
         let (mut outcomes, mut stopped) = (vec![Ok(()); round.len()], None);
-        let mut by_topic = BTreeMap::<&TopicName, Vec<Pending<'_>>>::new();
+        let mut by_topic = SortedMap::<&TopicName, Vec<Pending<'_>>>::new();
         for ((index, publication), outcome) in round.iter().enumerate().zip(&mut outcomes) {
             let topic = routes.topic_of(&publication.message.name);
             *outcome = match &stopped {

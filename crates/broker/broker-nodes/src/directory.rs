@@ -10,16 +10,16 @@ mod profile;
 pub mod rpc;
 mod sharing;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_api::error::{Corruption, Limit, OpenError, TopicError};
-use broker_api::map_of;
 use broker_partitions::node::Node;
 use broker_remote::Remote;
 use model::limits::TOPICS_AWAITED_MAX;
 use model::{NodeId, TopicName};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::Notify;
 
 use self::listeners::Listeners;
@@ -32,7 +32,7 @@ use self::sharing::Peer;
 pub struct Directory {
     node: Arc<Node>,
     remote: Remote,
-    profiles: Mutex<BTreeMap<NodeId, Arc<Profile>>>,
+    profiles: Mutex<SortedMap<NodeId, Arc<Profile>>>,
     /// Held from reading a profile until its replacement is stored.
     write_lock: tokio::sync::Mutex<()>,
     peers: Mutex<HashMap<NodeId, Peer>>,
@@ -50,7 +50,7 @@ impl Directory {
                 "reading node profiles in hark.db: {error}"
             )))
         })?;
-        let mut profiles = BTreeMap::new();
+        let mut profiles = SortedMap::new();
         for bytes in stored {
             match Profile::from_stored(bytes) {
                 Ok(profile) => drop(profiles.insert(profile.node, Arc::new(profile))),
@@ -180,9 +180,9 @@ impl Directory {
     }
 }
 
-fn names_in<'a>(profiles: impl IntoIterator<Item = &'a Arc<Profile>>) -> BTreeMap<NodeId, String> {
+fn names_in<'a>(profiles: impl IntoIterator<Item = &'a Arc<Profile>>) -> SortedMap<NodeId, String> {
     let profiles = profiles.into_iter();
-    map_of(profiles.filter_map(|it| Some((it.node, it.name.clone()?))))
+    SortedMap::from_iter(profiles.filter_map(|it| Some((it.node, it.name.clone()?))))
 }
 
 /// Returns this node's profile at startup: the stored one, updated with the configured name and with the `awaited`

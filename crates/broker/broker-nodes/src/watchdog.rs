@@ -9,7 +9,7 @@ mod failures;
 pub mod rpc;
 mod slow_disk;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ use futures_util::{StreamExt, stream};
 use model::{Incarnation, Instant, NodeId};
 use parking_lot::Mutex;
 use seglog::DiskSpace;
+use sorted::SortedSet;
+use tasks::Concurrently as _;
 use tokio::time::timeout;
 
 use self::clocks::Clocks;
@@ -50,7 +52,7 @@ pub struct Watchdog {
     /// The last exchange of health reports with each other node.
     others: Mutex<HashMap<NodeId, HealthExchange>>,
     /// The silent nodes for which a task waits out the rest of the failure timeout.
-    stalled: Mutex<BTreeSet<NodeId>>,
+    stalled: Mutex<SortedSet<NodeId>>,
     pub clocks: Clocks,
 }
 
@@ -225,7 +227,7 @@ impl Watchdog {
         };
         let reports = stream::iter(self.nodes_to_notify(mine)).map(report);
         reports
-            .buffer_unordered(CONCURRENT_REPORTS_MAX)
+            .run_unordered(CONCURRENT_REPORTS_MAX)
             .collect::<()>()
             .await;
     }

@@ -34,7 +34,6 @@ mod schema;
 mod tests;
 mod transactions;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -46,6 +45,7 @@ use model::{
 };
 use parking_lot::Mutex;
 use rusqlite::{OptionalExtension, Params, Row, Transaction, params};
+use sorted::{SortedMap, SortedSet};
 use statedb::StateDb;
 
 use self::rows::SavedAges;
@@ -73,7 +73,7 @@ pub struct TopicRow {
     pub settings: TopicSettings,
     pub applied: bool,
     /// The partitions that were created in the store.
-    pub held: BTreeSet<PartitionIndex>,
+    pub held: SortedSet<PartitionIndex>,
 }
 
 impl TopicRow {
@@ -191,10 +191,10 @@ impl Metadata {
         self.execute(change, [cluster.as_bytes()])
     }
 
-    pub fn topics(&self) -> rusqlite::Result<BTreeMap<TopicId, TopicRow>> {
+    pub fn topics(&self) -> rusqlite::Result<SortedMap<TopicId, TopicRow>> {
         let database = self.database.lock();
         let connection = database.connection();
-        let mut topics = BTreeMap::new();
+        let mut topics = SortedMap::new();
         let mut query = connection.prepare(rows::SELECT_TOPICS)?;
         for topic in query.query_map([], rows::topic)? {
             let topic = topic?;

@@ -8,7 +8,6 @@ pub mod provisional;
 pub mod rebuild;
 pub mod registration;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -20,6 +19,7 @@ use catalog::{Catalog, Command};
 use model::{Instant, LeaderEpoch, NodeId, PartitionId, PartitionIndex, Timestamp};
 use parking_lot::Mutex;
 use seglog::{Health, Store, StoreError};
+use sorted::SortedSet;
 use tokio::time::timeout;
 
 use self::budget::Budget;
@@ -58,7 +58,7 @@ struct State {
     is_disk_slow: AtomicBool,
     is_disk_stalled: AtomicBool,
     steps_aside: AtomicBool,
-    sick_nodes: Mutex<Arc<BTreeSet<NodeId>>>,
+    sick_nodes: Mutex<Arc<SortedSet<NodeId>>>,
     leaving: AtomicBool,
     closed: AtomicBool,
 }
@@ -197,11 +197,11 @@ impl Node {
     }
 
     /// Returns the live nodes whose disks are slow, full or broken, including this one. Their replicas may fall behind.
-    pub fn sick_nodes(&self) -> Arc<BTreeSet<NodeId>> {
+    pub fn sick_nodes(&self) -> Arc<SortedSet<NodeId>> {
         Arc::clone(&self.state.sick_nodes.lock())
     }
 
-    pub fn set_sick_nodes(&self, nodes: BTreeSet<NodeId>) {
+    pub fn set_sick_nodes(&self, nodes: SortedSet<NodeId>) {
         *self.state.sick_nodes.lock() = Arc::new(nodes);
     }
 

@@ -1,13 +1,13 @@
 //! Reads the messages in the data directory of a stopped node, without a cluster.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
+use broker_api::Delivered;
 use broker_api::error::OpenError;
-use broker_api::{Delivered, sort_by};
 use model::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, TopicName};
 use replica::continuity::FIRST_ORIGIN_EPOCH;
 use seglog::{Bounds, ReadError, Store};
+use sorted::{Order as _, SortedSet};
 use wire::{Batch, EpochStart};
 
 use crate::log_reader::{LogReader, Visibility};
@@ -46,9 +46,7 @@ pub fn stored_topics(data: &Path) -> Result<Vec<StoredTopic>, OpenError> {
     })?;
     let mut rows: Vec<TopicRow> = rows.into_values().collect();
     rows.retain(|row| !row.name.is_internal());
-    sort_by(&mut rows, |a, b| {
-        (&a.name, a.created).cmp(&(&b.name, b.created))
-    });
+    rows.order_by(|a, b| (&a.name, a.created).cmp(&(&b.name, b.created)));
     Ok(rows.into_iter().map(StoredTopic).collect())
 }
 
@@ -67,7 +65,7 @@ impl StoredTopic {
         store: &dyn Store,
         mut take: impl FnMut(Delivered) -> Result<(), E>,
     ) -> Result<Vec<Unreadable>, E> {
-        let (mut unreadable, mut seen) = (Vec::new(), BTreeSet::new());
+        let (mut unreadable, mut seen) = (Vec::new(), SortedSet::new());
         for id in self.0.held_ids() {
             let mut reading = PartitionScan {
                 id,
@@ -90,7 +88,7 @@ struct PartitionScan<'a> {
     /// The outcomes of the log's transactions, from the first batch of one on.
     transactions: Option<TransactionTable>,
     /// The batches read from origin logs so far, for skipping duplicates that two nodes accepted.
-    seen: &'a mut BTreeSet<BatchKey>,
+    seen: &'a mut SortedSet<BatchKey>,
     unreadable: &'a mut Vec<Unreadable>,
 }
 

@@ -8,9 +8,10 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use model::{Offset, ProducerEpoch, ProducerId};
+use sorted::{SortedMap, SortedSet};
 use wire::batch::Producer;
 use wire::transaction::{Marker, Outcome, Serial};
 use wire::{Batch, BatchHeader, CompactedRange};
@@ -31,13 +32,13 @@ const OPEN_RUNS_MAX: usize = 4096;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TransactionTable {
     /// The transactions without a marker.
-    pub(crate) open: BTreeMap<ProducerId, Open>,
+    pub(crate) open: SortedMap<ProducerId, Open>,
     /// The markers that are not committed, in log order.
     pub(crate) ending: VecDeque<Ending>,
     /// The first offsets of the transactions in `open` and `ending`.
-    pub(crate) firsts: BTreeSet<Offset>,
+    pub(crate) firsts: SortedSet<Offset>,
     /// Each producer's aborted ranges, sorted.
-    pub(crate) aborted: BTreeMap<ProducerId, Vec<(Offset, Offset)>>,
+    pub(crate) aborted: SortedMap<ProducerId, Vec<(Offset, Offset)>>,
     pub(crate) aborted_count: usize,
     /// The number of runs of the transactions in `open` and `ending`.
     open_runs: usize,

@@ -2,13 +2,13 @@
 
 mod multi_topic;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use model::PartitionIndex;
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -44,9 +44,9 @@ pub struct Waiter {
 #[derive(Debug, Default)]
 struct State {
     next_id: u64,
-    signals: BTreeMap<(Event, u64), Arc<Notify>>,
+    signals: SortedMap<(Event, u64), Arc<Notify>>,
     /// Undelivered events, each for the waiters with an id below its value. `None` while no wake-up task runs.
-    due: Option<BTreeMap<Event, u64>>,
+    due: Option<SortedMap<Event, u64>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -159,7 +159,7 @@ impl Waiters {
         }
     }
 
-    fn take_due(&self) -> Option<BTreeMap<Event, u64>> {
+    fn take_due(&self) -> Option<SortedMap<Event, u64>> {
         let mut state = self.state.lock();
         state.due.take_if(|due| due.is_empty());
         state.due.as_mut().map(std::mem::take)

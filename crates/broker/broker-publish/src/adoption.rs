@@ -11,7 +11,6 @@
 mod announce;
 pub mod rpc;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +25,7 @@ use broker_remote::version::{VERSION_OF_GOSSIP, VERSION_OF_PROVISIONAL_TOPICS};
 use broker_topics::Topics;
 use catalog::{Command, ProvisionalTopic, Refusal};
 use model::{PartitionId, TopicId};
+use sorted::SortedSet;
 use tokio::time::{sleep, timeout};
 
 use crate::PublishService;
@@ -45,8 +45,8 @@ pub struct Adoption {
 #[derive(Default)]
 struct RoundState {
     /// Replicas of other nodes' logs that may now be dropped.
-    settled: BTreeSet<PartitionId>,
-    warned: BTreeSet<TopicId>,
+    settled: SortedSet<PartitionId>,
+    warned: SortedSet<TopicId>,
 }
 
 impl Adoption {
@@ -203,7 +203,7 @@ impl Adoption {
             .await?;
         // Seed the producer id with the offset range: replicas of different lengths are split into different batches.
         let seed = bounds.start.get() ^ bounds.end.get().rotate_left(32);
-        let (offsets, skipped) = (bounds.start..bounds.end, BTreeSet::new());
+        let (offsets, skipped) = (bounds.start..bounds.end, SortedSet::new());
         let republished = self
             .publish
             .republish(log, offsets, &skipped, seed, &target);

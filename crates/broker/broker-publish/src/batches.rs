@@ -1,13 +1,12 @@
 //! Builds the batches of a publish, and finds each record's receipt in their outcomes.
 
-use std::collections::BTreeMap;
-
 use broker_api::error::PublishError;
 use broker_api::{Publish, Receipt, id_of};
 use broker_partitions::replica::AppendOutcome;
 use broker_partitions::replica::ids::marker::mark;
 use model::limits::BATCH_RECORDS_MAX;
 use model::{PartitionIndex, Record, Timestamp};
+use sorted::{Order as _, SortedMap};
 use wire::{Batch, BatchBuilder, BatchError};
 
 use super::check::CheckedPublish;
@@ -66,7 +65,7 @@ pub(super) fn pack<'a>(
 ) -> Result<(Vec<PartitionBatch>, Vec<Entry>), PublishError> {
     let (max, mut spread) = (checked.topic.max_message_bytes(), checked.topic.spread());
     let mut entries = Vec::with_capacity(records.len());
-    let (mut open, mut full, mut alone) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let (mut open, mut full, mut alone) = (SortedMap::new(), Vec::new(), Vec::new());
     for (requested, record) in records {
         let partition = checked.choose(requested, record, &mut spread)?;
         let (size, number) = (size_at_most(record), open.len() + full.len() + alone.len());
@@ -99,7 +98,7 @@ pub(super) fn pack<'a>(
     let shared = full.into_iter().chain(open);
     let mut built = alone;
     built.extend(shared.filter_map(|(index, (number, it))| Some((number, index, it.build()?))));
-    built.sort_unstable_by_key(|(number, ..)| *number);
+    built.order_by_key(|(number, ..)| *number);
     let built = built.into_iter().map(|(_, index, batch)| (index, batch));
     Ok((built.collect(), entries))
 }

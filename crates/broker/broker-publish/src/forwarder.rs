@@ -7,7 +7,7 @@
 //! as not written. A batch that was sent and got no response has an unknown outcome.
 
 use std::any::Any;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +23,7 @@ use catalog::Catalog;
 use model::limits::PEER_APPEND_BYTES_MAX;
 use model::{NodeId, PartitionId};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::Batch;
@@ -56,7 +57,7 @@ struct AppendTarget {
 
 /// The queued batches of each partition. An entry exists exactly while a task drains it.
 #[derive(Debug, Default)]
-struct AppendQueues(Mutex<BTreeMap<PartitionId, VecDeque<QueuedBatch>>>);
+struct AppendQueues(Mutex<SortedMap<PartitionId, VecDeque<QueuedBatch>>>);
 
 #[derive(Debug, Default)]
 struct AppendCall {
@@ -112,7 +113,7 @@ impl Forwarder {
         };
         if self.queues.push(to, queued) {
             let this = self.clone();
-            tokio::spawn(async move { this.drain_queue(to).await });
+            tasks::spawn(async move { this.drain_queue(to).await });
         }
         receiver
     }

@@ -4,21 +4,22 @@
 //! of a topic whose mode or partition count has just changed. As in [`retries`](super::retries), a predecessor is asked
 //! by appending to it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{Outage, PublishError};
-use broker_api::{Acks, ID_WINDOW, Publish, Published, id_of, set_of};
+use broker_api::{Acks, ID_WINDOW, Publish, Published, id_of};
 use broker_partitions::partition::Partition;
 use broker_partitions::replica::AppendOutcome;
 use broker_partitions::replica::ids::marker::Fingerprint;
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_QUEUES;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use model::limits::BATCH_BYTES_MAX;
 use model::{PartitionIndex, Record};
+use sorted::{SortedMap, SortedSet};
+use tasks::join_all;
 
 use super::batches::with_id;
 use super::check::AppendOptions;
@@ -70,7 +71,7 @@ impl PublishService {
     /// Returns, for each record, whether publishing it now would store nothing, because the topic has it under its id. A
     /// partition that cannot be asked counts as not having it.
     pub async fn find_repeats(&self, topic: &Topic, publish: &Publish) -> Vec<bool> {
-        let mut asked = BTreeMap::<_, (Vec<usize>, Vec<[u8; 16]>)>::new();
+        let mut asked = SortedMap::<_, (Vec<usize>, Vec<[u8; 16]>)>::new();
         for (at, record) in publish.records.iter().enumerate() {
             let partition = self.partition_with_id(topic, publish.partition, record);
             if let Some((partition, message)) = partition.zip(Fingerprint::of_record(record)) {
@@ -91,7 +92,7 @@ impl PublishService {
                 let found = places.into_iter().zip(found.unwrap_or_default());
                 Vec::from_iter(found.filter_map(|(at, is_found)| is_found.then_some(at)))
             });
-        let found = set_of(join_all(answers).await.into_iter().flatten());
+        let found = SortedSet::from_iter(join_all(answers).await.into_iter().flatten());
         let earlier = self
             .find_ids_in_predecessors(topic, publish)
             .await

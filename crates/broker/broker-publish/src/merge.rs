@@ -3,8 +3,6 @@
 //! A message goes at once if its partition has no such batch in flight. Otherwise it joins the next batch, which goes
 //! when the one in flight is committed. That adds little latency, because syncs and replication take turns anyway.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry as MapEntry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +12,7 @@ use broker_partitions::replica::AppendOutcome;
 use broker_partitions::topic::Topic;
 use model::{PartitionId, Record, Timestamp};
 use parking_lot::Mutex;
+use sorted::{Entry as MapEntry, SortedMap};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use wire::BatchBuilder;
@@ -33,7 +32,7 @@ type Key = (PartitionId, bool);
 
 /// The partitions that have a batch in flight.
 #[derive(Debug, Default)]
-pub(crate) struct Lanes(Mutex<BTreeMap<Key, Lane>>);
+pub(crate) struct Lanes(Mutex<SortedMap<Key, Lane>>);
 
 #[derive(Debug)]
 struct Lane {
@@ -104,7 +103,7 @@ impl PublishService {
                 due,
             } => {
                 if let Some((due, this)) = due.zip(self.this.upgrade()) {
-                    tokio::spawn(this.append_when_due(
+                    tasks::spawn(this.append_when_due(
                         Arc::clone(topic),
                         key,
                         due,

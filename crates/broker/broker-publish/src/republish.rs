@@ -3,7 +3,6 @@
 //! The batches and their producer id depend only on the log and the target. An attempt that is repeated after a failure or
 //! a crash therefore sends the same batches, and the target stores them once.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -13,6 +12,7 @@ use broker_partitions::topic::Topic;
 use model::{
     Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp,
 };
+use sorted::{SortedMap, SortedSet};
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder};
 
@@ -28,7 +28,7 @@ impl PublishService {
         &self,
         log: PartitionId,
         offsets: Range<Offset>,
-        skipped: &BTreeSet<Offset>,
+        skipped: &SortedSet<Offset>,
         seed: u64,
         target: &Arc<Topic>,
     ) -> Result<u64, PublishError> {
@@ -47,7 +47,7 @@ impl PublishService {
             partition_count: target.partition_count().max(1),
             batch_bytes,
             id: ProducerId::drawn(overlay::draw(log, seed)),
-            partitions: BTreeMap::new(),
+            partitions: SortedMap::new(),
         };
         let (mut from, mut count) = (offsets.start, 0);
         while from < offsets.end {
@@ -87,7 +87,7 @@ struct Batcher {
     batch_bytes: usize,
     id: ProducerId,
     /// The next sequence number and the open batch of each partition.
-    partitions: BTreeMap<PartitionIndex, (Sequence, BatchBuilder)>,
+    partitions: SortedMap<PartitionIndex, (Sequence, BatchBuilder)>,
 }
 
 impl Batcher {

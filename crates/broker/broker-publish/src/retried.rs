@@ -3,7 +3,7 @@
 //! A producer whose node stops responding retries its last batches elsewhere. If the node has stored them nevertheless, and
 //! has missed a change of mode, republishing them would store them twice.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,13 +12,14 @@ use broker_partitions::log_reader::{LogReader, Visibility};
 use broker_partitions::topic::{GossipTopic, Topic};
 use model::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
 use model::{Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
+use sorted::{SortedMap, SortedSet};
 use wire::Batch;
 
 use super::successor::derived_id;
 use super::{PublishService, rpc};
 
 /// The base sequence and the offset of each producer's last batches. Only those can have been without a response.
-type LastBatches = BTreeMap<(ProducerId, ProducerEpoch), VecDeque<(Sequence, Offset)>>;
+type LastBatches = SortedMap<(ProducerId, ProducerEpoch), VecDeque<(Sequence, Offset)>>;
 
 /// The producers of an origin log whose batches a successor may have.
 #[derive(Debug, Clone)]
@@ -43,7 +44,7 @@ impl PublishService {
         topic: &GossipTopic,
         log: PartitionId,
         offsets: Range<Offset>,
-    ) -> Result<BTreeSet<Offset>, PublishError> {
+    ) -> Result<SortedSet<Offset>, PublishError> {
         let read = self.node.try_on_disk(move |store| {
             let mut last = LastBatches::new();
             let reader = LogReader::new(store, log, offsets, Visibility::Published);
@@ -51,14 +52,14 @@ impl PublishService {
         });
         let last = read.await.map_err(PublishError::store_failed)?;
         let Some(after) = self.topics.succession(topic).filter(|_| !last.is_empty()) else {
-            return Ok(BTreeSet::new());
+            return Ok(SortedSet::new());
         };
         let is_in_other_log = |at: &Offset| {
             let other = topic.gossip.duplicates.duplicate_of((log.index, *at));
             other.is_some_and(|(index, at)| after.end_of(index) > Some(at))
         };
         let offsets = last.values().flatten().map(|(_, at)| *at);
-        let mut retried = BTreeSet::from_iter(offsets.filter(is_in_other_log));
+        let mut retried = SortedSet::from_iter(offsets.filter(is_in_other_log));
         let Some(next) = self
             .topics
             .by_id(after.next)
@@ -102,7 +103,7 @@ pub(crate) fn local_runs(
         .ids
         .iter()
         .flat_map(|id| addressed.map(|it| (derived_id(it, *id), *id)));
-    let derived = BTreeMap::from_iter(derived);
+    let derived = SortedMap::from_iter(derived);
     let mut runs = Vec::new();
     for replica in partitions.iter().filter_map(|it| next.led(*it)) {
         for run in replica.sequence_runs() {

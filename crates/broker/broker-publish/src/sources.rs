@@ -1,15 +1,14 @@
 //! Tracks the recent publishers of each topic in memory, so that operators can find the source of messages.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use broker_api::{Publisher, sort_by};
-use futures_util::future::join_all;
+use broker_api::Publisher;
 use model::limits::{PUBLISHERS_PER_TOPIC_MAX, PUBLISHERS_REMEMBERED_MAX};
 use model::{Instant, NodeId, ProducerId, TopicId, TopicName};
 use parking_lot::Mutex;
+use sorted::{Entry, Order as _, SortedMap};
+use tasks::join_all;
 
 use super::PublishService;
 use crate::rpc;
@@ -31,7 +30,7 @@ pub struct Publishers(Mutex<PublisherTable>);
 
 #[derive(Debug, Default)]
 struct PublisherTable {
-    topics: BTreeMap<TopicId, Vec<PublisherEntry>>,
+    topics: SortedMap<TopicId, Vec<PublisherEntry>>,
     count: usize,
 }
 
@@ -163,7 +162,7 @@ impl PublishService {
 }
 
 fn merged(publishers: impl Iterator<Item = Publisher>) -> Vec<Publisher> {
-    let mut by_client = BTreeMap::<_, Publisher>::new();
+    let mut by_client = SortedMap::<_, Publisher>::new();
     for publisher in publishers {
         match by_client.entry((publisher.client.clone(), publisher.agent.clone())) {
             Entry::Occupied(known) => merge(known.into_mut(), &publisher),
@@ -173,7 +172,7 @@ fn merged(publishers: impl Iterator<Item = Publisher>) -> Vec<Publisher> {
         }
     }
     let mut all: Vec<Publisher> = by_client.into_values().collect();
-    sort_by(&mut all, |a, b| a.silent.cmp(&b.silent));
+    all.order_by(|a, b| a.silent.cmp(&b.silent));
     all
 }
 

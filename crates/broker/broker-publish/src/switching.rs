@@ -9,7 +9,6 @@
 mod absent;
 mod late;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +19,7 @@ use broker_partitions::topic::{GossipTopic, Topic};
 use broker_topics::Topics;
 use catalog::{Command, FINAL_OFFSETS_MAX, FinalOffset, SuccessorLink};
 use model::{LeaderEpoch, PartitionIndex, TopicId};
+use sorted::SortedMap;
 use tokio::time::{Instant, sleep};
 
 use self::late::end_before_late;
@@ -50,7 +50,7 @@ impl Switching {
     /// Closes the partitions of predecessor topics that this node leads, until shutdown.
     pub async fn close_predecessors(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut watcher = self.topics.applied.watcher();
-        let mut closing_since = BTreeMap::new();
+        let mut closing_since = SortedMap::new();
         loop {
             watcher.mark_seen();
             let closing = self.close_superseded(&mut closing_since).await;
@@ -68,7 +68,7 @@ impl Switching {
         }
     }
 
-    async fn close_superseded(&self, since: &mut BTreeMap<TopicId, Instant>) -> WaitingFor {
+    async fn close_superseded(&self, since: &mut SortedMap<TopicId, Instant>) -> WaitingFor {
         let catalog = self.node.catalog();
         let (mut awaited, before) = (WaitingFor::Nothing, std::mem::take(since));
         let closing = catalog.successions().filter(|(_, it)| !it.is_complete());

@@ -1,12 +1,12 @@
 //! Builds the batches of a request that runs a whole transaction.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::Acks;
 use broker_api::error::PublishError;
 use broker_partitions::topic::Topic;
 use model::{PartitionIndex, Record, Timestamp};
+use sorted::SortedMap;
 use wire::Batch;
 
 use super::PublishService;
@@ -21,7 +21,7 @@ impl PublishService {
         &self,
         topic: &Arc<Topic>,
         messages: Vec<(usize, Option<PartitionIndex>, &Record)>,
-    ) -> Result<BTreeMap<PartitionIndex, Vec<NumberedBatch>>, PublishError> {
+    ) -> Result<SortedMap<PartitionIndex, Vec<NumberedBatch>>, PublishError> {
         if !topic.needs_leaders() {
             return Err(PublishError::TransactionInGossip((&topic.name).into()));
         }
@@ -36,7 +36,7 @@ impl PublishService {
                 numbers.push((*number, entry.timestamp));
             }
         }
-        let mut by_partition = BTreeMap::<_, Vec<_>>::new();
+        let mut by_partition = SortedMap::<_, Vec<_>>::new();
         for ((index, batch), numbers) in batches.into_iter().zip(numbers) {
             by_partition
                 .entry(index)

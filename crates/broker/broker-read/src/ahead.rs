@@ -3,7 +3,6 @@
 //! A partition has one such read at a time. Only committed records are kept, and only briefly.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use broker_partitions::topic::Topic;
 use model::{Offset, PartitionId};
 use parking_lot::Mutex;
 use seglog::{ReadError, Reader};
+use sorted::SortedMap;
 use tokio::time::sleep;
 use wire::Batch;
 
@@ -22,7 +22,7 @@ const READ_BYTES_MIN: usize = 256 * 1024;
 const KEPT_FOR: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
-pub struct ReadAhead(Mutex<BTreeMap<PartitionId, Entry>>);
+pub struct ReadAhead(Mutex<SortedMap<PartitionId, Entry>>);
 
 #[derive(Debug)]
 struct Entry {
@@ -104,7 +104,7 @@ impl ReadAhead {
             },
         );
         let (this, node) = (Arc::clone(self), Arc::clone(node));
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let kept = Arc::clone(&this);
             let read = node.on_disk(move |store| {
                 // An error is left for the reader to find.

@@ -14,7 +14,6 @@ mod merge;
 mod survey;
 mod window;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +23,7 @@ use broker_api::{Browse, Browsed, ReadMode, Start};
 use broker_partitions::topic::{Topic, partition_in};
 use futures_util::future::BoxFuture;
 use model::{Offset, PartitionIndex, StartAt};
+use sorted::SortedMap;
 use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, BrowsedTopic};
 
 use self::lane::Lane;
@@ -162,7 +162,7 @@ impl ReadService {
         partitions: Vec<PartitionIndex>,
         kind: BrowseKind,
         from: StartAt,
-    ) -> Result<BTreeMap<PartitionIndex, Offset>, FetchError> {
+    ) -> Result<SortedMap<PartitionIndex, Offset>, FetchError> {
         // Going backwards, the position lies after the first record to return.
         let step = u64::from(kind == BrowseKind::Newest);
         let mut found = match from {
@@ -170,10 +170,10 @@ impl ReadService {
                 let start = Start::Time(time.after(Duration::from_millis(step)));
                 self.positions_anywhere(topic, &partitions, &start).await?
             }
-            _ => BTreeMap::new(),
+            _ => SortedMap::new(),
         };
         let is_first = self.topics.predecessors_of(topic).is_empty();
-        let mut starts = BTreeMap::new();
+        let mut starts = SortedMap::new();
         for index in partitions {
             let Some(log) = survey.logs.get(&index) else {
                 continue;
@@ -270,7 +270,7 @@ fn updated(
     changed: impl IntoIterator<Item = BrowsePosition>,
 ) -> BrowsedTopic {
     let before = before.into_iter().flat_map(|it| &it.positions).copied();
-    let mut positions = BTreeMap::new();
+    let mut positions = SortedMap::new();
     positions.extend(before.chain(changed).map(|it| (it.partition, it)));
     BrowsedTopic {
         topic: topic.id,

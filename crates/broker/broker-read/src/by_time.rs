@@ -4,11 +4,12 @@
 //! briefly. Records that arrive even later, as after a network partition, are delivered out of order.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::collections::{BinaryHeap, VecDeque};
 use std::time::Duration;
 
 use broker_api::Delivered;
 use model::{Offset, PartitionIndex, Timestamp};
+use sorted::SortedMap;
 
 use super::decode::DecodedRecords;
 
@@ -27,7 +28,7 @@ pub(super) struct Position {
 }
 
 /// Records that were read and not yet delivered, by partition.
-type Queues = BTreeMap<PartitionIndex, VecDeque<Delivered>>;
+type Queues = SortedMap<PartitionIndex, VecDeque<Delivered>>;
 
 /// Merges the records in `found`, keeping at most `records_max`, and rewinds `positions` (sorted by partition) to
 /// before the rest. Returns the time until the next held-back record is due.

@@ -10,7 +10,6 @@ mod links;
 mod offsets;
 mod reader;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use broker_api::error::{FetchError, Outage};
 use broker_api::{ChainPart, ChainRead, Isolation, ReadMode, deadline};
 use broker_topics::chain::Chain;
 use model::TopicId;
+use sorted::{Order as _, SortedMap};
 use tokio::time::Instant;
 
 use self::bounds::Bounds;
@@ -167,7 +167,7 @@ impl ReadService {
     /// successor. Returns false if that fails, and then gives them a retriable error.
     async fn confirm_ends(&self, readers: &mut [PartitionReader]) -> bool {
         let is_fresh = self.topics.refresh().await.is_ok();
-        let mut chains = BTreeMap::new();
+        let mut chains = SortedMap::new();
         for reader in readers.iter_mut().filter(|it| it.is_beyond_end()) {
             if !is_fresh {
                 reader.part.error = Some(FetchError::LeaderUnavailable(Outage::EpochUnconfirmed));
@@ -229,7 +229,7 @@ impl ReadService {
 /// Clients take turns between partitions by reordering their requests (KIP-74). So the partitions that have records on this
 /// node keep their order, and share a group only with their neighbours.
 fn by_link(readers: &mut [PartitionReader]) -> Vec<Vec<&mut PartitionReader>> {
-    let mut groups: BTreeMap<(TopicId, Option<usize>), (usize, Vec<_>)> = BTreeMap::new();
+    let mut groups: SortedMap<(TopicId, Option<usize>), (usize, Vec<_>)> = SortedMap::new();
     let mut run = None;
     for (at, reader) in readers.iter_mut().enumerate() {
         if let Some(link) = reader.log().map(|log| log.topic.id) {
@@ -245,7 +245,7 @@ fn by_link(readers: &mut [PartitionReader]) -> Vec<Vec<&mut PartitionReader>> {
         }
     }
     let mut groups = Vec::from_iter(groups.into_values());
-    groups.sort_unstable_by_key(|(first, _)| *first);
+    groups.order_by_key(|(first, _)| *first);
     groups.into_iter().map(|(_, group)| group).collect()
 }
 

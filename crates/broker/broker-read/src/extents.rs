@@ -8,6 +8,7 @@ use broker_partitions::replica::Replica;
 use broker_partitions::topic::Topic;
 use broker_topics::log_extent::LogExtent;
 use model::{Offset, PartitionIndex};
+use sorted::Order as _;
 
 use crate::ReadService;
 use crate::rpc::{self, LogExtents};
@@ -19,7 +20,7 @@ impl ReadService {
         topic: &Topic,
         mut offsets: Vec<(PartitionIndex, Offset)>,
     ) -> LogExtents {
-        offsets.sort_unstable();
+        offsets.order();
         offsets.dedup();
         let (mut local, mut remote) = (Vec::new(), Vec::new());
         for (index, _) in offsets.chunk_by(|a, b| a.0 == b.0).filter_map(<[_]>::first) {

@@ -3,7 +3,6 @@
 //! Each leader gets one fetch for all of its partitions, and holds it until there are batches. A failed fetch is
 //! retried after a delay. Dropping [`Fetches`] cancels those that it does not [share](crate::shared).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +11,12 @@ use broker_api::{FetchedPartition, Isolation};
 use broker_partitions::topic::Topic;
 use broker_remote::{PartitionEpoch, RpcError, no_leader};
 use futures_util::StreamExt;
-use futures_util::future::{BoxFuture, pending, try_join_all};
+use futures_util::future::{BoxFuture, pending};
 use futures_util::stream::FuturesUnordered;
 use model::limits::PEER_FETCH_WAIT_MAX;
 use model::{Offset, PartitionIndex};
+use sorted::{Order as _, SortedMap, SortedSet};
+use tasks::try_join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::shared::{FetchResult, LeaderFetch, SharedCalls};
@@ -37,10 +38,10 @@ pub(crate) struct Fetches {
     /// Sorted.
     partitions: Vec<PartitionIndex>,
     /// Partitions without a fetch in flight.
-    idle: BTreeSet<PartitionIndex>,
+    idle: SortedSet<PartitionIndex>,
     in_flight: FuturesUnordered<BoxFuture<'static, (Vec<PartitionIndex>, FetchResult)>>,
     /// Partitions whose last fetch failed, with the cause.
-    pub(crate) failed: BTreeMap<PartitionIndex, Outage>,
+    pub(crate) failed: SortedMap<PartitionIndex, Outage>,
     was_empty: bool,
     some_failed_since: Option<Instant>,
     all_failed_since: Option<Instant>,
@@ -81,7 +82,7 @@ impl Fetches {
             idle: partitions.iter().copied().collect(),
             partitions,
             in_flight: FuturesUnordered::new(),
-            failed: BTreeMap::new(),
+            failed: SortedMap::new(),
             was_empty: false,
             some_failed_since: None,
             all_failed_since: None,
@@ -103,7 +104,7 @@ impl Fetches {
         let pending = pending.filter(|it| !self.failed.contains_key(it));
         let leaders = pending.filter_map(|it| self.topic.partition(*it)?.agreed().leader);
         let is_slow = |leader| self.calls.remote.cluster.link_speed(leader).is_slow;
-        BTreeSet::from_iter(leaders).into_iter().any(is_slow)
+        SortedSet::from_iter(leaders).into_iter().any(is_slow)
     }
 
     /// Fetches each idle partition from the lowest of its positions. Leaders wait up to `wait` for batches.
@@ -201,7 +202,7 @@ impl Fetches {
     ) -> (Vec<LeaderFetch>, Vec<PartitionIndex>) {
         let leaders = self.calls.remote.leaders(self.topic.id, partitions);
         let mut positions = positions.to_vec();
-        positions.sort_unstable();
+        positions.order();
         let fetches = leaders.others.into_iter().map(|(leader, mut led)| {
             // Rotate for fairness: the leader serves partitions in this order, and the first may fill its response.
             let turn = self.topic.first_to_read(led.len());
@@ -247,7 +248,7 @@ async fn run(calls: Arc<SharedCalls>, fetch: LeaderFetch) -> FetchResult {
         Err(RpcError::Moved(_)) => calls.remote.refresh().await,
         answer => return answer,
     }
-    positions.sort_unstable();
+    positions.order();
     let leaders = calls
         .remote
         .leaders(topic, &Vec::from_iter(positions.iter().map(|it| it.0)));

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, PartitionIndex, TopicName};
+use tasks::Concurrently as _;
 use wire::partition_for_key;
 
 use super::ReadService;
@@ -93,7 +94,7 @@ impl ReadService {
         let searches = partitions.into_iter();
         let searches =
             stream::iter(searches.map(|index| self.seek(topic, index, key, Offset::ZERO)));
-        let found = searches.buffer_unordered(SEARCHED_AT_ONCE);
+        let found = searches.run_unordered(SEARCHED_AT_ONCE);
         let found: Vec<Option<Delivered>> = found.try_collect().await?;
         Ok(newest(found.into_iter().flatten()))
     }
@@ -125,7 +126,7 @@ impl ReadService {
         let searches =
             Vec::from_iter(starts.map(|(index, from)| self.seek(topic, index, key, from)));
         let found: Vec<_> = stream::iter(searches)
-            .buffer_unordered(SEARCHED_AT_ONCE)
+            .run_unordered(SEARCHED_AT_ONCE)
             .collect()
             .await;
         let newer = found.into_iter().flatten().flatten();

@@ -11,20 +11,21 @@ mod ready;
 mod round;
 mod watches;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError, Outage};
 use broker_api::{
     MultiCursor, MultiPoll, MultiPolled, MultiStart, Order, ReadMode, ReadRequest, Start,
-    TopicRecords, TopicSet, UNRESOLVED_START, deadline, map_of,
+    TopicRecords, TopicSet, UNRESOLVED_START, deadline,
 };
 use broker_partitions::topic::Topic;
 use broker_topics::matching::{MayRead, check_followed};
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use model::{StartAt, TopicId, TopicName};
+use sorted::SortedMap;
+use tasks::{Concurrently as _, join_all};
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 
@@ -111,7 +112,7 @@ impl ReadService {
                     (topic, cursor)
                 });
             }
-            let calls = stream::iter(calls).buffer_unordered(RESOLVES_AT_ONCE);
+            let calls = stream::iter(calls).run_unordered(RESOLVES_AT_ONCE);
             calls.collect().await
         })
     }
@@ -122,11 +123,11 @@ impl ReadService {
         cursor: &MultiCursor,
         found: &[TopicRecords],
         may_read: MayRead<'_>,
-    ) -> BTreeMap<TopicName, TopicId> {
+    ) -> SortedMap<TopicName, TopicId> {
         let keys = cursor.topics.keys();
         let topics = keys.filter_map(|key| self.topics.by_prefix(*key));
         let readable = topics.filter(|it| may_read(&it.name));
-        let mut ids = map_of(readable.map(|it| (it.name.clone(), it.id)));
+        let mut ids = SortedMap::from_iter(readable.map(|it| (it.name.clone(), it.id)));
         ids.extend(found.iter().map(|it| (it.name.clone(), it.id)));
         ids
     }
@@ -165,7 +166,7 @@ impl ReadService {
         mode: ReadMode,
         is_first: bool,
     ) -> Result<(Vec<Lane>, UnavailablePartitions), GroupError> {
-        let (before, mut reading) = (cursor.topics.len(), BTreeMap::<TopicName, _>::new());
+        let (before, mut reading) = (cursor.topics.len(), SortedMap::<TopicName, _>::new());
         cursor.topics.retain(|key, _| {
             let topic = self
                 .topics

@@ -2,7 +2,6 @@
 //!
 //! An unresponsive leader delays no other partition. Its records are delivered once it is back.
 
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use broker_api::FetchedPartition;
 use broker_api::error::Outage;
 use broker_partitions::waiters::Waiter;
 use model::PartitionIndex;
+use sorted::SortedMap;
 use tokio::time::{Instant, timeout_at};
 
 use super::output::Output;
@@ -98,7 +98,7 @@ impl<O: Output> Read<O> {
     }
 
     /// Cancels the fetches and the waiter. Returns the partitions whose fetches failed, with the causes.
-    pub fn stop(&mut self) -> BTreeMap<PartitionIndex, Outage> {
+    pub fn stop(&mut self) -> SortedMap<PartitionIndex, Outage> {
         self.waiter = None;
         self.fetches.take().map(|it| it.failed).unwrap_or_default()
     }

@@ -3,7 +3,6 @@
 //! Batches of a local partition come from the tail cache or the store. Batches of a remote partition come from its
 //! leader's last response.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, StoreFailure};
@@ -19,6 +18,7 @@ use broker_partitions::topic::lookup::read_failed;
 use broker_partitions::waiters::Waiter;
 use model::{Offset, PartitionIndex, Timestamp};
 use seglog::{ReadError, Reader};
+use sorted::{Order as _, SortedMap};
 use wire::cursor::Cursor;
 use wire::transaction::Marker;
 use wire::{Batch, BatchHeader, CompactedRange};
@@ -57,7 +57,7 @@ pub struct Scan<O> {
     /// Partitions with damage that no other replica could repair.
     pub(super) beyond_repair: Vec<PartitionIndex>,
     /// The leaders' responses since the last pass.
-    fetched: BTreeMap<PartitionIndex, FetchedPartition>,
+    fetched: SortedMap<PartitionIndex, FetchedPartition>,
     /// The bytes that the current pass has skipped.
     skipped: usize,
     /// True if the last pass ended among skipped batches, so that the next one need not wait for new ones.
@@ -120,7 +120,7 @@ impl<O: Output> Scan<O> {
             isolation: Isolation::Committed,
             max_bytes,
             beyond_repair: Vec::new(),
-            fetched: BTreeMap::new(),
+            fetched: SortedMap::new(),
             skipped: 0,
             ended_in_skipped: false,
         }
@@ -221,7 +221,7 @@ impl<O: Output> Scan<O> {
         let mut remote: Vec<_> = remote
             .filter(|index| index.0 < self.topic.partition_count())
             .collect();
-        remote.sort_unstable();
+        remote.order();
         remote.dedup();
         remote
     }

@@ -16,6 +16,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use parking_lot::Mutex;
+use sorted::Order as _;
 use wire::cursor::Cursor;
 
 use self::flights::Flights;
@@ -137,7 +138,7 @@ impl LeaderFetch {
                 .iter()
                 .map(|(it, at)| (it.index, it.epoch, *at)),
         );
-        positions.sort_unstable();
+        positions.order();
         (self.topic, (self.size, self.isolation), positions)
     }
 }

@@ -1,6 +1,5 @@
 //! Resolves the topic and the start offsets of a read.
 
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
 
@@ -13,6 +12,7 @@ use broker_partitions::topic::lookup::find_time;
 use broker_partitions::topic::{Topic, complete_locally, partition_in};
 use futures_util::future::{BoxFuture, join};
 use model::{Offset, PartitionIndex, TopicName};
+use sorted::{Order as _, SortedMap};
 use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
@@ -290,12 +290,12 @@ impl ReadService {
         topic: &'a Arc<Topic>,
         partitions: &'a [PartitionIndex],
         start: &'a Start,
-    ) -> BoxFuture<'a, Result<BTreeMap<PartitionIndex, Position>, FetchError>> {
+    ) -> BoxFuture<'a, Result<SortedMap<PartitionIndex, Position>, FetchError>> {
         Box::pin(async move {
             if let Start::Cursor(cursor) = start {
                 check_cursor(topic, cursor)?;
             }
-            let mut found = BTreeMap::new();
+            let mut found = SortedMap::new();
             let (mut local, mut remote) = (Vec::new(), Vec::new());
             for index in partitions {
                 match (partition_in(topic, *index)?.complete_replica(), start) {
@@ -354,7 +354,7 @@ impl ReadService {
 
 /// Applies the fallbacks of [`ReadService::located`] to partitions whose leader did not respond.
 fn known_positions(
-    found: BTreeMap<PartitionIndex, Position>,
+    found: SortedMap<PartitionIndex, Position>,
     start: &Start,
 ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
     let mut positions = Vec::with_capacity(found.len());
@@ -396,13 +396,13 @@ fn partitions_asked(
     for index in &partitions {
         partition_in(topic, *index)?;
     }
-    partitions.sort_unstable();
+    partitions.order();
     partitions.dedup();
     Ok(partitions)
 }
 
 fn each_once(mut positions: Vec<(PartitionIndex, Offset)>) -> Vec<(PartitionIndex, Offset)> {
-    positions.sort_by_key(|(index, _)| *index);
+    positions.order_by_key(|(index, _)| *index);
     positions.dedup_by_key(|(index, _)| *index);
     positions
 }

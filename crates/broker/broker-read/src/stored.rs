@@ -1,7 +1,6 @@
 //! Collects stored batches without decoding them. Each partition yields one run of batches, one gap, or an error.
 
 use std::borrow::Borrow;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,6 +10,7 @@ use broker_api::{Batches, FetchedPartition, Gap, GapReason, PartitionBatches};
 use broker_partitions::replica::tail::DecodedBatch;
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionIndex};
+use sorted::{SortedMap, SortedSet};
 use wire::Batch;
 use wire::cursor::Cursor;
 
@@ -22,13 +22,13 @@ use crate::FetchSize;
 #[derive(Debug, Default)]
 pub(super) struct BatchCollector {
     /// The start offset and the batches of each slot (an index into the scan's positions).
-    runs: BTreeMap<usize, (Offset, Vec<Batch>)>,
-    errors: BTreeMap<usize, FetchError>,
+    runs: SortedMap<usize, (Offset, Vec<Batch>)>,
+    errors: SortedMap<usize, FetchError>,
     gaps: Vec<Gap>,
     /// Slots that add nothing more to this response.
-    closed: BTreeSet<usize>,
+    closed: SortedSet<usize>,
     /// The log bounds of remote partitions.
-    bounds: BTreeMap<PartitionIndex, (Offset, Offset)>,
+    bounds: SortedMap<PartitionIndex, (Offset, Offset)>,
     /// The size of the response, across all its topics.
     bytes: Arc<AtomicUsize>,
     min_bytes: usize,

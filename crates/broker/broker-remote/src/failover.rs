@@ -4,7 +4,6 @@
 //! coordinator ends once another node has that role. A call that only this node can answer ends once the node is
 //! suspected and ignores a ping. A leader without a successor keeps its calls, because it may only be slow.
 
-use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +14,7 @@ use broker_partitions::revision::{Revision, RevisionWatcher};
 use catalog::Catalog;
 use model::{NodeId, PartitionId, TopicId};
 use parking_lot::Mutex;
+use sorted::SortedSet;
 use tokio::time::{sleep, timeout};
 
 use super::{Destination, ErasedRequest, PartitionEpoch, Remote, RpcError};
@@ -31,7 +31,7 @@ const ROUND_TRIPS: u32 = 4;
 /// change of topics does not wake every long poll.
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
-    nodes: Mutex<BTreeSet<NodeId>>,
+    nodes: Mutex<SortedSet<NodeId>>,
     changed: Revision,
 }
 
@@ -112,7 +112,7 @@ impl Suspects {
         self.nodes.lock().contains(&node)
     }
 
-    fn replace(&self, suspects: BTreeSet<NodeId>) {
+    fn replace(&self, suspects: SortedSet<NodeId>) {
         let mut nodes = self.nodes.lock();
         let has_grown = !suspects.is_subset(&nodes);
         *nodes = suspects;

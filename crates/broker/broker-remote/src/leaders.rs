@@ -1,11 +1,12 @@
 //! Routes requests to the leaders of partitions: one concurrent call per leader.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use model::{NodeId, PartitionId, PartitionIndex, TopicId};
+use sorted::SortedMap;
+use tasks::join_all;
 
 use super::{
     ErasedRequest, PartitionEpoch, Remote, RpcError, RpcRequest, decode, no_leader,
@@ -17,7 +18,7 @@ use super::{
 pub struct Leaders {
     /// The catalog revision that the grouping is based on.
     pub revision: u64,
-    pub others: BTreeMap<NodeId, Vec<PartitionEpoch>>,
+    pub others: SortedMap<NodeId, Vec<PartitionEpoch>>,
     /// Partitions without a leader, or led by this node before it has opened them.
     pub no_leader: Vec<PartitionIndex>,
 }

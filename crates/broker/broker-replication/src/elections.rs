@@ -1,13 +1,12 @@
 //! Returns the leadership of partitions to their preferred leaders on request, without the usual delay.
 
-use std::collections::BTreeMap;
-
 use broker_partitions::topic::Topic;
 use broker_remote::CALL_TIMEOUT;
 use broker_remote::version::VERSION_OF_ELECTIONS;
 use broker_topics::placement::CHANGES_PER_COMMAND_MAX;
-use futures_util::future::join_all;
 use model::{NodeId, PartitionIndex, TopicId};
+use sorted::SortedMap;
+use tasks::join_all;
 
 use crate::Replication;
 use crate::in_sync::change;
@@ -16,7 +15,7 @@ use crate::rpc::Request;
 impl Replication {
     /// Asks the leaders of these partitions to hand over. The catalog shows which of them did.
     pub async fn elect_preferred(&self, topic: &Topic, partitions: &[PartitionIndex]) {
-        let mut by_leader = BTreeMap::<NodeId, Vec<PartitionIndex>>::new();
+        let mut by_leader = SortedMap::<NodeId, Vec<PartitionIndex>>::new();
         for index in partitions {
             if let Some(leader) = topic.partition(*index).and_then(|it| it.agreed().leader) {
                 by_leader.entry(leader).or_default().push(*index);

@@ -10,7 +10,6 @@ mod lanes;
 mod pacing;
 mod producers;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use broker_partitions::replica::Replica;
 use broker_partitions::replica::ids::marker::is_marked;
 use model::{LeaderEpoch, NodeId, Offset};
 use seglog::StoreError;
+use sorted::{SortedMap, SortedSet};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use wire::transaction::Marker;
@@ -49,7 +49,7 @@ struct FollowerReplica {
 #[derive(Debug, Default)]
 struct AppliedResponse {
     /// The session indexes of the replicas that may have changed.
-    changed: BTreeSet<usize>,
+    changed: SortedSet<usize>,
     bytes: usize,
 }
 
@@ -110,9 +110,9 @@ impl Replication {
     ) -> Result<(), String> {
         let lane = session.lane;
         self.until_written(&list.all()).await;
-        let mut changed: BTreeSet<usize> = (0..count).collect();
-        let (mut begins, mut backlogs) = (true, BTreeMap::new());
-        let mut reported_starts = BTreeMap::new();
+        let mut changed: SortedSet<usize> = (0..count).collect();
+        let (mut begins, mut backlogs) = (true, SortedMap::new());
+        let mut reported_starts = SortedMap::new();
         loop {
             let extents = self.extents_of(&list.all(), &changed).await?;
             reported_starts.extend(extents.iter().map(|(place, log)| (*place, log.start)));
@@ -188,7 +188,7 @@ impl Replication {
         from: (NodeId, Lane),
         replicas: &Arc<Vec<FollowerReplica>>,
         parts: Vec<ReplicaUpdate>,
-        reported_starts: &BTreeMap<usize, Offset>,
+        reported_starts: &SortedMap<usize, Offset>,
     ) -> Result<AppliedResponse, String> {
         let mut brought = AppliedResponse::default();
         let mut copied = Vec::new();

@@ -9,7 +9,6 @@ mod interim_leaders;
 mod sick_followers;
 mod slow_leaders;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +18,7 @@ use broker_topics::placement::CHANGES_PER_COMMAND_MAX;
 use catalog::{Catalog, Command, NodeState, PartitionChange, PartitionState};
 use model::{NodeId, PartitionId, TopicId};
 use seglog::Health;
+use sorted::{SortedMap, SortedSet};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
@@ -35,7 +35,7 @@ const SILENCE: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Default)]
 struct PendingActions {
-    silent: BTreeSet<NodeId>,
+    silent: SortedSet<NodeId>,
     in_sync: Vec<(Arc<Replica>, PartitionChange)>,
     leaving: Vec<(Arc<Replica>, PartitionChange)>,
     /// True if this node cannot write, so that transfers must not wait for a drain.
@@ -46,14 +46,14 @@ struct PendingActions {
 /// The partitions to check, and the nodes that were fenced at the last check.
 #[derive(Debug, Default)]
 struct Watched {
-    partitions: BTreeSet<PartitionId>,
+    partitions: SortedSet<PartitionId>,
     fenced: Vec<NodeId>,
 }
 
 impl Replication {
     pub async fn watch_followers(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let (mut pause, mut slow_leaders) = (Duration::ZERO, SlowLeaders::default());
-        let (mut tasks, mut checks) = (JoinSet::new(), BTreeMap::<NodeId, AbortHandle>::new());
+        let (mut tasks, mut checks) = (JoinSet::new(), SortedMap::<NodeId, AbortHandle>::new());
         let mut watched = Watched::default();
         while stopped.unless_changed(sleep(pause)).await.is_some() {
             pause = CHECK_INTERVAL;
@@ -66,7 +66,8 @@ impl Replication {
             checks.retain(|_, check| !check.is_finished());
             for node in due.silent {
                 let watchdog = Arc::clone(&self.watchdog);
-                let check = || tasks.spawn(async move { watchdog.check_alive(node).await });
+                let check =
+                    || tasks::spawn_in(&mut tasks, async move { watchdog.check_alive(node).await });
                 checks.entry(node).or_insert_with(check);
             }
             while tasks.try_join_next().is_some() {}
@@ -223,7 +224,7 @@ impl Replication {
         let (partitions, changes): (Vec<_>, Vec<_>) = leaving.unzip();
         if !partitions.is_empty() {
             // A partition that has not drained does not block the transfer of the rest.
-            let command = |ready: &BTreeSet<PartitionId>| {
+            let command = |ready: &SortedSet<PartitionId>| {
                 let is_ready = |change: &PartitionChange| must || ready.contains(&change.partition);
                 let changes: Vec<_> = changes.into_iter().filter(is_ready).collect();
                 (!changes.is_empty()).then_some(Command::ChangePartitions { changes })

@@ -13,7 +13,7 @@ pub mod rpc;
 mod scrub;
 pub(crate) mod serve;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use broker_remote::Remote;
 use broker_topics::Topics;
 use catalog::Command;
 use model::{Offset, PartitionId};
+use sorted::SortedSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::serve::Followers;
@@ -73,7 +74,7 @@ impl Replication {
     pub async fn transfer_leadership(
         &self,
         partitions: &[Arc<Replica>],
-        command: impl FnOnce(&BTreeSet<PartitionId>) -> Option<Command>,
+        command: impl FnOnce(&SortedSet<PartitionId>) -> Option<Command>,
     ) {
         partitions.iter().for_each(|replica| replica.resign());
         let until = Instant::now() + DRAIN_TIMEOUT + self.node.farthest() * 2;

@@ -3,7 +3,6 @@
 //! The controller adds a *substitute* to the end of each affected partition's replicas. The lost node keeps its place, so
 //! the balancer drops the substitute once that node is back in sync.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use broker_partitions::revision::{RevisionWatcher, every};
 use catalog::{Catalog, Command, NodeState, PartitionChange, PartitionState};
 use model::limits::REPLICAS_MAX;
 use model::{NodeId, PartitionId, PartitionIndex};
+use sorted::{SortedMap, SortedSet};
 
 use super::{PROPOSAL_TIMEOUT, Replication};
 
@@ -25,13 +25,13 @@ const FREE_TO_CONTINUE: u64 = 5;
 /// One round of decisions.
 struct Plan<'a> {
     catalog: &'a Catalog,
-    lost: &'a BTreeSet<NodeId>,
+    lost: &'a SortedSet<NodeId>,
     /// The nodes that may get substitutes, with their numbers of replicas.
-    candidates: BTreeMap<NodeId, usize>,
+    candidates: SortedMap<NodeId, usize>,
     /// The nodes that must stop copying.
-    crowded: BTreeSet<NodeId>,
+    crowded: SortedSet<NodeId>,
     /// The substitutes that did not fit, and are not tried again.
-    withdrawn: &'a mut BTreeSet<(PartitionId, NodeId)>,
+    withdrawn: &'a mut SortedSet<(PartitionId, NodeId)>,
 }
 
 fn room_of(health: Option<NodeHealth>) -> Room {
@@ -55,7 +55,7 @@ fn room_of(health: Option<NodeHealth>) -> Room {
 impl Replication {
     /// Keeps track of the lost nodes and, on the controller, adds their substitutes. Runs until shutdown.
     pub async fn rebuild_replicas(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        let (mut ticks, mut withdrawn) = (every(CHECK_INTERVAL), BTreeSet::new());
+        let (mut ticks, mut withdrawn) = (every(CHECK_INTERVAL), SortedSet::new());
         while stopped.unless_changed(ticks.tick()).await.is_some() {
             let lost = self.update_lost_nodes();
             if lost.is_empty() {
@@ -94,7 +94,7 @@ impl Replication {
             && catalog.partition(id).is_some_and(takes_appends)
     }
 
-    fn update_lost_nodes(&self) -> Arc<BTreeSet<NodeId>> {
+    fn update_lost_nodes(&self) -> Arc<SortedSet<NodeId>> {
         let (catalog, rebuild) = (self.node.catalog(), &self.node.rebuild);
         let down = catalog
             .hubs()
@@ -116,8 +116,8 @@ impl Replication {
 
     fn plan_substitutes(
         &self,
-        lost: &BTreeSet<NodeId>,
-        withdrawn: &mut BTreeSet<(PartitionId, NodeId)>,
+        lost: &SortedSet<NodeId>,
+        withdrawn: &mut SortedSet<(PartitionId, NodeId)>,
     ) -> Vec<PartitionChange> {
         let catalog = self.node.catalog();
         let hubs = catalog

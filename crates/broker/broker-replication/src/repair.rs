@@ -5,7 +5,6 @@
 
 mod compacted;
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +19,7 @@ use futures_util::future::BoxFuture;
 use model::limits::FETCH_BYTES_MAX;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use seglog::ReadError;
+use sorted::SortedSet;
 use tokio::time::Instant;
 use wire::{Batch, CompactedRange};
 
@@ -35,7 +35,9 @@ impl Replication {
     pub(crate) fn repair_soon(self: &Arc<Self>, id: PartitionId, at: Offset) {
         if self.repairs.try_lock().is_ok() {
             let replication = Arc::clone(self);
-            tokio::spawn(async move { replication.repair(id, at).await });
+            tasks::spawn(async move {
+                replication.repair(id, at).await;
+            });
         }
     }
 
@@ -82,7 +84,7 @@ impl Replication {
                 .into_iter()
                 .chain(self.node.other_hubs()),
         );
-        let mut seen = BTreeSet::from([me]);
+        let mut seen = SortedSet::from([me]);
         nodes.retain(|node| seen.insert(*node) && self.node.is_up(*node));
         nodes
     }

@@ -1,21 +1,22 @@
 //! The state of a log of scheduled messages: where each waiting message is stored, by time and by id. It holds no
 //! message and does no I/O.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use model::{Offset, Timestamp, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 use super::entry::{Entry, MessageRef, Release};
 use crate::rpc::{Position, Target};
 
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    topics: BTreeMap<TopicId, TopicIndex>,
+    topics: SortedMap<TopicId, TopicIndex>,
     /// The topics that are not in `active`, by the time of their first message.
-    agenda: BTreeSet<(Timestamp, TopicId)>,
+    agenda: SortedSet<(Timestamp, TopicId)>,
     /// The topics that a release task is serving.
-    active: BTreeSet<TopicId>,
+    active: SortedSet<TopicId>,
     messages: u64,
     bytes: u64,
     next_sequence: u64,
@@ -24,9 +25,9 @@ pub(super) struct Index {
 #[derive(Debug)]
 pub(super) struct TopicIndex {
     name: TopicName,
-    by_time: BTreeMap<Position, Offset>,
+    by_time: SortedMap<Position, Offset>,
     /// Keyed by a hash of the id, so a match must be confirmed on disk.
-    by_id: BTreeSet<(u64, Offset)>,
+    by_id: SortedSet<(u64, Offset)>,
     message_bytes: u64,
     /// The size of the largest message since the topic last had none.
     pub(super) largest: u64,
@@ -175,8 +176,8 @@ impl TopicIndex {
     const fn new(name: TopicName) -> Self {
         Self {
             name,
-            by_time: BTreeMap::new(),
-            by_id: BTreeSet::new(),
+            by_time: SortedMap::new(),
+            by_id: SortedSet::new(),
             message_bytes: 0,
             largest: 0,
             release: None,

@@ -1,10 +1,9 @@
 //! Finds the partitions that due messages go to.
 
-use std::collections::BTreeMap;
-
-use broker_api::{ScheduledMessage, set_of};
+use broker_api::ScheduledMessage;
 use broker_partitions::topic::Topic;
 use model::PartitionIndex;
+use sorted::{SortedMap, SortedSet};
 use wire::partition_for_key;
 
 use super::log::StoredMessage;
@@ -14,9 +13,9 @@ use super::log::StoredMessage;
 pub(super) fn by_partition(
     topic: &Topic,
     messages: Vec<StoredMessage>,
-) -> BTreeMap<Option<PartitionIndex>, Vec<StoredMessage>> {
-    let named = set_of(messages.iter().filter_map(|it| chosen(topic, &it.message)));
-    let mut publishes: BTreeMap<_, Vec<StoredMessage>> = BTreeMap::new();
+) -> SortedMap<Option<PartitionIndex>, Vec<StoredMessage>> {
+    let named = SortedSet::from_iter(messages.iter().filter_map(|it| chosen(topic, &it.message)));
+    let mut publishes: SortedMap<_, Vec<StoredMessage>> = SortedMap::new();
     for stored in messages {
         let partition = (!named.is_empty()).then(|| partition_of(topic, &stored.message));
         let partition = partition.filter(|it| named.contains(it));

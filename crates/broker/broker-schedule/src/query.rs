@@ -1,6 +1,5 @@
 //! Lists and cancels a topic's scheduled messages, in every log that may hold some.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_api::error::{ID_BYTES_MAX, PublishError, ScheduleError};
@@ -9,6 +8,8 @@ use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_QUEUES;
 use futures_util::{StreamExt as _, stream};
 use model::{Mode, NodeId, Timestamp, TopicName};
+use sorted::SortedMap;
+use tasks::Concurrently as _;
 
 use super::route::{FAILOVER_TIMEOUT, of_empty_log};
 use super::{SCHEDULED, Scheduler};
@@ -27,7 +28,7 @@ type Place = (Position, Holder);
 /// The pages of several logs, merged as they arrive.
 #[derive(Default)]
 struct Merge {
-    messages: BTreeMap<Place, ScheduledMessage>,
+    messages: SortedMap<Place, ScheduledMessage>,
     total: u64,
     /// The place after which some messages are missing.
     complete_until: Option<Place>,
@@ -57,7 +58,7 @@ impl Scheduler {
             let operation = ScheduleOperation::List { from, max };
             (holder, self.ask(holder, topic, target, operation).await)
         });
-        let mut pages = pages.buffered(CONCURRENT_CALLS_MAX);
+        let mut pages = pages.run_in_order(CONCURRENT_CALLS_MAX);
         let (mut merge, mut is_incomplete) = (Merge::default(), false);
         while let Some((holder, page)) = pages.next().await {
             match page {
@@ -90,7 +91,7 @@ impl Scheduler {
         let (away, present): (Vec<_>, Vec<_>) =
             self.nodes_holding(topic).into_iter().partition(is_away);
         let local = stream::iter(present).map(ask);
-        let mut outcomes: Vec<_> = local.buffered(CONCURRENT_CALLS_MAX).collect().await;
+        let mut outcomes: Vec<_> = local.run_in_order(CONCURRENT_CALLS_MAX).collect().await;
         // Last, because messages move from the local logs to `__scheduled`.
         outcomes.push(ask(None).await);
         let is_cancelled = outcomes.iter().any(Result::is_ok);

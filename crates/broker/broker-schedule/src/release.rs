@@ -185,7 +185,7 @@ impl Scheduler {
         begun.await?;
         let parts = by_partition(topic, messages).into_iter();
         let parts = parts.map(|(index, part)| self.deliver(shard, target, topic, index, part));
-        let outcomes = futures_util::future::join_all(parts).await;
+        let outcomes = tasks::join_all(parts).await;
         outcomes.into_iter().try_for_each(|it| it).map(|()| true)
     }
 

@@ -1,10 +1,10 @@
 //! Recognises delayed messages that their topic has already stored. Their delivery would store nothing, so the receipt
 //! must call them duplicates.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker_api::{ID_WINDOW, Publish, ScheduledMessage, is_generated_id};
+use sorted::{SortedMap, SortedSet};
 use tokio::time::timeout;
 
 use super::Scheduler;
@@ -23,13 +23,13 @@ impl Scheduler {
         &self,
         target: &Target,
         messages: &[ScheduledMessage],
-    ) -> BTreeSet<usize> {
-        let mut repeats = BTreeSet::new();
+    ) -> SortedSet<usize> {
+        let mut repeats = SortedSet::new();
         let Some(topic) = self.topics.by_name(&target.name) else {
             return repeats;
         };
         let forgotten = self.node.time().after(REMEMBERED_MAX);
-        let mut by_partition = BTreeMap::<_, (Vec<usize>, Vec<_>)>::new();
+        let mut by_partition = SortedMap::<_, (Vec<usize>, Vec<_>)>::new();
         for (at, message) in messages.iter().enumerate() {
             if message.deliver_at < forgotten && !is_generated_id(message.id.as_bytes()) {
                 let (places, records) = by_partition.entry(chosen(&topic, message)).or_default();

@@ -1,6 +1,5 @@
 //! Takes a request to the node that holds its log, and creates the logs on first use.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_api::error::{Outage, PublishError, ScheduleError, TopicError};
@@ -9,6 +8,7 @@ use broker_partitions::topic::Topic;
 use broker_remote::RpcError;
 use broker_remote::version::VERSION_OF_QUEUES;
 use model::{NodeId, TopicId};
+use sorted::SortedSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::shard::COMMIT_TIMEOUT;
@@ -161,7 +161,7 @@ impl Scheduler {
                 is_transfer,
             } => {
                 let repeats = match is_transfer {
-                    true => BTreeSet::new(),
+                    true => SortedSet::new(),
                     false => Box::pin(self.find_repeats(&target, &messages)).await,
                 };
                 let held = self.held();

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{ID_HEADER, Isolation, Positions, ReadMode, ReadRequest, Start, set_of};
+use broker_api::{ID_HEADER, Isolation, Positions, ReadMode, ReadRequest, Start};
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionIndex, Record};
+use sorted::SortedSet;
 use wire::cursor::Cursor;
 
 use super::Scheduler;
@@ -28,7 +29,7 @@ impl Scheduler {
     ) -> Result<TopicEnds, FetchError> {
         let place = |it: &StoredMessage| partition_of(topic, &it.message);
         let partitions = match topic.places_keys() {
-            true => Vec::from_iter(set_of(messages.iter().map(place))),
+            true => Vec::from_iter(SortedSet::from_iter(messages.iter().map(place))),
             false => topic.indexes().collect(),
         };
         let offsets = self.read.all_positions(topic, &partitions, &Start::Latest);

@@ -3,7 +3,7 @@
 //! A write updates the index at once, under the lock that orders the log, and then waits for its commit. So concurrent
 //! requests share a sync. If a commit fails, the index is ahead of the log: the shard is stopped and loaded again.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use broker_partitions::revision::Revision;
 use model::{Offset, Record, Timestamp, TopicId};
 use parking_lot::Mutex;
 use seglog::ReadError;
+use sorted::SortedSet;
 use tokio::sync::{OwnedSemaphorePermit, RwLock, mpsc};
 use tokio::time::timeout;
 use wire::BatchBuilder;
@@ -136,7 +137,7 @@ impl Shard {
         &self,
         target: &Target,
         messages: &[ScheduledMessage],
-        repeats: &BTreeSet<usize>,
+        repeats: &SortedSet<usize>,
         is_transfer: bool,
         admit: impl Fn(u64) -> Result<(), ScheduleError>,
     ) -> Result<ScheduleResponse, ScheduleError> {
@@ -359,7 +360,7 @@ fn new_entries(
     known: &HashMap<Offset, Fingerprint>,
     target: &Target,
     messages: &[ScheduledMessage],
-    repeats: &BTreeSet<usize>,
+    repeats: &SortedSet<usize>,
     is_transfer: bool,
 ) -> Result<(Vec<Option<Timestamp>>, Vec<Entry>), ScheduleError> {
     let (mut originals, mut entries) = (Vec::with_capacity(messages.len()), Vec::new());

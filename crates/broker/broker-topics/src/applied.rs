@@ -1,6 +1,6 @@
 //! Tracks the catalog revision that this node has applied, and the replicas in its store.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_api::error::{Corruption, OpenError, TopicError};
@@ -10,6 +10,7 @@ use broker_partitions::topic::Topic;
 use futures_util::future::BoxFuture;
 use model::{Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
+use sorted::{SortedMap, SortedSet};
 
 use super::Topics;
 use super::followed::FollowedChanges;
@@ -26,13 +27,13 @@ pub struct AppliedCatalog {
     pub done: Revision,
     pub followed: FollowedChanges,
     /// Topics whose local replicas could not be opened, with the cause.
-    pub failures: Mutex<BTreeMap<TopicId, ReplicaOpenError>>,
+    pub failures: Mutex<SortedMap<TopicId, ReplicaOpenError>>,
 }
 
 /// The contents of the store according to `hark.db`.
 #[derive(Debug, Default)]
 pub struct Inventory {
-    pub rows: BTreeMap<TopicId, TopicRow>,
+    pub rows: SortedMap<TopicId, TopicRow>,
     /// The producer snapshots of partitions that are not open yet.
     pub saved_producers: HashMap<PartitionId, SavedProducers>,
     /// The saved windows of message ids, for partitions that are not open yet.
@@ -40,7 +41,7 @@ pub struct Inventory {
     /// True while topics from this node's standalone time have yet to be imported into the catalog.
     pub is_import_due: bool,
     /// Deleted topics whose local data remains, because updating `hark.db` failed.
-    pub undropped: BTreeSet<TopicId>,
+    pub undropped: SortedSet<TopicId>,
     /// The number of origin logs that gossip topics have partitions for.
     pub slots: u32,
 }

@@ -4,7 +4,6 @@ mod partitions;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_api::environment::Cluster;
@@ -12,6 +11,7 @@ use broker_partitions::revision::RevisionWatcher;
 use catalog::{Catalog, Topic};
 use model::{Mode, NodeId, TopicId};
 use parking_lot::Mutex;
+use sorted::SortedSet;
 
 use self::partitions::PartitionChanges;
 
@@ -63,7 +63,7 @@ impl ChangeLog {
 }
 
 fn describe(before: &Catalog, after: &Catalog, me: NodeId) -> Vec<Line> {
-    let touched: BTreeSet<TopicId> = match after.touched_since(before.revision()) {
+    let touched: SortedSet<TopicId> = match after.touched_since(before.revision()) {
         Some(touched) => touched.collect(),
         None => before
             .topics()

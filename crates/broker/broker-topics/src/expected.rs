@@ -4,7 +4,6 @@
 //! first, regardless of its start position. The same applies when a topic is deleted and recreated. Reading never
 //! creates a topic, and only the names with waiting readers are kept in memory.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, TopicError};
@@ -12,13 +11,14 @@ use broker_partitions::topic::Topic;
 use broker_partitions::waiters::{Waiter, Waiters};
 use model::{TopicId, TopicName};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use wire::cursor::Cursor;
 
 use super::Topics;
 
 /// The names of topics that readers wait for, each with the number of those readers.
 #[derive(Debug, Default)]
-pub struct AwaitedTopics(Mutex<BTreeMap<TopicName, (usize, Arc<Waiters>)>>);
+pub struct AwaitedTopics(Mutex<SortedMap<TopicName, (usize, Arc<Waiters>)>>);
 
 /// A reader that waits for a topic. The name is forgotten with its last reader.
 #[derive(Debug)]

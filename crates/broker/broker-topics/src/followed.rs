@@ -1,11 +1,12 @@
 //! Reports the changes of the topics in which this node is a follower, so that replication need not scan all of them.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use broker_partitions::revision::Revision;
 use model::TopicId;
 use model::limits::TOPIC_CHANGES_REMEMBERED_MAX;
 use parking_lot::Mutex;
+use sorted::SortedSet;
 
 #[derive(Debug, Default)]
 pub struct FollowedChanges {
@@ -22,7 +23,7 @@ pub struct FollowedWatcher<'a> {
 }
 
 impl FollowedChanges {
-    pub fn add(&self, changed: &BTreeSet<TopicId>) {
+    pub fn add(&self, changed: &SortedSet<TopicId>) {
         let mut topics = self.topics.lock();
         topics.extend(changed);
         let excess = topics.len().saturating_sub(TOPIC_CHANGES_REMEMBERED_MAX);
@@ -41,7 +42,7 @@ impl FollowedChanges {
 
 impl FollowedWatcher<'_> {
     /// Waits for changes, and returns their topics, or `None` if there were too many to remember. Cancel safe.
-    pub async fn changed(&mut self) -> Option<BTreeSet<TopicId>> {
+    pub async fn changed(&mut self) -> Option<SortedSet<TopicId>> {
         self.changes.count.reached(self.seen + 1).await;
         let topics = self.changes.topics.lock();
         let before = std::mem::replace(&mut self.seen, self.changes.count.get());

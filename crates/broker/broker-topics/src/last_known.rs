@@ -1,11 +1,9 @@
 //! A bounded cache of the log end offsets last heard from other nodes. It tells how far behind an unreachable node is,
 //! and is used only for reports.
 
-use std::collections::BTreeMap;
-
-use broker_api::{map_of, sort_by};
 use model::{NodeId, Offset, PartitionIndex, Timestamp, TopicId};
 use parking_lot::Mutex;
+use sorted::{Order as _, SortedMap};
 
 use crate::log_extent::LogExtent;
 
@@ -19,7 +17,7 @@ pub struct LastKnown(Mutex<Views>);
 
 #[derive(Debug, Default)]
 struct Views {
-    views: BTreeMap<(TopicId, NodeId), ReplicaView>,
+    views: SortedMap<(TopicId, NodeId), ReplicaView>,
     weight: usize,
 }
 
@@ -27,7 +25,7 @@ struct Views {
 #[derive(Debug, Clone, Default)]
 pub struct ReplicaView {
     pub heard: Timestamp,
-    ends: BTreeMap<PartitionIndex, Offset>,
+    ends: SortedMap<PartitionIndex, Offset>,
     /// True if the node has listed all its logs, so that a log missing from `ends` is empty there.
     is_complete: bool,
     /// The node's last full report, sorted by index. Unlike an end offset, it allows counting records.
@@ -54,7 +52,7 @@ impl LastKnown {
         }
         // Free a quarter at once, so that the cost of sorting is amortized.
         let mut oldest: Vec<_> = views.iter().map(|(key, it)| (it.heard, *key)).collect();
-        sort_by(&mut oldest, Ord::cmp);
+        oldest.order();
         for (_, key) in oldest {
             if *weight <= WEIGHT_MAX / 4 * 3 {
                 break;
@@ -67,10 +65,10 @@ impl LastKnown {
 impl ReplicaView {
     /// Creates a view from a node's full report.
     pub fn reported(mut logs: Vec<LogExtent>, heard: Timestamp) -> Self {
-        sort_by(&mut logs, |a, b| a.index.cmp(&b.index));
+        logs.order_by(|a, b| a.index.cmp(&b.index));
         Self {
             heard,
-            ends: map_of(logs.iter().map(|log| (log.index, log.extent.end))),
+            ends: SortedMap::from_iter(logs.iter().map(|log| (log.index, log.extent.end))),
             is_complete: true,
             logs,
         }

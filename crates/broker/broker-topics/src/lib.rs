@@ -24,7 +24,6 @@ mod snapshots;
 mod switch;
 mod transactions;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +40,7 @@ use broker_remote::Remote;
 use futures_util::future::BoxFuture;
 use model::{Mode, PartitionId, TopicId, TopicName};
 use parking_lot::RwLock;
+use sorted::SortedMap;
 use tokio::time::{Instant, timeout_at};
 
 use self::applied::{AppliedCatalog, Inventory};
@@ -73,13 +73,13 @@ pub struct Topics {
 
 #[derive(Debug, Default)]
 struct Maps {
-    by_name: BTreeMap<TopicName, Arc<Topic>>,
-    by_id: BTreeMap<TopicId, Arc<Topic>>,
-    gossip: BTreeMap<TopicId, GossipTopic>,
+    by_name: SortedMap<TopicName, Arc<Topic>>,
+    by_id: SortedMap<TopicId, Arc<Topic>>,
+    gossip: SortedMap<TopicId, GossipTopic>,
     /// Topics in which this node holds a replica of a replicated partition.
-    replicated: BTreeMap<TopicId, Arc<Topic>>,
+    replicated: SortedMap<TopicId, Arc<Topic>>,
     /// The subset of those in which this node leads such a partition.
-    led: BTreeMap<TopicId, Arc<Topic>>,
+    led: SortedMap<TopicId, Arc<Topic>>,
 }
 
 impl Maps {
@@ -172,7 +172,7 @@ impl Topics {
 
     pub fn index_replicas(&self, topic: &Arc<Topic>) {
         let mut maps = self.maps.write();
-        let index = |topics: &mut BTreeMap<_, _>, is_member| match is_member {
+        let index = |topics: &mut SortedMap<_, _>, is_member| match is_member {
             true => topics.insert(topic.id, Arc::clone(topic)),
             false => topics.remove(&topic.id),
         };

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError, Limit, TopicError};
-use broker_api::{
-    FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, IdPrefix, Origin, TopicSet, map_of,
-};
+use broker_api::{FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, IdPrefix, Origin, TopicSet};
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use model::{Timestamp, TopicName};
+use sorted::SortedMap;
 use tokio::time::timeout;
 
 use super::Topics;
@@ -119,7 +118,8 @@ impl Topics {
     fn matching(&self, set: &TopicSet, may_read: MayRead<'_>) -> Vec<Arc<Topic>> {
         let maps = self.maps.read();
         let named = set.names().iter();
-        let mut found = map_of(named.filter_map(|name| maps.by_name.get_key_value(name)));
+        let mut found =
+            SortedMap::from_iter(named.filter_map(|name| maps.by_name.get_key_value(name)));
         for pattern in set.patterns() {
             let prefix = pattern.as_str().split('*').next().unwrap_or_default();
             // Some prefixes, such as ".", are not valid names.

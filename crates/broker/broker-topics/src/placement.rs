@@ -3,7 +3,6 @@
 
 mod plan;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use broker_remote::version::{VERSION_OF_GOSSIP_RACKS, VERSION_OF_REPLICATION};
 use catalog::{Catalog, Command, NodeState};
 use model::{NodeId, TopicId};
 use overlay::placement::Member;
+use sorted::SortedSet;
 
 use super::Topics;
 
@@ -154,7 +154,7 @@ impl Topics {
 
     /// Returns the assigned replicas of a gossip topic: the nodes that store it even without a subscription.
     pub fn assigned_replicas(&self, topic: &Topic) -> Vec<NodeId> {
-        self.assign_without(topic, &BTreeSet::new())
+        self.assign_without(topic, &SortedSet::new())
     }
 
     /// Returns the assigned replicas of a gossip topic, followed by the nodes that stand in for lost ones.
@@ -171,7 +171,7 @@ impl Topics {
         nodes
     }
 
-    fn assign_without(&self, topic: &Topic, lost: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    fn assign_without(&self, topic: &Topic, lost: &SortedSet<NodeId>) -> Vec<NodeId> {
         let catalog = self.node.catalog();
         let nodes = catalog
             .hubs()

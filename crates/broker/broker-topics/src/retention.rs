@@ -3,7 +3,6 @@
 pub(crate) mod compaction;
 pub mod rpc;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +20,7 @@ use broker_remote::Remote;
 use catalog::Catalog;
 use model::{Instant, NodeId, Offset, PartitionId, TopicId};
 use seglog::RetentionCutoff;
+use sorted::SortedMap;
 use tokio::time::sleep_until;
 
 use crate::Topics;
@@ -49,10 +49,10 @@ pub struct Retention {
 
 #[derive(Debug, Default)]
 struct AgeScan {
-    ages: BTreeMap<PartitionId, RetentionCutoff>,
+    ages: SortedMap<PartitionId, RetentionCutoff>,
     unsaved: Vec<(PartitionId, Vec<u8>)>,
     /// Logs whose age marks must be fetched, by the node from which they were replicated.
-    sources: BTreeMap<NodeId, Vec<Arc<Replica>>>,
+    sources: SortedMap<NodeId, Vec<Arc<Replica>>>,
 }
 
 struct AgeLimits {

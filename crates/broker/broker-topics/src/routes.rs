@@ -1,7 +1,6 @@
 //! Chooses the node that a client should use for each partition of a chain.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_api::environment::Liveness;
@@ -11,6 +10,7 @@ use broker_partitions::topic::gossiped::origin_of;
 use broker_remote::version::VERSION_OF_KAFKA;
 use catalog::Catalog;
 use model::{LeaderEpoch, Mode, NodeId, PartitionIndex};
+use sorted::{SortedMap, SortedSet};
 
 use super::Topics;
 
@@ -20,8 +20,8 @@ pub struct Router<'a> {
     topics: &'a Topics,
     catalog: Arc<Catalog>,
     /// The nodes that the failure detector considers down. Only gossip topics need them.
-    down: OnceCell<BTreeSet<NodeId>>,
-    sick: Arc<BTreeSet<NodeId>>,
+    down: OnceCell<SortedSet<NodeId>>,
+    sick: Arc<SortedSet<NodeId>>,
 }
 
 impl Topics {
@@ -123,7 +123,7 @@ impl Router<'_> {
         topic: &Topic,
         indexes: &[PartitionIndex],
         rack: &str,
-    ) -> BTreeMap<PartitionIndex, NodeId> {
+    ) -> SortedMap<PartitionIndex, NodeId> {
         let assigned = (!topic.needs_leaders()).then(|| self.topics.assigned_replicas(topic));
         let is_near = |node: &NodeId| {
             let known = self

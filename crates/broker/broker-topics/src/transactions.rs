@@ -7,6 +7,7 @@ use broker_partitions::metadata::MetadataError;
 use broker_partitions::replica::Replica;
 use broker_partitions::transaction_table::{SavedTransactions, TransactionTable};
 use model::Offset;
+use sorted::Order as _;
 
 use super::Topics;
 use crate::log_extent::LogExtent;
@@ -60,7 +61,7 @@ impl Topics {
         }
         offsets.retain(|at| *at > start);
         offsets.extend(log.held_from().into_iter().chain([start]));
-        offsets.sort_unstable();
+        offsets.order();
         offsets.dedup();
         let _saving = self.snapshots.saving.lock().await;
         if let Some(counted) = self.count_hidden(replica, offsets).await {

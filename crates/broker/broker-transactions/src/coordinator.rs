@@ -1,6 +1,5 @@
 //! Drives the state machine for one partition of `__transactions`.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
@@ -11,6 +10,7 @@ use broker_remote::PartitionEpoch;
 use memory::Share;
 use model::LeaderEpoch;
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::{Notify, SetOnce, mpsc, oneshot};
 use tokio::time::sleep;
 use transactions::{
@@ -32,7 +32,7 @@ pub(crate) struct Coordinator {
 #[derive(Debug)]
 struct Machine {
     coordinator: transactions::Coordinator,
-    answers: BTreeMap<CallId, oneshot::Sender<Result<Reply, Error>>>,
+    answers: SortedMap<CallId, oneshot::Sender<Result<Reply, Error>>>,
     last_token: u64,
     id_memory: Share,
     /// A share of its own, which stays small enough for the pool's reserve when ids fill the rest.
@@ -64,7 +64,7 @@ impl Coordinator {
         let this = Arc::new(Self {
             machine: Mutex::new(Machine {
                 coordinator,
-                answers: BTreeMap::new(),
+                answers: SortedMap::new(),
                 last_token: 0,
                 id_memory: node.budget.transactions.share(),
                 participant_memory: node.budget.transactions.share(),

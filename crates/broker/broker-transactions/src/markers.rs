@@ -3,7 +3,6 @@
 //! Each round takes the leader epochs from a catalog in which this node is the coordinator. So a deposed coordinator cannot
 //! address a marker to an epoch that began after its successor has moved on to the next transaction.
 
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +13,11 @@ use broker_partitions::node::until_catalog_change;
 use broker_remote::PartitionEpoch;
 use catalog::Catalog;
 use futures_util::StreamExt as _;
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;
 use model::{NodeId, PartitionId, ProducerId, TopicId};
+use sorted::SortedMap;
+use tasks::join_all;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use transactions::{Decision, Input, Participant, Target};
@@ -240,8 +241,8 @@ impl MarkedLog {
 fn by_leader(
     catalog: &Catalog,
     logs: &mut Vec<(PartitionId, ProducerId)>,
-) -> BTreeMap<NodeId, Vec<MarkedLog>> {
-    let mut leaders = BTreeMap::<_, Vec<_>>::new();
+) -> SortedMap<NodeId, Vec<MarkedLog>> {
+    let mut leaders = SortedMap::<_, Vec<_>>::new();
     logs.retain(|&(id, producer)| {
         let led = catalog
             .partition(id)

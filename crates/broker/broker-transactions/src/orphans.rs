@@ -3,7 +3,6 @@
 //! A log has one only after its coordinator has lost data. A group also has one if offsets arrived after their marker.
 //! Participants never abort by their own clock: they ask about each transaction that stays open.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,9 +10,10 @@ use broker_groups::message::staged::TransactionRequest;
 use broker_partitions::replica::Replica;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::transaction_table::OpenTransaction;
-use futures_util::future::join_all;
 use groups::GroupName;
 use model::PartitionIndex;
+use sorted::{SortedMap, SortedSet};
+use tasks::join_all;
 use tokio::time::{sleep, timeout};
 use transactions::{Participant, Reply, Request, Target, coordinator_of};
 use wire::transaction::Outcome;
@@ -31,7 +31,7 @@ enum Suspect {
 
 impl Transactions {
     pub async fn abort_orphans(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         loop {
             let round = async {
                 self.replay_damaged().await;
@@ -45,11 +45,11 @@ impl Transactions {
     }
 
     /// Asks about the transactions that were open in the previous round too.
-    async fn resolve(&self, seen: &mut BTreeSet<(Participant, u64)>) {
+    async fn resolve(&self, seen: &mut SortedSet<(Participant, u64)>) {
         if !TRANSACTIONS.exists_in(&self.node.catalog()) {
             return;
         }
-        let (before, mut suspects) = (std::mem::take(seen), BTreeMap::<_, Vec<_>>::new());
+        let (before, mut suspects) = (std::mem::take(seen), SortedMap::<_, Vec<_>>::new());
         let logs = self
             .topics
             .transactional_replicas()
@@ -83,7 +83,7 @@ impl Transactions {
         let Ok(Reply::Orphans(orphans)) = self.call_at(coordinator, &request).await else {
             return;
         };
-        let orphans = BTreeSet::from_iter(orphans);
+        let orphans = SortedSet::from_iter(orphans);
         for suspect in suspects.iter().filter(|it| orphans.contains(&it.key().0)) {
             match suspect {
                 Suspect::Log(log, open) => {

@@ -3,14 +3,13 @@
 //! A pause exists only in the memory of the coordinators' nodes, and ends by itself. Its holder learns afterwards whether it
 //! lasted.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_api::set_of;
 use catalog::Catalog;
-use futures_util::future::join_all;
 use model::NodeId;
 use parking_lot::Mutex;
+use sorted::{SortedMap, SortedSet};
+use tasks::join_all;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use transactions::Phase;
@@ -27,7 +26,7 @@ const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// The pauses of this node's coordinators.
 #[derive(Debug, Default)]
 pub(crate) struct Pauses {
-    ends: Mutex<BTreeMap<u64, Instant>>,
+    ends: Mutex<SortedMap<u64, Instant>>,
     resumed: Notify,
 }
 
@@ -56,7 +55,7 @@ impl Transactions {
     }
 
     async fn set_paused(&self, catalog: &Catalog, id: u64, is_paused: bool) -> bool {
-        let leaders = set_of(TRANSACTIONS.states(catalog).iter().map(|it| it.leader));
+        let leaders = SortedSet::from_iter(TRANSACTIONS.states(catalog).iter().map(|it| it.leader));
         let call = async |node: Option<NodeId>| match node {
             Some(node) if node == self.node.id() => self.set_paused_locally(id, is_paused).await,
             Some(node) => {

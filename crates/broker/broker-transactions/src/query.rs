@@ -1,14 +1,14 @@
 //! Describes transactions, and the producers of partitions.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, Outage, TransactionError};
-use broker_api::{ActiveProducer, TransactionDescription, TransactionList, set_of, sort_by};
+use broker_api::{ActiveProducer, TransactionDescription, TransactionList};
 use broker_partitions::topic::Topic;
 use broker_remote::unexpected_response;
-use futures_util::future::join_all;
 use model::{NodeId, PartitionIndex};
+use sorted::{Order as _, SortedMap, SortedSet};
+use tasks::join_all;
 use transactions::{Description, IdState, Target, TransactionalId};
 
 use crate::route::{failed, unavailable};
@@ -55,7 +55,8 @@ impl Transactions {
     /// Returns the unfinished transactions of all coordinators.
     pub async fn unfinished(&self) -> TransactionList {
         let catalog = self.node.catalog();
-        let leaders = set_of(TRANSACTIONS.states(&catalog).iter().map(|it| it.leader));
+        let leaders =
+            SortedSet::from_iter(TRANSACTIONS.states(&catalog).iter().map(|it| it.leader));
         let lists = leaders
             .iter()
             .map(|node| self.unfinished_on(*node, catalog.revision()));
@@ -65,9 +66,8 @@ impl Transactions {
             all.transactions
                 .extend(list.into_iter().flat_map(|it| it.transactions));
         }
-        sort_by(&mut all.transactions, |a, b| {
-            (a.started, &a.id).cmp(&(b.started, &b.id))
-        });
+        all.transactions
+            .order_by(|a, b| (a.started, &a.id).cmp(&(b.started, &b.id)));
         all
     }
 
@@ -95,11 +95,11 @@ impl Transactions {
         &self,
         topic: &Arc<Topic>,
         partitions: Vec<PartitionIndex>,
-    ) -> BTreeMap<PartitionIndex, Result<Vec<ActiveProducer>, FetchError>> {
+    ) -> SortedMap<PartitionIndex, Result<Vec<ActiveProducer>, FetchError>> {
         let (local, remote): (Vec<_>, Vec<_>) =
             partitions.into_iter().partition(|it| topic.is_local(*it));
         let local = local_producers(topic, local).into_iter();
-        let mut all = BTreeMap::from_iter(local.map(|(index, it)| (index, Ok(it))));
+        let mut all = SortedMap::from_iter(local.map(|(index, it)| (index, Ok(it))));
         let request = |partitions| rpc::Request::Producers {
             topic: topic.id,
             partitions,
@@ -177,7 +177,7 @@ impl Transactions {
             phase: state.phase,
             timeout: state.timeout,
             started: state.phase.is_unfinished().then_some(state.started),
-            partitions: Vec::from_iter(set_of(partitions)),
+            partitions: Vec::from_iter(SortedSet::from_iter(partitions)),
             groups,
         }
     }

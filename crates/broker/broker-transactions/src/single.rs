@@ -15,8 +15,10 @@ use broker_partitions::topic::Topic;
 use broker_publish::chain::ChainAppend;
 use broker_publish::transaction::NumberedBatch;
 use broker_remote::version::VERSION_OF_OUTCOMES;
-use futures_util::future::{join, try_join_all};
+use futures_util::future::join;
 use model::{PartitionIndex, Sequence};
+use sorted::Order as _;
+use tasks::try_join_all;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use transactions::limits::{HOLD_MAX, REQUEST_TIMEOUT};
@@ -118,7 +120,7 @@ impl Transactions {
         request: &Transact,
         topics: Vec<Arc<Topic>>,
     ) -> Result<Vec<Part>, TransactError> {
-        let mut by_topic = std::collections::BTreeMap::<_, Vec<_>>::new();
+        let mut by_topic = sorted::SortedMap::<_, Vec<_>>::new();
         for (number, it) in request.messages.iter().enumerate() {
             by_topic
                 .entry(&it.topic)
@@ -177,7 +179,7 @@ impl Transactions {
         let (staged, appended) = join(Box::pin(stage), appends).await;
         staged?;
         let mut receipts = Vec::from_iter(appended?.into_iter().flatten());
-        receipts.sort_unstable_by_key(|(number, _)| *number);
+        receipts.order_by_key(|(number, _)| *number);
         Ok(receipts.into_iter().map(|(_, receipt)| receipt).collect())
     }
 

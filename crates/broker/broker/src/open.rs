@@ -5,7 +5,6 @@
 //! taken after about [`PRODUCER_REPLAY_BYTES_MAX`](model::limits::PRODUCER_REPLAY_BYTES_MAX), which bounds the replay
 //! regardless of log size. Partitions that no idempotent producer has written to are not read at all.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,6 +26,7 @@ use broker_topics::applied::Inventory;
 use broker_topics::internal::defaults_of;
 use model::{BootId, PartitionId, TopicId};
 use seglog::Store;
+use sorted::{SortedMap, SortedSet};
 
 pub(crate) struct RestoredState {
     pub(crate) metadata: Metadata,
@@ -106,7 +106,7 @@ impl Restorer {
                 saved_producers: saved.collect(),
                 id_windows,
                 is_import_due: was_standalone(owner.cluster),
-                undropped: BTreeSet::new(),
+                undropped: SortedSet::new(),
                 slots: 0,
             },
         })
@@ -147,8 +147,8 @@ impl Restorer {
     }
 
     /// Checks that the store has every partition that `hark.db` lists. Lost records must not look like an empty topic.
-    fn check_partitions(&self, rows: &BTreeMap<TopicId, TopicRow>) -> Result<(), OpenError> {
-        let held: BTreeSet<PartitionId> = self.store.partitions().into_iter().collect();
+    fn check_partitions(&self, rows: &SortedMap<TopicId, TopicRow>) -> Result<(), OpenError> {
+        let held: SortedSet<PartitionId> = self.store.partitions().into_iter().collect();
         for row in rows.values() {
             if let Some(missing) = row.held_ids().iter().find(|id| !held.contains(id)) {
                 return Err(OpenError::Corrupt(Corruption::MissingPartition {
@@ -164,7 +164,7 @@ impl Restorer {
     /// changed node defaults.
     fn apply_settings(
         &self,
-        rows: &BTreeMap<TopicId, TopicRow>,
+        rows: &SortedMap<TopicId, TopicRow>,
         metadata: &Metadata,
     ) -> Result<(), OpenError> {
         let mut has_applied = false;

@@ -10,7 +10,6 @@
 
 mod import;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -33,6 +32,7 @@ use broker_topics::internal::{GROUPS_ID, defaults_of};
 use broker_topics::replicas::{Prefill, ReplicaOpenError};
 use catalog::Catalog;
 use model::{NodeId, PartitionIndex, TopicId};
+use sorted::SortedSet;
 use tokio::time::sleep;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,10 +98,10 @@ impl Reconciler {
     }
 
     /// Returns the topics that have changed or failed since the last pass, or all topics if the changes are unknown.
-    fn topics_due(&self, catalog: &Catalog, inventory: &Inventory) -> BTreeSet<TopicId> {
+    fn topics_due(&self, catalog: &Catalog, inventory: &Inventory) -> SortedSet<TopicId> {
         let before = self.topics.applied.done.get();
         let touched = catalog.touched_since(before).filter(|_| before > 0);
-        let mut due: BTreeSet<TopicId> = match touched {
+        let mut due: SortedSet<TopicId> = match touched {
             Some(touched) => touched.collect(),
             None => {
                 let known = self.topics.with_internal();
@@ -119,7 +119,7 @@ impl Reconciler {
         due
     }
 
-    fn follows_any(&self, topics: &BTreeSet<TopicId>) -> bool {
+    fn follows_any(&self, topics: &SortedSet<TopicId>) -> bool {
         let me = self.node.id();
         let is_followed = |topic: Arc<Topic>| {
             let mut states = topic.partitions.iter().map(|partition| partition.agreed());
@@ -146,7 +146,7 @@ impl Reconciler {
     async fn withdraw(
         &self,
         catalog: &Catalog,
-        due: &BTreeSet<TopicId>,
+        due: &SortedSet<TopicId>,
         inventory: &mut Inventory,
     ) {
         let is_gone = |id: &&TopicId| catalog.topic_by_id(**id).is_none();
@@ -244,7 +244,7 @@ impl Reconciler {
         let stored =
             stored.filter(|id| ![legacy_log(), LOCAL_LOG, broker_mqtt::LOCAL_LOG].contains(id));
         let stored = stored.map(|id| id.topic);
-        let stored: BTreeSet<TopicId> = stored.chain(inventory.rows.keys().copied()).collect();
+        let stored: SortedSet<TopicId> = stored.chain(inventory.rows.keys().copied()).collect();
         for id in stored.iter().filter(|id| !catalog.is_id_used(**id)) {
             let name = inventory.rows.get(id).map(|row| row.name.as_str());
             tracing::error!(

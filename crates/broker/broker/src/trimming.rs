@@ -3,11 +3,10 @@
 //! These are the records that all groups and queues have finished, in topics with that retention policy, and those of emptied
 //! gossip topics. Every node trims its own replicas, so one that was away or cannot follow its leaders frees its space too.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::{Start, map_of};
+use broker_api::Start;
 use broker_gossip::Gossip;
 use broker_groups::Groups;
 use broker_partitions::node::Node;
@@ -18,9 +17,10 @@ use broker_read::ReadService;
 use broker_topics::Topics;
 use broker_topics::retention::Retention;
 use catalog::{EMPTIED_PROPERTY, RETENTION_POLICY};
-use futures_util::future::join_all;
 use model::{Offset, PartitionIndex, TopicId};
 use seglog::Health;
+use sorted::SortedMap;
+use tasks::join_all;
 use tokio::time::{Instant, sleep};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -103,7 +103,7 @@ impl Trimmer {
     }
 
     fn emptied_cuts(&self, topic: TopicId) -> Vec<Cut> {
-        let before = map_of(self.node.catalog().emptied_before(topic));
+        let before = SortedMap::from_iter(self.node.catalog().emptied_before(topic));
         let replicas = self
             .replicas_of(topic)
             .into_iter()
@@ -140,7 +140,7 @@ impl Trimmer {
                 else {
                     continue;
                 };
-                let finished = map_of(finished);
+                let finished = SortedMap::from_iter(finished);
                 for (replica, before) in self
                     .replicas_of(*id)
                     .into_iter()
@@ -190,7 +190,7 @@ impl Trimmer {
             let followed = Vec::from_iter(followed);
             let indexes = Vec::from_iter(followed.iter().map(|it| it.id.index));
             let starts = self.read.located(topic, &indexes, &Start::Earliest).await;
-            let starts = map_of(starts.unwrap_or_default());
+            let starts = SortedMap::from_iter(starts.unwrap_or_default());
             cuts.extend(followed.into_iter().filter_map(|it| cut(it, &starts)));
         }
         cuts
@@ -221,7 +221,7 @@ impl Trimmer {
 }
 
 /// Returns the part of a replica that lies before its partition's offset, unless there is none.
-fn cut(replica: Arc<Replica>, before: &BTreeMap<PartitionIndex, Offset>) -> Option<Cut> {
+fn cut(replica: Arc<Replica>, before: &SortedMap<PartitionIndex, Offset>) -> Option<Cut> {
     let before = replica.stable_end().min(*before.get(&replica.id.index)?);
     (replica.start() < before).then_some((replica, before))
 }

@@ -1,8 +1,7 @@
 //! Compares the messages that one receiver got with those that one sender sent.
 
-use std::collections::BTreeSet;
-
 use serde::Serialize;
+use sorted::SortedSet;
 
 use crate::Ranges;
 use crate::event::Duty;
@@ -38,7 +37,7 @@ impl Tally {
         let mut deliveries = Vec::new();
         for (id, receiver) in &self.receivers {
             let by_sender = receiver.by_sender.keys().copied();
-            let senders = BTreeSet::from_iter(self.senders_in_topic_of(*id).chain(by_sender));
+            let senders = SortedSet::from_iter(self.senders_in_topic_of(*id).chain(by_sender));
             let all = senders
                 .into_iter()
                 .map(|it| self.delivery(it, *id, receiver));
@@ -81,7 +80,7 @@ impl Tally {
             ..Delivery::default()
         };
         let partitions = all_series.into_iter().flat_map(|it| it.keys());
-        for &partition in BTreeSet::from_iter(partitions.chain(from_sender.numbers.keys())) {
+        for &partition in SortedSet::from_iter(partitions.chain(from_sender.numbers.keys())) {
             let series = all_series.and_then(|it| it.get(&partition));
             let received = from_sender.numbers.get(&partition).unwrap_or(&none);
             let made = series.map_or(0, |it| it.end.saturating_add(it.unacknowledged));

@@ -1,11 +1,12 @@
 //! A set of integers stored as ranges, so that memory grows only with the number of gaps.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
+
+use sorted::SortedMap;
 
 /// Disjoint, non-adjacent ranges, as a map from start to exclusive end.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Ranges(BTreeMap<u64, u64>);
+pub struct Ranges(SortedMap<u64, u64>);
 
 impl Ranges {
     /// Inserts a range and returns how many of its numbers were new.
@@ -52,16 +53,16 @@ impl Ranges {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use proptest::prelude::*;
+    use sorted::SortedSet;
 
     use super::*;
 
     proptest! {
         #[test]
         fn ranges_hold_the_same_numbers_as_a_set(added in proptest::collection::vec((0_u64..60, 0_u64..9), 0..30)) {
-            let (mut ranges, mut set) = (Ranges::default(), BTreeSet::new());
+            let (mut ranges, mut set) = (Ranges::default(), SortedSet::new());
             for (first, count) in added {
                 let new = (first..first + count).filter(|number| set.insert(*number)).count();
                 prop_assert_eq!(ranges.insert(first..first + count), new as u64);

@@ -1,6 +1,7 @@
 //! The report. Its fields define the JSON output of `hark analyze`. Times are relative to the start of the first run.
 
 use serde::Serialize;
+use sorted::Order as _;
 
 use crate::Ranges;
 use crate::delivery::Delivery;
@@ -171,13 +172,13 @@ impl Tally {
             has_ended: run.has_ended,
         });
         let mut rows = Vec::from_iter(rows);
-        rows.sort_by_key(|it| it.started_ms);
+        rows.order_by_key(|it| it.started_ms);
         rows
     }
 
     fn fault_rows(&self, began: u64) -> Vec<FaultRow> {
         let mut faults = self.faults.clone();
-        faults.sort();
+        faults.order();
         let next = faults.iter().skip(1).map(|(at, _)| *at).chain([u64::MAX]);
         let row = |((at, what), next): (&(u64, String), u64)| {
             let outages = self.outages.runs();

@@ -1,6 +1,6 @@
 //! The report's text and tables, shared by the terminal and HTML output.
 
-use std::collections::BTreeMap;
+use sorted::{Order as _, SortedMap};
 
 use crate::delivery::Delivery;
 use crate::latency::Percentiles;
@@ -123,7 +123,7 @@ impl Report {
 
     fn delivery_table(&self) -> Section {
         let mut deliveries = Vec::from_iter(&self.deliveries);
-        deliveries.sort_by_key(|it| (it.correct, it.is_checked));
+        deliveries.order_by_key(|it| (it.correct, it.is_checked));
         let header = [
             "sender",
             "receiver",
@@ -134,7 +134,7 @@ impl Report {
             "reordered",
         ];
         let labels = self.receivers.iter().map(|it| (&it.name, &it.label));
-        let labels = BTreeMap::from_iter(labels);
+        let labels = SortedMap::from_iter(labels);
         section("Deliveries", header, deliveries, |it| {
             let result = match (it.correct, it.first_missing) {
                 (true, _) if it.is_checked => "correct".to_owned(),

@@ -1,7 +1,8 @@
 //! Accumulates sent and received sequence numbers and their times. Logs may be read in any order.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
+
+use sorted::SortedMap;
 
 use crate::event::{Acknowledged, Duty, Event, FORMAT, Received, Start, UnexpectedMessages};
 use crate::latency::LatencyHistogram;
@@ -23,16 +24,16 @@ pub struct Tally {
     /// The name of the log being read. `current` is the id of its current run.
     log: String,
     current: Option<u32>,
-    pub(crate) runs: BTreeMap<u32, Run>,
-    pub(crate) senders: BTreeMap<Id, Sender>,
-    pub(crate) receivers: BTreeMap<Id, Receiver>,
+    pub(crate) runs: SortedMap<u32, Run>,
+    pub(crate) senders: SortedMap<Id, Sender>,
+    pub(crate) receivers: SortedMap<Id, Receiver>,
     pub(crate) timeline: Timeline,
     /// The union of all acknowledgement waits of at least `OUTAGE_MIN`.
     pub(crate) outages: Ranges,
     pub(crate) faults: Vec<(u64, String)>,
     pub(crate) problems: Vec<String>,
     /// Examples of corrupted (index 0) and foreign (index 1) messages, keyed by partition and offset.
-    pub(crate) strange: [BTreeMap<(u32, u64), UnexpectedMessages>; 2],
+    pub(crate) strange: [SortedMap<(u32, u64), UnexpectedMessages>; 2],
 }
 
 #[derive(Debug)]
@@ -52,7 +53,7 @@ pub(crate) struct Sender {
     /// From the creation of the first acknowledged message to the last acknowledgement.
     pub active: Option<Range<u64>>,
     pub waits: LatencyHistogram,
-    pub series: BTreeMap<u32, Series>,
+    pub series: SortedMap<u32, Series>,
 }
 
 /// The messages of one sender in one partition.
@@ -82,16 +83,16 @@ pub(crate) struct Receiver {
     pub corrupted: u64,
     pub foreign: u64,
     pub waits: LatencyHistogram,
-    pub by_sender: BTreeMap<Id, ReceivedFromSender>,
+    pub by_sender: SortedMap<Id, ReceivedFromSender>,
 }
 
 /// The messages that one receiver got from one sender.
 #[derive(Debug, Default)]
 pub(crate) struct ReceivedFromSender {
-    pub numbers: BTreeMap<u32, Ranges>,
+    pub numbers: SortedMap<u32, Ranges>,
     /// One past the highest number, by partition and log. If a sender fails over to another node of a gossip topic, its
     /// messages are ordered within each origin log but not across logs.
-    highest: BTreeMap<(u32, u32), u64>,
+    highest: SortedMap<(u32, u32), u64>,
     pub duplicated: u64,
     pub reordered: u64,
 }
@@ -260,7 +261,7 @@ impl Receiver {
             corrupted: 0,
             foreign: 0,
             waits: LatencyHistogram::default(),
-            by_sender: BTreeMap::new(),
+            by_sender: SortedMap::new(),
         }
     }
 

@@ -1,8 +1,7 @@
 //! Throughput and latency over time, in buckets (steps) that widen as the run gets longer.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
+use sorted::SortedMap;
 
 use crate::latency::LatencyHistogram;
 
@@ -14,7 +13,7 @@ const STEPS_MAX: u64 = 240;
 #[derive(Debug)]
 pub(crate) struct Timeline {
     step: u64,
-    steps: BTreeMap<u64, Step>,
+    steps: SortedMap<u64, Step>,
 }
 
 #[derive(Debug, Default)]
@@ -44,7 +43,7 @@ impl Default for Timeline {
     fn default() -> Self {
         Self {
             step: STEP_MIN,
-            steps: BTreeMap::new(),
+            steps: SortedMap::new(),
         }
     }
 }

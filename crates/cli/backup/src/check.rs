@@ -1,6 +1,5 @@
 //! Reads every file that a restore needs, so that a damaged backup is refused before anything changes.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use archive::contents::{DelayedMessage, SavedSession};
@@ -8,6 +7,7 @@ use archive::{Chunk, CopiedTopic, DataFile};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, Record, Timestamp};
 use mqtt::{ClientId, StoredSession};
+use sorted::{SortedMap, SortedSet};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use wire::Batch;
@@ -21,10 +21,10 @@ const ID_HEADER: &[u8] = b"hark-id";
 const ID_WINDOW: Duration = Duration::from_secs(5 * 60);
 
 /// The ids of the delayed messages that were delivered while the backup ran, and so are among its records too.
-pub(crate) type Delivered = BTreeSet<String>;
+pub(crate) type Delivered = SortedSet<String>;
 
 /// The delayed messages that were due, by id, each with the earliest timestamp that its record can have.
-type Due = BTreeMap<String, Timestamp>;
+type Due = SortedMap<String, Timestamp>;
 
 pub(crate) async fn check(
     directory: &Directory,

@@ -9,7 +9,6 @@
 //!
 //! Each file is `HARKBACK`, a byte that is 1 if the contents are encrypted, the contents, and the CRC-32C of all that.
 
-use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -19,6 +18,7 @@ use std::sync::Arc;
 use archive::{DataFile, Manifest, Progress, Versioned};
 use bytes::Bytes;
 use seglog::seal::OpenError;
+use sorted::SortedSet;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use wire::codec::DecodeFault;
@@ -300,7 +300,7 @@ impl Directory {
         File::open(&self.path)?.sync_all()
     }
 
-    fn delete_all_but(&self, listed: &BTreeSet<String>) -> io::Result<()> {
+    fn delete_all_but(&self, listed: &SortedSet<String>) -> io::Result<()> {
         fs::remove_file(self.path.join(UNFINISHED))?;
         let is_hex = |name: &str, digits| {
             name.len() == digits && name.bytes().all(|it| it.is_ascii_hexdigit())

@@ -7,7 +7,6 @@ mod log;
 mod sessions;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -22,6 +21,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hark_client::{CallError, Client};
 use model::{ClusterId, ClusterLineage, ErrorCode, NodeId, PartitionId, TopicId, TopicName};
 use serde::Serialize;
+use sorted::{Order as _, SortedMap, SortedSet};
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
@@ -82,12 +82,12 @@ struct Run {
     cluster: ClusterId,
     meter: Meter,
     /// The logs of the last finished run.
-    earlier: BTreeMap<PartitionId, CopiedLog>,
-    earlier_delayed: BTreeMap<TopicId, Vec<DataFile>>,
+    earlier: SortedMap<PartitionId, CopiedLog>,
+    earlier_delayed: SortedMap<TopicId, Vec<DataFile>>,
     /// The logs that have got files since.
-    changed: RefCell<BTreeMap<PartitionId, CopiedLog>>,
+    changed: RefCell<SortedMap<PartitionId, CopiedLog>>,
     logs_at_once: Semaphore,
-    unreachable: RefCell<BTreeSet<NodeId>>,
+    unreachable: RefCell<SortedSet<NodeId>>,
     /// True if compaction has made the run copy records beyond its cut, which may be a part of a transaction.
     is_past_cut: Cell<bool>,
 }
@@ -151,7 +151,7 @@ async fn update(
     };
     let mut manifest = run.until_interrupted(cluster).await?;
     if !prunes {
-        let present = BTreeSet::from_iter(manifest.topics.iter().map(|it| it.topic.id()));
+        let present = SortedSet::from_iter(manifest.topics.iter().map(|it| it.topic.id()));
         let deleted = previous
             .into_iter()
             .filter(|it| !present.contains(&it.topic.id()));
@@ -258,7 +258,7 @@ impl Run {
         });
         let topics: Vec<_> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
         let mut topics = Vec::from_iter(topics.into_iter().flatten());
-        topics.sort_by(|a, b| a.topic.name.cmp(&b.topic.name));
+        topics.order_by(|a, b| a.topic.name.cmp(&b.topic.name));
         Ok(Manifest {
             id: random(),
             cluster: cluster.id,

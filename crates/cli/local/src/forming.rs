@@ -1,11 +1,11 @@
 //! Waits for a local cluster to form: all nodes see each other, and the Raft voters are chosen.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use harness::{formation_obstacle, was_removed};
 use http_api::{ClusterAnswer, StatusAnswer};
 use model::NodeId;
+use sorted::SortedMap;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 
@@ -47,7 +47,7 @@ pub async fn wait(cluster: &mut LocalCluster, timeout: Duration) -> Outcome {
     }
 }
 
-fn removed(cluster: &LocalCluster, statuses: &BTreeMap<u16, StatusAnswer>) -> Option<NodeId> {
+fn removed(cluster: &LocalCluster, statuses: &SortedMap<u16, StatusAnswer>) -> Option<NodeId> {
     let mut ended = cluster.nodes().filter(|node| !node.is_running());
     let is_removed = |id: NodeId| {
         let mut clusters = statuses.values().map(|status| &status.cluster);
@@ -61,7 +61,7 @@ const fn is_current(cluster: &ClusterAnswer) -> bool {
 }
 
 /// Describes what keeps a cluster of `all` nodes from being formed, or returns `None` if it is.
-fn obstacle(statuses: &BTreeMap<u16, StatusAnswer>, all: usize) -> Option<String> {
+fn obstacle(statuses: &SortedMap<u16, StatusAnswer>, all: usize) -> Option<String> {
     if statuses.len() < all {
         return Some(format!("{} of {all} nodes answer", statuses.len()));
     }

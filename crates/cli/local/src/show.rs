@@ -1,6 +1,5 @@
 //! Queries the nodes of a local cluster, and prints the output of `hark local`.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
@@ -11,6 +10,7 @@ use http_api::{NodeAnswer, StatusAnswer};
 use model::NodeId;
 use serde::Serialize;
 use serde_json::json;
+use sorted::SortedMap;
 use terminal::access::read_secret;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out, Table};
@@ -161,7 +161,7 @@ fn newest_log(cluster: &LocalCluster, node: &LocalNode) -> Outcome<Option<std::p
     Ok(logs.into_iter().max().map(|(_, path)| path))
 }
 
-pub(crate) async fn fetch_statuses(cluster: &LocalCluster) -> BTreeMap<u16, StatusAnswer> {
+pub(crate) async fn fetch_statuses(cluster: &LocalCluster) -> SortedMap<u16, StatusAnswer> {
     let asked = cluster.nodes().filter(|node| node.is_running());
     let asked = asked.map(async |node| Some((node.id().0, ask(cluster, node).await?)));
     let answers = futures_util::future::join_all(asked).await;

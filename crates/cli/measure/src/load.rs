@@ -10,7 +10,6 @@ mod options;
 mod receiver;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use analysis::Tally;
@@ -18,6 +17,7 @@ use analysis::event::Event;
 use futures_util::future::{join, try_join_all};
 use hark_client::Client;
 use hark_client::producer::{BatchSender, Retry};
+use sorted::{Order as _, SortedMap};
 use terminal::context::{Context, Settings, with_client};
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note_producer;
@@ -42,7 +42,7 @@ struct Run {
     log: RefCell<Log>,
     tally: RefCell<Tally>,
     /// One past the last acknowledged sequence number, for each sender and partition.
-    ends: RefCell<BTreeMap<Series, u64>>,
+    ends: RefCell<SortedMap<Series, u64>>,
     acknowledged: Cell<u64>,
     /// The number of messages received, summed over all receivers.
     received: Cell<u64>,
@@ -106,7 +106,7 @@ impl Routes {
             false => spread(client, false).await?,
         };
         // Receivers start at the end of the list, so that they check the delivery to other nodes.
-        receivers.sort_by_key(|node| senders.iter().all(|it| it.name != node.name));
+        receivers.order_by_key(|node| senders.iter().all(|it| it.name != node.name));
         Ok(Self { senders, receivers })
     }
 }

@@ -1,9 +1,9 @@
 //! Warnings about temporarily unavailable partitions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use http_api::UnavailableAnswer;
+use sorted::{SortedMap, SortedSet};
 use terminal::output::note;
 use terminal::text::{counted, joined};
 
@@ -14,7 +14,7 @@ const WARNING_DELAY: Duration = Duration::from_secs(1);
 
 /// Describes unavailable partitions, as in `partitions 1 and 4: node 2 is down`.
 pub fn named(unavailable: &[UnavailableAnswer]) -> String {
-    let mut by_reason: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
+    let mut by_reason: SortedMap<&str, Vec<u32>> = SortedMap::new();
     for it in unavailable {
         by_reason.entry(&it.reason).or_default().push(it.partition);
     }
@@ -44,7 +44,7 @@ pub struct UnavailablePartitions {
     now: Vec<UnavailableAnswer>,
     /// The time since which some unavailable partition has been unreported.
     since: Option<Instant>,
-    reported: BTreeSet<u32>,
+    reported: SortedSet<u32>,
 }
 
 impl UnavailablePartitions {
@@ -107,7 +107,7 @@ impl UnavailablePartitions {
 pub(crate) struct UnavailableTopics {
     /// The partitions of a read with one topic, whose responses do not name it.
     unnamed: UnavailablePartitions,
-    named: BTreeMap<String, UnavailablePartitions>,
+    named: SortedMap<String, UnavailablePartitions>,
 }
 
 impl UnavailableTopics {
@@ -115,12 +115,12 @@ impl UnavailableTopics {
     pub(crate) fn of(topic: &str) -> Self {
         Self {
             unnamed: UnavailablePartitions::of(topic),
-            named: BTreeMap::new(),
+            named: SortedMap::new(),
         }
     }
 
     pub(crate) fn update(&mut self, unavailable: Vec<UnavailableAnswer>) {
-        let (mut unnamed, mut by_topic) = (Vec::new(), BTreeMap::<String, Vec<_>>::new());
+        let (mut unnamed, mut by_topic) = (Vec::new(), SortedMap::<String, Vec<_>>::new());
         for mut partition in unavailable {
             match partition.topic.take() {
                 Some(topic) => by_topic.entry(topic).or_default().push(partition),

@@ -1,9 +1,10 @@
 //! The ports of a running node, read from Linux's `/proc`. They may differ from those in its settings file.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
+
+use sorted::SortedMap;
 
 /// Socket states in `/proc/net`: `TCP_LISTEN`, and `TCP_CLOSE` for a UDP socket that is not connected.
 const LISTENING: &str = "0A";
@@ -22,7 +23,7 @@ impl ProcessPorts {
     /// or has no peer port.
     pub fn of(pid: u32) -> io::Result<Self> {
         let files = fs::read_dir(format!("/proc/{pid}/fd"))?;
-        let descriptors = BTreeMap::from_iter(files.flatten().filter_map(|file| {
+        let descriptors = SortedMap::from_iter(files.flatten().filter_map(|file| {
             let target = fs::read_link(file.path()).ok()?;
             let inode = target.to_str()?.strip_prefix("socket:[")?;
             let inode = inode.strip_suffix(']')?.parse::<u64>().ok()?;
@@ -36,7 +37,7 @@ impl ProcessPorts {
             let rows = lines.filter_map(|line| parse_row(&line, state));
             let own =
                 rows.filter_map(|(address, inode)| Some((*descriptors.get(&inode)?, address)));
-            Vec::from_iter(BTreeMap::from_iter(own).into_values())
+            Vec::from_iter(SortedMap::from_iter(own).into_values())
         };
         // Only the peer port is open for both TCP and UDP.
         let udp = sockets(["udp", "udp6"], UNCONNECTED);

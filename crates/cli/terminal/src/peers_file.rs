@@ -1,6 +1,5 @@
 //! The peers file: one map for all nodes, `{"A": ["host", port], …}`. It may have comments and trailing commas.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
@@ -11,6 +10,7 @@ use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use sorted::{Order as _, SortedMap};
 
 use crate::exit::{Failure, Outcome};
 use crate::hand_written;
@@ -23,7 +23,7 @@ const ENTRY_BYTES_MAX: usize = 8 * ADDRESS_BYTES_MAX;
 /// The peer address of every node, by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeersFile {
-    nodes: BTreeMap<String, PeerAddress>,
+    nodes: SortedMap<String, PeerAddress>,
 }
 
 impl PeersFile {
@@ -77,7 +77,7 @@ impl PeersFile {
             return None;
         }
         let mut ids: Vec<NodeId> = self.nodes.keys().filter_map(|n| n.parse().ok()).collect();
-        ids.sort_unstable();
+        ids.order();
         let pair = ids.windows(2).find(|pair| pair.first() == pair.last())?;
         pair.first().copied()
     }
@@ -99,7 +99,7 @@ impl<'de> Visitor<'de> for FileVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<PeersFile, A::Error> {
-        let mut nodes = BTreeMap::new();
+        let mut nodes = SortedMap::new();
         while let Some(name) = map.next_key::<String>()? {
             if nodes.len() == NODES_MAX {
                 return Err(A::Error::custom(format!(

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use http_api::SecretText;
 use inquire::validator::Validation;
 use inquire::{Autocomplete, CustomUserError, InquireError};
+use sorted::Order as _;
 
 use crate::exit::{Failure, Outcome};
 use crate::text::harmless;
@@ -64,7 +65,7 @@ impl Autocomplete for Suggestions {
         let typed = typed.trim().to_lowercase();
         let mut matching = self.0.clone();
         matching.retain(|it| it.to_lowercase().contains(&typed));
-        matching.sort_by_cached_key(|it| !it.to_lowercase().starts_with(&typed));
+        matching.order_by_cached_key(|it| !it.to_lowercase().starts_with(&typed));
         Ok(matching)
     }
 

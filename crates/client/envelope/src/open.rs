@@ -1,10 +1,10 @@
 //! Decryption of sealed messages.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use aes_gcm::{AeadInOut as _, Aes256Gcm, KeyInit as _};
 use hpke::{Deserializable as _, OpModeR};
+use sorted::SortedMap;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
@@ -18,9 +18,9 @@ const CACHED_KEYS_MAX: usize = 1024;
 
 /// Decrypts envelopes with a set of secret keys.
 pub struct Opener {
-    keys: BTreeMap<KeyId, SecretKey>,
+    keys: SortedMap<KeyId, SecretKey>,
     /// A cache of batch keys, indexed by their wrapped form.
-    unwrapped: BTreeMap<[u8; RECIPIENT_BYTES], Aes256Gcm>,
+    unwrapped: SortedMap<[u8; RECIPIENT_BYTES], Aes256Gcm>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -53,7 +53,7 @@ impl Opener {
         let by_id = |key: SecretKey| (key.public().id(), key);
         Self {
             keys: keys.into_iter().map(by_id).collect(),
-            unwrapped: BTreeMap::new(),
+            unwrapped: SortedMap::new(),
         }
     }
 

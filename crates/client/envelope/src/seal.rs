@@ -4,6 +4,7 @@ use std::fmt;
 
 use aes_gcm::{AeadInOut as _, Aes256Gcm, KeyInit as _};
 use hpke::{OpModeS, Serializable as _};
+use sorted::Order as _;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
@@ -38,7 +39,7 @@ pub struct BatchKey {
 impl Recipients {
     /// Validates the keys and removes duplicates.
     pub fn new(mut keys: Vec<PublicKey>) -> Result<Self, RecipientsError> {
-        keys.sort_by_cached_key(PublicKey::id);
+        keys.order_by_cached_key(PublicKey::id);
         keys.dedup();
         if !(1..=RECIPIENTS_MAX).contains(&keys.len()) {
             return Err(RecipientsError::Count(keys.len()));

@@ -56,7 +56,7 @@ fn tampering_truncation_and_a_wrong_record_key_are_detected() {
 #[test]
 fn equal_messages_never_have_the_same_ciphertext() {
     let recipients = recipients(&keys(1));
-    let mut encrypted = std::collections::BTreeSet::new();
+    let mut encrypted = sorted::SortedSet::new();
     for _ in 0..3 {
         let mut batch = recipients.batch_key().unwrap();
         for _ in 0..3 {

@@ -7,7 +7,7 @@
 mod repartition;
 mod with_id;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use envelope::{BatchKey, Recipients, RecipientsError};
 use model::limits::PRODUCER_BATCHES_REMEMBERED;
 use model::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence};
+use sorted::SortedMap;
 use thiserror::Error;
 use wire::batch::Producer;
 use wire::{BatchBuilder, BatchError, RoundRobinPartitioner};
@@ -72,7 +73,7 @@ pub struct Batcher {
     fixed: Option<PartitionIndex>,
     spread: RoundRobinPartitioner,
     recipients: Option<Recipients>,
-    queues: BTreeMap<PartitionIndex, PartitionQueue>,
+    queues: SortedMap<PartitionIndex, PartitionQueue>,
     /// The partition of the last batch sent, for round-robin.
     last: PartitionIndex,
     bytes: usize,
@@ -128,7 +129,7 @@ impl Batcher {
                 settings.producer.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32,
             ),
             recipients: None,
-            queues: BTreeMap::new(),
+            queues: SortedMap::new(),
             last: PartitionIndex(0),
             bytes: 0,
         }

@@ -281,7 +281,7 @@ impl Client {
     /// Spawns the refresh task, which ends when it holds the last clone. Two such tasks would keep each other alive.
     fn spawn_refresh_task(&self) {
         let client = self.clone();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let mut refreshed = Instant::now();
             while Arc::strong_count(&client.servers) > 1 {
                 let is_stale = client.servers.lock().is_stale();

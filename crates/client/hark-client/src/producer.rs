@@ -119,7 +119,7 @@ impl ProducerBuilder {
         // A server has responded, so the address is right. Later reconnects use the full retry period.
         self.retry.is_explicit = true;
         let (queue, queued) = mpsc::unbounded_channel();
-        tokio::spawn(task::run(self, parts, queued));
+        tasks::spawn(task::run(self, parts, queued));
         Ok(Producer {
             queue,
             buffer: Arc::new(Semaphore::new(BUFFER_BYTES as usize)),

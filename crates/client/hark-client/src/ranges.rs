@@ -1,13 +1,14 @@
 //! Sets of record numbers, stored as ranges.
 
-use std::collections::BTreeMap;
 use std::fmt;
+
+use sorted::SortedMap;
 
 /// A set of numbers whose memory use depends on the number of contiguous runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ranges {
     /// The first and last number of each run. Adjacent runs are always merged.
-    runs: BTreeMap<u64, u64>,
+    runs: SortedMap<u64, u64>,
     count: u64,
 }
 

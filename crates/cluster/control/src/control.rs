@@ -2,7 +2,6 @@
 
 mod loaded;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -10,6 +9,7 @@ use std::time::Duration;
 use catalog::{Catalog, PeerIdentity, RaftId};
 use model::{BootId, Instant};
 use parking_lot::Mutex;
+use sorted::SortedSet;
 use tokio::sync::watch;
 
 pub use self::loaded::{LoadedControl, Observer};
@@ -229,8 +229,12 @@ impl Inner {
     }
 
     /// Adapts the time scale to the longest round-trip times to voters and learners.
-    pub(crate) fn update_time_scale(&self, voters: &BTreeSet<RaftId>, learners: &BTreeSet<RaftId>) {
-        let farthest = |nodes: &BTreeSet<RaftId>| {
+    pub(crate) fn update_time_scale(
+        &self,
+        voters: &SortedSet<RaftId>,
+        learners: &SortedSet<RaftId>,
+    ) {
+        let farthest = |nodes: &SortedSet<RaftId>| {
             // A distant edge node must not slow down the detection of failures among the others.
             let catalog = self.views.catalog.borrow().clone();
             let round_trips = nodes.iter().filter(|node| !catalog.is_edge(node.node()));

@@ -8,6 +8,7 @@ use catalog::{Command, RaftId};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use openraft::impls::EmptyNode;
+use sorted::{SortedMap, SortedSet};
 use tokio::task::JoinHandle;
 
 use crate::control::{Inner, RaftNode};
@@ -153,7 +154,7 @@ impl Inner {
 
 fn matched(
     replication: Option<&BTreeMap<u64, Option<crate::raft_types::Position>>>,
-) -> BTreeMap<RaftId, u64> {
+) -> SortedMap<RaftId, u64> {
     let known = replication.into_iter().flatten();
     known
         .filter_map(|(node, position)| Some((RaftId(*node), position.as_ref()?.index)))
@@ -223,6 +224,6 @@ async fn perform(inner: Arc<Inner>, running: &RaftNode, action: Action) -> Resul
     changed.map(drop).map_err(|error| error.to_string())
 }
 
-fn numbers(nodes: BTreeSet<RaftId>) -> BTreeSet<u64> {
+fn numbers(nodes: SortedSet<RaftId>) -> BTreeSet<u64> {
     nodes.into_iter().map(|node| node.0).collect()
 }

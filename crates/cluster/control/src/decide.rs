@@ -15,12 +15,12 @@
 mod evaluate;
 mod voters;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use catalog::{NodeState, RaftId};
 use model::{Incarnation, Instant, NodeId};
+use sorted::{SortedMap, SortedSet};
 
 use crate::decide::evaluate::Evaluation;
 use crate::{MemberLiveness, Timings};
@@ -36,10 +36,10 @@ pub struct ControllerInput {
     /// `Some` only on the leader.
     pub leading: Option<LeaderProgress>,
     pub nodes: Vec<NodeFacts>,
-    pub members: BTreeMap<NodeId, MemberLiveness>,
+    pub members: SortedMap<NodeId, MemberLiveness>,
     /// The voters. In a joint configuration, the union of the old and new sets.
-    pub voters: BTreeSet<RaftId>,
-    pub learners: BTreeSet<RaftId>,
+    pub voters: SortedSet<RaftId>,
+    pub learners: SortedSet<RaftId>,
     /// True if the Raft configuration is committed and not joint.
     pub stable: bool,
     /// True if a joint configuration is committed. The leader that started the change may be gone.
@@ -54,8 +54,8 @@ pub struct LeaderProgress {
     /// The time since a quorum last acknowledged this leader; `None` if none has in this term.
     pub quorum_heard: Option<Duration>,
     pub last: u64,
-    pub matched: BTreeMap<RaftId, u64>,
-    pub heard: BTreeMap<RaftId, Duration>,
+    pub matched: SortedMap<RaftId, u64>,
+    pub heard: SortedMap<RaftId, Duration>,
 }
 
 #[derive(Debug, Clone)]
@@ -87,9 +87,9 @@ pub enum Action {
         incarnation: Incarnation,
         fenced: bool,
     },
-    Follow(BTreeSet<RaftId>),
-    Forget(BTreeSet<RaftId>),
-    Vote(BTreeSet<RaftId>),
+    Follow(SortedSet<RaftId>),
+    Forget(SortedSet<RaftId>),
+    Vote(SortedSet<RaftId>),
     /// Complete a change that stopped in the joint configuration.
     Finish,
     Transfer(RaftId),
@@ -104,11 +104,11 @@ pub struct ControllerState {
     /// The time of the last known leadership transfer by any node.
     last_transfer: Option<Instant>,
     /// Each node's incarnation, and the time at which this leader first saw it.
-    seen: BTreeMap<NodeId, (Incarnation, Instant)>,
+    seen: SortedMap<NodeId, (Incarnation, Instant)>,
     /// The time at which this leader first saw each fenced node as fenced.
-    fenced: BTreeMap<NodeId, Instant>,
+    fenced: SortedMap<NodeId, Instant>,
     /// The time since which each node has been alive and caught up.
-    steady: BTreeMap<RaftId, Instant>,
+    steady: SortedMap<RaftId, Instant>,
 }
 
 /// Returns the actions to perform now. Set `busy` while earlier actions are still running.
@@ -151,7 +151,7 @@ pub fn decide(
 /// Formats the action for log lines that start with "the controller".
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let list = |ids: &BTreeSet<RaftId>| {
+        let list = |ids: &SortedSet<RaftId>| {
             let nodes: Vec<_> = ids.iter().map(|id| id.node().to_string()).collect();
             nodes.join(", ")
         };
@@ -192,7 +192,7 @@ impl ControllerState {
             facts,
             leading,
         };
-        let fit: BTreeSet<RaftId> = evaluation.fit().map(|node| node.raft_id).collect();
+        let fit: SortedSet<RaftId> = evaluation.fit().map(|node| node.raft_id).collect();
         self.steady.retain(|voter, _| fit.contains(voter));
         for voter in fit {
             self.steady.entry(voter).or_insert(facts.now);
@@ -200,7 +200,7 @@ impl ControllerState {
     }
 
     fn record_incarnations(&mut self, facts: &ControllerInput) {
-        let known: BTreeSet<NodeId> = facts.nodes.iter().map(|node| node.id).collect();
+        let known: SortedSet<NodeId> = facts.nodes.iter().map(|node| node.id).collect();
         self.seen.retain(|id, _| known.contains(id));
         let is_fenced = |id: &NodeId| facts.nodes.iter().any(|node| node.id == *id && node.fenced);
         self.fenced.retain(|id, _| is_fenced(id));

@@ -2,11 +2,12 @@
 //!
 //! The cache is part of the replicated state, so all nodes evict the same entries.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use catalog::{Catalog, Outcome, Refusal};
 use model::{TopicId, limits};
+use sorted::SortedMap;
 use wire::codec::{Coded, DecodeError};
 
 use crate::codec::{RaftFormat, Reader, Writer};
@@ -17,7 +18,7 @@ type ProposalId = [u8; 16];
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct DedupCache {
     order: VecDeque<ProposalId>,
-    answers: BTreeMap<ProposalId, CachedResult>,
+    answers: SortedMap<ProposalId, CachedResult>,
     bytes: usize,
 }
 

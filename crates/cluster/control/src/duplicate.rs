@@ -5,7 +5,6 @@
 //! an unregistered boot, the receiver checks whether the registered boot still responds at its address. Normally that
 //! happens only briefly, between a restart and its registration.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use model::{BootId, Instant};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 
 use crate::BoxFuture;
 use crate::control::Inner;
@@ -26,7 +26,7 @@ const RESULT_TTL: Duration = Duration::from_secs(2);
 
 /// The latest check for each node. Bounded, because only nodes in the catalog are checked.
 #[derive(Debug, Default)]
-pub(crate) struct DuplicateChecks(Mutex<BTreeMap<RaftId, BootCheck>>);
+pub(crate) struct DuplicateChecks(Mutex<SortedMap<RaftId, BootCheck>>);
 
 /// A pending or cached check of whether the `registered` boot is still running.
 #[derive(Debug)]

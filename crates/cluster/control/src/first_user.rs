@@ -3,8 +3,8 @@
 //! A catalog without users lets every client in, so such a node must not serve clients before it has caught up.
 
 use catalog::RaftId;
-use futures_util::future::join_all;
 use model::NodeId;
+use tasks::join_all;
 
 use crate::Control;
 use crate::control::Inner;

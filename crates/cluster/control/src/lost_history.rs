@@ -3,7 +3,6 @@
 //! Its log has committed entries that the restored voters lack, and they may since have written others with the same terms
 //! and indexes. So before it accepts entries from a boot that it does not know, it asks for the sender's last rollback.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use catalog::{RaftId, knows_edges};
@@ -12,6 +11,7 @@ use futures_util::future::Shared;
 use model::{BootId, NodeId};
 use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
+use sorted::SortedSet;
 
 use crate::control::{Inner, RaftNode};
 use crate::rpc::{Request, Response};
@@ -31,7 +31,7 @@ impl Control {
     /// Returns true if this node has followed a history that the cluster has lost. It must stop, and rejoin.
     ///
     /// `outdated` has the nodes that keep running on what this node takes for old copies of their directories.
-    pub fn has_lost_history(&self, outdated: &BTreeSet<NodeId>) -> bool {
+    pub fn has_lost_history(&self, outdated: &SortedSet<NodeId>) -> bool {
         let status = self.status();
         let is_learner = status.me.is_some_and(|me| !status.voters.contains(&me));
         self.inner.history.is_lost.get().is_some()
@@ -42,7 +42,7 @@ impl Control {
     ///
     /// They may have missed a restore of the cluster instead, which its voters would know. So a node that does not vote
     /// counts only against a sole voter, and after a restore one voter does not count either.
-    pub fn yields_to(&self, by: NodeId, refusing: &BTreeSet<NodeId>) -> bool {
+    pub fn yields_to(&self, by: NodeId, refusing: &SortedSet<NodeId>) -> bool {
         let (catalog, voters) = (self.view(), self.status().voters);
         let Some(node) = catalog.node(by) else {
             return true;
@@ -55,7 +55,7 @@ impl Control {
     }
 }
 
-fn is_majority(nodes: &BTreeSet<NodeId>, voters: &BTreeSet<RaftId>) -> bool {
+fn is_majority(nodes: &SortedSet<NodeId>, voters: &SortedSet<RaftId>) -> bool {
     2 * voters
         .iter()
         .filter(|it| nodes.contains(&it.node()))

@@ -17,6 +17,7 @@ use catalog::{Catalog, Command, RaftId};
 use model::{BootId, ClusterId, ClusterLineage};
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{EntryPayload, RaftLogReader};
+use sorted::SortedSet;
 use thiserror::Error;
 
 use crate::codec::sealed;
@@ -37,7 +38,7 @@ pub struct StoppedNode {
     member: Member,
     last: Option<Position>,
     committed: Option<u64>,
-    voters: BTreeSet<RaftId>,
+    voters: SortedSet<RaftId>,
     catalog: Arc<Catalog>,
     /// The boots of this node that appear in its snapshot and log, oldest first.
     boots: Vec<BootId>,
@@ -132,7 +133,7 @@ impl StoppedNode {
     }
 
     /// Returns the voters at the end of the log. In a joint configuration, that is the union of both sets.
-    pub const fn voters(&self) -> &BTreeSet<RaftId> {
+    pub const fn voters(&self) -> &SortedSet<RaftId> {
         &self.voters
     }
 

@@ -1,11 +1,11 @@
 //! A node's Raft status, derived from openraft's metrics.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use catalog::RaftId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
+use sorted::{SortedMap, SortedSet};
 use wire::codec::{Coded, DecodeError};
 
 use crate::codec::{RaftFormat, Reader, Writer};
@@ -23,8 +23,8 @@ pub struct Status {
     /// The known leader. `None` on a leader whose lease has expired without a quorum, because it may have been
     /// replaced.
     pub controller: Option<RaftId>,
-    pub voters: BTreeSet<RaftId>,
-    pub learners: BTreeSet<RaftId>,
+    pub voters: SortedSet<RaftId>,
+    pub learners: SortedSet<RaftId>,
     /// True if the Raft configuration is committed and not joint.
     pub stable: bool,
     pub last: Option<u64>,
@@ -58,8 +58,8 @@ impl Status {
             role: Role::Outside,
             term: 0,
             controller: None,
-            voters: BTreeSet::new(),
-            learners: BTreeSet::new(),
+            voters: SortedSet::new(),
+            learners: SortedSet::new(),
             stable: false,
             last: None,
             committed: None,
@@ -155,7 +155,7 @@ pub(crate) fn quorum_heard(me: RaftId, metrics: &Metrics) -> Option<Duration> {
 }
 
 /// Returns the time since each node last responded to this leader.
-pub(crate) fn heard(metrics: &Metrics) -> BTreeMap<RaftId, Duration> {
+pub(crate) fn heard(metrics: &Metrics) -> SortedMap<RaftId, Duration> {
     let heard = metrics.heartbeat.iter().flatten();
     heard
         .filter_map(|(node, at)| Some((RaftId(*node), at.as_ref()?.age())))
@@ -163,7 +163,7 @@ pub(crate) fn heard(metrics: &Metrics) -> BTreeMap<RaftId, Duration> {
 }
 
 /// Returns the nodes that have responded to this leader within `lately`.
-pub(crate) fn answering(metrics: &Metrics, lately: Duration) -> BTreeSet<RaftId> {
+pub(crate) fn answering(metrics: &Metrics, lately: Duration) -> SortedSet<RaftId> {
     let heard = heard(metrics).into_iter();
     let answering = heard.filter(|(_, ago)| *ago < lately);
     answering.map(|(node, _)| node).collect()

@@ -78,8 +78,8 @@ impl Key {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SavedState {
-    pub values: std::collections::BTreeMap<Key, Vec<u8>>,
-    pub log: std::collections::BTreeMap<u64, Vec<u8>>,
+    pub values: sorted::SortedMap<Key, Vec<u8>>,
+    pub log: sorted::SortedMap<u64, Vec<u8>>,
 }
 
 impl SavedState {

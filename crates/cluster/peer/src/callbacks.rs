@@ -2,13 +2,13 @@
 //!
 //! An edge node keeps one open to each hub. Both ends take an open one as proof that the other node is reachable.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use model::NodeId;
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -33,7 +33,7 @@ pub struct CallbackState {
 }
 
 #[derive(Default)]
-pub(crate) struct Callbacks(Mutex<BTreeMap<NodeId, Entry>>);
+pub(crate) struct Callbacks(Mutex<SortedMap<NodeId, Entry>>);
 
 struct Entry {
     state: CallbackState,

@@ -98,7 +98,7 @@ pub(crate) async fn listen(listener: TcpListener, server: Arc<Server>) {
             Event::Arrived(Ok((stream, address))) => {
                 if let Some(permit) = ConnectionPermit::take(&server, address) {
                     let served = serve_connection(stream, address, Arc::clone(&server), permit);
-                    connections.spawn(system::panics::contain(served));
+                    tasks::spawn_in(&mut connections, system::panics::contain(served));
                 }
             }
             Event::Arrived(Err(error)) => {

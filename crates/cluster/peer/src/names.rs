@@ -3,13 +3,13 @@
 //! The system resolver blocks for up to 30 seconds when no name server responds. That must not tie up the blocking
 //! pool, which does disk I/O, so each lookup gets its own thread. Concurrent lookups of one name share a thread.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
@@ -54,8 +54,8 @@ struct Resolver {
 
 #[derive(Default)]
 struct LookupCache {
-    pending: BTreeMap<String, PendingLookup>,
-    last: BTreeMap<String, Vec<SocketAddr>>,
+    pending: SortedMap<String, PendingLookup>,
+    last: SortedMap<String, Vec<SocketAddr>>,
 }
 
 impl Resolver {
@@ -98,7 +98,7 @@ impl Resolver {
         drop(cache);
         let (threads, cache) = (Arc::clone(&self.threads), Arc::clone(&self.cache));
         let (resolve, name) = (self.resolve, name.to_owned());
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             // The semaphore is never closed.
             let permit = threads.acquire_owned().await;
             let thread = std::thread::Builder::new().name("names".to_owned());

@@ -5,7 +5,6 @@ mod connection;
 mod dial;
 mod link;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,6 +13,7 @@ use bytes::Bytes;
 use catalog::PeerIdentity;
 use model::{Rng, limits};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::connection::Connection;
@@ -26,7 +26,7 @@ use crate::{DeliveryState, Lane, SentFlag, Service, Target};
 
 pub(crate) struct Outgoing {
     shared: Arc<PeerContext>,
-    links: Mutex<BTreeMap<(String, Lane), Arc<Link>>>,
+    links: Mutex<SortedMap<(String, Lane), Arc<Link>>>,
     jitter: Mutex<Rng>,
     is_closed: AtomicBool,
 }

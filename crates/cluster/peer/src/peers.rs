@@ -1,6 +1,5 @@
 //! [`Peers`], the entry point for calling other nodes and serving their calls.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +8,7 @@ use bytes::Bytes;
 use catalog::PeerIdentity;
 use model::{NodeId, limits};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -123,8 +123,8 @@ pub(crate) struct PeerContext {
     pub(crate) admission: Arc<dyn Admission>,
     pub(crate) known_sources: KnownSources,
     pub(crate) callbacks: Callbacks,
-    releases: Mutex<BTreeMap<NodeId, Release>>,
-    link_meters: Mutex<BTreeMap<NodeId, Arc<LinkMeter>>>,
+    releases: Mutex<SortedMap<NodeId, Release>>,
+    link_meters: Mutex<SortedMap<NodeId, Arc<LinkMeter>>>,
     own_ip: Mutex<Option<IpAddr>>,
 }
 
@@ -203,7 +203,7 @@ impl Peers {
     fn start_server(&self, listener: Option<TcpListener>, services: Arc<dyn Services>) {
         let (closing, is_closing) = watch::channel(false);
         let server = Server::new(Arc::clone(&self.0.shared), services, is_closing);
-        let task = listener.map(|it| tokio::spawn(incoming::listen(it, Arc::clone(&server))));
+        let task = listener.map(|it| tasks::spawn(incoming::listen(it, Arc::clone(&server))));
         *self.0.server.lock() = Some(RunningServer {
             closing,
             server,

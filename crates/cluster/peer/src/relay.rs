@@ -19,7 +19,6 @@ mod monitor;
 mod path;
 mod probe;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +27,7 @@ use catalog::PeerIdentity;
 use futures_util::future::BoxFuture;
 use model::{NodeId, limits};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
@@ -72,7 +72,7 @@ pub struct Routes(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    paths: Mutex<BTreeMap<NodeId, Arc<Path>>>,
+    paths: Mutex<SortedMap<NodeId, Arc<Path>>>,
     relayed_calls: Semaphore,
 }
 
@@ -251,7 +251,7 @@ impl Routes {
     fn track(&self, direct: &impl DirectLinks, to: NodeId) -> InFlight {
         let (in_flight, needs_monitor) = InFlight::new(self.path(to));
         if needs_monitor {
-            tokio::spawn(self.clone().monitor(direct.clone(), to));
+            tasks::spawn(self.clone().monitor(direct.clone(), to));
         }
         in_flight
     }

@@ -1,11 +1,11 @@
 //! Source addresses of connections, for the limits on handshakes.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
 use model::limits::PEER_ADDRESSES_KNOWN_MAX;
 use parking_lot::Mutex;
+use sorted::SortedMap;
 
 /// An IPv4 address or an IPv6 /64 prefix. One host can use any number of addresses in its prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,7 +38,7 @@ pub(crate) struct KnownSources(Mutex<SourceLru>);
 #[derive(Debug, Default)]
 struct SourceLru {
     /// The logical time of each source's latest handshake.
-    last: BTreeMap<Source, u64>,
+    last: SortedMap<Source, u64>,
     clock: u64,
 }
 

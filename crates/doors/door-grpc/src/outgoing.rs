@@ -66,7 +66,7 @@ pub(crate) fn streamed(
         door: door.clone(),
         frames: frames.clone(),
     });
-    tokio::spawn(contain(async move {
+    tasks::spawn(contain(async move {
         let ended = tokio::select! {
             biased;
             ended = deadline.limit(call) => ended,

@@ -202,7 +202,8 @@ async fn call(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+
+    use sorted::SortedSet;
 
     use super::*;
 
@@ -216,6 +217,9 @@ mod tests {
         let served = METHODS
             .iter()
             .map(|(path, _)| path.replace("v1alpha", "v1"));
-        assert_eq!(BTreeSet::from_iter(described), BTreeSet::from_iter(served));
+        assert_eq!(
+            SortedSet::from_iter(described),
+            SortedSet::from_iter(served)
+        );
     }
 }

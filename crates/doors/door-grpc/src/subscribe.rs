@@ -12,6 +12,7 @@ use listener::LimitError;
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Offset, PartitionIndex, TopicName};
 use prost::Message as _;
+use sorted::Order as _;
 use tokio::time::Instant;
 
 use crate::error::GrpcError;
@@ -212,7 +213,7 @@ fn partitions(mut numbers: Vec<u32>) -> Result<Option<Vec<PartitionIndex>>, Grpc
         let why = format!("'partitions' has at most {PARTITIONS_PER_TOPIC_MAX} entries");
         return Err(GrpcError::request(why));
     }
-    numbers.sort_unstable();
+    numbers.order();
     numbers.dedup();
     Ok((!numbers.is_empty()).then(|| numbers.into_iter().map(PartitionIndex).collect()))
 }

@@ -13,6 +13,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use grpc_api::{LeaseResult, TakeRequest, TakeResponse, WorkRequest, WorkResponse};
 use listener::LimitError;
 use model::limits::TAKE_RECORDS_MAX;
+use tasks::Concurrently as _;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, sleep_until};
 
@@ -112,7 +113,7 @@ impl WorkStream {
             self.grant(round.credit);
             if !round.answers.is_empty() {
                 let answers = stream::iter(round.answers).map(|it| apply(&self.door, it));
-                let mut responses = answers.buffered(CONCURRENT_ANSWERS_MAX).boxed();
+                let mut responses = answers.run_in_order(CONCURRENT_ANSWERS_MAX).boxed();
                 while let Some(response) = responses.next().await {
                     incoming.unless_stalled(self.send(response)).await?;
                 }

@@ -1,7 +1,6 @@
 //! The routes for the recent figures of the cluster, a topic or a group, and for the connected clients.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use broker::{Figures, HISTORY_STEP, HISTORY_STEPS, Subject};
 use http_api::{
@@ -10,6 +9,7 @@ use http_api::{
 };
 use model::Timestamp;
 use serde::Deserialize;
+use sorted::{Order as _, SortedMap};
 
 use crate::door::Door;
 use crate::error::HttpError;
@@ -40,7 +40,7 @@ pub(crate) async fn history(door: Door, Query(query): Query<HistoryQuery>) -> Re
         }
     };
     let (last, samples) = door.client().history(&subject).await?;
-    let mut steps = BTreeMap::<Timestamp, SampleAnswer>::new();
+    let mut steps = SortedMap::<Timestamp, SampleAnswer>::new();
     if matches!(subject, Subject::Topic(_)) {
         // A topic has no sample of a step without traffic.
         let times = std::iter::successors(Some(last), |it| Some(it.before(HISTORY_STEP)));
@@ -73,7 +73,7 @@ pub(crate) async fn history(door: Door, Query(query): Query<HistoryQuery>) -> Re
 }
 
 pub(crate) async fn rates(door: Door, _: NoQuery) -> Reply {
-    let mut topics = BTreeMap::<_, RatesAnswer>::new();
+    let mut topics = SortedMap::<_, RatesAnswer>::new();
     for (name, sample) in door.client().topic_samples().await? {
         add(topics.entry(name).or_default(), sample.figures);
     }
@@ -101,7 +101,7 @@ pub(crate) async fn connections(door: Door, _: NoQuery) -> Reply {
             bytes_sent: it.bytes_sent,
         }));
     }
-    connections.sort_by_cached_key(|it| Reverse(it.bytes_received.saturating_add(it.bytes_sent)));
+    connections.order_by_cached_key(|it| Reverse(it.bytes_received.saturating_add(it.bytes_sent)));
     reply::ok(&ConnectionsAnswer { connections })
 }
 

@@ -8,11 +8,10 @@ mod operation;
 mod operations;
 mod schemas;
 
-use std::collections::BTreeSet;
-
 use expect_test::expect_file;
 use http_api::ErrorAnswer;
 use serde_json::{Value, json};
+use sorted::SortedSet;
 
 use crate::route::ROUTES;
 
@@ -108,7 +107,7 @@ fn the_documented_operations_are_exactly_the_routes() {
     let operations = operations::by_tag().into_iter().flat_map(|(_, list)| list);
     let mut described = Vec::from_iter(operations.map(|it| (it.method, it.path)));
     described.sort_unstable();
-    let routes = BTreeSet::from_iter(ROUTES.iter().map(|route| (route.method, route.path)));
+    let routes = SortedSet::from_iter(ROUTES.iter().map(|route| (route.method, route.path)));
     assert_eq!(described, Vec::from_iter(routes));
 }
 

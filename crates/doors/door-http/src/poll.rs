@@ -12,6 +12,7 @@ use http_api::{
 use model::limits::{PARTITIONS_PER_TOPIC_MAX, POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX};
 use model::{PartitionIndex, Timestamp, TopicName};
 use serde::Deserialize;
+use sorted::Order as _;
 
 use crate::convert::{assignment, cursor, gap_answer, unavailable};
 use crate::door::Door;
@@ -310,7 +311,7 @@ pub(crate) fn partitions(text: &str) -> Result<Vec<PartitionIndex>, HttpError> {
     let list: Result<Vec<_>, _> = text.split(',').map(one).collect();
     let why = "'partition' is a number, or several with commas between";
     let mut list = list.map_err(|_| HttpError::invalid_query(why))?;
-    list.sort_unstable();
+    list.order();
     list.dedup();
     Ok(list)
 }

@@ -87,7 +87,7 @@ pub(crate) async fn socket(
         _ => Some(follow(&door, topics, query).await?),
     };
     let (accept, upgraded) = handshake.into_parts();
-    tokio::spawn(contain(async move {
+    tasks::spawn(contain(async move {
         // An error means that the client disconnected before the upgrade.
         let Ok(upgraded) = upgraded.await else {
             return;

@@ -1,10 +1,10 @@
 //! The conversions that the group and offset APIs share.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use broker::{
-    ClassicError, GroupError, OffsetError, Operation, PartitionMap, PartitionSet, Resource, set_of,
+    ClassicError, GroupError, OffsetError, Operation, PartitionMap, PartitionSet, Resource,
 };
 use bytes::Bytes;
 use groups::{Assignment, Error, GroupName, InstanceId, MemberFence, MemberId};
@@ -12,6 +12,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{self, GroupId};
 use kafka_protocol::protocol::StrBytes;
 use model::{ErrorCode, PartitionIndex, TopicName};
+use sorted::SortedSet;
 
 use crate::convert::topic_name;
 use crate::cut_off::unless_cut_off;
@@ -122,8 +123,8 @@ pub(crate) async fn at_coordinator<T>(
 pub(crate) fn readable_topics(
     cx: &Context,
     names: &[messages::TopicName],
-) -> Result<BTreeSet<TopicName>, KafkaError> {
-    let topics = set_of(names.iter().filter_map(|it| topic_name(it).ok()));
+) -> Result<SortedSet<TopicName>, KafkaError> {
+    let topics = SortedSet::from_iter(names.iter().filter_map(|it| topic_name(it).ok()));
     for topic in &topics {
         let allowed = cx.client().check(Operation::Read, Resource::Topic(topic));
         allowed

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use broker::{ClientConnection, ClientConnections};
 use listener::Listener;
+use sorted::Order as _;
 
 #[derive(Debug)]
 pub struct ListenerConnections(pub Listener);
@@ -15,7 +16,7 @@ impl ClientConnections for ListenerConnections {
 
     fn busiest(&self, max: usize) -> Vec<ClientConnection> {
         let mut all = self.0.activities();
-        all.sort_by_cached_key(|it| Reverse(it.bytes().0 + it.bytes().1));
+        all.order_by_cached_key(|it| Reverse(it.bytes().0 + it.bytes().1));
         let described = all.iter().take(max).map(|it| {
             let (sender, (bytes_received, bytes_sent)) = (it.sender(), it.bytes());
             ClientConnection {

@@ -1,9 +1,9 @@
 //! Request counters that each door registers for the metrics page.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use sorted::SortedMap;
 
 use crate::Door;
 
@@ -13,7 +13,7 @@ pub struct RequestCounter {
     pub name: &'static str,
     pub help: &'static str,
     pub labels: [&'static str; 2],
-    counts: Mutex<BTreeMap<(&'static str, u16), u64>>,
+    counts: Mutex<SortedMap<(&'static str, u16), u64>>,
 }
 
 impl RequestCounter {
@@ -22,7 +22,7 @@ impl RequestCounter {
         *self.counts.lock().entry((operation, status)).or_default() += 1;
     }
 
-    pub fn counts(&self) -> BTreeMap<(&'static str, u16), u64> {
+    pub fn counts(&self) -> SortedMap<(&'static str, u16), u64> {
         self.counts.lock().clone()
     }
 }

@@ -1,13 +1,13 @@
 //! Publishes a *round*: the messages that a stream has received since its last one. They share few broker calls, and keep
 //! their order within each partition. Concurrent rounds would not, so a stream has one round in flight.
 
-use std::collections::BTreeMap;
-
 use broker::{
     Acks, Client, DelayedMessage, DeliveryTime, Publish, Published, Receipt, ScheduleReceipt,
 };
-use futures_util::future::{BoxFuture, join, join_all};
+use futures_util::future::{BoxFuture, join};
 use model::{ErrorCode, Header, PartitionIndex, Record, TopicName};
+use sorted::SortedMap;
+use tasks::join_all;
 
 use crate::Refusal;
 
@@ -31,13 +31,13 @@ type Outcome = Result<MessageReceipt, Refusal>;
 
 /// A set of messages whose broker calls can run concurrently, because no two calls write to the same partition.
 #[derive(Debug, Default)]
-struct Wave(BTreeMap<TopicName, TopicLanes>);
+struct Wave(SortedMap<TopicName, TopicLanes>);
 
 /// A wave's messages for one topic, by requested partition. Either all of them name a partition, or none does.
 #[derive(Debug)]
 struct TopicLanes {
     acks: Acks,
-    lanes: BTreeMap<Option<PartitionIndex>, Lane>,
+    lanes: SortedMap<Option<PartitionIndex>, Lane>,
     /// The delayed messages, each with its index within the round.
     delayed: Vec<(usize, DelayedMessage)>,
 }
@@ -128,7 +128,7 @@ impl Wave {
     fn add(&mut self, position: usize, message: Message) {
         let topic = self.0.entry(message.topic).or_insert_with(|| TopicLanes {
             acks: message.acks,
-            lanes: BTreeMap::new(),
+            lanes: SortedMap::new(),
             delayed: Vec::new(),
         });
         if let Some(due) = message.due {

@@ -197,13 +197,13 @@ impl Listener {
                 dispatch(service, stream, connection).await;
             };
             match lifetime {
-                None => drop(tokio::spawn(contain(served))),
+                None => drop(tasks::spawn(contain(served))),
                 Some(lifetime) => drop(tokio::spawn(contain(timeout(lifetime, served)))),
             }
         } else if let Some(slot) = slots.take(SlotKind::Reserve) {
             let time = OVER_LIMIT_HANDSHAKE_TIMEOUT.min(self.limits().header_timeout);
             let opening = self.clone().open(transport, client, slot, time);
-            tokio::spawn(contain(async move {
+            tasks::spawn(contain(async move {
                 if let Some((stream, connection)) = opening.await {
                     service.refuse(stream, connection, full).await;
                 }

@@ -1,18 +1,18 @@
 //! The open connections of a listener, with the facts that tell an operator who is behind each.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::time::Instant;
 
 /// A client chooses its agent, so only the beginning is kept.
 const AGENT_BYTES_MAX: usize = 128;
 
 #[derive(Debug, Default)]
-pub(crate) struct Registry(Mutex<(u64, BTreeMap<u64, Arc<Activity>>)>);
+pub(crate) struct Registry(Mutex<(u64, SortedMap<u64, Arc<Activity>>)>);
 
 /// The traffic of one connection, and the sender of its latest request.
 #[derive(Debug)]

@@ -40,7 +40,7 @@ impl Turns {
                 let (turn, queued) = oneshot::channel();
                 state.queue.push_back(turn);
                 if !std::mem::replace(&mut state.is_dispatching, true) {
-                    tokio::spawn(dispatch(Arc::clone(&self.0)));
+                    tasks::spawn(dispatch(Arc::clone(&self.0)));
                 }
                 Some(queued)
             }

@@ -1,11 +1,11 @@
 //! Checks the commands, options and variables in the manual and in messages against the real command line.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, CommandFactory as _};
+use sorted::SortedSet;
 
 use super::Cli;
 use super::printed::{files, joined, root};
@@ -160,7 +160,7 @@ fn every_command_is_accepted_by_the_parser() {
 
 #[test]
 fn every_option_that_is_named_exists() {
-    let mut known = BTreeSet::<&str>::new();
+    let mut known = SortedSet::<&str>::new();
     let mut command = Cli::command();
     command.build();
     for option in all_arguments(&command) {

@@ -1,11 +1,10 @@
 //! `hark acl`: manages access rules.
 
-use std::collections::BTreeSet;
-
 use clap::{Args, Subcommand};
 use hark_client::Request;
 use http_api::{Acl, AclsAnswer, EffectName};
 use login::{AclEntry, Effect, Operation, Pattern, applies_to};
+use sorted::SortedSet;
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Table, note};
@@ -85,7 +84,7 @@ pub(crate) async fn run(command: AclCommand, mut context: Context) -> Outcome {
 }
 
 async fn add(args: &RuleArgs, effect: EffectName, context: &Context) -> Outcome<Vec<Acl>> {
-    let (mut added, mut printed) = (Vec::new(), BTreeSet::new());
+    let (mut added, mut printed) = (Vec::new(), SortedSet::new());
     args.check()?;
     for rule in args.rules(effect) {
         let request = Request::post(&PATH).json(&rule).harmless();

@@ -1,10 +1,9 @@
 //! `hark transaction`: lists the transactions that hold readers back, and aborts one.
 
-use std::collections::BTreeSet;
-
 use clap::Subcommand;
 use hark_client::Request;
 use http_api::{AbortTransaction, TransactionsAnswer};
+use sorted::SortedSet;
 use terminal::context::Context;
 use terminal::exit::Outcome;
 use terminal::output::{Table, note};
@@ -65,7 +64,7 @@ fn table(list: &TransactionsAnswer) -> Table {
         }
     };
     for it in &list.transactions {
-        let topics = BTreeSet::from_iter(it.partitions.iter().map(|it| it.topic.as_str()));
+        let topics = SortedSet::from_iter(it.partitions.iter().map(|it| it.topic.as_str()));
         table.row([
             it.id.clone(),
             it.state.clone(),

@@ -1,11 +1,11 @@
 //! Edge nodes as processes.
 
-use std::collections::BTreeSet;
 use std::net::TcpStream;
 
 use futures_util::future::join_all;
 use http_api::NodeAnswer;
 use serde_json::json;
+use sorted::SortedSet;
 
 use crate::fixtures::{Cluster, Node, node, run};
 use crate::until;
@@ -41,7 +41,7 @@ async fn messages(node: &Node) -> Vec<String> {
         .collect()
 }
 
-async fn until_has(node: &Node, expected: &BTreeSet<String>) {
+async fn until_has(node: &Node, expected: &SortedSet<String>) {
     until("the node has every message", async || {
         messages(node).await.len() >= expected.len()
     })
@@ -63,7 +63,7 @@ async fn three_hubs_and_thirty_edge_nodes_work_apart_and_together() {
     run(&hubs.servers(), "topic create sales --mode gossip").ok();
     run(&hubs.servers(), "topic create orders --partitions 6").ok();
     let mut edges = Vec::from_iter((HUBS..HUBS + EDGES).map(|id| edge(&hubs, id)));
-    let mut expected = BTreeSet::new();
+    let mut expected = SortedSet::new();
     start_all(&mut edges).await;
     for (number, edge) in edges.iter().enumerate() {
         assert!(

@@ -4,12 +4,12 @@ mod scripts;
 mod transactions;
 mod worker;
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Value, json};
+use sorted::SortedSet;
 
 use crate::fixtures::{Node, Process, single};
 use crate::until;
@@ -114,8 +114,8 @@ impl Example {
         publish(&node, 4).await;
         wait_for(&node, "the restarts are survived", is_finished).await;
         assert_eq!(
-            BTreeSet::from_iter(processed(&consumers)),
-            BTreeSet::from_iter(0..5 * ROUND)
+            SortedSet::from_iter(processed(&consumers)),
+            SortedSet::from_iter(0..5 * ROUND)
         );
         for consumer in &mut consumers {
             assert_eq!(consumer.process.0.try_wait().unwrap(), None);

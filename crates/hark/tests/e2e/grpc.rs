@@ -11,8 +11,6 @@ mod queues;
 mod scheduled;
 mod transactions;
 
-use std::collections::BTreeMap;
-
 use futures_util::TryStreamExt as _;
 use grpc_api::publish_response::Outcome;
 use grpc_api::{
@@ -20,6 +18,7 @@ use grpc_api::{
     SubscribeResponse, UnsubscribeRequest,
 };
 use serde_json::json;
+use sorted::SortedMap;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -249,7 +248,7 @@ async fn a_stream_keeps_its_order_and_a_bad_message_fails_alone() {
         }
     };
     let (sent, expected): (Vec<_>, Vec<_>) = (0..12_000).map(request).unzip();
-    let (hark, mut places) = (Hark::of(&node), BTreeMap::new());
+    let (hark, mut places) = (Hark::of(&node), SortedMap::new());
     let outcomes = publish_all(&hark, sent).await;
     assert!(
         outcomes

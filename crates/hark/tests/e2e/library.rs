@@ -4,13 +4,13 @@ mod multi_topic;
 mod queues;
 mod transactions;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hark_client::{
     Client, ConsumerBuilder, ErrorCode, GroupConsumer, Message, NewTopic, Producer,
     ReceivedMessage, Request, Start, TopicUpdate,
 };
+use sorted::SortedSet;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
@@ -195,7 +195,7 @@ async fn two_members_share_a_topic_and_process_each_message_once() {
     sleep(SESSION + Duration::from_secs(1)).await;
     soon(first.commit()).await.unwrap();
     publish(&producer, 200..400).await;
-    let mut partitions = [BTreeSet::new(), BTreeSet::new()];
+    let mut partitions = [SortedSet::new(), SortedSet::new()];
     while seen.len() < 400 {
         let (index, message) = tokio::select! {
             message = soon(first.recv()) => (0, message.unwrap()),
@@ -298,13 +298,13 @@ async fn clients_follow_a_topic_that_gains_partitions() {
     };
     client.configure_topic("t", &update).await.unwrap();
     publish(&producer, 10..20).await;
-    let mut seen = [BTreeSet::new(), BTreeSet::new()];
+    let mut seen = [SortedSet::new(), SortedSet::new()];
     for _ in 0..20 {
         seen[0].insert(number(&soon(alone.recv()).await.unwrap()));
         seen[1].insert(number(&soon(member.recv()).await.unwrap()));
         member.mark_processed();
     }
-    assert_eq!(seen, [(); 2].map(|()| BTreeSet::from_iter(0..20)));
+    assert_eq!(seen, [(); 2].map(|()| SortedSet::from_iter(0..20)));
 }
 
 #[tokio::test]
@@ -375,7 +375,7 @@ async fn clients_fail_over_when_their_only_configured_node_is_killed() {
         }
     }
     soon(producer.flush()).await.unwrap();
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for _ in 0..2000 {
         assert!(seen.insert(number(&soon(alone.recv()).await.unwrap())));
     }

@@ -121,8 +121,8 @@ fn published_lines_are_read_in_order_per_key() {
     }
 }
 
-fn by_key(text: &str) -> std::collections::BTreeMap<&str, Vec<&str>> {
-    let mut keys = std::collections::BTreeMap::new();
+fn by_key(text: &str) -> sorted::SortedMap<&str, Vec<&str>> {
+    let mut keys = sorted::SortedMap::new();
     for line in text.lines() {
         let (key, message) = line.split_once('\t').unwrap();
         keys.entry(key).or_insert_with(Vec::new).push(message);

@@ -1,12 +1,12 @@
 //! `hark pub` and `hark sub` across node restarts and lost responses.
 
-use std::collections::BTreeMap;
 use std::io::{BufReader, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, ChildStdin};
 
 use serde_json::Value;
+use sorted::SortedMap;
 use tempfile::TempDir;
 
 use crate::lossy::LossyProxy;
@@ -50,7 +50,7 @@ fn restart(node: Node, data: &Path) -> Node {
 }
 
 /// Asserts that a topic has `count` messages, and returns them by key in offset order.
-fn by_key(node: &Node, topic: &str, count: usize) -> BTreeMap<String, Vec<String>> {
+fn by_key(node: &Node, topic: &str, count: usize) -> SortedMap<String, Vec<String>> {
     let described = node.json(&format!("topic describe {topic}"));
     let partitions = described["partitions"].as_array().unwrap().iter();
     let ends = partitions.map(|partition| partition["end"].as_u64().unwrap());
@@ -58,7 +58,7 @@ fn by_key(node: &Node, topic: &str, count: usize) -> BTreeMap<String, Vec<String
 
     let count = count.to_string();
     let args = ["sub", topic, "--from", "earliest", "--json", "-n", &count];
-    let mut keys: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut keys: SortedMap<String, Vec<String>> = SortedMap::new();
     for line in node.ok(&[&args[..], &["-t", "30s"]].concat()).lines() {
         let record: Value = serde_json::from_str(line).unwrap();
         let text = |name: &str| record[name].as_str().unwrap_or_default().to_owned();
@@ -68,8 +68,8 @@ fn by_key(node: &Node, topic: &str, count: usize) -> BTreeMap<String, Vec<String
 }
 
 /// Returns input for `--key-separator :`, and the expected messages by key.
-fn keyed(count: usize) -> (String, BTreeMap<String, Vec<String>>) {
-    let mut keys: BTreeMap<String, Vec<String>> = BTreeMap::new();
+fn keyed(count: usize) -> (String, SortedMap<String, Vec<String>>) {
+    let mut keys: SortedMap<String, Vec<String>> = SortedMap::new();
     let mut text = String::new();
     for n in 0..count {
         let (key, message) = (format!("k{}", n % 13), format!("line {n}"));

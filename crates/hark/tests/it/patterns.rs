@@ -1,10 +1,10 @@
 //! `hark sub` with several topics and with patterns.
 
-use std::collections::BTreeSet;
 use std::io::{BufReader, read_to_string};
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
+use sorted::SortedSet;
 
 use crate::support::{
     EXPIRING_TIMEOUT, Node, Running, Signal, cluster, finish, lines, next_line, node, piped, run,
@@ -309,7 +309,7 @@ fn members_share_small_topics_and_miss_nothing_when_a_node_dies() {
             .map(|it| it["assignment"].as_object().unwrap().len())
             .eq([3, 3])
     });
-    let mut expected = BTreeSet::new();
+    let mut expected = SortedSet::new();
     for round in ["before", "after"] {
         for topic in &topics {
             publish(&nodes[1], topic, round);

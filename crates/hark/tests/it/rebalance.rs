@@ -1,12 +1,12 @@
 //! Without failures, each message is processed exactly once and in order per key, across rebalances and changes of
 //! partition count or mode.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
+use sorted::SortedMap;
 use tempfile::TempDir;
 
 use crate::support::{Node, Process, SESSION, Signal, node, run_with_input, signal, until};
@@ -95,7 +95,7 @@ impl Fixture {
         self.until_logged(2 * KEYS * self.rounds);
         members.into_iter().for_each(Member::stop);
         let log = self.log();
-        let mut by_key = BTreeMap::<_, Vec<_>>::new();
+        let mut by_key = SortedMap::<_, Vec<_>>::new();
         for (key, step) in log.lines().filter_map(|line| line.split_once(' ')) {
             by_key.entry(key).or_default().push(step);
         }

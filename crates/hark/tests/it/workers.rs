@@ -1,6 +1,5 @@
 //! Commits of `hark sub --group` when it pipes into workers that are slow, fail or are killed.
 
-use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
@@ -8,6 +7,7 @@ use std::thread::{JoinHandle, sleep, spawn};
 use std::time::Duration;
 
 use serde_json::Value;
+use sorted::SortedMap;
 
 use crate::support::{Node, Process, SESSION, Signal, TIMEOUT, node, piped, signal, until};
 
@@ -70,8 +70,8 @@ fn publish(node: &Node, count: usize) {
     node.run_with_input("pub jobs", &lines).exits(0);
 }
 
-fn by_message(handled: &Handled) -> BTreeMap<String, Vec<&'static str>> {
-    let mut messages = BTreeMap::new();
+fn by_message(handled: &Handled) -> SortedMap<String, Vec<&'static str>> {
+    let mut messages = SortedMap::new();
     for (name, message) in &*handled.lock().unwrap() {
         let who: &mut Vec<_> = messages.entry(message.clone()).or_default();
         who.push(*name);

@@ -1,11 +1,11 @@
 //! The properties that make nodes delete records before retention by age or size would.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use model::{Offset, PartitionIndex, TopicId};
+use sorted::SortedMap;
 
 use crate::{Catalog, Properties, Refusal};
 
@@ -35,13 +35,13 @@ impl Catalog {
 }
 
 /// Returns the value of [`EMPTIED_PROPERTY`] for these offsets.
-pub fn emptied_text(offsets: &BTreeMap<PartitionIndex, Offset>) -> String {
+pub fn emptied_text(offsets: &SortedMap<PartitionIndex, Offset>) -> String {
     Vec::from_iter(offsets.iter().map(|(index, at)| format!("{index}:{at}"))).join(",")
 }
 
 /// Returns the value of [`EMPTIED_PROPERTY`] that has the higher offset of each partition.
 pub(crate) fn raise_emptied(known: &str, update: &str) -> String {
-    let mut highest = BTreeMap::new();
+    let mut highest = SortedMap::new();
     for (index, at) in emptied_offsets(known).chain(emptied_offsets(update)) {
         let known = highest.entry(index).or_insert(at);
         *known = at.max(*known);

@@ -33,12 +33,12 @@ mod topic;
 mod touched;
 mod version;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
 use load::Loads;
 use model::{ClusterId, NodeId, PartitionIndex, Slot, TopicId};
 use properties::PropertyTable;
+use sorted::{SortedMap, SortedSet};
 use touched::RecentChanges;
 
 pub use access::{
@@ -80,9 +80,9 @@ type Set<T> = rpds::RedBlackTreeSetSync<T>;
 pub struct Catalog {
     cluster: Option<ClusterId>,
     revision: u64,
-    nodes: Arc<BTreeMap<NodeId, Arc<Node>>>,
+    nodes: Arc<SortedMap<NodeId, Arc<Node>>>,
     /// The ids and slots of removed nodes. Neither is ever reused.
-    removed: Arc<BTreeMap<NodeId, Slot>>,
+    removed: Arc<SortedMap<NodeId, Slot>>,
     topics: Map<Arc<str>, Arc<Topic>>,
     topics_by_id: Map<TopicId, Arc<Topic>>,
     /// Partition counts per node, derived from the topics.
@@ -94,7 +94,7 @@ pub struct Catalog {
     users: Map<Arc<str>, Arc<User>>,
     /// The total [size](User::size) of the users, derived from them.
     user_bytes: usize,
-    acls: Arc<BTreeSet<AclEntry>>,
+    acls: Arc<SortedSet<AclEntry>>,
     version: u8,
     /// Replication settings, only for topics that override a default.
     copies: Map<TopicId, ReplicationSettings>,
@@ -102,13 +102,13 @@ pub struct Catalog {
     /// The inverse of `successions`: each topic's predecessor.
     preceded: Map<TopicId, TopicId>,
     /// The superseded topics whose successors continue their offsets, each with the partitions that jump instead.
-    jumps: Map<TopicId, Arc<BTreeSet<PartitionIndex>>>,
+    jumps: Map<TopicId, Arc<SortedSet<PartitionIndex>>>,
     /// Topics that keep only the newest record of each key.
     compacted: Set<TopicId>,
     /// Gossip topics whose batches are signed. An id is added before its topic is created.
     signed: Set<TopicId>,
     /// The nodes' public keys, by slot. Old keys are kept, because batches signed with them may still exist.
-    keys: Arc<BTreeSet<(Slot, PublicKey)>>,
+    keys: Arc<SortedSet<(Slot, PublicKey)>>,
     properties: PropertyTable,
     /// The partition count at creation, for topics that have gained partitions in place.
     initial_partitions: Map<TopicId, u32>,

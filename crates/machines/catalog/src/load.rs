@@ -1,9 +1,8 @@
 //! Partition counts per node. They are updated incrementally, because recounting would visit every partition of the
 //! cluster for each new topic.
 
-use alloc::collections::BTreeMap;
-
 use model::NodeId;
+use sorted::SortedMap;
 
 use crate::Topic;
 
@@ -18,7 +17,7 @@ pub struct ReplicaLoad {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Loads {
-    nodes: BTreeMap<NodeId, ReplicaLoad>,
+    nodes: SortedMap<NodeId, ReplicaLoad>,
     partitions: usize,
 }
 

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 
 use model::limits::TOPIC_NAME_BYTES_MAX;
 use model::{TopicId, TopicName};
+use sorted::Order as _;
 use wire::mqtt::{DEFAULT_TOPIC, Filter, RETAINED_SUFFIX, SHARE_PREFIX};
 
 use crate::{Catalog, Refusal};
@@ -47,7 +48,7 @@ impl Catalog {
         let mut claims: Vec<_> = visible
             .filter_map(|(id, filter)| Some((self.topic_by_id(*id)?.name.clone(), filter.clone())))
             .collect();
-        claims.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+        claims.order_by(|a, b| a.0.cmp(&b.0));
         claims
     }
 

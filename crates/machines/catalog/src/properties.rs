@@ -1,11 +1,11 @@
 //! Topic properties: further settings, which the catalog stores as text. It interprets only a few of its own.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 
 use model::TopicId;
+use sorted::SortedMap;
 use wire::mqtt::Filter;
 
 use crate::{Catalog, ExceededLimit, MQTT_CLAIM_PROPERTY, Map, Refusal};
@@ -16,7 +16,7 @@ const TOPIC_BYTES_MAX: usize = 2 << 10;
 const CLUSTER_BYTES_MAX: usize = 16 << 20;
 
 /// A topic's properties, by name.
-pub type Properties = BTreeMap<String, String>;
+pub type Properties = SortedMap<String, String>;
 
 /// The properties of all topics that have any. A superseded topic passes its properties to its successor.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(crate) struct PropertyTable {
     bytes: usize,
     /// The values of [`MQTT_CLAIM_PROPERTY`], derived from `by_topic`. Every change of a claiming topic's properties
     /// writes to this map.
-    pub(crate) mqtt_claims: Arc<BTreeMap<TopicId, Filter>>,
+    pub(crate) mqtt_claims: Arc<SortedMap<TopicId, Filter>>,
 }
 
 impl PropertyTable {

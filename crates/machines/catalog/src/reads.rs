@@ -4,6 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::{ClusterId, NodeId, PartitionId, PartitionIndex, Slot, StorageId, TopicId, TopicName};
+use sorted::Order as _;
 
 use crate::{
     AclEntry, Catalog, Node, PartitionState, PublicKey, ReplicaLoad, ReplicationSettings, Topic,
@@ -174,7 +175,7 @@ impl Topic {
     /// Returns the distinct leaders of the topic's partitions, in ascending order.
     pub fn leaders(&self) -> Vec<NodeId> {
         let mut leaders: Vec<_> = self.partitions.iter().filter_map(|p| p.leader).collect();
-        leaders.sort_unstable();
+        leaders.order();
         leaders.dedup();
         leaders
     }

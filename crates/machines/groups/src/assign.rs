@@ -17,11 +17,11 @@ mod quota;
 mod range;
 mod share;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 
 use model::{PartitionId, TopicId};
+use sorted::{SortedMap, SortedSet};
 
 pub use self::range::assign_ranges;
 use crate::insert::InsertAll;
@@ -29,7 +29,7 @@ use crate::insert::InsertAll;
 #[derive(Debug, Clone, Copy)]
 pub struct Subscriber<'a> {
     /// The subscribed topics. Unknown topics are ignored.
-    pub topics: &'a BTreeSet<TopicId>,
+    pub topics: &'a SortedSet<TopicId>,
     /// The current assignment. If two members claim a partition, the first one owns it.
     pub held: &'a [PartitionId],
 }
@@ -37,7 +37,7 @@ pub struct Subscriber<'a> {
 /// Assigns all partitions of the subscribed topics. `topics` maps each topic to its partition count. Returns one sorted
 /// list per member, in the order of `members`.
 pub fn assign(
-    topics: &BTreeMap<TopicId, u32>,
+    topics: &SortedMap<TopicId, u32>,
     members: &[Subscriber<'_>],
 ) -> Vec<Vec<PartitionId>> {
     let classes = classes(topics, members);
@@ -54,15 +54,15 @@ pub fn assign(
 
 /// The indices of the members that subscribe to the same set of existing topics.
 struct Class {
-    topics: BTreeSet<TopicId>,
+    topics: SortedSet<TopicId>,
     members: Vec<usize>,
 }
 
 /// The current assignment: topic → member index → partition indices.
-type Holdings = BTreeMap<TopicId, BTreeMap<usize, BTreeSet<u32>>>;
+type Holdings = SortedMap<TopicId, SortedMap<usize, SortedSet<u32>>>;
 
-fn classes(topics: &BTreeMap<TopicId, u32>, members: &[Subscriber<'_>]) -> Vec<Class> {
-    let mut by_topics: BTreeMap<BTreeSet<TopicId>, Vec<usize>> = BTreeMap::new();
+fn classes(topics: &SortedMap<TopicId, u32>, members: &[Subscriber<'_>]) -> Vec<Class> {
+    let mut by_topics: SortedMap<SortedSet<TopicId>, Vec<usize>> = SortedMap::new();
     for (index, member) in members.iter().enumerate() {
         let wanted = member
             .topics
@@ -81,9 +81,9 @@ fn classes(topics: &BTreeMap<TopicId, u32>, members: &[Subscriber<'_>]) -> Vec<C
 
 /// Returns the valid part of the current assignment: the partition exists, its owner still subscribes to the topic, and
 /// no earlier member claims it.
-fn holdings(topics: &BTreeMap<TopicId, u32>, members: &[Subscriber<'_>]) -> Holdings {
+fn holdings(topics: &SortedMap<TopicId, u32>, members: &[Subscriber<'_>]) -> Holdings {
     let mut holdings = Holdings::new();
-    let mut claimed = BTreeSet::new();
+    let mut claimed = SortedSet::new();
     for (index, member) in members.iter().enumerate() {
         for partition in member.held {
             let exists = topics

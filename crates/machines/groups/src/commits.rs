@@ -1,10 +1,10 @@
 //! A group's committed offsets, and the writes to them that are in flight.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::{LeaderEpoch, Offset, PartitionId, TopicId};
+use sorted::{SortedMap, SortedSet};
 
 use crate::insert::InsertAll;
 
@@ -77,13 +77,13 @@ impl<T> Slot<T> {
 
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
-    slots: BTreeMap<PartitionId, Slot<Commit>>,
+    slots: SortedMap<PartitionId, Slot<Commit>>,
     /// The sum of [`Commit::heap_bytes`] over the persisted commits.
     heap_bytes: usize,
 }
 
 impl Commits {
-    pub(crate) fn restore(commits: BTreeMap<PartitionId, Commit>) -> Self {
+    pub(crate) fn restore(commits: SortedMap<PartitionId, Commit>) -> Self {
         let slot = |(partition, commit)| (partition, Slot::new(Some(commit)));
         Self {
             heap_bytes: commits.values().map(Commit::heap_bytes).sum(),
@@ -131,7 +131,7 @@ impl Commits {
             .collect()
     }
 
-    pub(crate) fn topics(&self) -> BTreeSet<TopicId> {
+    pub(crate) fn topics(&self) -> SortedSet<TopicId> {
         self.slots
             .keys()
             .map(|partition| partition.topic)

@@ -11,13 +11,12 @@
 //!
 //! As in Kafka, decoding ignores trailing fields. It skips names and numbers that no partition can have.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use model::{PartitionIndex, TopicName};
+use sorted::{SortedMap, SortedSet};
 use wire::codec::Format;
 
-pub type TopicPartitions = BTreeMap<TopicName, BTreeSet<PartitionIndex>>;
+pub type TopicPartitions = SortedMap<TopicName, SortedSet<PartitionIndex>>;
 
 /// The one standard assignor whose members keep reading during a rebalance (KIP-429).
 pub(crate) const COOPERATIVE_ASSIGNOR: &str = "cooperative-sticky";
@@ -48,7 +47,7 @@ type Writer = wire::codec::Writer<ConsumerFormat>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Subscription {
-    pub topics: BTreeSet<TopicName>,
+    pub topics: SortedSet<TopicName>,
     /// The partitions that the member keeps reading while it waits for its next assignment.
     pub owned: TopicPartitions,
 }
@@ -60,7 +59,7 @@ pub(crate) fn is_standard_assignor(name: &str) -> bool {
 pub fn decode_subscription(bytes: &[u8]) -> Option<Subscription> {
     let mut from = Reader::new(bytes);
     let version: i16 = from.get().ok()?;
-    let mut topics = BTreeSet::new();
+    let mut topics = SortedSet::new();
     for _ in 0..count(&mut from)? {
         topics.extend(text(&mut from)?.parse::<TopicName>());
     }
@@ -70,7 +69,7 @@ pub fn decode_subscription(bytes: &[u8]) -> Option<Subscription> {
     Some(Subscription { topics, owned })
 }
 
-pub fn encode_subscription(topics: &BTreeSet<TopicName>) -> Bytes {
+pub fn encode_subscription(topics: &SortedSet<TopicName>) -> Bytes {
     let mut to = Writer::default();
     to.put(&VERSION).count(topics.len());
     topics.iter().for_each(|topic| put_name(&mut to, topic));

@@ -1,11 +1,11 @@
 //! Routes each input to its group, and manages the groups' timers.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::{Instant, PartitionId, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 use crate::group::{Context, Group};
 use crate::insert::InsertAll;
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Boxed, because the nodes of a B-tree may be half empty.
-type Groups = BTreeMap<GroupName, Box<Group>>;
+type Groups = SortedMap<GroupName, Box<Group>>;
 
 /// The coordinator of a node's groups. Created by [`CoordinatorLoader`](crate::CoordinatorLoader).
 ///
@@ -36,7 +36,7 @@ pub struct Coordinator {
     /// The sum of [`Group::bytes`].
     bytes: usize,
     room: Room,
-    timers: BTreeSet<(Instant, GroupName)>,
+    timers: SortedSet<(Instant, GroupName)>,
     out: Outbox,
 }
 
@@ -54,10 +54,10 @@ impl Coordinator {
             now,
             ids: MemberIds::new(seed),
             topics,
-            groups: BTreeMap::new(),
+            groups: SortedMap::new(),
             bytes: 0,
             room: Room::UNLIMITED,
-            timers: BTreeSet::new(),
+            timers: SortedSet::new(),
             out: Outbox::default(),
         };
         for (name, stored) in groups {
@@ -116,12 +116,12 @@ impl Coordinator {
     }
 
     /// Sets the topics that keep records for their groups. A group with commits in one of them does not expire.
-    pub fn set_waiting_topics(&mut self, topics: BTreeSet<TopicId>) {
+    pub fn set_waiting_topics(&mut self, topics: SortedSet<TopicId>) {
         self.topics.waiting_for_groups = topics;
     }
 
     /// Returns the groups that have a commit in one of these topics or its predecessors, or a member that subscribes to it.
-    pub fn readers_of(&self, wanted: &BTreeSet<TopicId>) -> Vec<(GroupName, TopicId)> {
+    pub fn readers_of(&self, wanted: &SortedSet<TopicId>) -> Vec<(GroupName, TopicId)> {
         let mut readers = Vec::new();
         for (name, group) in &self.groups {
             let (committed, subscribed) = group.topics();
@@ -130,7 +130,7 @@ impl Coordinator {
                 .into_iter()
                 .chain(subscribed)
                 .map(|it| self.topics.newest(it));
-            let topics: BTreeSet<TopicId> = topics.filter(|it| wanted.contains(it)).insert_all();
+            let topics: SortedSet<TopicId> = topics.filter(|it| wanted.contains(it)).insert_all();
             readers.extend(topics.into_iter().map(|it| (name.clone(), it)));
         }
         readers
@@ -149,7 +149,7 @@ impl Coordinator {
     }
 
     /// Returns the partitions whose commit an open transaction may change.
-    pub fn unstable_partitions(&self, group: &GroupName) -> BTreeSet<PartitionId> {
+    pub fn unstable_partitions(&self, group: &GroupName) -> SortedSet<PartitionId> {
         self.groups
             .get(group)
             .map(|it| it.staged.partitions())
@@ -289,7 +289,7 @@ impl Coordinator {
         &mut self,
         token: CallId,
         request: &Reconcile,
-        handed_over: Option<&BTreeSet<PartitionId>>,
+        handed_over: Option<&SortedSet<PartitionId>>,
     ) {
         if request.epoch == MemberEpoch::Joining
             && let Err(error) = self.ensure_group(&request.group)

@@ -11,13 +11,13 @@ mod consumer;
 mod pace;
 mod stall;
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
 use model::limits::{LATE_COMMIT_MAX, LATE_CONSUMERS_MAX, SESSION_TIMEOUT_MAX};
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
+use sorted::{Order as _, SortedMap};
 use wire::cursor::Cursor;
 
 use self::consumer::{Consumer, Hold, partitions_of};
@@ -27,11 +27,11 @@ use crate::InstanceId;
 
 #[derive(Debug, Default)]
 pub struct DeliveryTracker {
-    consumers: BTreeMap<InstanceId, Consumer>,
+    consumers: SortedMap<InstanceId, Consumer>,
     /// The consumer that last claimed each partition. No other consumer can hold that partition.
-    readers: BTreeMap<PartitionId, InstanceId>,
+    readers: SortedMap<PartitionId, InstanceId>,
     /// The first delivered and uncommitted offset of each partition, and since when it has been the first.
-    first_uncommitted: BTreeMap<PartitionId, (Offset, Instant)>,
+    first_uncommitted: SortedMap<PartitionId, (Offset, Instant)>,
     /// The latest batch limit of any consumer, which new consumers inherit.
     pace: Option<Pace>,
     has_released: bool,
@@ -74,7 +74,7 @@ pub struct DeliveryAllowance {
 pub struct Delivery<'a> {
     pub records: usize,
     /// The delivered offsets per partition. Empty if no commit will follow.
-    pub offsets: BTreeMap<PartitionIndex, Range<Offset>>,
+    pub offsets: SortedMap<PartitionIndex, Range<Offset>>,
     pub cursor: &'a Cursor,
 }
 
@@ -295,7 +295,7 @@ impl DeliveryTracker {
             .filter(|it| it.batch.is_some())
             .map(silence);
         let mut silences: Vec<_> = silences.filter(|it| *it >= SESSION_TIMEOUT_MAX).collect();
-        silences.sort_unstable();
+        silences.order();
         let longest = silences.get(LATE_CONSUMERS_MAX);
         let longest = longest.map_or(LATE_COMMIT_MAX, |it| LATE_COMMIT_MAX.min(*it));
         self.consumers.retain(|_, consumer| {

@@ -13,10 +13,10 @@ mod storage;
 mod sync;
 mod timings;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
 use model::{Instant, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 use self::expired::ExpiredMembers;
 use self::staged::StagedOffsets;
@@ -60,7 +60,7 @@ pub(crate) struct Group {
     records: MemberRecords,
     expired: ExpiredMembers,
     /// Member ids that were issued but not yet used, with their expiry times.
-    reserved: BTreeMap<MemberId, Instant>,
+    reserved: SortedMap<MemberId, Instant>,
     commits: Commits,
     pub(crate) staged: StagedOffsets,
     pub(crate) timings: Timings,
@@ -104,7 +104,7 @@ impl Group {
             members: Members::default(),
             records: MemberRecords::default(),
             expired: ExpiredMembers::default(),
-            reserved: BTreeMap::new(),
+            reserved: SortedMap::new(),
             commits: Commits::default(),
             staged: StagedOffsets::default(),
             timings: Timings::default(),
@@ -171,7 +171,7 @@ impl Group {
     }
 
     /// Returns the topics in which the group has commits, and the names to which its members subscribe.
-    pub(crate) fn topics(&self) -> (BTreeSet<TopicId>, impl Iterator<Item = &TopicName>) {
+    pub(crate) fn topics(&self) -> (SortedSet<TopicId>, impl Iterator<Item = &TopicName>) {
         let names = self.members.iter().flat_map(|it| it.subscription.topics());
         (self.commits.topics(), names)
     }

@@ -1,7 +1,6 @@
 //! The coordinator's inputs.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -9,6 +8,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use model::limits::{GROUP_PROTOCOLS_PER_MEMBER_MAX, GROUP_TOPICS_PER_MEMBER_MAX};
 use model::{PartitionId, TopicId, TopicName};
+use sorted::SortedSet;
 use wire::transaction::{Outcome, Transaction};
 
 use crate::{Commit, GroupName, InstanceId, MemberId, Reconcile, Rematch, Timing, WriteId};
@@ -55,7 +55,7 @@ pub enum Request {
         heartbeat: Box<Reconcile>,
         /// The only partitions that the member may gain, if the host restricts them. See
         /// [`Coordinator::pending_partitions`](crate::Coordinator::pending_partitions).
-        handed_over: Option<BTreeSet<PartitionId>>,
+        handed_over: Option<SortedSet<PartitionId>>,
     },
     /// Returns [`Answer::Rematched`](crate::GroupReply::Rematched).
     Rematch(Rematch),
@@ -131,12 +131,12 @@ pub enum MemberSubscription {
         /// Protocol names in order of preference, each with opaque metadata for the leader. Not empty.
         protocols: Vec<(Arc<str>, Bytes)>,
         /// The topics in the metadata that the member may read. Used if the coordinator assigns.
-        topics: BTreeSet<TopicName>,
+        topics: SortedSet<TopicName>,
     },
     /// The coordinator assigns partitions.
     ByServer {
         /// The subscribed topics, which need not exist yet.
-        topics: BTreeSet<TopicName>,
+        topics: SortedSet<TopicName>,
     },
 }
 
@@ -144,7 +144,7 @@ impl MemberSubscription {
     /// The protocol type of `ByServer` members.
     pub const CONSUMER: &'static str = "consumer";
 
-    pub const fn topics(&self) -> &BTreeSet<TopicName> {
+    pub const fn topics(&self) -> &SortedSet<TopicName> {
         match self {
             Self::ByClient { topics, .. } | Self::ByServer { topics } => topics,
         }
@@ -171,7 +171,7 @@ impl MemberSubscription {
     /// Removes duplicate protocols, which would count twice in the vote.
     pub(crate) fn deduplicated(mut self) -> Self {
         if let Self::ByClient { protocols, .. } = &mut self {
-            let mut seen = BTreeSet::new();
+            let mut seen = SortedSet::new();
             protocols.retain(|(name, _)| seen.insert(name.clone()));
         }
         self

@@ -1,12 +1,12 @@
 //! One member of a group, of any kind.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use core::time::Duration;
 
 use model::limits::REBALANCE_TIMEOUT_MAX;
 use model::{Instant, PartitionId};
+use sorted::SortedSet;
 
 use crate::insert::InsertAll;
 use crate::topics::Topics;
@@ -156,7 +156,7 @@ impl Member {
 
     pub(crate) fn describe(&self, protocol: Option<&str>, topics: &Topics) -> MemberDescription {
         let links = self.state().map(|state| {
-            let links: BTreeSet<_> = state
+            let links: SortedSet<_> = state
                 .assigned()
                 .flat_map(|it| topics.links(it))
                 .insert_all();

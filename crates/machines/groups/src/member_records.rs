@@ -3,11 +3,10 @@
 //! A partition is free only if no stored or in-flight record holds it. So whichever writes survive a crash, the restored
 //! members hold different partitions.
 
-use alloc::collections::BTreeMap;
-use alloc::collections::btree_map::Entry;
 use alloc::sync::Arc;
 
 use model::PartitionId;
+use sorted::{Entry, SortedMap};
 
 use crate::commits::Slot;
 use crate::{MemberId, ReconcilingMember, WriteId};
@@ -16,9 +15,9 @@ pub(crate) type MemberValue = Option<Arc<ReconcilingMember>>;
 
 #[derive(Debug, Default)]
 pub(crate) struct MemberRecords {
-    by_id: BTreeMap<MemberId, MemberRecord>,
+    by_id: SortedMap<MemberId, MemberRecord>,
     /// The number of stored and in-flight records that hold each partition.
-    holders: BTreeMap<PartitionId, usize>,
+    holders: SortedMap<PartitionId, usize>,
 }
 
 #[derive(Debug)]

@@ -1,11 +1,10 @@
 //! A group's members, with running totals over them.
 
-use alloc::collections::BTreeMap;
-use alloc::collections::btree_map::Entry;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::{Instant, PartitionId};
+use sorted::{Entry, SortedMap};
 
 use crate::consumer_protocol::is_standard_assignor;
 use crate::member::{Member, Waiting};
@@ -16,10 +15,10 @@ use crate::{
 /// All members of a group. Every change goes through this type, which keeps the totals correct.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
-    by_id: BTreeMap<MemberId, Member>,
-    statics: BTreeMap<InstanceId, MemberId>,
+    by_id: SortedMap<MemberId, Member>,
+    statics: SortedMap<InstanceId, MemberId>,
     /// The number of `ByClient` members that support each protocol.
-    offers: BTreeMap<Arc<str>, usize>,
+    offers: SortedMap<Arc<str>, usize>,
     by_client: usize,
     reconciling: usize,
     joining: usize,

@@ -1,7 +1,9 @@
 //! Queues outputs, and holds back replies until their writes are on disk.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+
+use sorted::SortedMap;
 
 use crate::{CallId, Error, GroupName, GroupReply, Output, StateRecord, WriteId};
 
@@ -25,7 +27,7 @@ struct InFlight {
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     queue: VecDeque<Output>,
-    writes: BTreeMap<WriteId, InFlight>,
+    writes: SortedMap<WriteId, InFlight>,
     last_ticket: WriteId,
 }
 

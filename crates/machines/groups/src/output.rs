@@ -1,11 +1,11 @@
 //! The coordinator's outputs.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use model::{PartitionId, TopicName};
+use sorted::SortedSet;
 
 use crate::{
     CallId, Commit, Error, GroupName, InstanceId, LeavingMember, MemberId, ReconcileReply,
@@ -163,7 +163,7 @@ pub struct MemberDescription {
     pub instance: Option<InstanceId>,
     pub client: Arc<str>,
     pub host: Arc<str>,
-    pub topics: BTreeSet<TopicName>,
+    pub topics: SortedSet<TopicName>,
     /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
     pub assignment: Assignment,

@@ -3,13 +3,13 @@
 //! Such a member reads partition *n* of a topic and of all its predecessors as one partition. All partitions here are named
 //! after the oldest topic of their chain, whose id no change of mode or partition count affects.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::limits::HEARTBEAT_INTERVAL_MAX;
 use model::{PartitionId, TopicName};
+use sorted::SortedSet;
 
 use crate::insert::InsertAll;
 use crate::{GroupName, InstanceId, MemberId};
@@ -30,11 +30,11 @@ pub struct Reconcile {
     /// For display only.
     pub rack: Option<Arc<str>>,
     pub assignor: Option<Assignor>,
-    pub names: Option<BTreeSet<TopicName>>,
+    pub names: Option<SortedSet<TopicName>>,
     /// An empty pattern removes the earlier one.
     pub pattern: Option<PatternMatches>,
     /// The partitions that the member reads.
-    pub owned: Option<BTreeSet<PartitionId>>,
+    pub owned: Option<SortedSet<PartitionId>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub enum Timing {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PatternMatches {
     pub pattern: Arc<str>,
-    pub topics: BTreeSet<TopicName>,
+    pub topics: SortedSet<TopicName>,
     /// The revision of the topics and rights that the host has used.
     pub revision: u64,
 }
@@ -123,9 +123,9 @@ pub struct ReconcilingMember {
 /// The part of a member's state on which the targets depend.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicSelection {
-    pub names: BTreeSet<TopicName>,
+    pub names: SortedSet<TopicName>,
     /// A regular expression and its matches.
-    pub pattern: Option<(Arc<str>, BTreeSet<TopicName>)>,
+    pub pattern: Option<(Arc<str>, SortedSet<TopicName>)>,
     pub assignor: Option<Assignor>,
 }
 
@@ -236,7 +236,7 @@ impl ReconcilingMember {
 }
 
 impl TopicSelection {
-    pub(crate) fn topics(&self) -> BTreeSet<TopicName> {
+    pub(crate) fn topics(&self) -> SortedSet<TopicName> {
         let matches = self.pattern.iter().flat_map(|(_, matches)| matches);
         self.names.iter().chain(matches).cloned().insert_all()
     }

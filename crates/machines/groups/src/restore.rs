@@ -1,11 +1,11 @@
 //! Rebuilds a coordinator from the internal topic.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::{Instant, PartitionId, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 use crate::insert::InsertAll;
 use crate::topics::Topics;
@@ -18,17 +18,17 @@ use crate::{
 /// `UnknownMember` merely because its group is not loaded yet.
 #[derive(Debug, Default)]
 pub struct CoordinatorLoader {
-    groups: BTreeMap<GroupName, StoredGroup>,
+    groups: SortedMap<GroupName, StoredGroup>,
     topics: Topics,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct StoredGroup {
     pub(crate) membership: Option<Arc<Membership>>,
-    pub(crate) reconciling: BTreeMap<MemberId, Arc<ReconcilingMember>>,
-    pub(crate) timings: BTreeMap<Timing, Duration>,
-    pub(crate) commits: BTreeMap<PartitionId, Commit>,
-    pub(crate) staged: BTreeMap<Transaction, BTreeMap<PartitionId, Commit>>,
+    pub(crate) reconciling: SortedMap<MemberId, Arc<ReconcilingMember>>,
+    pub(crate) timings: SortedMap<Timing, Duration>,
+    pub(crate) commits: SortedMap<PartitionId, Commit>,
+    pub(crate) staged: SortedMap<Transaction, SortedMap<PartitionId, Commit>>,
 }
 
 impl CoordinatorLoader {
@@ -120,7 +120,7 @@ impl CoordinatorLoader {
         topics: impl IntoIterator<Item = (TopicId, TopicName, u32)>,
     ) -> Coordinator {
         let topics: Vec<_> = topics.into_iter().collect();
-        let known: BTreeSet<TopicId> = topics.iter().map(|(id, _, _)| *id).insert_all();
+        let known: SortedSet<TopicId> = topics.iter().map(|(id, _, _)| *id).insert_all();
         let is_lost = |topic| !known.contains(&topic);
         self.start_keeping(now, options, seed, topics, is_lost)
     }

@@ -1,19 +1,19 @@
 //! Resolves subscribed topic names to ids and partition counts, and links each topic to its predecessors.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use core::iter::successors;
 
 use model::{PartitionId, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct Topics {
     /// The latest topic of each name, with its partition count.
-    by_name: BTreeMap<TopicName, (TopicId, u32)>,
-    counts: BTreeMap<TopicId, u32>,
-    successors: BTreeMap<TopicId, TopicId>,
-    predecessors: BTreeMap<TopicId, TopicId>,
+    by_name: SortedMap<TopicName, (TopicId, u32)>,
+    counts: SortedMap<TopicId, u32>,
+    successors: SortedMap<TopicId, TopicId>,
+    predecessors: SortedMap<TopicId, TopicId>,
     /// The topics that keep records for their groups. A group with commits in one of them does not expire.
-    pub(crate) waiting_for_groups: BTreeSet<TopicId>,
+    pub(crate) waiting_for_groups: SortedSet<TopicId>,
 }
 
 impl Topics {

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 
 use model::Entropy;
 use ring::{digest, hmac, pbkdf2};
+use sorted::Order as _;
 use zeroize::Zeroizing;
 
 use crate::{Hash, ValidationError, sha256};
@@ -181,7 +182,7 @@ impl PasswordKeys {
         let mut credentials = imported.map_or_else(Vec::new, |keys| keys.credentials);
         credentials.retain(|it| it.mechanism != credential.mechanism);
         credentials.push(credential);
-        credentials.sort_by_key(|it| it.mechanism);
+        credentials.order_by_key(|it| it.mechanism);
         Self {
             credentials,
             is_imported: true,

@@ -4,13 +4,13 @@
 //! [`wire::codec`] writes them with varints. A cursor is its topic id and a list of partition and offset. The subscriptions of
 //! a session are a list, sorted by filter.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytestring::ByteString;
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Offset, PartitionIndex};
+use sorted::SortedMap;
 use wire::Cursor;
 use wire::codec::{Coded, DecodeError, Format};
 use wire::mqtt::check_name;
@@ -186,7 +186,7 @@ impl Coded<SessionFormat> for Cursor {
     }
 }
 
-impl Coded<SessionFormat> for BTreeMap<Filter, Arc<Subscription>> {
+impl Coded<SessionFormat> for SortedMap<Filter, Arc<Subscription>> {
     fn write(&self, to: &mut Writer) {
         to.list(self.values());
     }

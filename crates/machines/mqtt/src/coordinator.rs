@@ -11,11 +11,12 @@ mod liveness;
 mod protocol;
 mod table;
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::Timestamp;
+use sorted::SortedSet;
 
 use self::connecting::ClosedConnections;
 pub use self::listing::SessionSummary;
@@ -38,7 +39,7 @@ pub struct Coordinator {
     /// The bytes by which the table may grow.
     room: usize,
     /// The sessions whose wills were handed to the host.
-    publishing: BTreeSet<ClientId>,
+    publishing: SortedSet<ClientId>,
     closed: ClosedConnections,
     unwritten: Vec<StateRecord>,
     last_write: WriteId,
@@ -55,7 +56,7 @@ impl Coordinator {
             liveness: Liveness::new(own),
             time,
             room: usize::MAX,
-            publishing: BTreeSet::new(),
+            publishing: SortedSet::new(),
             closed: ClosedConnections::default(),
             unwritten: Vec::new(),
             last_write: WriteId(0),

@@ -9,12 +9,12 @@ mod dispatch;
 mod subscriber;
 mod tree;
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::task::Waker;
 
 use model::{Delivered, Offset, TopicId, TopicName};
+use sorted::SortedSet;
 use wire::Cursor;
 
 pub use self::subscriber::has_reached;
@@ -37,8 +37,8 @@ pub struct Fanout {
     filters: FilterTree,
     /// The position of the live read. `None` until the host has found the topic's end.
     live: Option<Cursor>,
-    lagging: BTreeSet<SubscriberId>,
-    arrivals: BTreeSet<SubscriberId>,
+    lagging: SortedSet<SubscriberId>,
+    arrivals: SortedSet<SubscriberId>,
     /// Orders takes and reads, to find the subscribers that have waited longest.
     sequence: u64,
 }
@@ -85,8 +85,8 @@ impl Fanout {
             free: Vec::new(),
             filters: FilterTree::default(),
             live: None,
-            lagging: BTreeSet::new(),
-            arrivals: BTreeSet::new(),
+            lagging: SortedSet::new(),
+            arrivals: SortedSet::new(),
             sequence: 0,
         }
     }
@@ -275,7 +275,7 @@ impl Fanout {
                 index,
             ))
         });
-        for (_, index) in BTreeSet::from_iter(all) {
+        for (_, index) in SortedSet::from_iter(all) {
             if let Some(Some(subscriber)) = self
                 .subscribers
                 .get_mut(index)

@@ -1,10 +1,10 @@
 //! Moves a session from a backup to the ids that its topics have got in a restore.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::{Offset, TopicId, TopicName};
+use sorted::{Order as _, SortedMap};
 use wire::Cursor;
 
 use crate::subscription::without_fallback;
@@ -13,9 +13,9 @@ use crate::{Stage, StoredSession};
 #[derive(Debug, Default)]
 pub struct RestoredTopics {
     /// The new id of each topic's first link.
-    pub topics: BTreeMap<TopicName, TopicId>,
+    pub topics: SortedMap<TopicName, TopicId>,
     /// The new id of each link and the ends of its logs, by its old id.
-    pub links: BTreeMap<TopicId, (TopicId, Vec<Offset>)>,
+    pub links: SortedMap<TopicId, (TopicId, Vec<Offset>)>,
 }
 
 impl RestoredTopics {
@@ -28,7 +28,7 @@ impl RestoredTopics {
         let cursors = session.progress.cursors.iter().map(|it| &it.0);
         let names = starts.map(|it| &it.0).chain(cursors);
         let mut names = Vec::from_iter(names.filter(|it| self.topics.contains_key(*it)));
-        names.sort_unstable();
+        names.order();
         names.dedup();
         names.into_iter().cloned().collect()
     }

@@ -3,9 +3,9 @@
 mod view;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 
 use model::{Delivered, Timestamp, TopicId};
+use sorted::SortedMap;
 use wire::Cursor;
 use wire::mqtt::{expiry_of, name_of};
 
@@ -20,7 +20,7 @@ const DELETED_DIVISOR: usize = 64;
 
 #[derive(Debug, Default)]
 pub struct RetainedIndex {
-    names: BTreeMap<Box<str>, Retained>,
+    names: SortedMap<Box<str>, Retained>,
     totals: Totals,
 }
 

@@ -9,11 +9,12 @@ mod protocol;
 mod saving;
 mod subscribing;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::{Instant, TopicName};
+use sorted::SortedMap;
 use wire::Cursor;
 
 use self::incoming::Receiver;
@@ -35,7 +36,7 @@ pub struct Options {
 
 #[derive(Debug)]
 pub struct Session {
-    subscriptions: BTreeMap<Filter, Arc<Subscription>>,
+    subscriptions: SortedMap<Filter, Arc<Subscription>>,
     subscription_bytes: usize,
     cursors: Vec<(TopicName, Cursor)>,
     replays: VecDeque<Replay>,

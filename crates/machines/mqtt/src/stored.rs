@@ -1,12 +1,12 @@
 //! The state of a session that outlives its connection (section 4.1).
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytestring::ByteString;
 use model::{NodeId, Timestamp, TopicName};
+use sorted::SortedMap;
 use wire::Cursor;
 
 use crate::{Filter, Grant, Message, MessageId, PacketId, Position, Qos, Subscription};
@@ -39,7 +39,7 @@ pub struct Will {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredSession {
     pub header: SessionHeader,
-    pub subscriptions: BTreeMap<Filter, Arc<Subscription>>,
+    pub subscriptions: SortedMap<Filter, Arc<Subscription>>,
     pub progress: Progress,
 }
 

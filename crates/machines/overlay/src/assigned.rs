@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use model::{NodeId, PartitionId, PartitionIndex, TopicId};
+use sorted::Order as _;
 
 use crate::hash;
 use crate::placement::Member;
@@ -18,7 +19,7 @@ pub fn assigned_replicas<'a>(
     let index = PartitionIndex(0);
     let key = hash::of_partition(PartitionId { topic, index });
     let mut nodes: Vec<Member<'_>> = nodes.into_iter().collect();
-    nodes.sort_unstable_by_key(|node| Reverse((hash::affinity(key, node.id), node.id)));
+    nodes.order_by_key(|node| Reverse((hash::affinity(key, node.id), node.id)));
     let mut chosen: Vec<Member<'_>> = Vec::new();
     while chosen.len() < count {
         let in_rack = |rack| chosen.iter().filter(|it| it.rack == Some(rack)).count();

@@ -1,9 +1,9 @@
 //! Distances and neighbours in the hypercube of node ids.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use model::NodeId;
+use sorted::{Order as _, SortedSet};
 
 /// Returns the Hamming distance: the number of bits in which two ids differ.
 pub const fn distance(a: NodeId, b: NodeId) -> u32 {
@@ -19,7 +19,7 @@ pub const fn nearness(from: NodeId, to: NodeId) -> (u32, u16) {
 /// The node ids in use. Unused ids are holes in the hypercube.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Cube {
-    nodes: BTreeSet<NodeId>,
+    nodes: SortedSet<NodeId>,
 }
 
 impl Cube {
@@ -46,7 +46,7 @@ impl Cube {
     /// Returns all other nodes, ordered by [`nearness`].
     pub fn nearest(&self, of: NodeId) -> Vec<NodeId> {
         let mut others: Vec<_> = self.nodes().filter(|id| *id != of).collect();
-        others.sort_unstable_by_key(|id| nearness(of, *id));
+        others.order_by_key(|id| nearness(of, *id));
         others
     }
 }

@@ -4,11 +4,12 @@
 //! broadcast tree, and that hub feeds the other logs to the edge node. A feed starts from the end offsets that the peer
 //! has reported, so each record crosses the link once, and an idle feed sends nothing.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
+use sorted::{SortedMap, SortedSet};
 
 use crate::Peer;
 use crate::spread::{OriginEnds, PushReply, PushedRange};
@@ -62,8 +63,8 @@ pub enum Output {
 
 #[derive(Debug, Default)]
 pub struct Feeds {
-    feeds: BTreeMap<TopicId, BTreeMap<Peer, Feed>>,
-    links: BTreeMap<Peer, Link>,
+    feeds: SortedMap<TopicId, SortedMap<Peer, Feed>>,
+    links: SortedMap<Peer, Link>,
     starts: u64,
     outputs: VecDeque<Output>,
 }
@@ -73,7 +74,7 @@ struct Feed {
     /// Tells this feed from an earlier one of the same peer and topic, whose replies no longer count.
     start: u64,
     only: Option<PartitionIndex>,
-    logs: BTreeMap<PartitionIndex, Ends>,
+    logs: SortedMap<PartitionIndex, Ends>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -84,9 +85,9 @@ struct Ends {
 
 #[derive(Debug, Default)]
 struct Link {
-    due: BTreeSet<PartitionId>,
+    due: SortedSet<PartitionId>,
     /// The logs whose last push made no progress. They wait until `retry_at`, and do not hold up the others.
-    deferred: BTreeSet<PartitionId>,
+    deferred: SortedSet<PartitionId>,
     retry_at: Option<Instant>,
     retry_delay: Duration,
     /// The parts of the push in flight, each with the start of its feed.

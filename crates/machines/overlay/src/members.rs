@@ -8,6 +8,7 @@
 use alloc::vec::Vec;
 
 use model::NodeId;
+use sorted::Order as _;
 
 /// A node id in the broadcast tree. It is wider than [`NodeId`], so that simulations can have more nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -47,7 +48,7 @@ pub struct Route {
 impl FromIterator<Peer> for Members {
     fn from_iter<I: IntoIterator<Item = Peer>>(peers: I) -> Self {
         let mut peers: Vec<Peer> = peers.into_iter().collect();
-        peers.sort_unstable();
+        peers.order();
         peers.dedup();
         Self(peers)
     }

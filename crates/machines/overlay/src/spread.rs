@@ -19,12 +19,13 @@ mod push;
 mod scope;
 mod slow_links;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
+use sorted::{SortedMap, SortedSet};
 
 pub use self::announce::ahead_of;
 use crate::{Members, Peer};
@@ -82,7 +83,7 @@ pub enum Input {
         is_slow: bool,
     },
     /// The peers whose disks are known to hang or be full. They relay only if no other member of their subcube can.
-    Sick(BTreeSet<Peer>),
+    Sick(SortedSet<Peer>),
     /// A peer has shown that it is alive.
     Heard(Peer),
     /// A peer has responded to an [`Output::Announce`].
@@ -156,18 +157,18 @@ pub struct PushedRange {
 pub struct Disseminator {
     me: Peer,
     timings: Timings,
-    topics: BTreeMap<TopicId, Topic>,
-    links: BTreeMap<Peer, Link>,
-    sick: BTreeSet<Peer>,
+    topics: SortedMap<TopicId, Topic>,
+    links: SortedMap<Peer, Link>,
+    sick: SortedSet<Peer>,
     /// Forwarding tasks whose subcube currently has no responsive member.
-    unassigned: BTreeSet<ForwardTask>,
+    unassigned: SortedSet<ForwardTask>,
     outputs: VecDeque<Output>,
 }
 
 #[derive(Debug)]
 struct Topic {
     members: Arc<Members>,
-    logs: BTreeMap<PartitionIndex, Log>,
+    logs: SortedMap<PartitionIndex, Log>,
     announcer: Announcer,
 }
 
@@ -190,10 +191,10 @@ impl Disseminator {
         Self {
             me,
             timings,
-            topics: BTreeMap::new(),
-            links: BTreeMap::new(),
-            sick: BTreeSet::new(),
-            unassigned: BTreeSet::new(),
+            topics: SortedMap::new(),
+            links: SortedMap::new(),
+            sick: SortedSet::new(),
+            unassigned: SortedSet::new(),
             outputs: VecDeque::new(),
         }
     }
@@ -289,7 +290,7 @@ impl Disseminator {
         let me = self.me;
         let topic = self.topics.entry(id).or_insert_with(|| Topic {
             members: Arc::default(),
-            logs: BTreeMap::new(),
+            logs: SortedMap::new(),
             announcer: Announcer::new(now),
         });
         if topic.members == members {

@@ -3,12 +3,12 @@
 //! As in a Roaring bitmap, neighbouring keys share a *block*, which has one bit for each. The B-tree of blocks is up to 64
 //! times smaller than a B-tree of keys, and most insertions and removals leave it unchanged.
 
-use alloc::collections::btree_map::Entry;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::fmt::Debug;
 use core::ops::RangeInclusive;
 
 use model::Offset;
+use sorted::{Entry, SortedMap};
 
 use crate::MessageNumber;
 
@@ -24,13 +24,13 @@ pub trait DenseKey: Copy + Ord {
 
 #[derive(Debug)]
 pub struct DenseMap<K: DenseKey, V> {
-    blocks: BTreeMap<BlockId<K>, Block<V>>,
+    blocks: SortedMap<BlockId<K>, Block<V>>,
     len: usize,
 }
 
 #[derive(Debug)]
 pub(crate) struct DenseSet<K: DenseKey> {
-    blocks: BTreeMap<BlockId<K>, u64>,
+    blocks: SortedMap<BlockId<K>, u64>,
     len: usize,
 }
 
@@ -187,14 +187,14 @@ impl<K: DenseKey> DenseSet<K> {
 
 impl<K: DenseKey, V> Default for DenseMap<K, V> {
     fn default() -> Self {
-        let blocks = BTreeMap::new();
+        let blocks = SortedMap::new();
         Self { blocks, len: 0 }
     }
 }
 
 impl<K: DenseKey> Default for DenseSet<K> {
     fn default() -> Self {
-        let blocks = BTreeMap::new();
+        let blocks = SortedMap::new();
         Self { blocks, len: 0 }
     }
 }
@@ -320,7 +320,7 @@ mod tests {
     proptest! {
         #[test]
         fn the_map_and_the_set_behave_like_a_b_tree(steps in vec((any::<bool>(), key(), key()), 0..300)) {
-            let (mut map, mut set, mut tree) = (DenseMap::default(), DenseSet::default(), BTreeMap::new());
+            let (mut map, mut set, mut tree) = (DenseMap::default(), DenseSet::default(), SortedMap::new());
             for (value, (inserts, key, other)) in steps.into_iter().enumerate() {
                 if inserts {
                     set.insert(key);

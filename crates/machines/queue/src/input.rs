@@ -1,13 +1,13 @@
 //! The inputs of a queue.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
 use model::{Offset, PartitionId, PartitionIndex, TopicId, TopicName};
+use sorted::SortedSet;
 use wire::Cursor;
 use wire::transaction::{Outcome, Transaction};
 
@@ -52,7 +52,7 @@ pub enum Input {
     /// Like `Undelivered`, for messages that belong to these partitions, which their take has not selected.
     Misrouted(Vec<(Lease, PartitionId)>),
     /// Share sessions whose member or node is gone. Their leases end as if they had expired.
-    Abandoned(BTreeSet<SessionId>),
+    Abandoned(SortedSet<SessionId>),
     /// Leased or failed messages whose records no longer exist.
     Missing(Vec<Lease>),
     /// Retention has deleted the records before this offset.
@@ -153,7 +153,7 @@ pub struct Selection {
     /// The queue's topic and its predecessors. A message of another topic is a redriven copy, which every take accepts
     /// until it is [misrouted](Input::Misrouted).
     pub links: Vec<TopicId>,
-    pub partitions: BTreeSet<PartitionIndex>,
+    pub partitions: SortedSet<PartitionIndex>,
     /// A take exceeds this size only with its first message.
     pub max_bytes: usize,
 }
@@ -168,7 +168,7 @@ impl Selection {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seek {
     /// The partitions whose open messages are given up.
-    pub moved: BTreeSet<PartitionId>,
+    pub moved: SortedSet<PartitionId>,
     pub cursor: Cursor,
     /// The offsets at which the queue begins partitions of the successors of the cursor's topic.
     pub floors: Vec<(PartitionId, Offset)>,

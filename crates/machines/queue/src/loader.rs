@@ -1,11 +1,11 @@
 //! Rebuilds a queue from its records.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use model::Instant;
+use sorted::SortedMap;
 use wire::Cursor;
 
 use crate::message::Status;
@@ -34,8 +34,8 @@ pub(crate) struct Stored {
     pub(crate) next: MessageNumber,
     pub(crate) totals: Totals,
     pub(crate) cursors: Cursors,
-    pub(crate) messages: BTreeMap<MessageNumber, (Message, Status)>,
-    pub(crate) parked: BTreeMap<MessageNumber, ParkedRange>,
+    pub(crate) messages: SortedMap<MessageNumber, (Message, Status)>,
+    pub(crate) parked: SortedMap<MessageNumber, ParkedRange>,
     pub(crate) chosen: ChosenCopies,
     pub(crate) superseded: Superseded,
     pub(crate) staged: crate::queue::StagedAcks,
@@ -140,6 +140,6 @@ impl Stored {
     }
 }
 
-fn remove_range<V>(map: &mut BTreeMap<MessageNumber, V>, numbers: Range<MessageNumber>) {
+fn remove_range<V>(map: &mut SortedMap<MessageNumber, V>, numbers: Range<MessageNumber>) {
     map.extract_if(numbers, |_, _| true).for_each(drop);
 }

@@ -3,13 +3,13 @@
 //! Every member gets every partition of its topics, so no assignment depends on another member, and nothing is handed
 //! over. Members are not stored: after a failover they are unknown, and join again.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::limits::{GROUP_BYTES_MAX, GROUP_MEMBERS_MAX};
 use model::{Instant, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 /// The approximate memory of a member, and of each mention of a topic, apart from their texts.
 const MEMBER_BYTES: usize = 384;
@@ -21,7 +21,7 @@ const EPOCH_MAX: u32 = i32::MAX as u32;
 pub struct Members {
     /// Rises when a member joins or leaves, or gets another assignment.
     epoch: u32,
-    all: BTreeMap<Arc<str>, Tracked>,
+    all: SortedMap<Arc<str>, Tracked>,
     bytes: usize,
 }
 
@@ -30,14 +30,14 @@ struct Tracked {
     member: Member,
     heard: Instant,
     /// The subscribed topics that did not exist at the last heartbeat.
-    awaited: BTreeSet<TopicName>,
+    awaited: SortedSet<TopicName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub identity: MemberIdentity,
     pub epoch: u32,
-    pub topics: BTreeSet<TopicName>,
+    pub topics: SortedSet<TopicName>,
     pub assignment: Vec<AssignedTopic>,
 }
 
@@ -64,7 +64,7 @@ pub struct Heartbeat {
     /// 0 joins.
     pub epoch: u32,
     /// `None` keeps the subscription.
-    pub topics: Option<BTreeSet<TopicName>>,
+    pub topics: Option<SortedSet<TopicName>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,7 +110,7 @@ impl Members {
         &mut self,
         id: &str,
         mut assignment: Vec<AssignedTopic>,
-        mut awaited: BTreeSet<TopicName>,
+        mut awaited: SortedSet<TopicName>,
     ) -> Result<u32, MemberError> {
         let next = self.next_epoch();
         let tracked = self.all.get_mut(id).ok_or(MemberError::Unknown)?;

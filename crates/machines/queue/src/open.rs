@@ -9,11 +9,11 @@ mod parked;
 mod positions;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::{Range, RangeInclusive};
 
 use model::{Instant, Offset, PartitionId};
+use sorted::{SortedMap, SortedSet};
 
 use self::lanes::{Lanes, Locks};
 pub(crate) use self::parked::BLOCK;
@@ -40,12 +40,12 @@ pub(crate) struct Entry {
 pub(crate) struct OpenMessages {
     entries: DenseMap<MessageNumber, Entry>,
     index: Index,
-    positions: BTreeMap<PartitionId, Positions>,
+    positions: SortedMap<PartitionId, Positions>,
     /// The messages whose status changed, or that were closed, since [`Self::take_changed`].
     changed: Vec<MessageNumber>,
-    parked: BTreeMap<MessageNumber, ParkedRange>,
-    parked_keys: BTreeSet<(KeyHash, MessageNumber)>,
-    changed_ranges: BTreeSet<MessageNumber>,
+    parked: SortedMap<MessageNumber, ParkedRange>,
+    parked_keys: SortedSet<(KeyHash, MessageNumber)>,
+    changed_ranges: SortedSet<MessageNumber>,
     unparked: Vec<MessageNumber>,
 }
 
@@ -61,19 +61,19 @@ struct Index {
     /// `None` unless the leases of a partition are limited.
     locks: Option<Locks>,
     has_new_ready: bool,
-    unreadable: BTreeMap<PartitionId, Offset>,
+    unreadable: SortedMap<PartitionId, Offset>,
     ready_bytes: usize,
     /// The sum of [`Status::heap_bytes`].
     status_bytes: usize,
     /// Empty without `key_order`.
-    lines: BTreeSet<(KeyHash, Rank, MessageNumber)>,
+    lines: SortedSet<(KeyHash, Rank, MessageNumber)>,
     /// The number of blocked messages of each key that has any. Parked messages count as blocked.
-    blocked: BTreeMap<KeyHash, u64>,
+    blocked: SortedMap<KeyHash, u64>,
     /// The leased messages, by the take that holds them.
     leased: DenseSet<(u64, MessageNumber)>,
     /// The number of leased messages whose holder has a gateway.
     session_leases: usize,
-    failed: BTreeSet<MessageNumber>,
+    failed: SortedSet<MessageNumber>,
     deadlines: DenseSet<(Instant, MessageNumber)>,
 }
 
@@ -173,7 +173,7 @@ impl OpenMessages {
     }
 
     /// Returns the partitions that have open or parked messages.
-    pub(crate) fn partitions(&self) -> BTreeSet<PartitionId> {
+    pub(crate) fn partitions(&self) -> SortedSet<PartitionId> {
         let parked = self.parked.values().map(|it| it.partition);
         self.positions.keys().copied().chain(parked).collect()
     }

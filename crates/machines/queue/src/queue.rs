@@ -10,11 +10,12 @@ mod staged;
 mod storage;
 mod take;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::{Instant, Offset, PartitionId};
+use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
 
 pub use self::backup::SavedQueue;
@@ -50,7 +51,7 @@ pub struct Queue {
     superseded: Superseded,
     staged: StagedAcks,
     totals: Totals,
-    takes: BTreeMap<CallId, Take>,
+    takes: SortedMap<CallId, Take>,
     /// The first take that has arrived since the takes were last served.
     first_unserved: Option<CallId>,
     storage: Storage,
@@ -65,14 +66,14 @@ pub(crate) struct Cursors {
 }
 
 /// The copies beyond the cursor in the failed topic that were redriven or discarded singly.
-pub(crate) type ChosenCopies = BTreeSet<(PartitionId, Offset)>;
+pub(crate) type ChosenCopies = SortedSet<(PartitionId, Offset)>;
 
 /// The offsets at which the queue begins the partitions of successors, after a [`Seek`](crate::Seek).
-pub(crate) type Floors = BTreeMap<PartitionId, Offset>;
+pub(crate) type Floors = SortedMap<PartitionId, Offset>;
 
 /// The lowest valid serial of recently closed messages. It distinguishes a repeated ack from a late one.
 #[derive(Debug, Default)]
-pub(crate) struct Superseded(BTreeMap<MessageNumber, u32>);
+pub(crate) struct Superseded(SortedMap<MessageNumber, u32>);
 
 impl Queue {
     /// Creates a queue, which stores itself with the first write. `id` must be random.
@@ -123,7 +124,7 @@ impl Queue {
             chosen: stored.chosen,
             superseded: stored.superseded,
             totals: stored.totals,
-            takes: BTreeMap::new(),
+            takes: SortedMap::new(),
             first_unserved: None,
             outputs: VecDeque::new(),
         }

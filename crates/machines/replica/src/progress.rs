@@ -1,9 +1,10 @@
 //! The leader's view of each follower's progress.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use model::{Instant, NodeId, Offset};
+use sorted::SortedMap;
 
 use crate::LAG_TIME_MAX;
 
@@ -13,9 +14,9 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 /// The followers that have fetched in the current leader epoch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Followers {
-    current: BTreeMap<NodeId, Follower>,
+    current: SortedMap<NodeId, Follower>,
     /// The last state of forgotten followers. It is reported, but never counts towards a commit.
-    forgotten: BTreeMap<NodeId, Follower>,
+    forgotten: SortedMap<NodeId, Follower>,
 }
 
 #[derive(Debug, Clone)]

@@ -5,10 +5,11 @@ mod single;
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use model::{Instant, PartitionIndex, ProducerEpoch, ProducerId, Rng, Timestamp};
+use sorted::{SortedMap, SortedSet};
 use wire::transaction::{Outcome, Serial};
 
 use self::requests::Handled;
@@ -45,14 +46,14 @@ pub struct Coordinator {
     options: Options,
     now: Instant,
     random: Rng,
-    ids: BTreeMap<TransactionalId, Entry>,
+    ids: SortedMap<TransactionalId, Entry>,
     /// The participants of each unfinished transaction.
-    unfinished: BTreeMap<TransactionalId, BTreeSet<Participant>>,
-    requests: BTreeMap<TransactionalId, SingleRequest>,
+    unfinished: SortedMap<TransactionalId, SortedSet<Participant>>,
+    requests: SortedMap<TransactionalId, SingleRequest>,
     /// The producers that requests can borrow, each with the serial of its last transaction.
     spare: Vec<(Producer, Serial)>,
     unwritten: Vec<StateRecord>,
-    timers: BTreeSet<(Instant, TransactionalId)>,
+    timers: SortedSet<(Instant, TransactionalId)>,
     /// Requests that wait for the markers of their id's previous transaction, oldest first.
     held: VecDeque<HeldRequest>,
     id_bytes: usize,
@@ -92,12 +93,12 @@ impl Coordinator {
             options,
             now,
             random: Rng::new(seed),
-            ids: BTreeMap::new(),
-            unfinished: BTreeMap::new(),
-            requests: BTreeMap::new(),
+            ids: SortedMap::new(),
+            unfinished: SortedMap::new(),
+            requests: SortedMap::new(),
             spare: Vec::new(),
             unwritten: Vec::new(),
-            timers: BTreeSet::new(),
+            timers: SortedSet::new(),
             held: VecDeque::new(),
             id_bytes: 0,
             participant_bytes: 0,
@@ -192,7 +193,7 @@ impl Coordinator {
         &mut self,
         id: TransactionalId,
         state: IdState,
-        participants: BTreeSet<Participant>,
+        participants: SortedSet<Participant>,
     ) {
         self.set(&id, state);
         if state.phase.is_unfinished() {

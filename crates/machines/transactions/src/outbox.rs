@@ -1,14 +1,16 @@
 //! Queues outputs, and holds them back until the writes that they depend on are on disk.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+
+use sorted::SortedMap;
 
 use crate::{Output, StateRecord, WriteId};
 
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     ready: VecDeque<Output>,
-    waiting: BTreeMap<WriteId, Vec<Output>>,
+    waiting: SortedMap<WriteId, Vec<Output>>,
     last: WriteId,
     persisted: WriteId,
 }

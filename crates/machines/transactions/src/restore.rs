@@ -1,8 +1,7 @@
 //! Rebuilds a coordinator from its log.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-
 use model::Instant;
+use sorted::{SortedMap, SortedSet};
 
 use crate::{
     Coordinator, IdState, Options, Participant, SingleRequest, StateRecord, TransactionalId,
@@ -11,15 +10,15 @@ use crate::{
 /// Replays the stored records in log order, before the coordinator starts.
 #[derive(Debug, Default)]
 pub struct CoordinatorLoader {
-    ids: BTreeMap<TransactionalId, (IdState, BTreeSet<Participant>)>,
-    requests: BTreeMap<TransactionalId, SingleRequest>,
+    ids: SortedMap<TransactionalId, (IdState, SortedSet<Participant>)>,
+    requests: SortedMap<TransactionalId, SingleRequest>,
 }
 
 impl CoordinatorLoader {
     pub fn apply(&mut self, record: StateRecord) {
         match record {
             StateRecord::State { id, state } => {
-                let (known, participants) = self.ids.entry(id).or_insert((state, BTreeSet::new()));
+                let (known, participants) = self.ids.entry(id).or_insert((state, SortedSet::new()));
                 if known.serial != state.serial || !state.phase.is_unfinished() {
                     participants.clear();
                 }

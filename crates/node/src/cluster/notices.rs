@@ -1,10 +1,10 @@
 //! Logs each change in cluster health once: a node goes down or returns, or the Raft majority is lost or regained.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::{Instant, NodeId};
+use sorted::SortedSet;
 use tokio::time::sleep;
 
 use super::NodeCluster;
@@ -16,8 +16,8 @@ const DEBOUNCE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct ClusterHealth {
-    pub nodes: BTreeSet<NodeId>,
-    pub down: BTreeSet<NodeId>,
+    pub nodes: SortedSet<NodeId>,
+    pub down: SortedSet<NodeId>,
     /// The unreachable voters, if there is no Raft majority.
     pub majority_lost: Option<Vec<NodeId>>,
 }
@@ -32,7 +32,7 @@ enum Notice {
 
 #[derive(Debug, Default)]
 struct HealthLog {
-    down: BTreeSet<NodeId>,
+    down: SortedSet<NodeId>,
     is_majority_lost: bool,
     /// The time since which the observed majority has differed from `is_majority_lost`.
     differs_since: Option<Instant>,
@@ -89,7 +89,7 @@ impl Notice {
 mod tests {
     use super::*;
 
-    fn ids(ids: &[u16]) -> BTreeSet<NodeId> {
+    fn ids(ids: &[u16]) -> SortedSet<NodeId> {
         ids.iter().copied().map(NodeId).collect()
     }
 

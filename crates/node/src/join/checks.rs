@@ -5,12 +5,11 @@
 //! both processes have the same Raft id, so the copy would send its registration to itself. A single voter consults no
 //! other node either. Therefore a starting node looks for duplicates itself.
 
-use std::collections::BTreeSet;
-
 use catalog::{Node, PeerIdentity};
 use control::Control;
 use model::{BootId, ClusterId, NodeId};
 use peer::{Rejection, RejectionCode, Side};
+use sorted::SortedSet;
 
 use super::{ProbeError, ProbeResponse, Stage};
 use crate::PeerAddress;
@@ -86,11 +85,11 @@ pub(super) fn ignored_refusals(
     control: &Control,
     links: &Links,
     responses: &[(Result<ProbeResponse, ProbeError>, PeerAddress)],
-) -> BTreeSet<String> {
+) -> SortedSet<String> {
     let refusals = responses
         .iter()
         .filter(|(response, _)| is_refusal(response));
-    let refused_at = BTreeSet::from_iter(refusals.map(|(_, address)| address.to_string()));
+    let refused_at = SortedSet::from_iter(refusals.map(|(_, address)| address.to_string()));
     let has_refused = |id: &NodeId| {
         links
             .addresses(*id)
@@ -98,7 +97,7 @@ pub(super) fn ignored_refusals(
             .any(|it| refused_at.contains(it))
     };
     let catalog = control.view();
-    let refusing = BTreeSet::from_iter(catalog.nodes().map(|it| it.id).filter(has_refused));
+    let refusing = SortedSet::from_iter(catalog.nodes().map(|it| it.id).filter(has_refused));
     let ignored = refusing
         .iter()
         .filter(|it| !control.yields_to(**it, &refusing));

@@ -13,11 +13,11 @@
 //! member that cannot accept the join yet certainly does. Both block founding. `--bootstrap` overrides only silent
 //! peers.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::limits::PEERS_SOUGHT_MAX;
 use model::{ClusterId, Instant};
+use sorted::{SortedMap, SortedSet};
 
 use super::messages::{Candidate, ProbeRequest, ProbeResponse, Stage};
 use crate::PeerAddress;
@@ -91,7 +91,7 @@ pub(crate) struct Formation {
     address: PeerAddress,
     rules: FormationRules,
     list: Option<Vec<SourceEntry>>,
-    peers: BTreeMap<PeerAddress, Peer>,
+    peers: SortedMap<PeerAddress, Peer>,
     probes: Vec<PeerAddress>,
     now: Instant,
     founding: bool,
@@ -143,7 +143,7 @@ impl Formation {
             address,
             rules,
             list: None,
-            peers: BTreeMap::new(),
+            peers: SortedMap::new(),
             probes: Vec::new(),
             now,
             founding: false,
@@ -267,7 +267,7 @@ impl Formation {
     }
 
     fn on_list(&mut self, list: Vec<SourceEntry>) {
-        let addresses: BTreeSet<PeerAddress> =
+        let addresses: SortedSet<PeerAddress> =
             list.iter().flat_map(SourceEntry::addresses).collect();
         self.list = Some(list);
         addresses.into_iter().for_each(|a| self.learn(a));
@@ -362,7 +362,7 @@ impl Formation {
     /// by one of those.
     fn prune_peers(&mut self) {
         let listed = self.list.iter().flatten();
-        let mut named: BTreeSet<PeerAddress> = listed.flat_map(SourceEntry::addresses).collect();
+        let mut named: SortedSet<PeerAddress> = listed.flat_map(SourceEntry::addresses).collect();
         let probed = self.peers.iter().filter(|(_, p)| p.probed_us.is_some());
         named.extend(probed.map(|(address, _)| address.clone()));
         let mut pending: Vec<PeerAddress> = named.iter().cloned().collect();

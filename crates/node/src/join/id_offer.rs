@@ -3,11 +3,10 @@
 //! The position of the name is its id only until the file is edited. So the node asks a member before it registers. The
 //! offer reserves nothing: the catalog decides the registration, and the node asks again if it loses a race.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use catalog::{Catalog, Registration};
 use model::{NodeId, StorageId};
+use sorted::SortedMap;
 
 use super::messages::{JoinFormat, MessageError, Reader, Writer};
 
@@ -56,7 +55,7 @@ impl IdRequest {
     }
 
     /// Chooses the id on a member. `names` are the names of the cluster's nodes.
-    pub(crate) fn offer(&self, catalog: &Catalog, names: &BTreeMap<NodeId, String>) -> IdOffer {
+    pub(crate) fn offer(&self, catalog: &Catalog, names: &SortedMap<NodeId, String>) -> IdOffer {
         let mut nodes = catalog.nodes();
         let member = (catalog.node_of_storage(self.storage))
             .or_else(|| {
@@ -108,7 +107,7 @@ mod tests {
     fn a_known_node_gets_its_id_and_a_new_one_a_free_id() {
         use IdOffer::{Free, Member};
         let catalog = catalog_of(&[registration(1, 0, "b:1"), registration(2, 1, "c:1")]);
-        let names = BTreeMap::from([(NodeId(0), "B".to_owned())]);
+        let names = SortedMap::from([(NodeId(0), "B".to_owned())]);
         let cases = [
             ("A", registration(3, 0, "a:1"), Free(NodeId(2))),
             ("F", registration(3, 5, "f:1"), Free(NodeId(5))),

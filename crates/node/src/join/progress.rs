@@ -1,11 +1,11 @@
 //! Tracks how far this boot has come with its registration, and what it is waiting for.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::RaftId;
 use model::NodeId;
 use parking_lot::Mutex;
+use sorted::SortedSet;
 use tokio::sync::watch;
 
 use crate::PeerAddress;
@@ -22,7 +22,7 @@ struct Inner {
 
 #[derive(Debug, Default)]
 pub(crate) struct ProbeRound {
-    pub members: BTreeSet<NodeId>,
+    pub members: SortedSet<NodeId>,
     /// The address of another process with the same storage id that is not known to be registered.
     pub duplicate: Option<PeerAddress>,
     /// Instructions for the operator, if the cluster was recovered without this node.
@@ -41,8 +41,8 @@ enum Stage {
 
 impl ProbeRound {
     /// Splits the voters into those that responded, including `me`, and the silent ones.
-    fn split(&self, me: NodeId, voters: &BTreeSet<RaftId>) -> (Vec<NodeId>, Vec<NodeId>) {
-        let voters: BTreeSet<NodeId> = voters.iter().map(|voter| voter.node()).collect();
+    fn split(&self, me: NodeId, voters: &SortedSet<RaftId>) -> (Vec<NodeId>, Vec<NodeId>) {
+        let voters: SortedSet<NodeId> = voters.iter().map(|voter| voter.node()).collect();
         let has_responded = |node: &NodeId| *node == me || self.members.contains(node);
         voters.into_iter().partition(has_responded)
     }
@@ -80,13 +80,13 @@ impl JoinProgress {
         let _ = stages.wait_for(|stage| *stage >= Stage::Member).await;
     }
 
-    pub(crate) fn has_majority(&self, me: NodeId, voters: &BTreeSet<RaftId>) -> bool {
+    pub(crate) fn has_majority(&self, me: NodeId, voters: &SortedSet<RaftId>) -> bool {
         let (alive, silent) = self.0.round.lock().split(me, voters);
         alive.len() > silent.len()
     }
 
     /// Describes what the registration is waiting for, or returns `None` once it is done.
-    pub(crate) fn waits_for(&self, me: NodeId, voters: &BTreeSet<RaftId>) -> Option<String> {
+    pub(crate) fn waits_for(&self, me: NodeId, voters: &SortedSet<RaftId>) -> Option<String> {
         if *self.0.stage.borrow() == Stage::Registered {
             return None;
         }
@@ -129,7 +129,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_joining_node_says_what_it_waits_for() {
-        let voters: BTreeSet<RaftId> = [1, 3, 5].map(|id| RaftId::new(NodeId(id), 0)).into();
+        let voters: SortedSet<RaftId> = [1, 3, 5].map(|id| RaftId::new(NodeId(id), 0)).into();
         let progress = JoinProgress::default();
         let waits = || progress.waits_for(NodeId(1), &voters);
         let alone = Some("a majority of the voters: node 3, node 5");

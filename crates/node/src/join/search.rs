@@ -230,10 +230,10 @@ fn lookups(sources: PeerSources) -> impl futures_util::Stream<Item = Vec<SourceE
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use catalog::Refusal;
     use model::{NodeId, StorageId};
+    use sorted::SortedMap;
     use system::SystemClock;
 
     use super::super::{Candidate, Stage};
@@ -241,8 +241,8 @@ mod tests {
 
     #[derive(Default)]
     struct Network {
-        seekers: Mutex<BTreeMap<String, Arc<SharedFormation>>>,
-        members: Mutex<BTreeMap<String, ClusterId>>,
+        seekers: Mutex<SortedMap<String, Arc<SharedFormation>>>,
+        members: Mutex<SortedMap<String, ClusterId>>,
         refuses: Option<Refusal>,
     }
 

@@ -1,10 +1,10 @@
 //! The sources of a node's initial peers: configured addresses, DNS names, and a discovery service.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use peer::names;
+use sorted::SortedSet;
 
 use super::{PeerAddress, formation::SourceEntry};
 use crate::discovery;
@@ -26,7 +26,7 @@ impl PeerSources {
     }
 
     pub(crate) async fn lookup(&self) -> Vec<SourceEntry> {
-        let mut entries = futures_util::future::join_all(self.list.iter().map(resolved)).await;
+        let mut entries = tasks::join_all(self.list.iter().map(resolved)).await;
         if let Some(discovery) = &self.discovery {
             entries.push(registered(discovery).await);
         }
@@ -77,7 +77,7 @@ async fn look_up(name: &PeerAddress) -> Result<Vec<PeerAddress>, String> {
 
 /// Keeps only the IPv4 addresses, if there are any. A node listens on one family, and waiting for its address in the
 /// other would block founding.
-fn of_one_family(found: BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
+fn of_one_family(found: SortedSet<SocketAddr>) -> SortedSet<SocketAddr> {
     let has_ipv4 = found.iter().any(SocketAddr::is_ipv4);
     let wanted = |address: &SocketAddr| address.is_ipv4() == has_ipv4;
     found.into_iter().filter(wanted).collect()

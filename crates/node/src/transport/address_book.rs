@@ -7,16 +7,15 @@
 //! The registered address is tried first; otherwise a copy of a data directory could displace the running original. A
 //! wrong hint is harmless, because the handshake verifies the peer's identity.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use catalog::Catalog;
 use model::{Incarnation, NodeId};
 use parking_lot::Mutex;
+use sorted::{SortedMap, SortedSet};
 
 use crate::PeerAddress;
 
 #[derive(Debug, Default)]
-pub(crate) struct AddressBook(Mutex<BTreeMap<NodeId, Hint>>);
+pub(crate) struct AddressBook(Mutex<SortedMap<NodeId, Hint>>);
 
 #[derive(Debug)]
 struct Hint {
@@ -45,12 +44,12 @@ impl AddressBook {
         addresses
     }
 
-    pub(crate) fn hinted_nodes(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn hinted_nodes(&self) -> SortedSet<NodeId> {
         self.0.lock().keys().copied().collect()
     }
 
     /// Returns all known addresses of hubs.
-    pub(crate) fn everywhere(&self, catalog: &Catalog) -> BTreeSet<PeerAddress> {
+    pub(crate) fn everywhere(&self, catalog: &Catalog) -> SortedSet<PeerAddress> {
         let hints = self.0.lock();
         let hinted = hints.iter().filter(|(id, _)| !catalog.is_edge(**id));
         let hinted = hinted.map(|(_, hint)| hint.address.clone());

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use model::{Clock as _, Instant, NodeId, Timestamp};
 use peer::{CallError, SentFlag, Service};
+use tasks::join_all;
 
 use super::Links;
 

@@ -1,11 +1,11 @@
 //! The peers whose data directories this node takes for old copies.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::NodeId;
 use parking_lot::Mutex;
 use peer::{CallError, RejectionCode, Side};
+use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
 /// A single old copy exits as soon as a voter refuses it. One that still runs after this time has the cluster's consent.
@@ -13,7 +13,7 @@ const PERSISTENCE: Duration = Duration::from_secs(5);
 
 /// For each peer, the first and the last time in a row that this node has rejected it.
 #[derive(Debug, Default)]
-pub(super) struct OutdatedPeers(Mutex<BTreeMap<NodeId, (Instant, Instant)>>);
+pub(super) struct OutdatedPeers(Mutex<SortedMap<NodeId, (Instant, Instant)>>);
 
 impl OutdatedPeers {
     /// Notes the outcome of a call or connection; `None` is a success.
@@ -32,7 +32,7 @@ impl OutdatedPeers {
         }
     }
 
-    pub(super) fn persistent(&self) -> BTreeSet<NodeId> {
+    pub(super) fn persistent(&self) -> SortedSet<NodeId> {
         let peers = self.0.lock();
         let persistent = peers
             .iter()

@@ -50,13 +50,13 @@ mod time;
 mod waits;
 mod wake;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use model::{Offset, PartitionId, Timestamp};
 use parking_lot::{Mutex, RwLock};
+use sorted::SortedMap;
 
 use crate::{AppendError, Bounds, Disk, Health, ReadError, Sealer, StoreError};
 
@@ -92,7 +92,7 @@ pub struct Log {
     disk: Arc<dyn Disk>,
     options: LogOptions,
     sealer: Option<Arc<Sealer>>,
-    partitions: RwLock<BTreeMap<PartitionId, Arc<Partition>>>,
+    partitions: RwLock<SortedMap<PartitionId, Arc<Partition>>>,
     queue: Mutex<Queue>,
     /// The next journal file, while it is being preallocated.
     making: Mutex<Option<Preallocation>>,

@@ -27,11 +27,11 @@ mod envelope;
 mod keys;
 mod xaes;
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
 use model::PartitionId;
+use sorted::SortedMap;
 use thiserror::Error;
 use wire::Batch;
 
@@ -46,7 +46,7 @@ use xaes::{NONCE_BYTES, TAG_BYTES, Xaes};
 /// wiped on drop.
 pub struct Sealer {
     current: KeyId,
-    keys: BTreeMap<KeyId, Xaes>,
+    keys: SortedMap<KeyId, Xaes>,
 }
 
 impl Sealer {

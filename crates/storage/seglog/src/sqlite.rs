@@ -31,7 +31,6 @@ mod sharing;
 mod state;
 mod writer;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::ops::Range;
@@ -43,6 +42,7 @@ use std::thread::JoinHandle;
 use model::{Offset, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use rusqlite::Connection;
+use sorted::SortedMap;
 use wire::Batch;
 
 use crate::disk::{lock_directory, wrong_engine};
@@ -98,7 +98,7 @@ pub struct SqliteStore {
     sealer: Option<Arc<Sealer>>,
     writer: Mutex<Option<JoinHandle<()>>>,
     /// The offset of each partition before which retention has asked for a roll. The rows there count as finished.
-    rolled_before: Mutex<BTreeMap<PartitionId, Offset>>,
+    rolled_before: Mutex<SortedMap<PartitionId, Offset>>,
     /// Holds the lock of the directory.
     disk: Arc<dyn Disk>,
     /// Kept open for as long as SQLite may hold locks on the file; see [`Preallocator`].
@@ -344,7 +344,7 @@ impl Store for SqliteStore {
         })
     }
 
-    fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
+    fn retain(&self, ages: &SortedMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
         *self.rolled_before.lock() = ages.iter().map(|(id, it)| (*id, it.ending)).collect();
         let moves = retain::moves(&self.shared, &self.readers, ages);
         let moves = moves.map_err(|error| io_error("apply retention", io::Error::other(error)))?;

@@ -1,12 +1,12 @@
 //! The contract of a storage engine.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
 use model::{Offset, PartitionId, Timestamp};
+use sorted::SortedMap;
 use thiserror::Error;
 use wire::Batch;
 
@@ -93,7 +93,7 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
 
     /// Applies retention: by time according to `ages`, and by size according to each partition's settings. The log
     /// engine removes only whole segments.
-    fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError>;
+    fn retain(&self, ages: &SortedMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError>;
 
     /// Estimates when records were stored, for records whose age the broker has not tracked. Each pair says that all
     /// records before the offset existed at that time. Empty if the engine cannot tell.

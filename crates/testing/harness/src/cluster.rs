@@ -1,11 +1,11 @@
 //! A cluster of node processes, and ways to wait for its state.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use http_api::{ClusterAnswer, NodeAnswer};
 use model::NodeId;
 use model::limits::voters_among;
+use sorted::SortedSet;
 use terminal::exit::{Failure, Outcome};
 
 use crate::node::{DEADLINE, Node};
@@ -89,7 +89,7 @@ impl Cluster {
         self.agreed_among(&running).await
     }
 
-    pub async fn agreed_among(&self, ids: &BTreeSet<usize>) -> Outcome<usize> {
+    pub async fn agreed_among(&self, ids: &SortedSet<usize>) -> Outcome<usize> {
         self.until(|| self.controller_of(ids)).await
     }
 
@@ -123,11 +123,11 @@ impl Cluster {
         }
     }
 
-    async fn controller_of(&self, ids: &BTreeSet<usize>) -> Outcome<usize> {
-        let mut controllers = BTreeSet::new();
+    async fn controller_of(&self, ids: &SortedSet<usize>) -> Outcome<usize> {
+        let mut controllers = SortedSet::new();
         for (id, node) in self.running().filter(|(id, _)| ids.contains(id)) {
             let view = node.status().await?.cluster;
-            let ids_where = |is: fn(&&NodeAnswer) -> bool| -> BTreeSet<usize> {
+            let ids_where = |is: fn(&&NodeAnswer) -> bool| -> SortedSet<usize> {
                 let nodes = view.nodes.iter().filter(is);
                 nodes.map(|node| node.id.into()).collect()
             };

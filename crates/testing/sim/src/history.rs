@@ -4,10 +4,9 @@
 //! *unknown* (the store stopped, so it may or may not survive). A crash makes all waiting appends unknown. Any record
 //! that recovery finds must stay durable from then on.
 
-use std::collections::BTreeSet;
-
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 use seglog::{AppendError, Bounds, PartitionSettings, RetentionCutoff};
+use sorted::SortedSet;
 use wire::Batch;
 
 use crate::batch::BatchShape;
@@ -286,7 +285,7 @@ impl History {
             partition.adopt(bounds);
         }
         let known = self.partitions.iter().flat_map(|it| &it.entries);
-        let known: BTreeSet<u64> = known.map(|entry| entry.id).collect();
+        let known: SortedSet<u64> = known.map(|entry| entry.id).collect();
         // An unconfirmed truncation may have removed acked entries.
         self.acks.retain(|ack| known.contains(&ack.entry));
         self.stopped = false;

@@ -3,8 +3,9 @@
 //! btrfs writes every modified block to a new location, and frees the old block at the next sync. XFS overwrites in
 //! place, except for blocks shared with a reflink copy.
 
-use std::collections::BTreeSet;
 use std::io;
+
+use sorted::SortedSet;
 
 use super::tree::{FileNode, Inode, Node};
 use super::world::World;
@@ -14,11 +15,11 @@ pub(super) const BLOCK_BYTES: u64 = 4096;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Blocks {
     /// Blocks written since the last sync. Until the next sync they are overwritten in place.
-    fresh: BTreeSet<u64>,
+    fresh: SortedSet<u64>,
     /// The number of old blocks that the next sync frees.
     held: u64,
     /// Blocks shared with the reflink copy.
-    shared: BTreeSet<u64>,
+    shared: SortedSet<u64>,
 }
 
 impl Blocks {

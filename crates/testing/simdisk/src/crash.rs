@@ -1,8 +1,7 @@
 //! Decides which unsynced changes survive a power cut.
 
-use std::collections::BTreeMap;
-
 use model::Rng;
+use sorted::SortedMap;
 
 use super::tree::{self, Change, DirNode, FileNode, Inode, Node, ROOT};
 
@@ -34,12 +33,12 @@ impl Crash {
 
 /// Returns the inodes that exist after the power cut.
 pub(super) fn survivors(
-    nodes: &BTreeMap<Inode, Node>,
+    nodes: &SortedMap<Inode, Node>,
     crash: Crash,
     rng: &mut Rng,
-) -> BTreeMap<Inode, Node> {
+) -> SortedMap<Inode, Node> {
     let odds = Odds::draw(crash, rng);
-    let mut found = BTreeMap::new();
+    let mut found = SortedMap::new();
     let mut open = vec![ROOT];
     while let Some(inode) = open.pop() {
         // After a rename across directories, two entries may point to one inode. Visit it only once.
@@ -81,7 +80,7 @@ impl Odds {
         }
     }
 
-    fn names(&self, dir: &DirNode, rng: &mut Rng) -> BTreeMap<String, Inode> {
+    fn names(&self, dir: &DirNode, rng: &mut Rng) -> SortedMap<String, Inode> {
         let mut names = dir.durable.clone();
         for change in dir.pending.iter().filter(|_| rng.chance(self.percent)) {
             change.apply(&mut names);

@@ -1,8 +1,9 @@
 //! Files and directories, each with its cached state, its durable state and its unsynced changes.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+
+use sorted::SortedMap;
 
 use super::blocks::Blocks;
 
@@ -28,8 +29,8 @@ pub(super) struct FileNode {
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct DirNode {
-    pub(super) cached: BTreeMap<String, Inode>,
-    pub(super) durable: BTreeMap<String, Inode>,
+    pub(super) cached: SortedMap<String, Inode>,
+    pub(super) durable: SortedMap<String, Inode>,
     pub(super) pending: Vec<NameChange>,
 }
 
@@ -87,7 +88,7 @@ impl FileNode {
 }
 
 impl DirNode {
-    pub(super) fn found(durable: BTreeMap<String, Inode>) -> Self {
+    pub(super) fn found(durable: SortedMap<String, Inode>) -> Self {
         Self {
             cached: durable.clone(),
             durable,
@@ -118,7 +119,7 @@ impl Change {
 }
 
 impl NameChange {
-    pub(super) fn apply(&self, names: &mut BTreeMap<String, Inode>) {
+    pub(super) fn apply(&self, names: &mut SortedMap<String, Inode>) {
         if let Some(name) = &self.removed {
             names.remove(name);
         }

@@ -1,11 +1,11 @@
 //! The state shared by all handles of a simulated disk, and fault injection.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::Rng;
+use sorted::SortedMap;
 
 use super::crash::{self, Crash};
 use super::oplog::{Op, OpKind};
@@ -15,7 +15,7 @@ const SYNC_COST: Duration = Duration::from_micros(100);
 const OTHER_COST: Duration = Duration::from_micros(2);
 
 pub(super) struct World {
-    pub(super) nodes: BTreeMap<Inode, Node>,
+    pub(super) nodes: SortedMap<Inode, Node>,
     pub(super) next_inode: Inode,
     next_process: u64,
     pub(super) lock_holder: Option<u64>,
@@ -26,7 +26,7 @@ pub(super) struct World {
     pub(super) copies_on_write: bool,
     /// The number of blocks in the reflink copy.
     pub(super) copied_blocks: u64,
-    open: BTreeMap<Arc<str>, usize>,
+    open: SortedMap<Arc<str>, usize>,
     sync_cost: Duration,
     elapsed: Duration,
     rng: Rng,
@@ -49,10 +49,10 @@ enum Verdict {
 impl World {
     pub(super) fn new(seed: u64) -> Self {
         let root = Node::Dir(DirNode::default());
-        Self::with(BTreeMap::from([(ROOT, root)]), ROOT + 1, Rng::new(seed))
+        Self::with(SortedMap::from([(ROOT, root)]), ROOT + 1, Rng::new(seed))
     }
 
-    fn with(nodes: BTreeMap<Inode, Node>, next_inode: Inode, rng: Rng) -> Self {
+    fn with(nodes: SortedMap<Inode, Node>, next_inode: Inode, rng: Rng) -> Self {
         Self {
             nodes,
             next_inode,
@@ -64,7 +64,7 @@ impl World {
             capacity: None,
             copies_on_write: false,
             copied_blocks: 0,
-            open: BTreeMap::new(),
+            open: SortedMap::new(),
             sync_cost: SYNC_COST,
             elapsed: Duration::ZERO,
             rng,
@@ -207,8 +207,8 @@ impl World {
         found
     }
 
-    fn linked(&self) -> BTreeMap<String, &FileNode> {
-        let mut files = BTreeMap::new();
+    fn linked(&self) -> SortedMap<String, &FileNode> {
+        let mut files = SortedMap::new();
         let mut open = vec![(String::new(), ROOT)];
         while let Some((path, inode)) = open.pop() {
             match self.nodes.get(&inode) {

@@ -2,7 +2,6 @@
 
 mod appends;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,6 +13,7 @@ use seglog::{
     AppendWaits, Bounds, DiskSpace, FinishedPart, Health, PartitionSettings, ReadError, Reader,
     RetentionCutoff, Store, StoreError,
 };
+use sorted::SortedMap;
 use tokio::sync::watch;
 use wire::Batch;
 
@@ -155,7 +155,7 @@ impl<S: Store> Store for FaultyStore<S> {
         self.engine.create_partitions(partitions, settings)
     }
 
-    fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
+    fn retain(&self, ages: &SortedMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
         self.retentions.fetch_add(1, Ordering::SeqCst);
         self.engine.retain(ages)
     }

@@ -1,7 +1,6 @@
 //! The values that all formats share.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -11,6 +10,7 @@ use model::{
     BootId, ClusterId, Incarnation, LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex,
     ProducerEpoch, ProducerId, Sequence, Slot, StorageId, Timestamp, TopicId, TopicName,
 };
+use sorted::SortedSet;
 
 use super::{Coded, DecodeError, Format, Reader, Writer};
 
@@ -209,7 +209,7 @@ impl<F: Format, T: Coded<F>> Coded<F> for Vec<T> {
 }
 
 /// Written ascending, read in any order.
-impl<F: Format, T: Coded<F> + Ord> Coded<F> for BTreeSet<T> {
+impl<F: Format, T: Coded<F> + Ord> Coded<F> for SortedSet<T> {
     fn write(&self, to: &mut Writer<F>) {
         to.list(self.iter());
     }

@@ -2,7 +2,6 @@
 //!
 //! A topic is identified by half of its id, so that a thousand topics fit into a request head.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -12,6 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Offset, PartitionIndex, StartAt, Timestamp, TopicId};
+use sorted::SortedMap;
 use thiserror::Error;
 
 use super::{Cursor, checksummed_text};
@@ -42,7 +42,7 @@ pub struct MultiCursor {
     /// The start position in a topic that existed at the origin and has no entry.
     pub start: StartAt,
     /// The positions in each topic, sorted by partition.
-    pub topics: BTreeMap<IdPrefix, Positions>,
+    pub topics: SortedMap<IdPrefix, Positions>,
 }
 
 /// The moment at which a reader began, which separates the topics that existed from those that appeared later.
@@ -79,7 +79,7 @@ impl MultiCursor {
             revision: origin.revision,
             origin,
             start,
-            topics: BTreeMap::new(),
+            topics: SortedMap::new(),
         }
     }
 
@@ -151,7 +151,7 @@ impl MultiCursor {
         };
         let count = from.count()?;
         from.check(count <= FOLLOWED_TOPICS_MAX, "topic count")?;
-        let (mut topics, mut room) = (BTreeMap::new(), FOLLOWED_PARTITIONS_MAX);
+        let (mut topics, mut room) = (SortedMap::new(), FOLLOWED_PARTITIONS_MAX);
         for _ in 0..count {
             let key = IdPrefix(from.get()?);
             let is_sorted = topics.last_key_value().is_none_or(|(last, _)| *last < key);
@@ -274,6 +274,7 @@ mod tests {
         let positions = btree_map(index.prop_map(PartitionIndex), offsets(), 0..4);
         let key = any::<[u8; 8]>().prop_map(IdPrefix);
         let topics = btree_map(key, positions.prop_map(Vec::from_iter), 0..5);
+        let topics = topics.prop_map(SortedMap::from_iter);
         let origin = (any::<u64>(), times()).prop_map(|(revision, time)| Origin { revision, time });
         (any::<u64>(), origin, start, topics).prop_map(|(revision, origin, start, topics)| {
             MultiCursor {

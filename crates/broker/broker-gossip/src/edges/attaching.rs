@@ -1,15 +1,14 @@
 //! Attaches an edge node's topics to their parents.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use broker_api::map_of;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::GossipTopic;
 use broker_topics::internal::PROGRESS_ID;
 use model::{NodeId, Offset, TopicId};
 use overlay::feeds::Input;
+use sorted::SortedMap;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -108,17 +107,18 @@ impl Gossip {
         hubs
     }
 
-    fn due_attachments(&self) -> BTreeMap<NodeId, Vec<Attach>> {
+    fn due_attachments(&self) -> SortedMap<NodeId, Vec<Attach>> {
         let (catalog, cluster) = (self.node.catalog(), &self.node.cluster);
         let hubs = catalog.hubs().filter(|hub| self.node.is_up(hub.id));
-        let sessions =
-            map_of(hubs.map(|hub| (hub.id, (hub.incarnation, cluster.connection_count(hub.id)))));
+        let sessions = SortedMap::from_iter(
+            hubs.map(|hub| (hub.id, (hub.incarnation, cluster.connection_count(hub.id)))),
+        );
         let due = self
             .edges
             .parents
             .lock()
             .take_due(self.node.now(), &sessions);
-        let mut by_hub = BTreeMap::<NodeId, Vec<Attach>>::new();
+        let mut by_hub = SortedMap::<NodeId, Vec<Attach>>::new();
         for attach in due {
             by_hub.entry(attach.hub).or_default().push(attach);
         }

@@ -2,10 +2,10 @@
 //!
 //! A topic keeps its parent for as long as that works, because a change may repeat the push in flight.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::{Incarnation, Instant, NodeId, TopicId};
+use sorted::SortedMap;
 
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
@@ -16,7 +16,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 pub(super) type Session = (Incarnation, u64);
 
 #[derive(Debug, Default)]
-pub(super) struct Parents(BTreeMap<TopicId, Choice>);
+pub(super) struct Parents(SortedMap<TopicId, Choice>);
 
 /// A request that is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl Parents {
     pub(super) fn take_due(
         &mut self,
         now: Instant,
-        sessions: &BTreeMap<NodeId, Session>,
+        sessions: &SortedMap<NodeId, Session>,
     ) -> Vec<Attach> {
         let due = self.0.iter_mut().filter_map(|(topic, choice)| {
             let (hub, session) = choice.due(now, sessions)?;
@@ -120,7 +120,11 @@ impl Parents {
 }
 
 impl Choice {
-    fn due(&self, now: Instant, sessions: &BTreeMap<NodeId, Session>) -> Option<(NodeId, Session)> {
+    fn due(
+        &self,
+        now: Instant,
+        sessions: &SortedMap<NodeId, Session>,
+    ) -> Option<(NodeId, Session)> {
         let is_wanted = self.uploads || self.downloads;
         let Some(parent) = self.parent else {
             let hub = *self

@@ -1,13 +1,13 @@
 //! Tells the hubs how many messages an edge node has not sent, and remembers that and its last visit on each hub.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::EdgeReport;
 use broker_partitions::revision::{RevisionWatcher, every};
-use futures_util::future::join_all;
 use model::NodeId;
+use sorted::SortedMap;
+use tasks::join_all;
 use tokio::time::Instant;
 
 use crate::{Gossip, rpc};
@@ -53,7 +53,7 @@ impl Gossip {
     }
 
     async fn send_reports(&self) {
-        let (mut ticks, mut sent) = (every(CHECK_INTERVAL), BTreeMap::<NodeId, Sent>::new());
+        let (mut ticks, mut sent) = (every(CHECK_INTERVAL), SortedMap::<NodeId, Sent>::new());
         loop {
             ticks.tick().await;
             let unsent_messages = self.unsent_messages();

@@ -1,11 +1,10 @@
 //! Lists topics with their subscribed nodes, from local state.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use broker_api::{TopicSubscribers, map_of, set_of};
+use broker_api::TopicSubscribers;
 use broker_nodes::directory::Profile;
 use broker_partitions::topic::Topic;
 use model::{NodeId, PartitionIndex, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 use super::record::Reason;
 use crate::Gossip;
@@ -25,7 +24,8 @@ impl Gossip {
 
     pub fn subscribers(&self) -> Vec<TopicSubscribers> {
         let topics = self.topics.all().into_iter();
-        let mut all = map_of(topics.map(|topic| (topic.name.clone(), BTreeMap::new())));
+        let mut all =
+            SortedMap::from_iter(topics.map(|topic| (topic.name.clone(), SortedMap::new())));
         for (node, topic, why) in self.all_subscriptions() {
             let listed = all.entry(topic).or_default().entry(node).or_insert(why);
             if why == Reason::Explicit {
@@ -46,9 +46,10 @@ impl Gossip {
         entries.collect()
     }
 
-    fn own_subscriptions(&self) -> BTreeMap<TopicName, Reason> {
+    fn own_subscriptions(&self) -> SortedMap<TopicName, Reason> {
         let gossiped = self.subscribed().filter(|(it, _)| !it.is_superseded());
-        let mut topics = map_of(gossiped.map(|(topic, why)| (topic.name.clone(), why)));
+        let mut topics =
+            SortedMap::from_iter(gossiped.map(|(topic, why)| (topic.name.clone(), why)));
         let own = self.directory.own();
         topics.extend(self.live_topics(&own).map(|it| (it, Reason::Explicit)));
         topics
@@ -67,7 +68,7 @@ impl Gossip {
             all.extend(pending.map(|(node, topic)| (*node, topic.clone(), Reason::Explicit)));
         }
         // `__subscriptions` adds the nodes with readers, and the nodes whose release has no profiles.
-        let with_profile: BTreeSet<NodeId> = profiles.iter().map(|it| it.node).collect();
+        let with_profile: SortedSet<NodeId> = profiles.iter().map(|it| it.node).collect();
         let logs = self.interests.announced.lock();
         for node in catalog.nodes().filter(|node| node.id != me) {
             let log = logs.get(&PartitionIndex(node.slot.0));
@@ -96,6 +97,6 @@ impl Gossip {
         }
         let agreed = topic.agreed();
         let replicas = agreed.partitions.iter().flat_map(|it| &it.replicas);
-        Vec::from_iter(set_of(replicas.copied()))
+        Vec::from_iter(SortedSet::from_iter(replicas.copied()))
     }
 }

@@ -1,15 +1,15 @@
 //! Subscribes a node on demand when a client reads a gossip topic there. The first read waits briefly while the node
 //! pulls the existing records from other nodes.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_partitions::topic::GossipTopic;
-use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use model::{NodeId, Offset, PartitionIndex};
 use overlay::spread::Input;
+use sorted::SortedMap;
+use tasks::{Concurrently as _, join_all};
 use tokio::time::{Instant as Deadline, timeout, timeout_at};
 
 use crate::{Gossip, rpc};
@@ -61,7 +61,7 @@ impl Gossip {
             return;
         }
         let responses = self.fetch_heads(topic, others).await;
-        let mut furthest: BTreeMap<PartitionIndex, (Offset, NodeId)> = BTreeMap::new();
+        let mut furthest: SortedMap<PartitionIndex, (Offset, NodeId)> = SortedMap::new();
         for (node, heads) in &responses {
             for (index, end) in heads {
                 topic.grow(index.0 + 1);
@@ -73,7 +73,7 @@ impl Gossip {
         let logs = furthest.into_iter();
         let logs =
             logs.map(|(index, (end, node))| self.receive_up_to(topic, (index, end), node, until));
-        let pulled = stream::iter(logs).buffer_unordered(CONCURRENT_REQUESTS_MAX);
+        let pulled = stream::iter(logs).run_unordered(CONCURRENT_REQUESTS_MAX);
         let is_complete = pulled.all(async |is_done| is_done);
         let is_complete = timeout_at(until, is_complete).await.unwrap_or(false);
         for (node, heads) in responses.iter().filter(|_| !is_complete) {

@@ -5,11 +5,9 @@
 //! | version | one byte, 1 |
 //! | for each topic | id, 16 bytes; reason, one byte: 1 explicit, 2 read by clients |
 
-use std::collections::BTreeMap;
-
-use broker_api::map_of;
 use bytes::{BufMut, Bytes, BytesMut};
 use model::TopicId;
+use sorted::SortedMap;
 
 const VERSION: u8 = 1;
 const ENTRY_BYTES: usize = 17;
@@ -21,7 +19,7 @@ pub(super) enum Reason {
     Read,
 }
 
-pub(super) type Subscriptions = BTreeMap<TopicId, Reason>;
+pub(super) type Subscriptions = SortedMap<TopicId, Reason>;
 
 pub(super) fn encode(subscriptions: &Subscriptions) -> Bytes {
     let mut out = BytesMut::with_capacity(1 + subscriptions.len() * ENTRY_BYTES);
@@ -52,7 +50,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Subscriptions> {
         Some((TopicId::from_bytes(id.try_into().ok()?), why))
     };
     let entries: Vec<_> = entries.iter().map(entry).collect::<Option<_>>()?;
-    rest.is_empty().then(|| map_of(entries))
+    rest.is_empty().then(|| SortedMap::from_iter(entries))
 }
 
 /// Decodes a record and encodes it again, for fuzzing.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::GossipTopic;
-use futures_util::future::join_all;
 use overlay::spread::Input;
+use tasks::join_all;
 use tokio::time::Instant;
 
 use crate::{Gossip, rpc};

@@ -3,13 +3,12 @@
 //! A node records its subscriptions in its profile. If the node cannot be reached, or runs a release without profiles, the
 //! node that accepted the request holds the subscription as pending and delivers it later.
 
-use std::collections::BTreeMap;
-
 use broker_api::error::{InvalidSetting, Outage, TopicError, TopicRef};
 use broker_nodes::directory::Profile;
 use broker_nodes::directory::rpc::supports_profiles;
 use broker_topics::internal::SUBSCRIPTIONS_ID;
 use model::{NodeId, TopicId, TopicName};
+use sorted::SortedMap;
 
 use super::not_known_yet;
 use crate::{Gossip, rpc};
@@ -109,7 +108,7 @@ impl Gossip {
     /// Delivers pending subscriptions to their nodes, and drops those of removed nodes.
     pub(super) async fn deliver_pending(&self) {
         let _lock = self.interests.delivery_lock.lock().await;
-        let mut by_node = BTreeMap::<NodeId, Vec<TopicName>>::new();
+        let mut by_node = SortedMap::<NodeId, Vec<TopicName>>::new();
         for (node, topic) in &self.directory.own().pending {
             by_node.entry(*node).or_default().push(topic.clone());
         }

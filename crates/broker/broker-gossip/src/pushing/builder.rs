@@ -6,6 +6,7 @@ use std::sync::Arc;
 use broker_partitions::replica::{Replica, bytes_of};
 use overlay::spread::PushedRange;
 use seglog::Store;
+use sorted::Order as _;
 use wire::Batch;
 
 use crate::rpc::PushedBatches;
@@ -47,7 +48,7 @@ impl PushBuilder {
         let logs = logs.filter_map(|(place, (part, log))| Some((place, part, log?)));
         let mut logs: Vec<_> = logs.collect();
         // Descending, because `fill` pops from the end.
-        logs.sort_by_key(|(_, part, log)| Reverse(log.synced_end().since(part.from)));
+        logs.order_by_key(|(_, part, log)| Reverse(log.synced_end().since(part.from)));
         Self {
             logs,
             found,

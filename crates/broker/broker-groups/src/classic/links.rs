@@ -1,6 +1,5 @@
 //! Translates between a classic member's one offset in a partition of a chain, and the group's commits in its links.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::CommittedOffset;
@@ -8,10 +7,11 @@ use broker_partitions::topic::Topic;
 use broker_topics::chain::Chain;
 use groups::Commit;
 use model::{Offset, PartitionId, PartitionIndex};
+use sorted::SortedMap;
 
 use crate::commit::commit_at;
 
-pub(crate) type Commits = BTreeMap<PartitionId, Commit>;
+pub(crate) type Commits = SortedMap<PartitionId, Commit>;
 
 /// A group's commits, seen through one chain.
 pub(crate) struct ChainCommits<'a> {
@@ -65,7 +65,7 @@ impl<'a> ChainCommits<'a> {
     /// are unread, and earlier ones are finished.
     pub(super) fn implied_by(
         &self,
-        committed: &BTreeMap<PartitionIndex, PartitionId>,
+        committed: &SortedMap<PartitionIndex, PartitionId>,
     ) -> Vec<(PartitionId, Option<Commit>)> {
         let (mut changes, first_link) = (Vec::new(), self.first_link.unwrap_or(0));
         for index in (0..self.chain.partitions()).map(PartitionIndex) {

@@ -1,17 +1,16 @@
 //! Commits, fetches and deletes offsets for classic members, on the group's coordinator.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use broker_api::error::{FetchError, GroupError, Outage};
-use broker_api::{
-    ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet, map_of, set_of,
-};
+use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use broker_topics::chain::Chain;
 use groups::{
     Commit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, MemberFence,
     MemberSubscription, Request,
 };
 use model::{PartitionId, PartitionIndex, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 use super::holds::is_hold;
 use super::links::{ChainCommits, Commits, links_with, partition_for};
@@ -31,7 +30,7 @@ pub(super) struct CommitPlan {
     pub(super) commits: Vec<(PartitionId, Commit)>,
     deletions: Changes,
     /// Each topic's chain, and the link that gets the commit in each of its partitions.
-    chains: Vec<(Chain, BTreeMap<PartitionIndex, PartitionId>)>,
+    chains: Vec<(Chain, SortedMap<PartitionIndex, PartitionId>)>,
     pub(super) failures: Failures,
 }
 
@@ -92,9 +91,9 @@ impl Groups {
             Some(partitions) => partitions.0,
             None => {
                 let commits = coordinator.commits(group, None);
-                let ids = set_of(commits.keys().map(|id| id.topic));
+                let ids = SortedSet::from_iter(commits.keys().map(|id| id.topic));
                 let topics = ids.into_iter().filter_map(|id| self.topics.by_id(id));
-                map_of(topics.map(|topic| (topic.name.clone(), BTreeMap::new())))
+                SortedMap::from_iter(topics.map(|topic| (topic.name.clone(), SortedMap::new())))
             }
         };
         let (catalog, mut offsets) = (self.node.catalog(), PartitionMap::default());
@@ -170,7 +169,7 @@ impl Groups {
     pub(super) fn plan_commit(&self, offsets: PartitionMap<Option<CommittedOffset>>) -> CommitPlan {
         let mut plan = CommitPlan::default();
         for (name, offsets) in offsets.0 {
-            let (chain, mut committed) = (self.chain_named(&name), BTreeMap::new());
+            let (chain, mut committed) = (self.chain_named(&name), SortedMap::new());
             for (index, offset) in offsets {
                 let at = offset.as_ref().map(|it| it.offset).unwrap_or_default();
                 let id = chain.as_ref().and_then(|it| partition_for(it, index, at));
@@ -235,7 +234,7 @@ impl Groups {
         &self,
         all: &PartitionMap<T>,
     ) -> Result<(), ClassicError> {
-        let is_known = |(name, partitions): (&TopicName, &BTreeMap<PartitionIndex, T>)| {
+        let is_known = |(name, partitions): (&TopicName, &SortedMap<PartitionIndex, T>)| {
             let count = self.chain_named(name).map_or(0, |chain| chain.partitions());
             partitions.keys().next_back().is_none_or(|it| it.0 < count)
         };
@@ -304,7 +303,7 @@ impl Coordinator {
         group: &GroupName,
         partitions: Vec<PartitionId>,
     ) -> Result<Commits, ClassicError> {
-        let mut gossiped = BTreeMap::new();
+        let mut gossiped = SortedMap::new();
         self.progress.merge(group, Some(&partitions), &mut gossiped);
         let fetch = FetchCommits {
             group: group.clone(),
@@ -313,7 +312,8 @@ impl Coordinator {
         let GroupReply::Commits(stored) = self.ask_now(Request::FetchCommits(fetch))? else {
             return Err(unexpected_answer());
         };
-        let mut commits = map_of(stored.into_iter().filter_map(|(id, it)| Some((id, it?))));
+        let mut commits =
+            SortedMap::from_iter(stored.into_iter().filter_map(|(id, it)| Some((id, it?))));
         for (id, offset) in gossiped {
             if commits.get(&id).is_none_or(|known| known.offset < offset) {
                 commits.insert(id, commit_at(offset));

@@ -1,14 +1,13 @@
 //! Serves the heartbeats of reconciling members (KIP-848), on the group's coordinator.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use broker_api::set_of;
 use groups::{
     Error, GroupName, GroupReply, InstanceId, MemberEpoch, MemberFence, MemberId, Reconcile,
     Rematch, Request, Timing,
 };
 use model::PartitionId;
+use sorted::SortedSet;
 
 use super::{Served, unexpected_answer};
 use crate::Groups;
@@ -95,13 +94,13 @@ impl Coordinator {
 
     /// Returns those of the partitions that the member waits for in which no member that reads through the coordinator has
     /// uncommitted records. Returns `None` if the group has no such members.
-    fn hand_over_pending(&self, heartbeat: &Reconcile) -> Option<BTreeSet<PartitionId>> {
+    fn hand_over_pending(&self, heartbeat: &Reconcile) -> Option<SortedSet<PartitionId>> {
         let group = &heartbeat.group;
         if !self.ledgers.has(group) {
             return None;
         }
         let Some(member) = &heartbeat.member else {
-            return Some(BTreeSet::new());
+            return Some(SortedSet::new());
         };
         let reader = member.as_str().parse().ok()?;
         let mut pending = self
@@ -110,6 +109,8 @@ impl Coordinator {
             .coordinator
             .pending_partitions(group, member);
         pending.retain(|(_, links)| self.hand_over(group, links, &reader));
-        Some(set_of(pending.into_iter().map(|(partition, _)| partition)))
+        Some(SortedSet::from_iter(
+            pending.into_iter().map(|(partition, _)| partition),
+        ))
     }
 }

@@ -1,10 +1,9 @@
 //! Stages the offsets of classic members in transactions, on the group's coordinator.
 
-use std::collections::BTreeMap;
-
-use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet, set_of};
+use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use groups::{Commit, CommitRequest, GroupName, MemberFence, Request, Transaction};
 use model::PartitionId;
+use sorted::{SortedMap, SortedSet};
 
 use super::links::ChainCommits;
 use super::offsets::{Changes, all_partitions};
@@ -62,12 +61,12 @@ impl Groups {
         let topics = staged
             .iter()
             .filter_map(|(id, _)| self.topics.by_id(id.topic));
-        let names = set_of(topics.map(|it| it.name.clone()));
+        let names = SortedSet::from_iter(topics.map(|it| it.name.clone()));
         let chains = names.iter().filter_map(|name| self.chain_named(name));
         let mut changes = Changes::new();
         for chain in chains.filter(|it| it.links().len() > 1) {
             let mut commits = coordinator.commits_with_metadata(group, all_partitions(&chain))?;
-            let mut committed = BTreeMap::new();
+            let mut committed = SortedMap::new();
             for (id, commit) in staged {
                 if chain.links().iter().any(|link| link.id == id.topic) {
                     commits.insert(*id, commit.clone());

@@ -5,7 +5,6 @@
 
 mod plan;
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +17,7 @@ use broker_read::{Decoder, Read, ReadPurpose, Scan};
 use futures_util::future::ready;
 use groups::Delivery;
 use model::limits::FETCH_BYTES_MAX;
+use sorted::SortedMap;
 use tokio::time::{Instant, timeout, timeout_at};
 use wire::cursor::Cursor;
 
@@ -315,7 +315,7 @@ impl MemberPoll<'_> {
         };
         let delivery = Delivery {
             records: round.size.0,
-            offsets: BTreeMap::new(),
+            offsets: SortedMap::new(),
             cursor: &Cursor::awaiting(),
         };
         self.coordinator

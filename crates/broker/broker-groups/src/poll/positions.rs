@@ -1,10 +1,9 @@
 //! The offsets at which a member's read starts.
 
-use std::collections::BTreeMap;
-
 use broker_api::error::GroupError;
 use broker_api::{Start, is_unresolved};
 use model::{Offset, PartitionIndex};
+use sorted::SortedMap;
 
 use super::PollAttempt;
 use crate::Groups;
@@ -30,7 +29,7 @@ impl Groups {
             commits = Box::pin(begun).await?;
         }
         let commits = commits.into_iter().map(|(id, at)| (id.index, at));
-        let mut positions: BTreeMap<PartitionIndex, Offset> = commits.collect();
+        let mut positions: SortedMap<PartitionIndex, Offset> = commits.collect();
         for id in granted {
             if let Some(at) = after.and_then(|after| after.position(id.index))
                 && !is_unresolved(at)

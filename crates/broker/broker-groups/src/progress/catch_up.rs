@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::set_of;
 use broker_gossip::rpc::exchange_heads;
 use broker_partitions::topic::GossipTopic;
 use broker_read::{Decoder, Scan};
 use broker_topics::internal::PROGRESS_ID;
-use futures_util::future::join_all;
 use groups::GroupName;
 use model::NodeId;
+use sorted::SortedSet;
+use tasks::join_all;
 use tokio::time::timeout;
 
 use super::ProgressExchange;
@@ -70,7 +70,7 @@ impl ProgressExchange {
     /// Returns the reachable nodes whose progress has not been pulled since they were last down.
     fn returned(&self) -> Vec<NodeId> {
         let others = self.node.others().into_iter();
-        let others = set_of(others.filter(|id| !self.node.cluster.is_down(*id)));
+        let others = SortedSet::from_iter(others.filter(|id| !self.node.cluster.is_down(*id)));
         let mut pulled_from = self.progress.pulled_from.lock();
         pulled_from.retain(|node| others.contains(node));
         others.difference(&pulled_from).copied().collect()

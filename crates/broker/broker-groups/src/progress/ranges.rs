@@ -8,6 +8,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use groups::GroupName;
 use model::{Offset, PartitionId, Record};
+use sorted::Order as _;
 use wire::codec::{Format, Reader, Writer};
 
 use super::{GroupOffsets, Progress};
@@ -111,7 +112,7 @@ impl Progress {
 }
 
 fn merged(mut ranges: Vec<FinishedRange>) -> Vec<FinishedRange> {
-    broker_api::sort_by(&mut ranges, FinishedRange::cmp);
+    ranges.order();
     ranges.dedup_by(|next, last| {
         let continues = (next.log, next.resets) == (last.log, last.resets) && next.from <= last.to;
         if continues {
@@ -120,11 +121,9 @@ fn merged(mut ranges: Vec<FinishedRange>) -> Vec<FinishedRange> {
         continues
     });
     if ranges.len() > RANGES_MAX {
-        broker_api::sort_by(&mut ranges, |a, b| {
-            b.to.since(b.from).cmp(&a.to.since(a.from))
-        });
+        ranges.order_by(|a, b| b.to.since(b.from).cmp(&a.to.since(a.from)));
         ranges.truncate(RANGES_MAX);
-        broker_api::sort_by(&mut ranges, FinishedRange::cmp);
+        ranges.order();
     }
     ranges.shrink_to_fit();
     ranges

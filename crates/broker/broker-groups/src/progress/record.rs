@@ -7,11 +7,9 @@
 //! | version | one byte, 1 |
 //! | for each log | topic 16 bytes, log 4, resets 4, offset 8 (2⁶⁴ − 1: none) |
 
-use std::collections::BTreeMap;
-
-use broker_api::map_of;
 use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
+use sorted::SortedMap;
 
 use super::GroupOffset;
 use crate::queues::SharedQueue;
@@ -19,7 +17,7 @@ use crate::queues::SharedQueue;
 const VERSION: u8 = 1;
 const ENTRY_BYTES: usize = 32;
 
-pub(super) fn encode(logs: &BTreeMap<PartitionId, GroupOffset>) -> Bytes {
+pub(super) fn encode(logs: &SortedMap<PartitionId, GroupOffset>) -> Bytes {
     let mut out = BytesMut::with_capacity(1 + logs.len() * ENTRY_BYTES);
     out.put_u8(VERSION);
     for (log, progress) in logs {
@@ -32,7 +30,7 @@ pub(super) fn encode(logs: &BTreeMap<PartitionId, GroupOffset>) -> Bytes {
 }
 
 /// Returns `None` if the record is malformed or has a newer version.
-pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<PartitionId, GroupOffset>> {
+pub(super) fn decode(bytes: &[u8]) -> Option<SortedMap<PartitionId, GroupOffset>> {
     let (&VERSION, entries) = bytes.split_first()? else {
         return None;
     };
@@ -51,7 +49,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<PartitionId, GroupOffset>>
         Some((log, GroupOffset { resets, offset }))
     };
     let logs: Vec<_> = entries.iter().map(entry).collect::<Option<_>>()?;
-    rest.is_empty().then(|| map_of(logs))
+    rest.is_empty().then(|| SortedMap::from_iter(logs))
 }
 
 /// Decodes offsets, or a queue's definition or ranges, and encodes the result. For fuzzing.
@@ -84,7 +82,7 @@ mod tests {
             resets,
             offset: Some(Offset::new(offset).unwrap()),
         };
-        let logs = BTreeMap::from([
+        let logs = SortedMap::from([
             (log(1, 0), progress(0, 7)),
             (log(1, 5), progress(3, 1 << 52)),
             (
@@ -98,7 +96,7 @@ mod tests {
         let bytes = encode(&logs);
         assert_eq!(bytes.len(), 97);
         assert_eq!(decode(&bytes), Some(logs));
-        assert_eq!(decode(&[1]), Some(BTreeMap::new()));
+        assert_eq!(decode(&[1]), Some(SortedMap::new()));
         for other in [&[][..], &[2], &bytes[..96]] {
             assert_eq!(decode(other), None);
         }

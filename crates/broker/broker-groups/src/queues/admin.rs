@@ -1,19 +1,19 @@
 //! Creates, configures, describes, resets and deletes queues at their coordinator.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use broker_api::error::{FetchError, GroupError, Outage, QueueError};
 use broker_api::{
     BlockingMessage, GroupCommit, GroupDescription, GroupReset, NewQueue, QueueDescription,
-    ReadMode, Start, Take, is_unresolved, map_of,
+    ReadMode, Start, Take, is_unresolved,
 };
 use broker_remote::version::VERSION_OF_QUEUES;
 use groups::GroupName;
 use model::limits::QUEUES_PER_NODE_MAX;
 use model::{Offset, PartitionIndex, TopicName};
 use queue::{Queue, Request, Settings, SettingsChange, Sharing};
+use sorted::SortedMap;
 use wire::Cursor;
 
 use super::host::{HostState, PendingReply, stored_reply};
@@ -86,7 +86,7 @@ impl QueueService {
         group: &GroupName,
         start: &Start,
     ) -> Result<(), GroupError> {
-        let mut commits = BTreeMap::new();
+        let mut commits = SortedMap::new();
         self.progress.merge(group, None, &mut commits);
         if !commits.is_empty() && self.progress.queue(group).is_none() {
             return Err(QueueError::NotQueue.into());
@@ -273,12 +273,12 @@ impl QueueHost {
 
     /// Returns a cursor's positions as offsets. A queue that has entered a successor is past all its predecessors, even in
     /// the partitions that it has not read yet.
-    pub(super) fn resolved_positions(&self, cursor: &Cursor) -> BTreeMap<PartitionIndex, Offset> {
+    pub(super) fn resolved_positions(&self, cursor: &Cursor) -> SortedMap<PartitionIndex, Offset> {
         let known = cursor
             .positions()
             .iter()
             .filter(|(_, at)| !is_unresolved(*at));
-        let mut positions = map_of(known.copied());
+        let mut positions = SortedMap::from_iter(known.copied());
         let topics = &self.services.topics;
         if let Some(topic) = topics.by_id(cursor.topic()) {
             let chain = topics.chain(&topic);

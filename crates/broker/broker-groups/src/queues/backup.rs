@@ -1,11 +1,10 @@
 //! Saves a queue for a backup, and restores it.
 
-use std::collections::BTreeMap;
-
 use broker_api::error::{FetchError, GroupError};
 use broker_remote::version::VERSION_OF_PARKING;
 use groups::GroupName;
 use queue::{CallId, Input, Queue, Request, SavedQueue};
+use sorted::SortedMap;
 use wire::Cursor;
 
 use super::QueueService;
@@ -23,7 +22,7 @@ impl QueueService {
         }
         // Only a fallback coordinator has run this queue, and has shared its marks.
         let (topic, settings) = self.progress.queue(name)?;
-        let (id, mut marks) = (self.topics.by_name(&topic)?.id, BTreeMap::new());
+        let (id, mut marks) = (self.topics.by_name(&topic)?.id, SortedMap::new());
         self.progress.merge(name, None, &mut marks);
         let marks = marks.into_iter().filter(|(log, _)| log.topic == id);
         let start = Cursor::new(id, marks.map(|(log, at)| (log.index, at)));

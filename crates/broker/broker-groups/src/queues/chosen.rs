@@ -1,13 +1,12 @@
 //! Redrives or discards the messages that an operator has chosen by partition and offset.
 
-use std::collections::BTreeSet;
-
 use broker_api::Disposal;
 use broker_api::error::{FetchError, GroupError, QueueError};
 use broker_remote::version::VERSION_OF_PARKING;
 use model::limits::TAKE_RECORDS_MAX;
 use model::{Offset, PartitionIndex};
 use queue::{Message, MessageNumber, Request};
+use sorted::SortedSet;
 use tokio::time::Instant;
 
 use super::failed::{SEARCH_TIME_MAX, count_of, first_page};
@@ -16,13 +15,13 @@ use super::records::Lookup;
 use super::{QueueHost, copy};
 use crate::message::queues::{Choice, ChoiceOutcome};
 
-type Positions = BTreeSet<(PartitionIndex, Offset)>;
+type Positions = SortedSet<(PartitionIndex, Offset)>;
 
 impl QueueHost {
     /// Handles the open messages, and searches the failed topic for a few seconds.
     pub(super) async fn dispose(&self, mut choice: Choice) -> Result<ChoiceOutcome, GroupError> {
         let _lock = self.failed_lock.lock().await;
-        let mut wanted: Positions = broker_api::set_of(choice.messages.drain(..));
+        let mut wanted: Positions = SortedSet::from_iter(choice.messages.drain(..));
         let (open, start) = match &choice.after {
             None => (
                 self.find_open(&mut wanted).await,

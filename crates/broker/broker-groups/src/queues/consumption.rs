@@ -1,13 +1,12 @@
 //! Reports the records that queues still need: in their own topics, and the copies in their failed topics.
 
-use std::collections::BTreeMap;
-
 use broker_api::error::GroupError;
 use broker_api::is_unresolved;
 use broker_topics::chain::Chain;
-use futures_util::future::join_all;
 use model::{Offset, PartitionIndex, TopicId, TopicName};
 use queue::{Queue, Verdict};
+use sorted::SortedMap;
+use tasks::join_all;
 use wire::Cursor;
 
 use super::{QueueHost, QueueTable};
@@ -17,8 +16,8 @@ impl QueueTable {
     /// Adds the queues to the readers of these topics, and waits until their progress is on disk.
     pub(crate) async fn add_consumption(
         &self,
-        chains: &BTreeMap<TopicId, Chain>,
-        found: &mut BTreeMap<TopicId, Consumption>,
+        chains: &SortedMap<TopicId, Chain>,
+        found: &mut SortedMap<TopicId, Consumption>,
     ) -> Result<(), GroupError> {
         let mut hosts = self.running().ok_or_else(crate::error::stopping)?;
         hosts.retain(|host| host.add_consumption(chains, found));
@@ -39,8 +38,8 @@ impl QueueHost {
     /// Returns true if the queue uses one of the topics.
     fn add_consumption(
         &self,
-        chains: &BTreeMap<TopicId, Chain>,
-        found: &mut BTreeMap<TopicId, Consumption>,
+        chains: &SortedMap<TopicId, Chain>,
+        found: &mut SortedMap<TopicId, Consumption>,
     ) -> bool {
         let queue = &self.state.lock().queue;
         let chain_of =
@@ -73,9 +72,9 @@ impl QueueHost {
         queue: &Queue,
         chain: &Chain,
         cursor: &Cursor,
-    ) -> BTreeMap<PartitionIndex, Offset> {
+    ) -> SortedMap<PartitionIndex, Offset> {
         if !has_link(chain, cursor.topic()) {
-            return BTreeMap::new();
+            return SortedMap::new();
         }
         let mut positions = self.resolved_positions(cursor);
         for (id, first) in queue.done_before() {

@@ -1,6 +1,5 @@
 //! Hosts one queue's state machine. Inputs enter under one lock, and writes reach the log under the same lock.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,6 +12,7 @@ use parking_lot::Mutex;
 use queue::{
     CallId, GrantedLease, Input, Members, Message, Output, Queue, QueueReply, Request, Totals,
 };
+use sorted::SortedMap;
 use tokio::sync::{Notify, SetOnce, oneshot};
 use tokio::time::timeout;
 
@@ -63,7 +63,7 @@ pub(super) struct HostState {
     /// The members of the share group that has the queue's name.
     pub(super) members: Members,
     pub(super) holders: HolderDeadlines,
-    replies: BTreeMap<CallId, oneshot::Sender<Reply>>,
+    replies: SortedMap<CallId, oneshot::Sender<Reply>>,
     last_token: u64,
     /// The write in flight, until the task starts to wait for it.
     pub(super) write: Option<SubmittedWrite>,
@@ -72,12 +72,12 @@ pub(super) struct HostState {
     pub(super) reader: ReaderState,
     pub(super) cache: RecordCache,
     /// The progress in a gossip topic that this queue has shared or adopted.
-    pub(super) marks: BTreeMap<PartitionId, Offset>,
+    pub(super) marks: SortedMap<PartitionId, Offset>,
     /// The totals at the time when the queue last shared its finished ranges.
     pub(super) shared_totals: Totals,
     pub(super) copy_error: Option<String>,
     /// The first message that could not be read, in each partition that takes pass over.
-    pub(super) unreadable: BTreeMap<PartitionId, Message>,
+    pub(super) unreadable: SortedMap<PartitionId, Message>,
     /// The estimated memory of the open messages, cached records and members. `None` once the queue has stopped.
     memory: Option<Share>,
 }
@@ -99,16 +99,16 @@ impl QueueHost {
             queue,
             members: Members::default(),
             holders: HolderDeadlines::default(),
-            replies: BTreeMap::new(),
+            replies: SortedMap::new(),
             last_token: 0,
             write: None,
             armed: None,
             reader: ReaderState::new(services.node.now()),
             cache: RecordCache::default(),
-            marks: BTreeMap::new(),
+            marks: SortedMap::new(),
             shared_totals: Totals::default(),
             copy_error: None,
-            unreadable: BTreeMap::new(),
+            unreadable: SortedMap::new(),
             memory: Some(services.node.budget.queues.share()),
         };
         services.usage.queues.fetch_add(1, Ordering::Relaxed);

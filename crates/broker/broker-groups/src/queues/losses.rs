@@ -1,11 +1,11 @@
 //! Counts the messages that are deleted before they are done, and reports their ranges to a worker.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_api::{Gap, GapReason, Start, is_unresolved};
 use model::{OFFSETS_PER_EPOCH, PartitionId, PartitionIndex, TopicId};
 use queue::Input;
+use sorted::SortedMap;
 use tokio::time::sleep;
 
 use super::QueueHost;
@@ -49,7 +49,7 @@ impl QueueHost {
     pub(super) async fn check_for_losses(&self) {
         loop {
             sleep(CHECK_INTERVAL).await;
-            let mut partitions = BTreeMap::<TopicId, Vec<PartitionIndex>>::new();
+            let mut partitions = SortedMap::<TopicId, Vec<PartitionIndex>>::new();
             let done = match &self.state.lock().queue {
                 queue if queue.open_count() > 0 => queue.done_before(),
                 _ => continue,

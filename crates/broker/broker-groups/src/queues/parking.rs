@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use broker_api::error::FetchError;
 use broker_remote::version::VERSION_OF_PARKING;
-use futures_util::future::join_all;
 use model::Offset;
 use model::limits::TAKE_RECORDS_MAX;
 use queue::{Input, MessageNumber, ParkedRange, Parking};
+use tasks::join_all;
 use tokio::time::sleep;
 use wire::Cursor;
 

@@ -1,6 +1,5 @@
 //! Reads the records of open messages by their positions.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
@@ -9,6 +8,7 @@ use broker_read::detached;
 use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use model::{Offset, PartitionId, PartitionIndex, Record, TopicId, TopicName};
 use queue::{Input, Message};
+use sorted::SortedMap;
 use wire::Cursor;
 
 use super::{QueueHost, copy};
@@ -99,7 +99,7 @@ impl QueueHost {
                 .await
                 .ok(),
         };
-        let mut wanted = BTreeMap::<PartitionId, BTreeMap<Offset, Lookup>>::new();
+        let mut wanted = SortedMap::<PartitionId, SortedMap<Offset, Lookup>>::new();
         for message in messages {
             let of_partition = wanted.entry(message.partition).or_default();
             of_partition.insert(message.offset, Lookup::Unavailable);
@@ -129,7 +129,7 @@ impl QueueHost {
     async fn read_partition(
         &self,
         id: PartitionId,
-        wanted: &mut BTreeMap<Offset, Lookup>,
+        wanted: &mut SortedMap<Offset, Lookup>,
     ) -> Result<(), FetchError> {
         let Some(name) = self.name_of(id.topic).await? else {
             if self.services.node.catalog().is_deleted(id.topic) {

@@ -18,6 +18,7 @@ use groups::GroupName;
 use model::TopicName;
 use model::limits::GROUP_NAME_BYTES_MAX;
 use queue::{Request, Settings, SettingsChange};
+use sorted::SortedMap;
 use wire::Cursor;
 
 pub(super) use self::sessions::HolderDeadlines;
@@ -49,7 +50,7 @@ impl QueueTable {
         let (own, mut all) = (main.topic(), None);
         let by_topic = || {
             let hosts = self.of_group(main).into_iter();
-            broker_api::map_of(hosts.filter_map(|it| Some((it.topic()?, it))))
+            SortedMap::from_iter(hosts.filter_map(|it| Some((it.topic()?, it))))
         };
         let find = |topic: &TopicName| match own.as_ref() == Some(topic) {
             true => Some(Arc::clone(main)),

@@ -1,17 +1,17 @@
 //! The records of queues in `__groups`. The key is the byte 3, then the queue's name. The value is a [`queue::Record`], or
 //! absent if the queue was deleted.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use groups::GroupName;
 use model::{Record, Timestamp};
 use queue::Loader;
+use sorted::SortedMap;
 
 const KEY_TAG: u8 = 3;
 
 #[derive(Debug, Default)]
-pub(crate) struct QueueLoaders(pub(super) BTreeMap<GroupName, Loader>);
+pub(crate) struct QueueLoaders(pub(super) SortedMap<GroupName, Loader>);
 
 pub(crate) fn is_queue_record(record: &Record) -> bool {
     matches!(record.key.as_deref(), Some([KEY_TAG, ..]))

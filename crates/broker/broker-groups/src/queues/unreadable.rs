@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use queue::{Input, Message};
+use tasks::join_all;
 use tokio::time::sleep;
 
 use super::QueueHost;

@@ -2,11 +2,12 @@
 
 use broker_api::error::MqttError;
 use broker_coordinator::LOCAL_PARTITION;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use model::{PartitionIndex, TopicName};
 use mqtt::coordinator::{COORDINATORS, Reply, Request, SessionSummary};
 use mqtt::limits::LIST_BYTES_MAX;
 use mqtt::{ByteString, Filter, RetainedPage, RetainedSummary};
+use tasks::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use super::page::MergedPage;

@@ -1,13 +1,12 @@
 //! Merges sorted pages from several sources into one.
 
-use std::collections::BTreeMap;
-
 use broker_api::error::MqttError;
 use mqtt::limits::{LIST_BYTES_MAX, LIST_MAX};
+use sorted::SortedMap;
 
 #[derive(Debug)]
 pub(super) struct MergedPage<T> {
-    entries: BTreeMap<String, T>,
+    entries: SortedMap<String, T>,
     max: usize,
     bytes: usize,
     /// The key after which some source has entries that are not here. The page must not extend beyond it.
@@ -20,7 +19,7 @@ impl<T> MergedPage<T> {
             return Err(MqttError::PageSize(LIST_MAX));
         }
         Ok(Self {
-            entries: BTreeMap::new(),
+            entries: SortedMap::new(),
             max,
             bytes: 0,
             horizon: None,

@@ -1,18 +1,20 @@
 //! A connection as a worker of the queues behind its shared subscriptions. PUBACK acknowledges a lease, and a disconnect gives
 //! the others back.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use broker_api::{LeaseAnswer, LeasedRecord, Start, Take, Verdict};
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use model::limits::TAKE_RECORDS_MAX;
 use model::{Instant, TopicName};
 use mqtt::session::{Input, LeaseId};
 use mqtt::{Delivery, Entry, Filter, Grant, Reason, Refusal, Share, Subscription};
+use sorted::SortedMap;
+use tasks::join_all;
 use tokio::time::{sleep, timeout};
 use wire::Cursor;
 
@@ -45,7 +47,7 @@ pub(super) struct Memberships {
     members: Vec<Member>,
     /// Taken, and waiting for room in the window.
     ready: VecDeque<(Delivery, LeaseId)>,
-    held: BTreeMap<LeaseId, Lease>,
+    held: SortedMap<LeaseId, Lease>,
     last_lease: u64,
     acknowledged: Vec<Lease>,
     /// The answers in flight.
@@ -285,7 +287,7 @@ impl Member {
 
 /// Answers for leases. A lease whose answer fails expires, and its message is delivered again.
 fn answer(service: &Arc<Mqtt>, leases: Vec<Lease>, verdict: &Verdict) -> BoxFuture<'static, ()> {
-    let mut by_queue = BTreeMap::<_, Vec<_>>::new();
+    let mut by_queue = SortedMap::<_, Vec<_>>::new();
     leases
         .into_iter()
         .for_each(|(queue, lease)| by_queue.entry(queue).or_default().push(lease));

@@ -3,16 +3,16 @@
 //! They cannot change while a node runs, and clients are sent only to live nodes. So they are not stored: a node that has
 //! extra ports asks each other node once per incarnation.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::map_of;
 use broker_partitions::revision::RevisionWatcher;
 use broker_remote::version::VERSION_OF_KAFKA;
 use futures_util::{StreamExt as _, stream};
 use model::{Incarnation, NodeId};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -42,12 +42,12 @@ impl Directory {
     }
 
     /// Returns the address that each node advertises for an extra port. Omits the nodes that have not responded yet.
-    pub fn listener_addresses(&self, index: usize) -> BTreeMap<NodeId, Option<String>> {
+    pub fn listener_addresses(&self, index: usize) -> SortedMap<NodeId, Option<String>> {
         let of = |addresses: &Addresses| addresses.get(index).cloned().flatten();
         let own = self.own_listeners().map(|it| (self.node.id(), of(&it)));
         let others = self.listeners.others.lock();
         let others = others.iter().map(|(node, (_, it))| (*node, of(it)));
-        map_of(others.chain(own))
+        SortedMap::from_iter(others.chain(own))
     }
 
     pub async fn fetch_listeners(self: Arc<Self>, mut stopped: RevisionWatcher) {

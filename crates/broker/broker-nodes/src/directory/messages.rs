@@ -1,12 +1,11 @@
 //! The node names for this process's log lines and error messages, which are formatted without access to a broker.
 
-use std::collections::BTreeMap;
-
 use model::NodeId;
 use parking_lot::RwLock;
+use sorted::SortedMap;
 
 /// Nothing is logged while this lock is held, so the log's formatter may take it.
-static NAMES: RwLock<BTreeMap<NodeId, String>> = RwLock::new(BTreeMap::new());
+static NAMES: RwLock<SortedMap<NodeId, String>> = RwLock::new(SortedMap::new());
 
 /// Adds names to the nodes that a message mentions, as in `node 2 (C) is down`. The names are those of the broker with
 /// [`BrokerOptions::names_nodes_in_messages`](broker_api::BrokerOptions::names_nodes_in_messages).
@@ -15,6 +14,6 @@ pub fn with_node_names(message: &str) -> String {
     redact::mentions::name_nodes(message, |id| names.get(&NodeId(id)).map(String::as_str))
 }
 
-pub(super) fn set_names(names: BTreeMap<NodeId, String>) {
+pub(super) fn set_names(names: SortedMap<NodeId, String>) {
     *NAMES.write() = names;
 }

@@ -1,12 +1,12 @@
 //! Finds nodes by id or name.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_api::error::{NodeError, NodeNameError};
-use broker_api::map_of;
 use catalog::Catalog;
 use model::NodeId;
+use sorted::SortedMap;
 
 const QUOTED_CHARS_MAX: usize = 64;
 
@@ -14,7 +14,7 @@ const QUOTED_CHARS_MAX: usize = 64;
 #[derive(Debug, Clone)]
 pub struct NodeNames {
     catalog: Arc<Catalog>,
-    names: BTreeMap<NodeId, String>,
+    names: SortedMap<NodeId, String>,
 }
 
 /// The interpretation of a digit string that is neither a node's plain decimal id nor a node's name.
@@ -27,7 +27,7 @@ pub enum NodeSyntax {
 }
 
 impl NodeNames {
-    pub(super) const fn new(catalog: Arc<Catalog>, names: BTreeMap<NodeId, String>) -> Self {
+    pub(super) const fn new(catalog: Arc<Catalog>, names: SortedMap<NodeId, String>) -> Self {
         Self { catalog, names }
     }
 
@@ -44,7 +44,7 @@ impl NodeNames {
     }
 
     /// Returns the names that can be shown instead of ids: unique names that do not parse as another node's id.
-    pub fn unambiguous(&self) -> BTreeMap<NodeId, String> {
+    pub fn unambiguous(&self) -> SortedMap<NodeId, String> {
         let mut uses = HashMap::<&str, usize>::new();
         for name in self.names.values() {
             *uses.entry(name).or_default() += 1;
@@ -57,7 +57,7 @@ impl NodeNames {
         let names = names.filter(|(node, name)| {
             uses.get(name.as_str()) == Some(&1) && !is_other_id(**node, name)
         });
-        map_of(names.map(|(node, name)| (*node, name.clone())))
+        SortedMap::from_iter(names.map(|(node, name)| (*node, name.clone())))
     }
 
     /// Returns the node with this id or name. An id takes precedence over a name, and an exact name over one that differs in

@@ -1,10 +1,8 @@
 //! The profile of a node: its name and its subscriptions.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use broker_api::{map_of, set_of};
 use broker_remote::codec::{Reader, Rpc, Writer};
 use model::{NodeId, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 use wire::codec::{Coded, DecodeError};
 
 /// The first byte of a profile in `hark.db`.
@@ -18,9 +16,9 @@ pub struct Profile {
     pub version: u64,
     pub name: Option<String>,
     /// The subscribed topics, each with its id once it exists. Deleting that id ends the subscription.
-    pub subscriptions: BTreeMap<TopicName, Option<TopicId>>,
+    pub subscriptions: SortedMap<TopicName, Option<TopicId>>,
     /// Subscriptions that this node accepted for other nodes and has not delivered yet.
-    pub pending: BTreeSet<(NodeId, TopicName)>,
+    pub pending: SortedSet<(NodeId, TopicName)>,
 }
 
 impl Profile {
@@ -29,8 +27,8 @@ impl Profile {
             node,
             version: 0,
             name: None,
-            subscriptions: BTreeMap::new(),
-            pending: BTreeSet::new(),
+            subscriptions: SortedMap::new(),
+            pending: SortedSet::new(),
         }
     }
 
@@ -76,8 +74,8 @@ impl Coded<Rpc> for Profile {
             node,
             version,
             name,
-            subscriptions: map_of(subscriptions),
-            pending: set_of(pending),
+            subscriptions: SortedMap::from_iter(subscriptions),
+            pending: SortedSet::from_iter(pending),
         })
     }
 }

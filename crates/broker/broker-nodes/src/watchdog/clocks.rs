@@ -3,16 +3,15 @@
 mod jumps;
 mod votes;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::sort_by;
 use broker_partitions::revision::RevisionWatcher;
 use broker_remote::version::VERSION_OF_CLOCKS;
-use futures_util::future::join_all;
 use model::{Instant, NodeId, Timestamp};
 use parking_lot::Mutex;
+use sorted::{Order as _, SortedMap, SortedSet};
+use tasks::join_all;
 use tokio::time::sleep;
 
 use self::jumps::JumpFilter;
@@ -44,9 +43,9 @@ struct ClockState {
     jumps: JumpFilter,
     asked: Vec<NodeId>,
     /// The nodes whose release is known to support the time request.
-    supported: BTreeSet<NodeId>,
+    supported: SortedSet<NodeId>,
     /// The time of the last response from each node.
-    answered: BTreeMap<NodeId, Instant>,
+    answered: SortedMap<NodeId, Instant>,
     /// The skew of this node's clock that was last logged, in milliseconds ahead.
     logged_skew: i64,
 }
@@ -83,7 +82,7 @@ impl Clocks {
     }
 
     /// Returns the nodes with wrong clocks, and how many milliseconds each is ahead.
-    pub fn off(&self, me: NodeId) -> BTreeMap<NodeId, i64> {
+    pub fn off(&self, me: NodeId) -> SortedMap<NodeId, i64> {
         let mut ahead = self.known.lock().votes.ahead(me);
         ahead.retain(|_, ahead| ahead.abs() >= SKEW_MIN_MS);
         ahead
@@ -145,7 +144,7 @@ impl Watchdog {
         // Take the next nodes in id order, wrapping around, so that each node queries a different set.
         let mut asked = self.node.other_hubs();
         let me = self.node.id();
-        sort_by(&mut asked, |a, b| (*a < me).cmp(&(*b < me)));
+        asked.order_by(|a, b| (*a < me).cmp(&(*b < me)));
         asked.truncate(QUERIED_NODES_MAX);
         let mut known = self.clocks.known.lock();
         known.votes.keep(&asked);

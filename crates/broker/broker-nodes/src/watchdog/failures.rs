@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::Command;
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use model::{Incarnation, NodeId, PartitionId};
+use tasks::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::{Watchdog, rpc};
@@ -52,7 +53,7 @@ impl Watchdog {
             Some(Failure::Silent) if has_grace => {
                 let is_new = self.stalled.lock().insert(node);
                 if is_new {
-                    tokio::spawn(Arc::clone(self).report_after_grace(node, incarnation));
+                    tasks::spawn(Arc::clone(self).report_after_grace(node, incarnation));
                 }
             }
             Some(_) => self.report_failure(node, incarnation).await,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use broker_api::sort_by;
 use bytes::{Buf, BufMut};
 use model::{NodeId, Offset};
+use sorted::Order as _;
 
 use super::RunTimePoint;
 
@@ -106,7 +106,7 @@ impl AgeMarks {
             end: mark.end.min(end),
             ..mark
         }));
-        sort_by(&mut all, |a, b| a.at.cmp(&b.at).then(b.end.cmp(&a.end)));
+        all.order_by(|a, b| a.at.cmp(&b.at).then(b.end.cmp(&a.end)));
         let mut reached = Offset::ZERO;
         all.retain(|mark| {
             let is_further = mark.end > reached;

@@ -1,12 +1,13 @@
 //! Converts between rows of `hark.db` and Rust values.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use broker_api::TopicSettings;
 use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use rusqlite::Row;
 use rusqlite::types::Type;
+use sorted::SortedSet;
 
 use super::{SavedProducers, TopicRow};
 
@@ -29,7 +30,7 @@ pub(super) fn topic(row: &Row<'_>) -> rusqlite::Result<TopicRow> {
         partitions: row.get(2)?,
         created: Timestamp::from_millis(row.get(3)?).ok_or_else(|| invalid_column(3, Negative))?,
         applied: row.get(4)?,
-        held: BTreeSet::new(),
+        held: SortedSet::new(),
         settings: TopicSettings {
             retention: unsigned(row, 5)?.map(Duration::from_millis),
             retention_bytes: unsigned(row, 6)?,

@@ -4,7 +4,6 @@
 //! each other would deadlock. Each peer may use only part of a budget, so an unresponsive one cannot starve the rest.
 //! Only one response for each peer's readers waits for memory at a time, so replication never queues behind all of them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::PublishError;
@@ -12,6 +11,7 @@ use memory::{FairPool, MemoryPlan};
 use model::NodeId;
 use model::limits::{PEER_ANSWER_BYTES_PER_NODE_MAX, PEER_APPEND_BYTES_PER_NODE_MAX};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const DISK_READS_PER_BROWSE: usize = 8;
@@ -50,7 +50,7 @@ struct PeerBudget {
 /// A semaphore for each peer.
 #[derive(Debug)]
 struct PerNode {
-    by_node: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
+    by_node: Mutex<SortedMap<NodeId, Arc<Semaphore>>>,
     permits: usize,
 }
 

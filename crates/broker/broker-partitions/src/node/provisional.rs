@@ -3,13 +3,13 @@
 //! Services read the catalog through [`ProvisionalTopics::view`], so they treat a provisional topic like any gossip topic, and
 //! one that has lost its name like a deleted topic. `adoption` resolves them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use catalog::Catalog;
 use model::{TopicId, TopicName};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 
 use crate::metadata::provisional::{AdoptionStage, Entry};
 use crate::revision::{Revision, RevisionWatcher};
@@ -25,7 +25,7 @@ pub struct ProvisionalTopics {
 
 #[derive(Debug, Default)]
 struct State {
-    entries: BTreeMap<TopicId, Entry>,
+    entries: SortedMap<TopicId, Entry>,
     cached: Option<CachedView>,
 }
 

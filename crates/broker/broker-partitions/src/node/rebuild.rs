@@ -1,11 +1,11 @@
 //! The nodes that have been down for so long that their replicas are rebuilt elsewhere, and the pace of that.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::NodeId;
 use parking_lot::Mutex;
+use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, sleep_until};
 
 /// A transfer takes at most this part of a second, so that other traffic does not wait long behind its pause.
@@ -14,8 +14,8 @@ const TRANSFERS_PER_SECOND: u64 = 4;
 #[derive(Debug)]
 pub struct Rebuild {
     /// The time at which this node first saw each node down. A restart begins the wait again.
-    down_since: Mutex<BTreeMap<NodeId, Instant>>,
-    lost: Mutex<Arc<BTreeSet<NodeId>>>,
+    down_since: Mutex<SortedMap<NodeId, Instant>>,
+    lost: Mutex<Arc<SortedSet<NodeId>>>,
     /// The time at which a node was last added to `lost`.
     began: Mutex<Instant>,
     room: Mutex<Room>,
@@ -50,12 +50,12 @@ impl Rebuild {
     }
 
     /// Records the nodes that are down now, and counts those as lost that have been down for `delay`.
-    pub fn observe(&self, down: &BTreeSet<NodeId>, delay: Duration) {
+    pub fn observe(&self, down: &SortedSet<NodeId>, delay: Duration) {
         let mut since = self.down_since.lock();
         since.retain(|node, _| down.contains(node));
         let is_lost =
             |node: &NodeId| since.entry(*node).or_insert_with(Instant::now).elapsed() >= delay;
-        let lost: BTreeSet<NodeId> = down.iter().copied().filter(is_lost).collect();
+        let lost: SortedSet<NodeId> = down.iter().copied().filter(is_lost).collect();
         if !lost.is_subset(&self.lost_nodes()) {
             *self.began.lock() = Instant::now();
         }
@@ -66,7 +66,7 @@ impl Rebuild {
         self.began.lock().elapsed()
     }
 
-    pub fn lost_nodes(&self) -> Arc<BTreeSet<NodeId>> {
+    pub fn lost_nodes(&self) -> Arc<SortedSet<NodeId>> {
         Arc::clone(&self.lost.lock())
     }
 

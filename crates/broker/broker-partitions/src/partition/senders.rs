@@ -3,11 +3,10 @@
 //! If the leader dies before it responds, a batch without a producer id has an unknown outcome and cannot be retried
 //! safely. So the forwarding node attaches an id of its own, and the next leader deduplicates the retry.
 
-use std::collections::BTreeMap;
-
 use model::limits::PRODUCER_BATCHES_REMEMBERED;
 use model::{ProducerEpoch, ProducerId, Sequence};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use wire::Batch;
 use wire::batch::Producer;
 
@@ -15,7 +14,7 @@ use wire::batch::Producer;
 const IDS_MAX: usize = 32;
 
 #[derive(Debug, Default)]
-pub struct ForwardingIds(Mutex<BTreeMap<ProducerId, IdState>>);
+pub struct ForwardingIds(Mutex<SortedMap<ProducerId, IdState>>);
 
 #[derive(Debug)]
 struct IdState {

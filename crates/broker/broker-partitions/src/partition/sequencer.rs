@@ -3,11 +3,11 @@
 //! The leader rejects a batch that leaves a sequence gap. So a batch that overtook its predecessor waits here briefly.
 //! This is only an optimisation: the leader alone decides what to accept.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::{ProducerEpoch, ProducerId, Sequence};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use wire::BatchHeader;
@@ -20,7 +20,7 @@ const PUBLISHERS_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub struct Sequencer {
     /// The next expected sequence number of each producer.
-    next: Mutex<BTreeMap<ProducerId, (ProducerEpoch, Sequence)>>,
+    next: Mutex<SortedMap<ProducerId, (ProducerEpoch, Sequence)>>,
     passed: Notify,
 }
 

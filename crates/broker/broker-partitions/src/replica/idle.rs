@@ -3,7 +3,6 @@
 //! A follower that has everything *sleeps*: its fetch session stops looking at the partition, and the session's fetches count as
 //! its heartbeats. A partition whose followers all sleep is *settled*, and its ISR is not checked. Any change undoes both.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use catalog::PartitionState;
 use model::{Instant, LeaderEpoch, NodeId, Offset, PartitionId};
 use parking_lot::Mutex;
+use sorted::SortedSet;
 use tokio::sync::Notify;
 
 use super::Replica;
@@ -42,7 +42,7 @@ pub struct Sleeper {
 
 /// The partitions that are no longer settled.
 #[derive(Debug, Default)]
-pub struct UnsettledPartitions(Mutex<BTreeSet<PartitionId>>);
+pub struct UnsettledPartitions(Mutex<SortedSet<PartitionId>>);
 
 #[derive(Debug, Default)]
 pub(super) struct Idle {
@@ -81,7 +81,7 @@ impl SessionSignal {
 }
 
 impl UnsettledPartitions {
-    pub fn take(&self) -> BTreeSet<PartitionId> {
+    pub fn take(&self) -> SortedSet<PartitionId> {
         std::mem::take(&mut self.0.lock())
     }
 

@@ -1,7 +1,6 @@
 //! The origin logs of gossip topics. Each has one writer, and other nodes replicate its batches unchanged. There is no
 //! ISR, so a record is committed once it is on the local disk.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -10,6 +9,7 @@ use broker_api::{Acks, Receipt};
 use model::{LeaderEpoch, Offset, OriginEpoch, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use seglog::{Store, StoreError};
+use sorted::SortedSet;
 use tokio::sync::{Notify, oneshot};
 use wire::{Batch, BatchHeader, EpochStart};
 
@@ -30,7 +30,7 @@ pub struct Origin {
 
 #[derive(Debug, Default)]
 pub struct GrownLogs {
-    pub logs: Mutex<BTreeSet<PartitionId>>,
+    pub logs: Mutex<SortedSet<PartitionId>>,
     pub changed: Notify,
 }
 

@@ -3,7 +3,7 @@
 //! The store reports local writes in order on its own thread, and followers report theirs through fetches. A failed
 //! write is only recorded here; the next holder of `log` rolls it back.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,6 +12,7 @@ use broker_api::error::{Outage, PublishError};
 use broker_api::{Acks, NodeSet, Receipt};
 use model::{Instant, LeaderEpoch, NodeId, Offset, Timestamp};
 use seglog::AppendError;
+use sorted::SortedMap;
 use tokio::sync::oneshot;
 use wire::{Batch, BatchHeader};
 
@@ -34,7 +35,7 @@ pub(super) struct Outcomes {
     lost_from: Option<(u64, Offset)>,
     /// Retries of batches whose local write is still in flight. They share the outcome of the original, whose attempt
     /// and offset are the key.
-    retries: BTreeMap<(u64, Offset), Vec<oneshot::Sender<AppendOutcome>>>,
+    retries: SortedMap<(u64, Offset), Vec<oneshot::Sender<AppendOutcome>>>,
     /// Locally durable batches that are not committed yet, in offset order.
     waiting: VecDeque<PendingBatch>,
 }
@@ -360,7 +361,7 @@ impl Outcomes {
             idle: Idle::default(),
             unsynced: None,
             lost_from: None,
-            retries: BTreeMap::new(),
+            retries: SortedMap::new(),
             waiting: VecDeque::new(),
         }
     }

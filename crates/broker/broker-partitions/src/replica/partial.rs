@@ -4,7 +4,6 @@
 //! the whole batch on every poll. The node caches the remainders of recently read batches, up to
 //! [`PARTIAL_BATCH_CACHE_BYTES_MAX`].
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,6 +11,7 @@ use memory::expanded;
 use model::limits::PARTIAL_BATCH_CACHE_BYTES_MAX;
 use model::{Offset, PartitionId};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use wire::batch::Records;
 
 /// One partition's handle to the node-wide cache.
@@ -24,9 +24,9 @@ pub struct PartialBatchCache {
 
 #[derive(Debug, Default)]
 pub struct NodeBatchCache {
-    rests: BTreeMap<(PartitionId, Offset), CacheEntry>,
+    rests: SortedMap<(PartitionId, Offset), CacheEntry>,
     /// The keys in insertion order.
-    ages: BTreeMap<u64, (PartitionId, Offset)>,
+    ages: SortedMap<u64, (PartitionId, Offset)>,
     bytes: usize,
     clock: u64,
 }

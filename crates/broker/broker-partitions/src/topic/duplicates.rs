@@ -6,13 +6,14 @@
 
 mod codec;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use memory::Share;
 use model::{Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use parking_lot::Mutex;
 use seglog::{Bounds, ReadError, Store};
+use sorted::SortedMap;
 use wire::BatchHeader;
 use wire::batch::Producer;
 
@@ -44,13 +45,13 @@ pub struct Duplicates {
 
 #[derive(Debug, Default)]
 struct DuplicateTable {
-    runs: BTreeMap<(ProducerId, ProducerEpoch), Vec<Run>>,
+    runs: SortedMap<(ProducerId, ProducerEpoch), Vec<Run>>,
     /// Each pair is stored in both directions.
-    pairs: BTreeMap<Spot, Spot>,
+    pairs: SortedMap<Spot, Spot>,
     /// The latest batches with their places, oldest first.
     recent: VecDeque<(Producer, Spot)>,
     /// The end offset of each log when the table was saved.
-    ends: BTreeMap<PartitionIndex, Offset>,
+    ends: SortedMap<PartitionIndex, Offset>,
     memory: Option<Share>,
 }
 
@@ -322,7 +323,7 @@ mod tests {
         let back = Duplicates::decode(&bytes).unwrap();
         assert_eq!(back.note(b, &produced(7, 0, 3)), Some(a));
         assert!(back.is_passed((a, at(10)), &[(b, at(71))]));
-        assert_eq!(back.known.lock().ends, BTreeMap::from([(a, at(13))]));
+        assert_eq!(back.known.lock().ends, SortedMap::from([(a, at(13))]));
         for end in 0..bytes.len() {
             assert!(Duplicates::decode(&bytes[..end]).is_none(), "{end}");
         }

@@ -9,10 +9,9 @@
 //! run    start: u64 · end: u64
 //! ```
 
-use std::collections::BTreeSet;
-
 use model::{Offset, PartitionId, ProducerId};
 use seglog::{Bounds, ReadError, Reader as StoreReader};
+use sorted::SortedSet;
 use wire::codec::Format;
 use wire::transaction::Marker;
 
@@ -144,7 +143,7 @@ pub fn replay(
     let snapshot = snapshot.filter(|it| (bounds.start..=bounds.end).contains(&it.settled));
     let mut table = snapshot.unwrap_or_else(|| TransactionTable::empty_until(bounds.start));
     table.forget_before(bounds.start);
-    let mut doubtful = BTreeSet::new();
+    let mut doubtful = SortedSet::new();
     for batch in LogReader::new(store, id, table.settled..bounds.end, Visibility::Stored) {
         match batch {
             Ok(batch) => {

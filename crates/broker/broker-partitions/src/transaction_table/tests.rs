@@ -1,11 +1,10 @@
 //! The table of a log's transactions agrees with a simple model.
 
-use std::collections::BTreeMap;
-
 use model::{
     LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Record, Rng,
     Sequence, Timestamp, TopicId,
 };
+use sorted::SortedMap;
 use wire::batch::Producer;
 use wire::transaction::{Marker, Outcome};
 use wire::{Batch, BatchBuilder};
@@ -77,7 +76,7 @@ fn appends_truncations_and_restarts_withhold_exactly_what_is_not_committed() {
         for _ in 0..60 {
             let (id, end) = (ProducerId(rng.below(3)), log.len());
             let uncommitted = committed + rng.below((end - committed) as u64 + 1) as usize;
-            let firsts = BTreeMap::from_iter(table.open().map(|it| (it.producer, it.first)));
+            let firsts = SortedMap::from_iter(table.open().map(|it| (it.producer, it.first)));
             let first = firsts.get(&id).copied().unwrap_or_else(|| offset(end));
             match rng.below(10) {
                 0..4 => log.push(data(id, end)),

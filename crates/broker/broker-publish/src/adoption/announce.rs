@@ -8,8 +8,8 @@ use broker_partitions::metadata::provisional::AdoptionStage;
 use broker_partitions::revision::RevisionWatcher;
 use broker_remote::version::VERSION_OF_PROVISIONAL_TOPICS;
 use catalog::ProvisionalTopic;
-use futures_util::future::join_all;
 use model::{NodeId, TopicId, TopicName};
+use tasks::join_all;
 use tokio::time::sleep;
 
 use super::{Adoption, RETRY_INTERVAL, rpc};

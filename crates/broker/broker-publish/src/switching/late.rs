@@ -4,7 +4,6 @@
 //! successor may use. The node republishes such messages to the successor and truncates the old log. Producer ids and
 //! sequence numbers derive from the log, so a repeat after a crash is deduplicated.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -15,6 +14,7 @@ use broker_partitions::topic::gossiped::origin_of;
 use broker_topics::log_extent::LogExtent;
 use model::Offset;
 use overlay::spread::Input;
+use sorted::SortedSet;
 
 use super::{Switching, WaitingFor};
 
@@ -121,7 +121,7 @@ impl Switching {
             // A leader of an earlier release cannot be asked.
             let retried = match self.node.catalog().is_continued(topic.id) {
                 true => Box::pin(self.publish.find_retried(topic, log.id, offsets.clone())).await?,
-                false => BTreeSet::new(),
+                false => SortedSet::new(),
             };
             let count = Box::pin(
                 self.publish

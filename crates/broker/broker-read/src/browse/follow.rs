@@ -1,7 +1,6 @@
 //! Follows a topic from a head. Each response has the newest records and skips the rest, so its cost does not depend
 //! on the topic's rate.
 
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,6 +14,7 @@ use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
 use futures_util::FutureExt as _;
 use model::{Offset, PartitionIndex, StartAt, TopicId};
+use sorted::SortedMap;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, BrowsedTopic};
 
@@ -58,8 +58,8 @@ impl ReadService {
         request: &Browse,
         current: &Topic,
         chain: &[Arc<Topic>],
-    ) -> (BrowseCursor, BTreeMap<TopicId, Survey>) {
-        let (mut generations, mut surveys) = (Vec::new(), BTreeMap::new());
+    ) -> (BrowseCursor, SortedMap<TopicId, Survey>) {
+        let (mut generations, mut surveys) = (Vec::new(), SortedMap::new());
         for topic in chain.iter().filter(|it| self.may_receive_records(it)) {
             let survey = self.survey(request, topic).await;
             let known = survey.logs.iter().map(|(index, log)| (*index, log.end));

@@ -1,19 +1,17 @@
 //! Merges the lanes of one generation into a page, by timestamp. Only the lanes whose turn is near are read.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{
-    Browse, Browsed, BrowsedRecord, Gap, GapReason, Start, Unavailable, map_of, set_of,
-};
+use broker_api::{Browse, Browsed, BrowsedRecord, Gap, GapReason, Start, Unavailable};
 use broker_partitions::topic::Topic;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use model::limits::{BROWSE_RECORDS_MAX, POLL_RECORDS_MAX};
 use model::{NodeId, Offset, PartitionIndex, Timestamp};
+use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, timeout};
 use wire::cursor::{BrowseCursor, BrowseKind};
 
@@ -39,9 +37,9 @@ pub(super) struct Page<'a> {
     pub(super) request: &'a Browse,
     records: Vec<BrowsedRecord>,
     gaps: Vec<Gap>,
-    unavailable: BTreeMap<PartitionIndex, Unavailable>,
+    unavailable: SortedMap<PartitionIndex, Unavailable>,
     /// The leaders that failed during this request, and are not asked again.
-    failed_leaders: BTreeMap<NodeId, Outage>,
+    failed_leaders: SortedMap<NodeId, Outage>,
     scanned: u64,
     pub(super) skipped: u64,
     bytes: usize,
@@ -53,7 +51,7 @@ pub(super) struct Page<'a> {
 struct Merge<'a> {
     lanes: &'a mut [Lane],
     /// The rank and slot of each lane that has more to give.
-    order: BTreeSet<(i64, usize)>,
+    order: SortedSet<(i64, usize)>,
     /// The memory that all queues hold.
     bytes: usize,
 }
@@ -110,14 +108,14 @@ impl ReadService {
             .order
             .iter()
             .filter_map(|(_, slot)| Some((*slot, merge.lanes.get(*slot)?.position())));
-        let lanes = map_of(lanes.map(|(slot, it)| (it.partition, (slot, it.offset))));
+        let lanes = SortedMap::from_iter(lanes.map(|(slot, it)| (it.partition, (slot, it.offset))));
         let unread_from = async |indexes: Vec<PartitionIndex>, time| {
             let mut found = self
                 .located(topic, &indexes, &Start::Time(time))
                 .await
                 .ok()?;
             found.retain(|(index, at)| lanes.get(index).is_some_and(|(_, end)| at < end));
-            Some(map_of(found))
+            Some(SortedMap::from_iter(found))
         };
         let hidden = unread_from(lanes.keys().copied().collect(), time)
             .await
@@ -196,7 +194,7 @@ impl<'a> Merge<'a> {
     fn new(lanes: &'a mut [Lane]) -> Self {
         let unread = lanes.iter().enumerate().filter(|(_, it)| it.has_unread());
         Self {
-            order: set_of(unread.map(|(slot, lane)| (lane.rank(), slot))),
+            order: SortedSet::from_iter(unread.map(|(slot, lane)| (lane.rank(), slot))),
             lanes,
             bytes: 0,
         }
@@ -234,8 +232,8 @@ impl<'a> Page<'a> {
             request,
             records: Vec::new(),
             gaps: Vec::new(),
-            unavailable: BTreeMap::new(),
-            failed_leaders: BTreeMap::new(),
+            unavailable: SortedMap::new(),
+            failed_leaders: SortedMap::new(),
             scanned: 0,
             skipped: 0,
             bytes: 0,

@@ -1,13 +1,13 @@
 //! Collects the log bounds of a topic's partitions, with one request per leader.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::Outage;
-use broker_api::{Browse, Unavailable, sort_by};
+use broker_api::{Browse, Unavailable};
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionIndex};
+use sorted::{Order as _, SortedMap, SortedSet};
 
 use super::selected;
 use crate::{ReadService, rpc};
@@ -15,7 +15,7 @@ use crate::{ReadService, rpc};
 /// An origin log that has not reached this node is in neither list.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
-    pub(super) logs: BTreeMap<PartitionIndex, LogBounds>,
+    pub(super) logs: SortedMap<PartitionIndex, LogBounds>,
     pub(super) unavailable: Vec<Unavailable>,
 }
 
@@ -41,14 +41,14 @@ impl ReadService {
 
     pub(super) async fn survey(&self, request: &Browse, topic: &Arc<Topic>) -> Survey {
         let mut survey = Survey::default();
-        let mut remote = BTreeSet::new();
+        let mut remote = SortedSet::new();
         for index in selected(request, topic) {
             if let Some(replica) = topic.complete_replica(index) {
                 let (start, end) = (replica.start(), replica.stable_end());
                 let end = end.min(self.topics.read_limit(topic, index));
                 let holes = replica.origin.skipped.ranges().into_iter();
                 let mut holes: Vec<_> = holes.map(|(from, to)| from..to).collect();
-                sort_by(&mut holes, |a, b| a.start.cmp(&b.start));
+                holes.order_by(|a, b| a.start.cmp(&b.start));
                 survey.logs.insert(index, LogBounds { start, end, holes });
             } else if topic.needs_leaders() {
                 remote.insert(index);

@@ -13,6 +13,7 @@ use broker_partitions::topic::Topic;
 use futures_util::FutureExt as _;
 use model::limits::POLL_RECORDS_MAX;
 use model::{Delivered, Header, Offset, PartitionIndex, Timestamp, TopicId};
+use sorted::Order as _;
 use tokio::time::Instant;
 use wire::cursor::BrowseKind;
 
@@ -99,7 +100,7 @@ impl ReadService {
             entries.extend(gaps.map(|gap| Entry::gap(gap, end)));
             entries.extend(examine(request, topic.id, polled.records).await?);
         }
-        entries.sort_unstable_by_key(|it| it.offsets.start);
+        entries.order_by_key(|it| it.offsets.start);
         Ok(Window {
             offsets: offsets.start..next.min(end),
             entries,

@@ -1,6 +1,5 @@
 //! Finds the offsets that the links of a partition hold.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -10,6 +9,8 @@ use broker_partitions::topic::Topic;
 use broker_topics::chain::ChainLog;
 use futures_util::{StreamExt as _, stream};
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
+use sorted::{Order as _, SortedMap, SortedSet};
+use tasks::Concurrently as _;
 
 use crate::stored::unanswered;
 use crate::{ReadService, rpc};
@@ -20,9 +21,9 @@ const CALLS_AT_ONCE_MAX: usize = 64;
 /// The readable offsets of some logs, or the reasons why their leaders did not report them.
 #[derive(Debug)]
 pub(super) struct Bounds {
-    logs: BTreeMap<PartitionId, Result<Range<Offset>, FetchError>>,
+    logs: SortedMap<PartitionId, Result<Range<Offset>, FetchError>>,
     /// As remote leaders have reported them.
-    pub(super) watermarks: BTreeMap<PartitionId, Watermarks>,
+    pub(super) watermarks: SortedMap<PartitionId, Watermarks>,
     pub(super) isolation: Isolation,
 }
 
@@ -34,8 +35,8 @@ type Found = Vec<(
 impl Bounds {
     pub(super) const fn new(isolation: Isolation) -> Self {
         Self {
-            logs: BTreeMap::new(),
-            watermarks: BTreeMap::new(),
+            logs: SortedMap::new(),
+            watermarks: SortedMap::new(),
             isolation,
         }
     }
@@ -105,7 +106,7 @@ impl Bounds {
 impl ReadService {
     /// Adds the logs that `bounds` lacks, with one call for each remote link and leader.
     pub(super) async fn find_bounds(&self, logs: Vec<&ChainLog>, bounds: &mut Bounds) {
-        let mut remote: BTreeMap<TopicId, (&Arc<Topic>, BTreeSet<_>)> = BTreeMap::new();
+        let mut remote: SortedMap<TopicId, (&Arc<Topic>, SortedSet<_>)> = SortedMap::new();
         for log in logs {
             if bounds.logs.contains_key(&log.id()) {
                 continue;
@@ -115,14 +116,14 @@ impl ReadService {
                 continue;
             }
             let link = remote.entry(log.topic.id);
-            let (_, partitions) = link.or_insert_with(|| (&log.topic, BTreeSet::new()));
+            let (_, partitions) = link.or_insert_with(|| (&log.topic, SortedSet::new()));
             partitions.insert(log.index);
         }
         let (calls, isolation) = (remote.into_values(), bounds.isolation);
         let calls: Vec<_> = calls
             .map(|(topic, partitions)| Box::pin(self.remote_bounds(topic, partitions, isolation)))
             .collect();
-        let mut responses = stream::iter(calls).buffer_unordered(CALLS_AT_ONCE_MAX);
+        let mut responses = stream::iter(calls).run_unordered(CALLS_AT_ONCE_MAX);
         while let Some(found) = responses.next().await {
             for (log, found) in found {
                 bounds
@@ -136,7 +137,7 @@ impl ReadService {
     async fn remote_bounds(
         &self,
         topic: &Topic,
-        partitions: BTreeSet<PartitionIndex>,
+        partitions: SortedSet<PartitionIndex>,
         isolation: Isolation,
     ) -> Found {
         let partitions = Vec::from_iter(partitions);
@@ -157,7 +158,7 @@ impl ReadService {
     /// Clients read each origin log on the node that writes it, so such a read does not subscribe: every node would
     /// store every log. A position beyond the local end shows that the node has lost records, and must pull them.
     pub(super) async fn subscribe_for(&self, logs: Vec<(&ChainLog, Offset)>, mode: ReadMode) {
-        let mut links = BTreeMap::new();
+        let mut links = SortedMap::new();
         for (log, position) in logs {
             if log.topic.needs_leaders() || links.contains_key(&log.topic.id) {
                 continue;
@@ -173,7 +174,7 @@ impl ReadService {
         let links: Vec<_> = links
             .map(|topic| Box::pin(self.with_subscription(topic, mode)))
             .collect();
-        let subscribed = stream::iter(links).buffer_unordered(CALLS_AT_ONCE_MAX);
+        let subscribed = stream::iter(links).run_unordered(CALLS_AT_ONCE_MAX);
         subscribed.count().await;
     }
 }
@@ -193,7 +194,7 @@ fn local_offsets(log: &ChainLog, isolation: Isolation) -> Option<Range<Offset>> 
     // Begin at the first record, so that the distance between start and end counts the records.
     let mut start = replica.start().max(log.first);
     let mut skipped = replica.origin.skipped.ranges();
-    skipped.sort_unstable();
+    skipped.order();
     for (from, to) in skipped {
         if (from..to).contains(&start) {
             start = to;

@@ -1,7 +1,6 @@
 //! Collects the stored batches of one link, within a limit for each partition and one for the whole response.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,6 +10,7 @@ use broker_api::error::FetchError;
 use broker_api::{FetchedPartition, GapReason, Watermarks};
 use broker_partitions::replica::tail::DecodedBatch;
 use model::{Offset, PartitionIndex};
+use sorted::SortedMap;
 use wire::Batch;
 
 use crate::FetchSize;
@@ -45,7 +45,7 @@ pub(super) struct Collector {
     /// One for each of the scan's positions.
     pub(super) slots: Vec<Slot>,
     /// The log bounds that remote leaders have reported.
-    pub(super) bounds: BTreeMap<PartitionIndex, (Range<Offset>, Option<Watermarks>)>,
+    pub(super) bounds: SortedMap<PartitionIndex, (Range<Offset>, Option<Watermarks>)>,
 }
 
 #[derive(Debug)]
@@ -130,7 +130,7 @@ impl Collector {
             size: Arc::clone(size),
             max_bytes: size.limits.max_bytes,
             slots,
-            bounds: BTreeMap::new(),
+            bounds: SortedMap::new(),
         }
     }
 }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use broker_api::error::FetchError;
 use broker_api::{FoundOffset, Isolation, OffsetQuery, ReadAllowance, ReadMode, Start};
 use broker_topics::chain::{Chain, ChainLog};
-use futures_util::future::join_all;
 use model::{Offset, PartitionIndex, Timestamp};
+use tasks::join_all;
 use tokio::time::Instant;
 use wire::Batch;
 

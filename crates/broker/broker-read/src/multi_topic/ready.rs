@@ -2,7 +2,6 @@
 //!
 //! Local partitions cost a few atomic loads each. Each other leader gets one `Watch` call for all its partitions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +12,7 @@ use broker_partitions::topic::Topic;
 use broker_partitions::waiters::MultiWaiter;
 use model::limits::PEER_FETCH_WAIT_MAX;
 use model::{NodeId, Offset, PartitionIndex, TopicId};
+use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::cursor::Cursor;
 
@@ -38,7 +38,7 @@ pub struct Lane {
 #[derive(Debug, Default)]
 pub struct Readiness {
     /// The topics in which a read may make progress.
-    pub ready: BTreeSet<TopicId>,
+    pub ready: SortedSet<TopicId>,
     pub outages: UnavailablePartitions,
 }
 
@@ -163,7 +163,7 @@ impl ReadService {
         let (mut plan, me) = (Plan::default(), self.node.id());
         for lane in lanes {
             let topic = &lane.topic;
-            let (mut local, mut remote) = (Vec::new(), BTreeMap::<NodeId, Vec<_>>::new());
+            let (mut local, mut remote) = (Vec::new(), SortedMap::<NodeId, Vec<_>>::new());
             for &(index, at) in &lane.positions {
                 let has_replica = || reads_followers && topic.in_sync_replica(index).is_some();
                 let leader = match topic.is_local(index) || has_replica() {

@@ -1,6 +1,5 @@
 //! The bookkeeping of reads from several topics: shares of the response, retries and unavailable partitions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use broker_api::{Polled, ReadAllowance, TopicRecords, Unavailable};
 use broker_partitions::topic::Topic;
 use model::limits::POLL_RECORDS_MAX;
 use model::{PartitionIndex, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
 use super::Lane;
@@ -40,7 +40,7 @@ pub struct Round {
 /// The topics that looked ready but gave nothing. They are left out for a while, so that the read does not spin.
 #[derive(Debug, Default)]
 pub struct Backoff {
-    paused: BTreeSet<TopicId>,
+    paused: SortedSet<TopicId>,
     /// The partitions that looked ready, but could not be read.
     pub outages: UnavailablePartitions,
     pause: Duration,
@@ -49,10 +49,10 @@ pub struct Backoff {
 
 /// The unavailable partitions of several topics.
 #[derive(Debug, Clone, Default)]
-pub struct UnavailablePartitions(BTreeMap<(TopicName, PartitionIndex), Unavailable>);
+pub struct UnavailablePartitions(SortedMap<(TopicName, PartitionIndex), Unavailable>);
 
 impl Round {
-    pub fn new(lanes: &[Lane], ready: &BTreeSet<TopicId>, limits: (usize, usize)) -> Self {
+    pub fn new(lanes: &[Lane], ready: &SortedSet<TopicId>, limits: (usize, usize)) -> Self {
         let is_ready = |(_, lane): &(usize, &Lane)| ready.contains(&lane.topic.id);
         let due = lanes.iter().enumerate().filter(is_ready);
         let mut due: Vec<usize> = due.map(|(at, _)| at).collect();

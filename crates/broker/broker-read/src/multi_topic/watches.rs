@@ -3,7 +3,6 @@
 //! All leaders first respond without waiting, so that the fastest one does not fill every response. A reader that can join the
 //! long polls of others defers that until a topic is ready.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker_api::error::Outage;
@@ -11,6 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use model::{NodeId, TopicId};
+use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 use wire::cursor::Cursor;
 
@@ -19,7 +19,7 @@ use crate::SharedCalls;
 use crate::progress::FIRST_RESPONSE_WAIT;
 
 /// The positions to watch at each leader.
-pub(super) type Remote<'a> = BTreeMap<NodeId, Vec<(&'a Lane, Cursor)>>;
+pub(super) type Remote<'a> = SortedMap<NodeId, Vec<(&'a Lane, Cursor)>>;
 /// A leader, whether the call was a long poll, and the ready topics.
 type Response = (NodeId, bool, Result<Vec<TopicId>, Outage>);
 
@@ -28,8 +28,8 @@ pub(super) struct Watches<'a> {
     remote: Remote<'a>,
     calls: FuturesUnordered<BoxFuture<'static, Response>>,
     /// The leaders whose first response is deferred, and those whose first response is awaited.
-    joined: BTreeSet<NodeId>,
-    silent: BTreeSet<NodeId>,
+    joined: SortedSet<NodeId>,
+    silent: SortedSet<NodeId>,
 }
 
 impl<'a> Watches<'a> {
@@ -39,8 +39,8 @@ impl<'a> Watches<'a> {
             shared,
             remote,
             calls: FuturesUnordered::new(),
-            joined: BTreeSet::new(),
-            silent: BTreeSet::new(),
+            joined: SortedSet::new(),
+            silent: SortedSet::new(),
         };
         for node in leaders {
             if wait > FIRST_RESPONSE_WAIT && shared.is_watching(node, &this.cursors(node), wait) {

@@ -1,6 +1,6 @@
 //! The calls of a read.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
 use model::limits::{PEER_FETCH_WAIT_MAX, POLL_TIMEOUT_MAX};
 use model::{NodeId, OFFSETS_PER_EPOCH, Offset, PartitionId, PartitionIndex, TopicId};
+use sorted::SortedMap;
 use wire::cursor::Cursor;
 
 use super::{LogFetch, Request, Response};
@@ -25,7 +26,7 @@ use crate::shared::{FetchResult, LeaderFetch};
 pub const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The log of each partition, or the reason why its leader did not describe it.
-pub type LogExtents = BTreeMap<PartitionIndex, Result<LogExtent, String>>;
+pub type LogExtents = SortedMap<PartitionIndex, Result<LogExtent, String>>;
 
 pub(crate) async fn fetch(remote: &Remote, fetch: LeaderFetch) -> FetchResult {
     let LeaderFetch { leader, size, .. } = fetch;
@@ -65,7 +66,7 @@ pub fn extents(
     remote: &Remote,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
-) -> BoxFuture<'_, BTreeMap<PartitionIndex, Result<Extent, String>>> {
+) -> BoxFuture<'_, SortedMap<PartitionIndex, Result<Extent, String>>> {
     let request = move |partitions| Request::Extents { topic, partitions };
     let read = |response| match response {
         Response::Extents(extents) => Some(extents),
@@ -80,9 +81,9 @@ pub(crate) async fn visible_offsets(
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
     isolation: Isolation,
-) -> BTreeMap<PartitionIndex, Result<(Range<Offset>, Option<Watermarks>), String>> {
+) -> SortedMap<PartitionIndex, Result<(Range<Offset>, Option<Watermarks>), String>> {
     let has_transactions = has_transactions(remote);
-    let mut held = BTreeMap::new();
+    let mut held = SortedMap::new();
     let extents =
         if has_transactions && remote.cluster.catalog().all_understand(VERSION_OF_OUTCOMES) {
             let logs = log_extents(remote, topic, partitions).await;
@@ -167,9 +168,9 @@ async fn describe<T>(
     partitions: Vec<PartitionIndex>,
     request: impl Fn(Vec<PartitionEpoch>) -> Request + Sync,
     read: impl Fn(Response) -> Option<Vec<(PartitionIndex, T)>>,
-) -> BTreeMap<PartitionIndex, Result<T, String>> {
+) -> SortedMap<PartitionIndex, Result<T, String>> {
     let results = remote.request_leaders(topic, partitions, Some(DESCRIBE_TIMEOUT), request, read);
-    let mut all = BTreeMap::new();
+    let mut all = SortedMap::new();
     for (asked, result) in results.await {
         match result.map_err(RpcError::into_text) {
             Ok(described) => all.extend(described.into_iter().map(|(index, it)| (index, Ok(it)))),
@@ -194,7 +195,7 @@ fn log_extents_of_older_nodes(
             .iter()
             .filter(|(_, it)| it.as_ref().is_ok_and(is_wide));
         let wide = Vec::from_iter(wide.map(|(index, _)| *index));
-        let mut skipped = BTreeMap::new();
+        let mut skipped = SortedMap::new();
         for (node, led) in remote.leaders(topic, &wide).others {
             let logs = logs(remote, node, topic).await.into_iter().flatten();
             let logs = logs.filter(|log| led.iter().any(|it| it.index == log.index));
@@ -241,7 +242,7 @@ pub(crate) fn resolve<'a>(
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
     start: &'a Start,
-) -> BoxFuture<'a, BTreeMap<PartitionIndex, Result<Offset, FetchError>>> {
+) -> BoxFuture<'a, SortedMap<PartitionIndex, Result<Offset, FetchError>>> {
     let request = move |partitions| Request::Resolve {
         topic,
         partitions,
@@ -254,7 +255,7 @@ pub(crate) fn resolve<'a>(
     };
     Box::pin(async move {
         let results = remote.request_leaders(topic, partitions, None, request, read);
-        let mut all = BTreeMap::new();
+        let mut all = SortedMap::new();
         for (asked, result) in results.await {
             match result.unwrap_or_else(|error| Err(error.into())) {
                 Ok(positions) => all.extend(positions),

@@ -1,6 +1,5 @@
 //! Runs equal calls once (single flight). A call is cancelled when its last caller leaves.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -9,11 +8,12 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::time::Instant;
 
 /// A key, and whether its calls are long polls.
 type Slot<K> = (Arc<K>, bool);
-type Table<K, V> = Mutex<BTreeMap<Slot<K>, Weak<Flight<K, V>>>>;
+type Table<K, V> = Mutex<SortedMap<Slot<K>, Weak<Flight<K, V>>>>;
 
 /// The latest call for each key.
 pub(super) struct Flights<K: Ord, V>(Arc<Table<K, V>>);

@@ -2,12 +2,13 @@
 //!
 //! Committed batches do not change within a leader epoch. Compaction may remove some, so all of them expire soon.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use broker_api::{FetchedPartition, Isolation, is_unresolved};
 use broker_partitions::replica::tail::cache_bytes_max;
 use model::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use sorted::SortedMap;
 use tokio::time::Instant;
 use wire::Batch;
 
@@ -28,7 +29,7 @@ pub(super) struct LogKey {
 #[derive(Debug, Default)]
 pub(super) struct RecentBatches {
     /// Each batch by the offset after it, with the lowest offset for which it is the next batch.
-    batches: BTreeMap<(LogKey, Offset), (Offset, Batch)>,
+    batches: SortedMap<(LogKey, Offset), (Offset, Batch)>,
     /// Oldest first.
     arrivals: VecDeque<(Instant, (LogKey, Offset))>,
     bytes: usize,

@@ -1,6 +1,5 @@
 //! The encoding of the types in the requests of classic group members.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_api::{CommittedOffset, OffsetError, PartitionMap};
@@ -10,6 +9,7 @@ use groups::{
     StateName, SyncReply,
 };
 use model::{PartitionId, PartitionIndex, TopicName};
+use sorted::{SortedMap, SortedSet};
 use wire::codec::{Coded, DecodeError};
 
 use super::{Reader, Rpc, Writer};
@@ -29,7 +29,7 @@ wire::coded! { Rpc:
     struct SyncReply { protocol_type, protocol, assignment }
     enum Assignment { 0 => None, 1 => Opaque(bytes), 2 => Partitions(partitions) }
     struct Description { group, state, generation, protocol_type, protocol, leader, members, commits }
-    struct MemberDescription { member, instance, client, host, metadata, assignment; topics: BTreeSet::new() }
+    struct MemberDescription { member, instance, client, host, metadata, assignment; topics: SortedSet::new() }
     enum StateName { 0 => Empty, 1 => PreparingRebalance, 2 => CompletingRebalance, 3 => Stable }
     enum OffsetError { 1 => Denied, 2 => UnknownPartition, 3 => Subscribed, 4 => Refused(error), 5 => Unstable }
     enum NameError { 1 => Empty, 2 => TooLong }
@@ -107,10 +107,10 @@ impl<T: Coded<Rpc>> Coded<Rpc> for PartitionMap<T> {
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let topics: Vec<(TopicName, Vec<(PartitionIndex, T)>)> = from.get()?;
         from.check(topics.is_sorted_by(|a, b| a.0 < b.0), "list of topics")?;
-        let mut all = BTreeMap::new();
+        let mut all = SortedMap::new();
         for (topic, rows) in topics {
             from.check(rows.is_sorted_by(|a, b| a.0 < b.0), "list of partitions")?;
-            let mut partitions = BTreeMap::new();
+            let mut partitions = SortedMap::new();
             partitions.extend(rows);
             all.insert(topic, partitions);
         }

@@ -1,6 +1,5 @@
 //! The bounds of a follower's logs, as it reports them to their leader.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_partitions::replica::Replica;
@@ -8,6 +7,7 @@ use broker_remote::PartitionEpoch;
 use model::{Offset, PartitionId};
 use replica::LogEnd;
 use seglog::{ReadError, StoreError};
+use sorted::SortedSet;
 
 use super::FollowerReplica;
 use crate::Replication;
@@ -18,7 +18,7 @@ impl Replication {
     pub(super) async fn extents_of(
         &self,
         replicas: &Arc<Vec<FollowerReplica>>,
-        places: &BTreeSet<usize>,
+        places: &SortedSet<usize>,
     ) -> Result<Vec<(usize, FollowerLog)>, String> {
         let extent = |copy: &FollowerReplica, LogEnd { end, epoch }| FollowerLog {
             start: copy.replica.start(),

@@ -3,7 +3,6 @@
 //! The replicas of a new topic join the running session, and those of a deleted one stay in it for a while. Any other change
 //! starts a new session, which lists all replicas.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use broker_remote::version::VERSION_OF_GROWING_SESSIONS;
 use broker_topics::followed::FollowedWatcher;
 use model::{LeaderEpoch, NodeId, TopicId};
 use parking_lot::Mutex;
+use sorted::{SortedMap, SortedSet};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -58,7 +58,7 @@ impl LaneReplicas {
 impl Replication {
     pub async fn follow_leaders(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.topics.applied.followed.watcher();
-        let (mut tasks, mut running, mut changed) = (JoinSet::new(), BTreeSet::new(), None);
+        let (mut tasks, mut running, mut changed) = (JoinSet::new(), SortedSet::new(), None);
         loop {
             let topics = self.topics_to_follow(changed.as_ref());
             let sources = topics
@@ -87,7 +87,7 @@ impl Replication {
         loop {
             let changes = self.topics.applied.followed.watcher();
             let topics = self.topics_to_follow(None);
-            let mut known = BTreeMap::from_iter(
+            let mut known = SortedMap::from_iter(
                 topics
                     .iter()
                     .map(|it| (it.id, self.replicas_from(it, source))),
@@ -128,7 +128,7 @@ impl Replication {
         &self,
         source: Source,
         mut changes: FollowedWatcher<'_>,
-        mut known: BTreeMap<TopicId, Vec<FollowerReplica>>,
+        mut known: SortedMap<TopicId, Vec<FollowerReplica>>,
         list: &LaneReplicas,
         is_full: bool,
     ) {
@@ -178,7 +178,7 @@ impl Replication {
     }
 
     /// Returns these topics, or else all replicated ones. Returns none while the node is leaving.
-    fn topics_to_follow(&self, ids: Option<&BTreeSet<TopicId>>) -> Vec<Arc<Topic>> {
+    fn topics_to_follow(&self, ids: Option<&SortedSet<TopicId>>) -> Vec<Arc<Topic>> {
         match ids {
             _ if self.node.is_leaving() => Vec::new(),
             Some(ids) => ids

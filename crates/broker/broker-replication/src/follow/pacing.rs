@@ -1,9 +1,8 @@
 //! Limits the rate at which a follower copies the replicas of a lost node, and stops before its disk is full.
 
-use std::collections::BTreeMap;
-
 use broker_partitions::node::rebuild::Room;
 use model::{Offset, PartitionId};
+use sorted::SortedMap;
 use tokio::time::sleep;
 
 use super::{FULL_RETRY_INTERVAL, FollowerReplica};
@@ -17,7 +16,7 @@ impl Replication {
         &self,
         replicas: &[FollowerReplica],
         parts: &[ReplicaUpdate],
-        backlogs: &mut BTreeMap<u32, Offset>,
+        backlogs: &mut SortedMap<u32, Offset>,
     ) {
         let copies = || {
             parts

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use broker_api::sort_by;
 use catalog::{Catalog, Node, NodeState, PartitionState};
 use model::{NodeId, PartitionId, TopicId};
+use sorted::Order as _;
 
 /// Each partition's rank among its topic's partitions with the same preferred leader. Computed lazily, and valid for
 /// one catalog.
@@ -37,7 +37,7 @@ impl InterimLeaders {
         if in_sync.iter().any(|node| node.state == NodeState::Active) {
             in_sync.retain(|node| node.state == NodeState::Active);
         }
-        sort_by(&mut in_sync, |a, b| a.id.cmp(&b.id));
+        in_sync.order_by(|a, b| a.id.cmp(&b.id));
         let place = self.place(catalog, partition);
         let chosen = place.checked_rem(in_sync.len())?;
         in_sync.get(chosen).map(|node| node.id)

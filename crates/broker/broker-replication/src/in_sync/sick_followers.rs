@@ -1,19 +1,18 @@
 //! Keeps followers that report a bad disk out of the ISR, so that publishes need not wait until they lag.
 
-use std::collections::BTreeSet;
-
 use broker_api::Condition;
 use broker_nodes::watchdog::Watchdog;
 use broker_partitions::replica::Replica;
 use catalog::PartitionState;
 use model::NodeId;
+use sorted::SortedSet;
 
 #[derive(Debug, Default)]
 pub(super) struct SickFollowers {
-    unable_to_write: BTreeSet<NodeId>,
+    unable_to_write: SortedSet<NodeId>,
     /// The nodes that can write only to internal topics.
-    in_headroom: BTreeSet<NodeId>,
-    slow: BTreeSet<NodeId>,
+    in_headroom: SortedSet<NodeId>,
+    slow: SortedSet<NodeId>,
 }
 
 impl SickFollowers {
@@ -39,7 +38,7 @@ impl SickFollowers {
 
     /// Returns the nodes that must not be in a partition's ISR. A slow disk may work again already, so it stays if the
     /// partition needs it for a commit or for a second replica.
-    pub(super) fn excluded(&self, replica: &Replica, agreed: &PartitionState) -> BTreeSet<NodeId> {
+    pub(super) fn excluded(&self, replica: &Replica, agreed: &PartitionState) -> SortedSet<NodeId> {
         let unable = match replica.is_internal() {
             true => self.unable_to_write.clone(),
             false => &self.unable_to_write | &self.in_headroom,

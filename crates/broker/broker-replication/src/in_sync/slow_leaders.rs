@@ -3,12 +3,12 @@
 //! Such a leader normally transfers its partitions itself. It cannot after an election, because Raft then waits for its
 //! disk.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_topics::placement::CHANGES_PER_COMMAND_MAX;
 use catalog::{Catalog, Command, PartitionChange};
 use model::{Instant, Mode, NodeId, PartitionId, PartitionIndex};
+use sorted::SortedSet;
 
 use super::interim_leaders::InterimLeaders;
 use crate::{PROPOSAL_TIMEOUT, Replication};
@@ -20,7 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(750);
 #[derive(Debug, Default)]
 pub(super) struct SlowLeaders {
     checked: Instant,
-    nodes: BTreeSet<NodeId>,
+    nodes: SortedSet<NodeId>,
 }
 
 impl Replication {
@@ -31,7 +31,7 @@ impl Replication {
         }
         let watchdog = &self.watchdog;
         let is_slow = |id: &NodeId| watchdog.has_slow_disk(*id) && watchdog.can_be_relieved(*id);
-        let nodes: BTreeSet<NodeId> = self.node.others().into_iter().filter(is_slow).collect();
+        let nodes: SortedSet<NodeId> = self.node.others().into_iter().filter(is_slow).collect();
         let overdue = &nodes & &last.nodes;
         *last = SlowLeaders {
             checked: now,
@@ -52,7 +52,7 @@ impl Replication {
 }
 
 /// Returns the first transfers of the partitions that `slow` nodes lead, and that have an in-sync replica on a faster node.
-fn transfers(catalog: &Catalog, slow: &BTreeSet<NodeId>) -> Vec<PartitionChange> {
+fn transfers(catalog: &Catalog, slow: &SortedSet<NodeId>) -> Vec<PartitionChange> {
     let (mut interim_leaders, mut changes) = (InterimLeaders::default(), Vec::new());
     for topic in catalog.topics().filter(|it| it.mode == Mode::Leader) {
         for (index, state) in (0..).map(PartitionIndex).zip(&topic.partitions) {

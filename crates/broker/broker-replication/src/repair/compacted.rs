@@ -1,13 +1,13 @@
 //! Repairs a compacted log. Each replica compacts by itself, so another one's batches do not fit the damaged bytes, and
 //! the whole part of the log is written again.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use broker_partitions::replica::{Replica, bytes_of};
 use model::{NodeId, Offset, PartitionId};
 use seglog::{ReadError, Store};
+use sorted::SortedMap;
 use wire::{Batch, BatchBuilder, CompactedRange};
 
 use crate::Replication;
@@ -17,7 +17,7 @@ const READ_BYTES: usize = 1 << 20;
 const PATCH_BYTES_MAX: usize = 64 << 20;
 
 /// The batches that replace each damaged range, by its first offset.
-type Patches = BTreeMap<Offset, Vec<Batch>>;
+type Patches = SortedMap<Offset, Vec<Batch>>;
 
 impl Replication {
     /// Rewrites the finished part that contains `at`, with the records of another replica in its damaged ranges.

@@ -2,7 +2,6 @@
 //!
 //! A fetch looks only at the replicas that are awake, so its cost does not grow with the number of idle partitions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use broker_partitions::replica::idle::{SessionSignal, Sleeper};
 use model::{Instant, NodeId, Offset};
 use parking_lot::Mutex;
 use seglog::ReadError;
+use sorted::{SortedMap, SortedSet};
 use wire::Batch;
 
 use super::StoreRead;
@@ -27,7 +27,7 @@ pub(crate) struct Followers(Mutex<Sessions>);
 #[derive(Debug, Default)]
 struct Sessions {
     /// Each with the last fetch after which it was reported as silent.
-    latest: BTreeMap<(NodeId, Lane), (Arc<FetchSession>, Option<Instant>)>,
+    latest: SortedMap<(NodeId, Lane), (Arc<FetchSession>, Option<Instant>)>,
     has_replaced: bool,
 }
 
@@ -64,7 +64,7 @@ impl Followers {
             copies: tokio::sync::Mutex::new(SessionReplicas {
                 awake: (0..copies.len()).collect(),
                 all: copies.into_iter().map(SessionReplica::new).collect(),
-                uncommitted: BTreeSet::new(),
+                uncommitted: SortedSet::new(),
                 signal: Arc::clone(&signal),
                 refreshed: None,
                 turn: 0,
@@ -120,9 +120,9 @@ impl Followers {
 pub(super) struct SessionReplicas {
     pub(super) all: Vec<SessionReplica>,
     /// The indexes of the replicas that do not [sleep](broker_partitions::replica::idle).
-    awake: BTreeSet<usize>,
+    awake: SortedSet<usize>,
     /// The indexes of the replicas that have records beyond the high watermark last sent.
-    uncommitted: BTreeSet<usize>,
+    uncommitted: SortedSet<usize>,
     signal: Arc<SessionSignal>,
     /// The last time that a fetch counted as a heartbeat for all replicas that are awake, including the unchanged ones.
     refreshed: Option<Instant>,

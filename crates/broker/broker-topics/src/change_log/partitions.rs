@@ -1,9 +1,8 @@
 //! Groups partition changes by kind and nodes, so that thousands of changes produce one log line.
 
-use std::collections::BTreeMap;
-
 use catalog::{Catalog, PartitionState, Topic};
 use model::{NodeId, TopicName};
+use sorted::SortedMap;
 
 use super::Line;
 
@@ -14,7 +13,7 @@ const NAMED_MAX: usize = 5;
 pub(super) struct PartitionChanges<'a> {
     catalog: &'a Catalog,
     me: NodeId,
-    groups: BTreeMap<Change, Affected>,
+    groups: SortedMap<Change, Affected>,
 }
 
 /// A kind of partition change. Lines are logged in the order of the variants.
@@ -56,7 +55,7 @@ impl<'a> PartitionChanges<'a> {
         Self {
             catalog,
             me,
-            groups: BTreeMap::new(),
+            groups: SortedMap::new(),
         }
     }
 

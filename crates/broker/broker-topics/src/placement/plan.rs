@@ -3,12 +3,13 @@
 //! A replica moves in two steps: the new node is added, and the old one is removed once the new one is in sync. So the
 //! number of replicas never drops during a move.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use catalog::{Catalog, Node, NodeState, PartitionChange, PartitionState};
 use model::{NodeId, PartitionId, PartitionIndex};
 use overlay::placement::{Member, plan};
+use sorted::SortedMap;
 
 /// The maximum number of concurrent moves. Repairs of under-replicated partitions do not count.
 const MOVING_MAX: usize = 32;
@@ -38,7 +39,7 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
         return Vec::new();
     }
     // Balance user partitions separately, because internal partitions are numerous and mostly idle.
-    let mut by_factor: BTreeMap<_, Vec<(PartitionId, &Arc<PartitionState>)>> = BTreeMap::new();
+    let mut by_factor: SortedMap<_, Vec<(PartitionId, &Arc<PartitionState>)>> = SortedMap::new();
     for topic in catalog.topics() {
         let copies = wanted(catalog, topic, default_copies).min(members.len());
         let states = (0..).map(PartitionIndex).zip(&topic.partitions);

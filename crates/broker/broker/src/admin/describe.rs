@@ -1,6 +1,6 @@
 //! Describes topics: the offset range of each partition, and the state of its replicas.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_api::error::TopicError;
@@ -13,6 +13,8 @@ use broker_remote::Destination;
 use catalog::{Catalog, PartitionState};
 use futures_util::{StreamExt, stream};
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
+use sorted::SortedSet;
+use tasks::Concurrently as _;
 use tokio::time::timeout;
 
 use super::Admin;
@@ -44,7 +46,10 @@ impl Admin {
         }
         let (topics, health) = (stream::iter(self.topics.all()), self.health_check());
         let described = topics.map(|topic| self.detailed(topic, &health));
-        described.buffered(CONCURRENT_TOPICS_MAX).collect().await
+        described
+            .run_in_order(CONCURRENT_TOPICS_MAX)
+            .collect()
+            .await
     }
 
     /// Adds the offset ranges of remote partitions to a local description, unless their leaders are slow to respond.
@@ -68,7 +73,9 @@ impl Admin {
     ) -> TopicDescription {
         let predecessors = stream::iter(self.topics.predecessors_of(&topic).into_iter().rev());
         let predecessors = predecessors.map(|it| self.describe_predecessor(it));
-        let predecessors = predecessors.buffered(CONCURRENT_PREDECESSORS_MAX).collect();
+        let predecessors = predecessors
+            .run_in_order(CONCURRENT_PREDECESSORS_MAX)
+            .collect();
         let (partitions, predecessors) =
             tokio::join!(self.describe_partitions(&topic), predecessors);
         TopicDescription {
@@ -135,7 +142,7 @@ impl Admin {
             let replicas = replicas
                 .chain(leader)
                 .filter(|id| !catalog.is_edge(*id) || self.node.is_up(*id));
-            let replicas: BTreeSet<NodeId> = replicas.collect();
+            let replicas: SortedSet<NodeId> = replicas.collect();
             let isr = replicas.iter().copied().filter(|id| self.node.is_up(*id));
             PartitionDescription {
                 index: log.index,

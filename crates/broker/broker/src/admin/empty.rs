@@ -3,17 +3,17 @@
 //! A leader deletes the records of its partition, and its followers do the same. An origin log has no such authority, so the
 //! catalog gets its end offset, and each node trims its own replica when it learns of it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, TopicError};
-use broker_api::{Emptied, Start, map_of};
+use broker_api::{Emptied, Start};
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_CONSUMPTION;
 use broker_topics::chain::Chain;
 use catalog::{EMPTIED_PROPERTY, emptied_text};
-use futures_util::future::join_all;
 use model::{Mode, Offset, PartitionIndex, TopicId, TopicName};
+use sorted::SortedMap;
+use tasks::join_all;
 
 use super::logs::TRIMMED_AT_ONCE;
 use super::{Admin, rpc};
@@ -23,7 +23,7 @@ impl Admin {
         self.topics.refresh().await?;
         let chain = self.topics.chain(&self.topics.topic(name)?);
         // All ends are known before the first deletion, so that an unavailable partition deletes nothing.
-        let (mut led, mut logs) = (Vec::new(), BTreeMap::new());
+        let (mut led, mut logs) = (Vec::new(), SortedMap::new());
         let mut emptied = Emptied::default();
         for link in chain.links() {
             if link.needs_leaders() {
@@ -100,8 +100,8 @@ impl Admin {
         &self,
         chain: &Chain,
         link: &Arc<Topic>,
-    ) -> BTreeMap<PartitionIndex, Offset> {
-        let mut ends = map_of(link.replicas().map(|it| (it.id.index, it.end())));
+    ) -> SortedMap<PartitionIndex, Offset> {
+        let mut ends = SortedMap::from_iter(link.replicas().map(|it| (it.id.index, it.end())));
         let others = self
             .node
             .others()
@@ -137,7 +137,7 @@ impl Admin {
     pub(super) async fn record_origin_starts(
         &self,
         topic: &Topic,
-        starts: BTreeMap<PartitionIndex, Offset>,
+        starts: SortedMap<PartitionIndex, Offset>,
     ) -> Result<(), TopicError> {
         self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
         self.topics
@@ -147,7 +147,7 @@ impl Admin {
 }
 
 fn raise(
-    ends: &mut BTreeMap<PartitionIndex, Offset>,
+    ends: &mut SortedMap<PartitionIndex, Offset>,
     others: impl IntoIterator<Item = (PartitionIndex, Offset)>,
 ) {
     for (index, end) in others.into_iter().filter(|(_, end)| *end > Offset::ZERO) {

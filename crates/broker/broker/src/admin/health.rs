@@ -1,6 +1,5 @@
 //! Finds under-replicated and unavailable partitions, from this node's catalog and membership alone.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_api::TopicHealth;
@@ -8,6 +7,7 @@ use broker_partitions::topic::Topic;
 use broker_topics::Topics;
 use catalog::Catalog;
 use model::{NodeId, TopicId};
+use sorted::SortedSet;
 
 use super::Admin;
 
@@ -17,7 +17,7 @@ pub(super) struct HealthCheck<'a> {
     catalog: Arc<Catalog>,
     hubs: usize,
     are_hubs_up: bool,
-    up: BTreeSet<NodeId>,
+    up: SortedSet<NodeId>,
 }
 
 impl Admin {
@@ -87,7 +87,7 @@ impl HealthCheck<'_> {
                 .before(topic.id)
                 .into_iter()
                 .filter_map(|id| self.catalog.topic_by_id(id));
-            BTreeSet::from_iter(earlier.chain([topic]).flat_map(|it| find(it))).len()
+            SortedSet::from_iter(earlier.chain([topic]).flat_map(|it| find(it))).len()
         };
         current.map(count).sum()
     }

@@ -2,7 +2,7 @@
 //!
 //! All nodes end their steps at the same times of day, so that the samples of a step can be added up.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,9 +10,10 @@ use broker_api::{
     Counters, Figures, GroupDescription, HISTORY_STEP, HISTORY_STEPS, Sample, Subject, Traffic,
 };
 use broker_partitions::revision::RevisionWatcher;
-use futures_util::future::join_all;
 use model::{NodeId, Timestamp, TopicName};
 use parking_lot::Mutex;
+use sorted::SortedMap;
+use tasks::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::{Admin, rpc};
@@ -30,7 +31,7 @@ pub(crate) struct History(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    series: BTreeMap<Subject, VecDeque<Sample>>,
+    series: SortedMap<Subject, VecDeque<Sample>>,
     /// The samples of all topics in the last two steps, even of those without a history.
     latest: VecDeque<Vec<(TopicName, Sample)>>,
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use broker_api::{ListPage, TopicDescription, TopicFilter, TopicHealth, name_matcher};
 use futures_util::{StreamExt as _, stream};
 use model::TopicName;
+use tasks::Concurrently as _;
 use tokio::time::timeout;
 
 use super::Admin;
@@ -33,6 +34,11 @@ impl Admin {
         let mut page = filter.names.page(topics, |topic| topic.name.as_str());
         let topics = stream::iter(std::mem::take(&mut page.entries));
         let described = topics.map(|topic| self.detailed(topic, &health));
-        page.with_entries(described.buffered(CONCURRENT_TOPICS_MAX).collect().await)
+        page.with_entries(
+            described
+                .run_in_order(CONCURRENT_TOPICS_MAX)
+                .collect()
+                .await,
+        )
     }
 }

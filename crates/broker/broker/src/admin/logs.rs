@@ -1,14 +1,14 @@
 //! Trims and measures the logs of a topic together with those of its predecessors.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::ReplicaSizes;
 use broker_api::error::{FetchError, TrimError};
 use broker_partitions::topic::Topic;
 use broker_topics::chain::Chain;
-use futures_util::future::join_all;
 use model::{Offset, PartitionIndex, TopicName};
+use sorted::SortedMap;
+use tasks::join_all;
 
 use super::Admin;
 
@@ -105,7 +105,7 @@ impl Admin {
     pub(crate) fn replica_sizes(&self, is_visible: impl Fn(&TopicName) -> bool) -> ReplicaSizes {
         let mut topics = Vec::new();
         for topic in self.topics.all().iter().filter(|it| is_visible(&it.name)) {
-            let mut sizes = BTreeMap::new();
+            let mut sizes = SortedMap::new();
             for replica in self
                 .topics
                 .chain(topic)

@@ -3,18 +3,19 @@
 //! Every node that should hold the topic is asked for its replicas. A node that does not respond is judged by its last
 //! known end offsets: from an earlier report, from gossip, or from its leaders.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{Outage, TopicError};
-use broker_api::{LogProgress, NodeProgress, ReplicaRole, TopicProgress, set_of};
+use broker_api::{LogProgress, NodeProgress, ReplicaRole, TopicProgress};
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_topics::last_known::ReplicaView;
 use broker_topics::log_extent::LogExtent;
-use futures_util::future::join_all;
 use model::{Mode, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
+use tasks::join_all;
 use tokio::time::timeout;
 
 use super::Admin;
@@ -26,9 +27,9 @@ const SECOND_ROUND_TIMEOUT: Duration = Duration::from_millis(200);
 /// The results of asking nodes for their replicas of one topic.
 #[derive(Debug, Default)]
 struct Survey {
-    asked: BTreeSet<NodeId>,
-    reachable: BTreeSet<NodeId>,
-    views: BTreeMap<NodeId, ReplicaView>,
+    asked: SortedSet<NodeId>,
+    reachable: SortedSet<NodeId>,
+    views: SortedMap<NodeId, ReplicaView>,
     /// The end offsets of followers according to their leaders, and the times of their last fetches.
     followers: HashMap<(NodeId, PartitionIndex), (Offset, Timestamp)>,
 }
@@ -36,8 +37,8 @@ struct Survey {
 /// The logs of a topic with their writers, and the logs that each node should hold.
 #[derive(Debug, Default)]
 struct Layout {
-    writers: BTreeMap<PartitionIndex, Option<NodeId>>,
-    nodes: BTreeMap<NodeId, (ReplicaRole, Vec<PartitionIndex>)>,
+    writers: SortedMap<PartitionIndex, Option<NodeId>>,
+    nodes: SortedMap<NodeId, (ReplicaRole, Vec<PartitionIndex>)>,
 }
 
 impl Admin {
@@ -131,7 +132,7 @@ impl Admin {
         let catalog = self.node.catalog();
         let logs = survey.views.values().flat_map(ReplicaView::logs);
         let logs = logs.filter(|log| log.extent.end > Offset::ZERO);
-        let logs = set_of(logs.map(|log| log.index));
+        let logs = SortedSet::from_iter(logs.map(|log| log.index));
         let mut layout = Layout::default();
         for log in &logs {
             let writer = origin_of(&catalog, *log);

@@ -1,9 +1,10 @@
 //! Collects the counters of all nodes, and each node's view of the others.
 
 use broker_api::environment::{ClusterOverview, Liveness, NodeOverview};
-use broker_api::{ClientConnection, ClusterStats, Link, NodeStats, sort_by};
-use futures_util::future::join_all;
+use broker_api::{ClientConnection, ClusterStats, Link, NodeStats};
 use model::NodeId;
+use sorted::Order as _;
+use tasks::join_all;
 
 use super::Admin;
 
@@ -24,7 +25,7 @@ impl Admin {
                 Err(why) => stats.unavailable.push((node, why.to_string())),
             }
         }
-        sort_by(&mut stats.nodes, |a, b| a.id.cmp(&b.id));
+        stats.nodes.order_by(|a, b| a.id.cmp(&b.id));
         stats
     }
 

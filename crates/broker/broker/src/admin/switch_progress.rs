@@ -1,6 +1,5 @@
 //! Reports how far a topic's latest change of mode or partition count has come.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_api::{
@@ -11,8 +10,9 @@ use broker_partitions::topic::Topic;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_topics::chain::Chain;
 use catalog::{Catalog, SuccessorLink};
-use futures_util::future::join_all;
 use model::{Mode, NodeId, TopicName};
+use sorted::SortedSet;
+use tasks::join_all;
 use tokio::time::timeout;
 
 use super::Admin;
@@ -74,7 +74,7 @@ impl Admin {
     async fn switch_state(
         &self,
         node: NodeId,
-        closing: &BTreeSet<NodeId>,
+        closing: &SortedSet<NodeId>,
     ) -> (NodeId, SwitchState) {
         let responds = async || {
             timeout(self.remote.report_timeout(), time(&self.remote, node))
@@ -95,8 +95,8 @@ fn closing_nodes(
     catalog: &Catalog,
     predecessor: &catalog::Topic,
     succession: &SuccessorLink,
-) -> BTreeSet<NodeId> {
-    let mut nodes = BTreeSet::new();
+) -> SortedSet<NodeId> {
+    let mut nodes = SortedSet::new();
     for index in succession.open_partitions() {
         match (predecessor.mode, predecessor.partition(index)) {
             (Mode::Gossip, _) => nodes.extend(origin_of(catalog, index)),

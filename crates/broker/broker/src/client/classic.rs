@@ -1,7 +1,7 @@
 //! Operations of classic group members, and of the tools that administer their groups.
 
 use broker_api::error::GroupError;
-use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet, map_of};
+use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
 use broker_remote::version::VERSION_OF_TRANSACTIONS;
@@ -15,6 +15,7 @@ use groups::{
     MemberFence, MemberId, MemberSubscription, SyncReply,
 };
 use model::{NodeId, TopicName};
+use sorted::SortedMap;
 
 use super::Operation::{Delete, Describe, Read};
 use super::Resource::{self, Group, Topic};
@@ -176,7 +177,7 @@ impl Client {
                 .filter(|it| self.may(Describe, Topic(&it.0)))
             {
                 let offsets = offsets.into_iter().map(|(index, it)| (index, Ok(it)));
-                all.0.insert(topic, map_of(offsets));
+                all.0.insert(topic, SortedMap::from_iter(offsets));
             }
             for (topic, indexes) in unstable
                 .0
@@ -268,10 +269,10 @@ impl Client {
     ) -> PartitionMap<U> {
         let is_denied = |name: &TopicName, _: &mut _| self.check(operation, Topic(name)).is_err();
         let removed = all.0.extract_if(.., is_denied).map(|(name, partitions)| {
-            let rows = map_of(partitions.into_keys().map(|it| (it, denied())));
+            let rows = SortedMap::from_iter(partitions.into_keys().map(|it| (it, denied())));
             (name, rows)
         });
-        PartitionMap(map_of(removed))
+        PartitionMap(SortedMap::from_iter(removed))
     }
 
     /// Re-encodes a subscription or assignment that names hidden topics without them, and without its user data.

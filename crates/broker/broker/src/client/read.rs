@@ -4,8 +4,9 @@ use broker_api::error::{Denied, FetchError};
 use broker_api::{Batches, Browse, Browsed, Delivered, Polled, ReadMode, ReadRequest, Start};
 use broker_read::SharedResponse;
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, FutureExt as _, join_all};
+use futures_util::future::{BoxFuture, FutureExt as _};
 use model::TopicName;
+use tasks::join_all;
 use wire::cursor::Cursor;
 
 use super::Operation::Read;

@@ -1,11 +1,10 @@
 //! Operations of reconciling group members (KIP-848). They commit and fetch offsets like classic members.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_api::ClassicError;
 use broker_api::error::{FetchError, GroupError};
-use broker_api::{ClassicError, set_of};
 use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
 use broker_remote::version::VERSION_OF_RECONCILING;
@@ -14,6 +13,7 @@ use groups::{
     Rematch, Timing,
 };
 use model::{PartitionId, TopicName};
+use sorted::SortedSet;
 
 use super::Operation::{AlterConfigs, Describe, DescribeConfigs, Read};
 use super::Resource::{Group, Topic};
@@ -47,7 +47,7 @@ impl Client {
     /// Returns all topics that the caller may read, as the candidates for a pattern.
     pub fn candidates_for(&self, pattern: &str) -> PatternMatches {
         let revision = self.topics_revision();
-        let mut topics = set_of(self.topic_names());
+        let mut topics = SortedSet::from_iter(self.topic_names());
         self.keep_readable(&mut topics);
         PatternMatches {
             pattern: pattern.into(),
@@ -125,7 +125,7 @@ impl Client {
     }
 
     /// The coordinator must neither reveal nor assign a topic that the member cannot read.
-    pub(super) fn keep_readable(&self, topics: &mut BTreeSet<TopicName>) {
+    pub(super) fn keep_readable(&self, topics: &mut SortedSet<TopicName>) {
         topics.retain(|name| !name.is_internal() && self.may(Read, Topic(name)));
     }
 }

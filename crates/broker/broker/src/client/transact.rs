@@ -1,12 +1,11 @@
 //! The operation that runs a whole transaction in one request.
 
-use std::collections::BTreeMap;
-
 use broker_api::error::{GroupError, PublishError, TransactError};
 use broker_api::{FailedCopies, Transact, TransactInput, Transacted};
 use groups::GroupName;
 use model::Record;
 use model::limits::TRANSACTION_MESSAGES_MAX;
+use sorted::SortedMap;
 use transactions::TransactionalId;
 
 use super::Operation::{Read, Write};
@@ -23,7 +22,7 @@ impl Client {
                 self.check_input(input).await?;
             }
             check_contents(&request)?;
-            let mut by_topic = BTreeMap::<_, Vec<Record>>::new();
+            let mut by_topic = SortedMap::<_, Vec<Record>>::new();
             for message in &request.messages {
                 by_topic
                     .entry(message.topic.clone())

@@ -1,6 +1,5 @@
 //! Operations of transactional producers, and of the tools that administer their transactions.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage, PublishError, TransactionError};
@@ -16,6 +15,7 @@ use broker_topics::lookup::Lookup;
 use futures_util::future::BoxFuture;
 use groups::{GroupName, MemberFence};
 use model::{NodeId, PartitionIndex, TopicName};
+use sorted::SortedMap;
 use transactions::{
     End, Enrol, Enrolment, Error, IdState, Participant, Phase, Producer, Reply, Request, Target,
     TransactionalId,
@@ -205,7 +205,7 @@ impl Client {
         &'a self,
         name: &'a TopicName,
         partitions: Vec<PartitionIndex>,
-    ) -> Call<'a, BTreeMap<PartitionIndex, Result<Vec<ActiveProducer>, FetchError>>, FetchError>
+    ) -> Call<'a, SortedMap<PartitionIndex, Result<Vec<ActiveProducer>, FetchError>>, FetchError>
     {
         call(self.authorize(Read, Topic(name)), |services| async move {
             let topic = services.topics.find_topic(name).await?;
@@ -264,7 +264,7 @@ impl Client {
             return;
         };
         let (list, now) = (services.transactions.unfinished().await, self.now());
-        let mut holders = BTreeMap::new();
+        let mut holders = SortedMap::new();
         for transaction in list
             .transactions
             .iter()

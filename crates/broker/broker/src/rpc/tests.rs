@@ -4,7 +4,6 @@
 //! variant is covered as soon as it has a route.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::{RngAlgorithm, TestRng};
+use sorted::{SortedMap, SortedSet};
 use wire::codec::{DecodeError, DecodeFault};
 
 use super::ROUTES;
@@ -33,7 +33,7 @@ struct Message {
 static SAMPLES: LazyLock<Vec<Message>> = LazyLock::new(|| {
     let samples = RefCell::new(Vec::new());
     test_support::check_golden("messages", |kind, bytes| {
-        let mut readings = BTreeSet::new();
+        let mut readings = SortedSet::new();
         for (codec, (_, _, decode)) in codecs().enumerate().filter(|(_, it)| it.0 == kind) {
             if let Ok(reading) = decode(&bytes.clone().into()) {
                 readings.insert(reading);
@@ -156,8 +156,8 @@ fn no_response_has_the_tag_of_a_rejection() {
 /// The samples were written by earlier releases, and [`SAMPLES`] checks their meaning.
 #[test]
 fn every_variant_has_a_golden_sample() {
-    let mut enums = BTreeMap::new();
-    let mut sampled = BTreeSet::new();
+    let mut enums = SortedMap::new();
+    let mut sampled = SortedSet::new();
     for sample in SAMPLES.iter() {
         let (_, first_tag, _) = codecs().nth(sample.codec).unwrap();
         for (at, tag) in sample.bytes.iter().enumerate() {

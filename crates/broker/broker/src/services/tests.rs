@@ -1,6 +1,5 @@
 //! Tests of per-consumer state, cancelled polls and wakeups.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use broker_partitions::tasks::Tasks;
 use groups::{Join, MemberSubscription, Request};
 use model::limits::GROUPS_PARTITIONS;
 use model::{TopicId, TopicName};
+use sorted::SortedSet;
 use tempfile::TempDir;
 use test_broker::{TestClock, data_dir, eventually, open_log, options};
 use tokio::runtime::Handle;
@@ -189,7 +189,7 @@ fn join(group: &str, consumer: &str) -> Request {
         session_timeout,
         rebalance_timeout: session_timeout,
         subscription: MemberSubscription::ByServer {
-            topics: BTreeSet::from([topic("t")]),
+            topics: SortedSet::from([topic("t")]),
         },
         member_id_required: false,
     })

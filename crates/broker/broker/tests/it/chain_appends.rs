@@ -178,7 +178,7 @@ async fn batches_that_a_node_stored_after_missing_a_change_are_not_republished_i
     Reader::of(first, &name, 61).await;
     let all = texts(&first.read_all(&name).await);
     assert_eq!(
-        (all.len(), std::collections::BTreeSet::from_iter(all).len()),
+        (all.len(), sorted::SortedSet::from_iter(all).len()),
         (61, 61)
     );
 }

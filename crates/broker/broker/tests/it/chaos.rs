@@ -1,12 +1,12 @@
 //! A property test: despite store delays and failures, exactly the acknowledged records are read, once and in order.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker::{Delivered, ProducerGrant, Receipt};
 use model::{Offset, PartitionIndex, TopicName};
 use proptest::prelude::*;
 use seglog::AppendError;
+use sorted::SortedMap;
 
 use crate::calls::Calls as _;
 use crate::fixtures::{producer_batch, texts};
@@ -44,7 +44,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 /// A running publish. Yields the receipt and the record's text if it is acknowledged.
 type PendingPublish = tokio::task::JoinHandle<Option<(Receipt, String)>>;
-type Records = BTreeMap<(PartitionIndex, Offset), String>;
+type Records = SortedMap<(PartitionIndex, Offset), String>;
 
 async fn run(steps: Vec<Step>) {
     let store = MemoryStore::new();

@@ -4,7 +4,6 @@ mod member;
 mod setups;
 mod throttle;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +18,7 @@ use model::{
 };
 use parking_lot::Mutex;
 use seglog::Store;
+use sorted::{SortedMap, SortedSet};
 use tempfile::TempDir;
 use test_broker::{TestClock, data_dir, eventually, until};
 use tokio::sync::{Notify, watch};
@@ -39,7 +39,7 @@ pub(crate) struct Hub {
     gone: Notify,
     /// The true time, and the amount by which each node's wall clock is ahead of it.
     clock: Arc<TestClock>,
-    clocks: Mutex<BTreeMap<NodeId, Duration>>,
+    clocks: Mutex<SortedMap<NodeId, Duration>>,
 }
 
 #[derive(Debug)]
@@ -64,35 +64,35 @@ impl Clock for HubClock {
 struct State {
     catalog: Arc<Catalog>,
     controller: Option<NodeId>,
-    views: BTreeMap<NodeId, watch::Sender<Arc<Catalog>>>,
-    brokers: BTreeMap<NodeId, Broker>,
+    views: SortedMap<NodeId, watch::Sender<Arc<Catalog>>>,
+    brokers: SortedMap<NodeId, Broker>,
     /// Nodes that are isolated from all others.
-    cut: BTreeSet<NodeId>,
+    cut: SortedSet<NodeId>,
     /// The nodes on one side of a network partition.
-    half: BTreeSet<NodeId>,
+    half: SortedSet<NodeId>,
     /// Hung nodes, which accept requests but never handle them.
-    mute: BTreeSet<NodeId>,
+    mute: SortedSet<NodeId>,
     /// Nodes whose catalog is updated only when they refresh it or propose.
-    stale: BTreeSet<NodeId>,
+    stale: SortedSet<NodeId>,
     /// The number of each node's next responses to client requests that are lost after it has handled them.
-    lost_answers: BTreeMap<NodeId, usize>,
+    lost_answers: SortedMap<NodeId, usize>,
     /// The number of each node's next responses that fail with [`CallError::Rerouted`].
-    rerouted_answers: BTreeMap<NodeId, usize>,
+    rerouted_answers: SortedMap<NodeId, usize>,
     /// Nodes that handle requests, but whose responses never arrive.
-    paused: BTreeSet<NodeId>,
-    minority: BTreeSet<NodeId>,
-    unregistered: BTreeSet<NodeId>,
+    paused: SortedSet<NodeId>,
+    minority: SortedSet<NodeId>,
+    unregistered: SortedSet<NodeId>,
     /// Nodes whose large responses are queued until the test releases them.
-    congested: BTreeSet<NodeId>,
+    congested: SortedSet<NodeId>,
     throttle: Option<Arc<Throttle>>,
     queued: Vec<Bytes>,
     queued_bytes_max: usize,
     answer_bytes: usize,
     calls: usize,
     /// The bytes of requests and responses that each node has sent and received.
-    traffic: BTreeMap<NodeId, (usize, usize)>,
+    traffic: SortedMap<NodeId, (usize, usize)>,
     /// The number of times that each node was cut off.
-    cuts: BTreeMap<NodeId, u64>,
+    cuts: SortedMap<NodeId, u64>,
     withholds_producer_ids: bool,
     failure_grace: Duration,
 }
@@ -498,7 +498,7 @@ fn newest_boot(random: [u8; 16]) -> BootId {
 }
 
 /// Uses up one of the faults that are left for a node. Returns false if there is none.
-fn take_fault(faults: &mut BTreeMap<NodeId, usize>, node: NodeId) -> bool {
+fn take_fault(faults: &mut SortedMap<NodeId, usize>, node: NodeId) -> bool {
     let left = faults.entry(node).or_default();
     std::mem::replace(left, left.saturating_sub(1)) > 0
 }

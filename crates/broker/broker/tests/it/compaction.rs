@@ -1,6 +1,5 @@
 //! Topics that keep only the newest record of each key.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use model::limits::{SEGMENT_BYTES_MIN, TAIL_CACHE_BYTES_PER_PARTITION_MAX};
 use model::{Header, Mode, NodeId, ProducerEpoch, Record, Sequence, TopicName};
 use seglog::{LogOptions, LogStore};
 use simdisk::SimDisk;
+use sorted::SortedMap;
 use test_broker::{FaultyStore, Retry, until};
 use wire::batch::Producer;
 use wire::cursor::BrowseKind;
@@ -102,7 +102,7 @@ async fn until_small(node: &Node, name: &TopicName) -> Vec<Delivered> {
 
 fn check(all: &[Delivered], count: u32) {
     assert!(all.is_sorted_by(|a, b| a.offset < b.offset));
-    let newest: BTreeMap<Bytes, u32> = all
+    let newest: SortedMap<Bytes, u32> = all
         .iter()
         .map(|record| (record.record.key.clone().unwrap(), number_of(record)))
         .collect();

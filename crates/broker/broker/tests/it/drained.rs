@@ -1,9 +1,8 @@
 //! Draining and removing a node loses no message that it acknowledged in a gossip topic.
 
-use std::collections::BTreeSet;
-
 use broker::{Acks, Broker, NodeChange, NodeState, ProducerGrant, PublishError};
 use model::{NodeId, PartitionIndex, TopicName};
+use sorted::SortedSet;
 use test_broker::{Retry, until};
 
 use crate::calls::Calls as _;
@@ -72,7 +71,7 @@ async fn check(client: Client) {
     let mut reader = Reader::default();
     let lost = async || {
         reader.read_from(&nodes[1].broker, &name).await;
-        let read: BTreeSet<String> = reader.all().into_iter().collect();
+        let read: SortedSet<String> = reader.all().into_iter().collect();
         Vec::from_iter(taken.iter().filter(|it| !read.contains(*it)).cloned())
     };
     until(lost, Vec::is_empty).await;

@@ -1,10 +1,10 @@
 //! A batch that two nodes accept at the same time is delivered once, to plain consumers and to groups.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::GroupPoll;
 use futures_util::future::join;
+use sorted::SortedMap;
 use test_broker::Retry;
 
 use crate::calls::Calls as _;
@@ -33,7 +33,7 @@ async fn a_batch_accepted_by_two_nodes_at_once_is_read_once() {
         Reader::of(&node.broker, &name, expected.len()).await;
     }
 
-    let mut read: BTreeMap<String, u32> = BTreeMap::new();
+    let mut read: SortedMap<String, u32> = SortedMap::new();
     let mut members = ["one", "two"].map(|consumer| GroupPoll {
         wait: Duration::from_millis(50),
         max_records: 10,

@@ -1,11 +1,11 @@
 //! Gossip topics: every node accepts records, and every consumer gets each one once, in order per origin.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::{Acks, Broker, Delivered, Publish, Start};
 use model::{Mode, NodeId, PartitionIndex, TopicName};
 use seglog::AppendError;
+use sorted::SortedMap;
 use test_broker::options;
 use tokio::time::Instant;
 use wire::cursor::Cursor;
@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Default)]
 pub(crate) struct Reader {
     cursor: Option<Cursor>,
-    read: BTreeMap<PartitionIndex, Vec<String>>,
+    read: SortedMap<PartitionIndex, Vec<String>>,
     count: usize,
     max_records: Option<usize>,
 }
@@ -189,7 +189,7 @@ async fn a_group_reads_all_origin_logs_and_its_lag_counts_records() {
     let broker = &nodes[2].broker;
     let mut polling = group_poll(&name, "one");
     polling.max_records = 5;
-    let mut read = BTreeMap::new();
+    let mut read = SortedMap::new();
     while read.len() < 12 {
         let found = broker.poll_until(polling.clone(), 3).await.polled;
         for delivered in &found.records {
@@ -305,7 +305,7 @@ async fn a_batch_resent_across_a_partition_is_read_once() {
     hub.part([]);
     for (reader, node) in readers.iter_mut().zip(&nodes) {
         reader.read_all(&node.broker, &name, 120).await;
-        let all: std::collections::BTreeSet<_> = reader.read.values().flatten().collect();
+        let all: sorted::SortedSet<_> = reader.read.values().flatten().collect();
         assert_eq!(all.len(), 120);
     }
     // A new consumer also gets each record once, even if a batch is resent much later.

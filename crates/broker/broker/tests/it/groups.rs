@@ -10,12 +10,12 @@ mod network_partition;
 mod no_commit;
 mod slow;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker::{GroupError, GroupPoll, GroupPolled, Start};
 use futures_util::FutureExt as _;
 use model::TopicName;
+use sorted::SortedSet;
 use test_broker::eventually;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -106,7 +106,7 @@ async fn two_members_split_the_partitions(engine: Engine) {
     let one = waiting.await.unwrap();
     assert!(started.elapsed() < Duration::from_secs(10));
     assert!(one.assignment.generation > alone.assignment.generation);
-    let held = |polled| assigned(polled).into_iter().collect::<BTreeSet<_>>();
+    let held = |polled| assigned(polled).into_iter().collect::<SortedSet<_>>();
     assert_eq!((held(&one).len(), held(&two).len()), (2, 2));
     assert_eq!(held(&one).union(&held(&two)).count(), 4);
 

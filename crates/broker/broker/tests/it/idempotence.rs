@@ -123,7 +123,7 @@ async fn an_append_by_topic_id_is_refused_after_the_topic_is_recreated(engine: E
 
 async fn producer_ids_are_unique_across_restarts(engine: Engine) {
     let mut node = Node::new(engine).await;
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = sorted::SortedSet::new();
     for _ in 0..3 {
         for _ in 0..600 {
             assert!(seen.insert(node.new_producer().await.unwrap().id));

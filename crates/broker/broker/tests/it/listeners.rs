@@ -1,8 +1,7 @@
 //! Nodes learn the addresses that other nodes advertise for their extra client ports.
 
-use std::collections::BTreeMap;
-
 use model::NodeId;
+use sorted::SortedMap;
 use test_broker::{eventually, options};
 
 use crate::cluster::{ClusterNode, Hub};
@@ -18,7 +17,7 @@ fn advertise(node: &ClusterNode, addresses: &[&str]) {
 
 async fn until_known(node: &ClusterNode, index: usize, addresses: &[&str]) {
     let addresses = addresses.iter().map(|it| address(it));
-    let expected = BTreeMap::from_iter((0..).map(NodeId).zip(addresses));
+    let expected = SortedMap::from_iter((0..).map(NodeId).zip(addresses));
     eventually(&format!("node {} knows {expected:?}", node.id), || {
         node.listener_addresses(index) == expected
     })

@@ -1,6 +1,5 @@
 //! An in-memory storage engine, whose batches a test can damage.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, mpsc};
 
@@ -10,6 +9,7 @@ use seglog::{
     AppendDone, AppendError, Appender, Bounds, Health, PartitionSettings, ReadError, Reader,
     RetentionCutoff, Store, StoreError,
 };
+use sorted::{SortedMap, SortedSet};
 use test_broker::FaultyStore;
 use wire::Batch;
 
@@ -19,7 +19,7 @@ pub(crate) type MemoryStore = FaultyStore<MemoryEngine>;
 
 #[derive(Debug)]
 pub(crate) struct MemoryEngine {
-    partitions: Arc<Mutex<BTreeMap<PartitionId, Partition>>>,
+    partitions: Arc<Mutex<SortedMap<PartitionId, Partition>>>,
     /// The queue of the thread that completes appends; `None` once the store is closed.
     appends: Mutex<Option<mpsc::Sender<(PartitionId, Batch, AppendDone)>>>,
 }
@@ -29,7 +29,7 @@ struct Partition {
     start: u64,
     queued_end: u64,
     batches: Vec<Batch>,
-    damaged: BTreeSet<u64>,
+    damaged: SortedSet<u64>,
 }
 
 impl Partition {
@@ -203,7 +203,7 @@ impl Store for MemoryEngine {
         Ok(partition.bounds())
     }
 
-    fn retain(&self, _: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
+    fn retain(&self, _: &SortedMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
         Ok(())
     }
 

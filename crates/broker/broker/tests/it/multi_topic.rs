@@ -237,7 +237,7 @@ async fn limits_apply_to_the_whole_response_and_no_topic_starves() {
     };
     assert_eq!(lines(&poll(&node.broker, small).await).len(), 4);
 
-    let (mut cursor, mut seen) = (polled.cursor, std::collections::BTreeSet::new());
+    let (mut cursor, mut seen) = (polled.cursor, sorted::SortedSet::new());
     for _ in 0..15 {
         let request = MultiPoll {
             max_records: 1,

@@ -179,7 +179,7 @@ async fn partitions_share_a_response_fairly(engine: Engine) {
         assert_eq!(at(&polled.cursor, partition), Some(10));
     }
     // With a limit below the partition count, the partitions take turns.
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = sorted::SortedSet::new();
     for _ in 0..40 {
         let one = Poll {
             max_records: 1,

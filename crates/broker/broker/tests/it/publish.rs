@@ -3,12 +3,11 @@
 mod in_flight;
 mod merging;
 
-use std::collections::BTreeMap;
-
 use broker::{Acks, BrokerOptions, Publish, PublishError};
 use bytes::Bytes;
 use model::limits::BATCH_BYTES_MAX;
 use model::{PartitionIndex, Record};
+use sorted::SortedMap;
 use test_broker::options;
 use wire::Batch;
 
@@ -158,7 +157,7 @@ async fn concurrent_publishers_keep_their_order(engine: Engine) {
             receipts
         })
     });
-    let mut acknowledged = BTreeMap::new();
+    let mut acknowledged = SortedMap::new();
     for publisher in publishers.collect::<Vec<_>>() {
         for (partition, offset, text) in publisher.await.unwrap() {
             assert_eq!(acknowledged.insert((partition, offset), text), None);
@@ -169,7 +168,7 @@ async fn concurrent_publishers_keep_their_order(engine: Engine) {
         .iter()
         .map(|d| (d.partition, d.offset))
         .zip(texts(&read));
-    assert_eq!(found.collect::<BTreeMap<_, _>>(), acknowledged);
+    assert_eq!(found.collect::<SortedMap<_, _>>(), acknowledged);
     for who in 0..8 {
         let mine = texts(&read)
             .into_iter()

@@ -1,12 +1,12 @@
 //! Topics that change their mode while they are written and read.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{Acks, Broker, Delivered, NewTopic, Publish, PublishError, Start};
 use bytes::Bytes;
 use model::{Mode, NodeId, Offset, PartitionIndex, TopicName};
+use sorted::SortedMap;
 use test_broker::{Retry, eventually, until};
 use tokio::time::Instant;
 use wire::cursor::Cursor;
@@ -39,7 +39,7 @@ async fn publish(
 }
 
 #[derive(Default)]
-struct Read(BTreeMap<usize, Vec<usize>>, usize);
+struct Read(SortedMap<usize, Vec<usize>>, usize);
 
 impl Read {
     fn take(&mut self, records: &[Delivered]) {
@@ -284,7 +284,7 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
     broker.send_texts(&name, &["0:20"]).await;
     let all = all_from(broker, &name, Start::Earliest, 21).await;
     let offsets = all.iter().map(|record| (record.partition, record.offset));
-    let offsets: std::collections::BTreeSet<_> = offsets.collect();
+    let offsets: sorted::SortedSet<_> = offsets.collect();
     assert_eq!(offsets.len(), 21, "no offset is reused");
     // From record 12 on there is only one log, so its offsets order the records on every node.
     for node in &nodes {
@@ -350,12 +350,12 @@ async fn offsets_grow_even_if_an_isolated_node_missed_the_mode_change() {
     first.send_texts(&name, &["1:3", "1:4"]).await;
     for node in &nodes {
         let all = all_from(&node.broker, &name, Start::Earliest, 11).await;
-        let mut ends = BTreeMap::new();
+        let mut ends = SortedMap::new();
         for record in &all {
             let before = ends.insert(record.partition, record.offset);
             assert!(before < Some(record.offset), "{before:?} {record:?}");
         }
-        let found: std::collections::BTreeSet<String> = texts(&all).into_iter().collect();
+        let found: sorted::SortedSet<String> = texts(&all).into_iter().collect();
         assert!(late.iter().all(|text| found.contains(*text)), "{found:?}");
         assert_eq!(found.len(), 11);
     }

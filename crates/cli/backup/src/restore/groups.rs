@@ -1,12 +1,11 @@
 //! Moves commits and queues to the new ids of their topics, and stores them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use archive::Request;
 use archive::contents::{GroupState, SavedCommit, SavedGroup};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hark_client::Client;
 use model::{ErrorCode, Mode, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 
@@ -18,7 +17,7 @@ const COMMITS_PER_CALL: usize = 1_000;
 
 pub(super) struct Relocation {
     /// The restored links, by their old ids.
-    links: BTreeMap<TopicId, NewLink>,
+    links: SortedMap<TopicId, NewLink>,
     /// True if the other topics of the backup may exist under their old ids.
     is_same_cluster: bool,
 }
@@ -68,7 +67,7 @@ impl Relocation {
     }
 
     fn commits(&self, saved: &[SavedCommit]) -> Vec<SavedCommit> {
-        let (mut commits, mut seen) = (BTreeMap::new(), BTreeSet::new());
+        let (mut commits, mut seen) = (SortedMap::new(), SortedSet::new());
         for commit in saved {
             let Some(link) = self.links.get(&commit.partition.topic) else {
                 continue;
@@ -130,7 +129,7 @@ pub(super) async fn restore(client: &Client, groups: Vec<SavedGroup>) -> Outcome
         .buffer_unordered(GROUPS_AT_ONCE)
         .try_collect()
         .await?;
-    Ok(BTreeSet::from_iter(names.into_iter().flatten()).len())
+    Ok(SortedSet::from_iter(names.into_iter().flatten()).len())
 }
 
 fn parts(group: SavedGroup) -> Vec<SavedGroup> {

@@ -1,9 +1,8 @@
 //! Chooses the topics of a restore.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use archive::{ClusterSummary, CopiedTopic, Manifest};
 use model::TopicName;
+use sorted::{SortedMap, SortedSet};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use terminal::text::joined;
@@ -37,7 +36,7 @@ pub(super) fn for_restore<'a>(
     if new_name.is_some() && wanted.len() != 1 {
         return Err(Failure::usage("--as renames one topic; give --topic once"));
     }
-    let mut by_name = BTreeMap::new();
+    let mut by_name = SortedMap::new();
     for copied in for_check(manifest, wanted)?
         .into_iter()
         .filter(|it| !it.is_deleted || !wanted.is_empty())
@@ -68,8 +67,8 @@ pub(super) fn missing_in<'a>(
     backup: &str,
 ) -> Outcome<Vec<Selected<'a>>> {
     let (present, restoring) = (
-        BTreeSet::from_iter(&cluster.topics),
-        BTreeMap::from_iter(cluster.restoring.iter().cloned()),
+        SortedSet::from_iter(&cluster.topics),
+        SortedMap::from_iter(cluster.restoring.iter().cloned()),
     );
     for topic in &mut selected {
         match restoring.get(&topic.name) {
@@ -88,7 +87,7 @@ pub(super) fn missing_in<'a>(
     }
     let (is_resumed, restored) = (
         selected.iter().any(|it| it.is_resumed),
-        BTreeSet::from_iter(&cluster.restored),
+        SortedSet::from_iter(&cluster.restored),
     );
     let (completed, taken): (Vec<_>, Vec<_>) = selected
         .extract_if(.., |it| present.contains(&it.name))

@@ -1,12 +1,12 @@
 //! Reads the groups while no transaction commits, and learns which transactions the logs have at that moment.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use archive::contents::SavedGroup;
 use archive::{LogCut, Request, Response};
 use hark_client::Client;
 use model::{ErrorCode, Offset, PartitionId};
+use sorted::SortedMap;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use tokio::time::{Instant, sleep};
@@ -21,7 +21,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const GROUPS_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The transactions that a run includes.
-pub(super) struct Cut(BTreeMap<PartitionId, LogCut>);
+pub(super) struct Cut(SortedMap<PartitionId, LogCut>);
 
 impl Cut {
     /// A log that is newer than the cut has none of its transactions.

@@ -1,10 +1,9 @@
 //! Copies the delayed messages of a topic. Each run copies all of them, because any may have been delivered or cancelled.
 
-use std::collections::BTreeSet;
-
 use archive::contents::DelayedMessage;
 use archive::{DataFile, Request, Response};
 use model::{TopicId, TopicName};
+use sorted::SortedSet;
 
 use super::{FILE_BYTES, Run, Stop};
 use crate::calls::{call, unexpected};
@@ -12,7 +11,7 @@ use crate::calls::{call, unexpected};
 #[derive(Default)]
 pub(super) struct CopiedDelayed {
     pub(super) files: Vec<DataFile>,
-    ids: BTreeSet<String>,
+    ids: SortedSet<String>,
     /// True if a node that may hold further ones did not answer.
     is_incomplete: bool,
 }

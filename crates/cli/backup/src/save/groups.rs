@@ -1,13 +1,12 @@
 //! Reads all groups and queues, and files them under their topics, so that a deleted topic keeps them.
 
-use std::collections::BTreeMap;
-
 use archive::contents::{GroupState, SavedCommit, SavedGroup};
 use archive::{CopiedTopic, Request, Response};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hark_client::Client;
 use model::PartitionIndex;
 use model::limits::GROUPS_PARTITIONS;
+use sorted::SortedMap;
 use terminal::exit::Outcome;
 
 use super::AT_ONCE;
@@ -37,7 +36,7 @@ async fn read_partition(client: &Client, partition: PartitionIndex) -> Outcome<V
 
 /// Adds each commit and each queue to its topic. Returns the queues that have none.
 pub(super) fn distribute(groups: Vec<SavedGroup>, topics: &mut [CopiedTopic]) -> Vec<SavedGroup> {
-    let (mut by_name, mut by_log) = (BTreeMap::new(), BTreeMap::new());
+    let (mut by_name, mut by_log) = (SortedMap::new(), SortedMap::new());
     for (at, copied) in topics.iter().enumerate() {
         by_name.insert(copied.topic.name.clone(), at);
         by_log.extend(copied.topic.logs().map(|(id, log)| (id, (at, log.end))));
@@ -62,7 +61,7 @@ pub(super) fn distribute(groups: Vec<SavedGroup>, topics: &mut [CopiedTopic]) ->
                 continue;
             }
         };
-        let mut by_topic = BTreeMap::<usize, Vec<SavedCommit>>::new();
+        let mut by_topic = SortedMap::<usize, Vec<SavedCommit>>::new();
         for commit in commits {
             // A Kafka client may commit any offset, and an origin log may continue on a node that is away.
             if let Some((at, end)) = by_log.get(&commit.partition) {

@@ -1,11 +1,11 @@
 //! A receiver of `hark load`, which follows the topic and logs each message.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use analysis::event::{self, Duty, Event};
 use hark_client::Client;
 use http_api::PollAnswer;
+use sorted::SortedMap;
 use terminal::exit::Outcome;
 use tokio::time::{Instant, sleep};
 
@@ -24,7 +24,7 @@ pub(super) struct Receiver<'a> {
     client: Client,
     cursor: String,
     /// One past the highest sequence number received, for each sender and partition of this run.
-    ends: BTreeMap<Series, u64>,
+    ends: SortedMap<Series, u64>,
     /// Messages received, including those of other runs.
     count: u64,
     /// Set if the last response reached the end of the topic.
@@ -54,7 +54,7 @@ impl<'a> Receiver<'a> {
             id,
             client,
             cursor: String::new(),
-            ends: BTreeMap::new(),
+            ends: SortedMap::new(),
             count: 0,
             has_caught_up: false,
             moved: Instant::now(),

@@ -1,12 +1,12 @@
 //! Builds a receiver's poll requests and converts the responses to log events.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use analysis::event::{Event, Received, UnexpectedMessages};
 use hark_client::Request;
 use http_api::RecordAnswer;
 use model::TopicName;
+use sorted::SortedMap;
 
 use super::message::{self, Series};
 
@@ -34,8 +34,8 @@ pub(crate) fn events(
     records: &[RecordAnswer<'_>],
 ) -> Vec<Event> {
     let mut events = Vec::new();
-    let mut open: BTreeMap<(u32, Series), Received> = BTreeMap::new();
-    let mut strange: BTreeMap<bool, UnexpectedMessages> = BTreeMap::new();
+    let mut open: SortedMap<(u32, Series), Received> = SortedMap::new();
+    let mut strange: SortedMap<bool, UnexpectedMessages> = SortedMap::new();
     for record in records {
         let (key, value) = message::texts(record);
         let Some((run, message)) = message::read(key, value) else {

@@ -1,6 +1,5 @@
 //! A rate-limited idempotent producer that retries each batch until it is acknowledged.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use analysis::event::{Acknowledged, Event};
@@ -10,6 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use hark_client::batcher::{Batcher, ClosedBatch};
 use hark_client::producer::{BatchSender, DeliveryError, Retry};
 use http_api::BatchReceipt;
+use sorted::SortedMap;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note_producer;
 use tokio::task::yield_now;
@@ -42,7 +42,7 @@ struct Sender<'a> {
     in_flight: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
     /// Messages generated so far, across partitions.
     count: u64,
-    sent: BTreeMap<u32, PartitionProgress>,
+    sent: SortedMap<u32, PartitionProgress>,
     due: Instant,
 }
 
@@ -50,7 +50,7 @@ struct Sender<'a> {
 struct PartitionProgress {
     made: u64,
     /// Creation times of unacknowledged messages, by sequence number.
-    waiting: BTreeMap<u64, u64>,
+    waiting: SortedMap<u64, u64>,
 }
 
 /// A batch, the time of its first attempt, and its outcome.
@@ -84,7 +84,7 @@ pub(crate) async fn send(
         producer: &producer,
         in_flight: FuturesUnordered::new(),
         count: 0,
-        sent: BTreeMap::new(),
+        sent: SortedMap::new(),
         due: Instant::now(),
     };
     let deadline = run.ends.get() + DRAIN;

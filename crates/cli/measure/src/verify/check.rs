@@ -1,11 +1,11 @@
 //! Compares received messages with published ones. Memory does not grow with the number of messages: for each writer
 //! and partition, only the next number and the gaps are tracked.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
 
 use http_api::RecordAnswer;
+use sorted::{SortedMap, SortedSet};
 
 use super::findings::{Findings, Location, Problem, ReaderKind};
 use crate::traffic::message::{Message, MessageTemplate, Series, texts};
@@ -14,7 +14,7 @@ use crate::traffic::message::{Message, MessageTemplate, Series, texts};
 const GAPS_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
-pub(super) struct ExpectedMessages(BTreeMap<Series, ExpectedSeries>);
+pub(super) struct ExpectedMessages(SortedMap<Series, ExpectedSeries>);
 
 #[derive(Debug, Default)]
 struct ExpectedSeries {
@@ -38,14 +38,14 @@ pub(super) struct ReadChecker {
     /// The reader's id in the event log.
     pub receiver: u32,
     logs: Option<Logs>,
-    tracks: BTreeMap<Series, Track>,
-    contents: BTreeMap<u32, Contents>,
+    tracks: SortedMap<Series, Track>,
+    contents: SortedMap<u32, Contents>,
 }
 
 /// The highest sequence number per writer and origin log. If a writer fails over to another node, its messages are
 /// ordered within each log but not across logs.
 #[derive(Debug, Default)]
-struct Logs(BTreeMap<Series, u64>);
+struct Logs(SortedMap<Series, u64>);
 
 /// A digest of one partition as a reader saw it. Digests are equal if the records and offsets were.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -62,7 +62,7 @@ struct Track {
     /// One past the highest sequence number seen.
     next: u64,
     /// Missing ranges below `next`, as start and exclusive end.
-    gaps: BTreeMap<u64, u64>,
+    gaps: SortedMap<u64, u64>,
     places: Locations,
     /// Set after a duplicate arrives. The offsets in `places` then cannot be compared with the acknowledged ones.
     has_duplicates: bool,
@@ -105,8 +105,8 @@ impl ReadChecker {
             reading,
             receiver: 0,
             logs: None,
-            tracks: BTreeMap::new(),
-            contents: BTreeMap::new(),
+            tracks: SortedMap::new(),
+            contents: SortedMap::new(),
         }
     }
 
@@ -215,7 +215,7 @@ impl ReadChecker {
     /// Describes each partition whose digest differs between the two readers.
     pub(super) fn differences(&self, other: &Self) -> Vec<String> {
         let partitions = self.contents.keys().chain(other.contents.keys());
-        let partitions: BTreeSet<u32> = partitions.copied().collect();
+        let partitions: SortedSet<u32> = partitions.copied().collect();
         let difference = |partition: &u32| {
             let contents = |check: &Self| check.contents.get(partition).copied();
             let [here, there] = [self, other].map(|it| contents(it).unwrap_or_default());

@@ -1,8 +1,7 @@
 //! The problems found. Each record counts once, even if several readers report it.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
+use sorted::SortedMap;
 
 const COUNTED_MAX: usize = 100_000;
 const EXAMPLES_MAX: usize = 10;
@@ -54,7 +53,7 @@ pub(super) enum ReaderKind {
 
 /// The locations of each problem kind, each with a flag for whether the final read found it.
 #[derive(Debug, Default)]
-pub(super) struct Findings(BTreeMap<Problem, BTreeMap<Location, bool>>);
+pub(super) struct Findings(SortedMap<Problem, SortedMap<Location, bool>>);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Example {
@@ -110,7 +109,7 @@ impl Findings {
     }
 
     pub(super) fn count(&self) -> usize {
-        self.0.values().map(BTreeMap::len).sum()
+        self.0.values().map(SortedMap::len).sum()
     }
 
     pub(super) fn of(&self, problem: Problem) -> ProblemSummary {
@@ -118,7 +117,7 @@ impl Findings {
         let example = |(&place, &at_end): (&Location, &bool)| Example { place, at_end };
         let examples = found.into_iter().flatten().take(EXAMPLES_MAX).map(example);
         ProblemSummary {
-            count: found.map_or(0, BTreeMap::len),
+            count: found.map_or(0, SortedMap::len),
             examples: examples.collect(),
         }
     }

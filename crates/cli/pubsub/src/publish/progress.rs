@@ -2,7 +2,6 @@
 //!
 //! Batches and counters number the messages. Only the file and the reported ranges use line numbers.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -10,6 +9,7 @@ use std::sync::Arc;
 
 use hark_client::batcher::ClosedBatch;
 use hark_client::ranges::Ranges;
+use sorted::{SortedMap, SortedSet};
 use terminal::exit::{FailureContext as _, Outcome};
 
 use super::chunk::{Chunk, LineMap};
@@ -28,7 +28,7 @@ pub(super) struct Progress {
     /// The number of lines that the node acknowledged as duplicates of an earlier attempt.
     pub recognised: u64,
     /// The batches in flight, by their first line.
-    open: BTreeMap<u64, Arc<Ranges>>,
+    open: SortedMap<u64, Arc<Ranges>>,
     acks: Option<File>,
 }
 
@@ -116,7 +116,7 @@ impl Progress {
     pub(super) fn described(&self, batch: &ClosedBatch) -> String {
         let messages = batch.lines.runs().flat_map(|(first, last)| first..=last);
         // Several values of multi-line JSON may start in the same line.
-        let distinct = BTreeSet::from_iter(messages.map(|message| self.line_of(message)));
+        let distinct = SortedSet::from_iter(messages.map(|message| self.line_of(message)));
         let mut lines = Ranges::default();
         distinct.into_iter().for_each(|line| lines.insert(line));
         lines.described()

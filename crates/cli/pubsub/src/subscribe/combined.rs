@@ -2,7 +2,6 @@
 //!
 //! With `--until end` the poll names the topics that match at the start instead, so that it reads no later ones.
 
-use std::collections::BTreeSet;
 use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,6 +13,7 @@ use http_api::{CommitRequest, PollAnswer};
 use model::limits::POLL_RECORDS_MAX;
 use model::{StartAt, TopicName};
 use serde_json::Value;
+use sorted::SortedSet;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::stop::HURRY;
@@ -118,7 +118,7 @@ async fn plan(subscription: &Subscription, survey: &Survey, retry: &mut Retry) -
     };
     survey.check(&readable)?;
     let matched = readable.iter().filter_map(|it| it.parse().ok());
-    let topics: BTreeSet<TopicName> = args.named_topics().chain(matched).collect();
+    let topics: SortedSet<TopicName> = args.named_topics().chain(matched).collect();
     if topics.is_empty() && survey.outcome().is_ok() {
         note(args.no_match_notice());
     }
@@ -138,7 +138,7 @@ async fn plan(subscription: &Subscription, survey: &Survey, retry: &mut Retry) -
     })
 }
 
-async fn ends(subscription: &Subscription, topics: &BTreeSet<TopicName>) -> Outcome<EndsByTopic> {
+async fn ends(subscription: &Subscription, topics: &SortedSet<TopicName>) -> Outcome<EndsByTopic> {
     let ask = async |topic| (topic, subscription.ends(topic).await);
     let mut answers = stream::iter(topics).map(ask).buffered(CONCURRENT_DESCRIBES);
     let mut all = EndsByTopic::default();
@@ -154,7 +154,7 @@ async fn ends(subscription: &Subscription, topics: &BTreeSet<TopicName>) -> Outc
 }
 
 /// Returns false if the group's coordinator runs an earlier release. Other errors are left to the first poll.
-async fn prepare_group(subscription: &Subscription, topics: &BTreeSet<TopicName>) -> bool {
+async fn prepare_group(subscription: &Subscription, topics: &SortedSet<TopicName>) -> bool {
     let (args, client) = (&subscription.args, &subscription.client);
     let Some(member) = args.group.as_deref().map(|it| args.membership(it)) else {
         return true;

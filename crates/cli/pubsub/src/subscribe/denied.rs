@@ -1,13 +1,13 @@
 //! Topics that match a pattern but that the user may not read. They are probed until permission is granted.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use hark_client::{CallError, Client, Request};
 use model::TopicName;
+use sorted::{SortedMap, SortedSet};
 use terminal::exit::{Exit, Failure};
 use tokio::time::Instant;
 
@@ -20,7 +20,7 @@ const PROBES_AT_ONCE: usize = 16;
 pub(super) struct Bookmark(Rc<RefCell<Option<String>>>);
 
 #[derive(Debug, Default)]
-pub(super) struct DeniedTopics(BTreeMap<TopicName, DeniedTopic>);
+pub(super) struct DeniedTopics(SortedMap<TopicName, DeniedTopic>);
 
 #[derive(Debug)]
 struct DeniedTopic {
@@ -61,7 +61,7 @@ impl DeniedTopics {
     }
 
     /// Returns the listed topics whose probe is due, and schedules their next one.
-    pub(super) fn due(&mut self, listed: &BTreeSet<TopicName>) -> Vec<(TopicName, Bookmark)> {
+    pub(super) fn due(&mut self, listed: &SortedSet<TopicName>) -> Vec<(TopicName, Bookmark)> {
         let (now, mut due) = (Instant::now(), Vec::new());
         for (topic, denied) in &mut self.0 {
             if listed.contains(topic) && denied.next_probe <= now {

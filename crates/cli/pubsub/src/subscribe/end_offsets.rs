@@ -1,21 +1,20 @@
 //! `--until end`: the end offsets of topics at the start of the command.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use hark_client::consumer::{Positions, Topics};
 use hark_client::{Backoff, CallError, Client, Request};
 use http_api::{GroupAnswer, TopicAnswer, UnavailableAnswer};
 use model::{PartitionId, PartitionIndex, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 use terminal::exit::Outcome;
 use wire::cursor::Cursor;
 
 /// A group's committed offsets, by topic and partition.
-type Commits<'a> = BTreeMap<(&'a str, u32), u64>;
+type Commits<'a> = SortedMap<(&'a str, u32), u64>;
 
 #[derive(Debug)]
 pub struct EndOffsets {
     /// The offset after the last message of each non-empty partition.
-    ends: BTreeMap<u32, u64>,
+    ends: SortedMap<u32, u64>,
     /// The topic id that the offsets belong to. A change of mode or partition count gives a topic a new id.
     topic: Option<TopicId>,
     phase: Phase,
@@ -23,7 +22,7 @@ pub struct EndOffsets {
 
 /// The ends of the topics of one reader, by name.
 #[derive(Debug, Default)]
-pub(super) struct EndsByTopic(pub BTreeMap<String, EndOffsets>);
+pub(super) struct EndsByTopic(pub SortedMap<String, EndOffsets>);
 
 /// The age of the topic id being read, relative to the id that the end offsets belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +54,7 @@ impl EndOffsets {
     }
 
     fn of(described: TopicAnswer, partitions: &[u32]) -> Result<Self, CallError> {
-        let mut ends = BTreeMap::new();
+        let mut ends = SortedMap::new();
         for part in described.partitions {
             if !partitions.is_empty() && !partitions.contains(&part.partition) {
                 continue;
@@ -156,7 +155,7 @@ impl EndsByTopic {
     /// Records the topic ids of a poll response, and drops the topics that were deleted.
     pub(super) fn enter(&mut self, response: &Topics, unavailable: &[UnavailableAnswer]) {
         let unavailable = unavailable.iter().filter_map(|it| it.topic.as_deref());
-        let unavailable: BTreeSet<_> = unavailable.collect();
+        let unavailable: SortedSet<_> = unavailable.collect();
         self.0.retain(|topic, ends| {
             let cursor = response.cursor(topic).inspect(|it| ends.enter(it.topic()));
             cursor.is_some() || unavailable.contains(topic.as_str())
@@ -235,7 +234,7 @@ mod tests {
 
     fn ends() -> EndOffsets {
         EndOffsets {
-            ends: BTreeMap::from([(0, 5), (2, 3)]),
+            ends: SortedMap::from([(0, 5), (2, 3)]),
             topic: Some(topic(1)),
             phase: Phase::Before,
         }

@@ -4,7 +4,6 @@
 //! In a group the command is a single member that subscribes to all its topics, so that single-partition topics are
 //! also spread over the members.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
@@ -15,6 +14,7 @@ use hark_client::{Backoff, CallError, Client, ErrorCode, Request};
 use http_api::{GroupAnswer, TopicAnswer, TopicNamesAnswer, TopicsAnswer};
 use model::TopicName;
 use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
+use sorted::SortedSet;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::stop::HURRY;
@@ -41,7 +41,7 @@ struct PerTopicReaders<'a> {
     member: Option<&'a Membership>,
     stop_events: StopEvents,
     readers: FuturesUnordered<LocalBoxFuture<'a, (TopicName, Bookmark, Outcome)>>,
-    followed: BTreeSet<TopicName>,
+    followed: SortedSet<TopicName>,
     denied: DeniedTopics,
     failure: Option<Failure>,
 }
@@ -49,7 +49,7 @@ struct PerTopicReaders<'a> {
 pub(super) async fn run(subscription: &Subscription) -> Outcome {
     system::raise_open_file_limit();
     let args = &subscription.args;
-    let mut topics = BTreeSet::from_iter(args.named_topics());
+    let mut topics = SortedSet::from_iter(args.named_topics());
     if args.has_patterns() {
         topics.extend(matching(subscription, initial_backoff(args.retry_for)).await?);
     }
@@ -66,7 +66,7 @@ pub(super) async fn run(subscription: &Subscription) -> Outcome {
         member: member.as_ref(),
         stop_events: subscription.stop_events()?,
         readers: FuturesUnordered::new(),
-        followed: BTreeSet::new(),
+        followed: SortedSet::new(),
         denied: DeniedTopics::default(),
         failure: None,
     };
@@ -77,9 +77,9 @@ pub(super) async fn run(subscription: &Subscription) -> Outcome {
 impl<'a> PerTopicReaders<'a> {
     async fn follow(
         &mut self,
-        topics: BTreeSet<TopicName>,
+        topics: SortedSet<TopicName>,
         ends: Vec<Option<EndsByTopic>>,
-        young: &BTreeSet<TopicName>,
+        young: &SortedSet<TopicName>,
     ) -> Outcome<StopReason> {
         let subscription = self.subscription;
         if let Err(end) = self.join(topics.clone()).await {
@@ -127,7 +127,7 @@ impl<'a> PerTopicReaders<'a> {
     }
 
     /// Subscribes to all topics with one rebalance, instead of one per topic. Errors are left to the first polls to report.
-    async fn join(&mut self, topics: BTreeSet<TopicName>) -> Result<(), StopReason> {
+    async fn join(&mut self, topics: SortedSet<TopicName>) -> Result<(), StopReason> {
         let (client, member) = (&self.subscription.client, self.member);
         let joining = async {
             if let Some(member) = member.filter(|_| !topics.is_empty()) {
@@ -244,17 +244,17 @@ pub(super) fn check_count(topics: usize) -> Outcome {
 /// member's `--from` does not make the group skip their first messages.
 async fn young_topics(
     subscription: &Subscription,
-    topics: &BTreeSet<TopicName>,
-) -> BTreeSet<TopicName> {
+    topics: &SortedSet<TopicName>,
+) -> SortedSet<TopicName> {
     let (args, client) = (&subscription.args, &subscription.client);
     let may_skip = args.from.is_some() && args.has_patterns();
     let group = args.group.as_deref().filter(|_| may_skip);
     let Some(Ok(request)) = group.map(|group| group_request(group, Request::get, &[])) else {
-        return BTreeSet::new();
+        return SortedSet::new();
     };
     let group = client.ask::<GroupAnswer>(&request).await;
     if !group.is_ok_and(|group| !group.members.is_empty()) {
-        return BTreeSet::new();
+        return SortedSet::new();
     }
     let since = time_of_cluster(client).await.as_millis() - YOUNG_MILLIS;
     let if_young = async |topic: &TopicName| {
@@ -272,7 +272,7 @@ async fn young_topics(
 async fn list_again(
     subscription: &Subscription,
     pause: &mut Duration,
-) -> Outcome<BTreeSet<TopicName>> {
+) -> Outcome<SortedSet<TopicName>> {
     sleep(*pause).await;
     let lasting = subscription.args.retry_for.map_or(Duration::MAX, |it| it.0);
     let asked = Instant::now();
@@ -282,7 +282,7 @@ async fn list_again(
 }
 
 /// Lists the topics that match the arguments, except the failed topic.
-async fn matching(subscription: &Subscription, backoff: Backoff) -> Outcome<BTreeSet<TopicName>> {
+async fn matching(subscription: &Subscription, backoff: Backoff) -> Outcome<SortedSet<TopicName>> {
     let mut names = names(&subscription.client, backoff).await?;
     subscription.client.discover_servers().await;
     let args = &subscription.args;

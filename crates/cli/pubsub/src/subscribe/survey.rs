@@ -2,13 +2,13 @@
 //! that the user may see but not read.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hark_client::consumer::Selection;
 use hark_client::{CallError, Client, Request};
 use http_api::PollAnswer;
 use model::TopicName;
+use sorted::{SortedMap, SortedSet};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use tokio::time::sleep;
@@ -33,8 +33,8 @@ pub(super) struct Survey {
     has_group: bool,
     /// False with `--until end`, which does not wait for missing topics.
     waits_for_topics: bool,
-    named: RefCell<BTreeMap<String, MissingTopic>>,
-    denied: RefCell<BTreeSet<String>>,
+    named: RefCell<SortedMap<String, MissingTopic>>,
+    denied: RefCell<SortedSet<String>>,
     /// Whether the last turn has probed all topics that the server left out.
     is_complete: Cell<bool>,
 }
@@ -63,10 +63,10 @@ impl Survey {
     }
 
     /// Runs one turn, and returns the topics that exist and may be read. Fails if a named topic may not be read.
-    pub(super) async fn run(&self) -> Result<BTreeSet<String>, CallError> {
+    pub(super) async fn run(&self) -> Result<SortedSet<String>, CallError> {
         let request = self.selection.poll(0, Duration::ZERO);
         let answer: PollAnswer<'_> = self.client.ask(&request.query("from", "earliest")).await?;
-        let readable = BTreeSet::from_iter(answer.topic_ids.unwrap_or_default().into_keys());
+        let readable = SortedSet::from_iter(answer.topic_ids.unwrap_or_default().into_keys());
         self.note_readable(readable.iter().map(String::as_str));
         for (topic, state) in self.named.borrow_mut().iter_mut() {
             let is_missing = self.waits_for_topics && !readable.contains(topic);
@@ -88,7 +88,7 @@ impl Survey {
     }
 
     /// Runs turns until all denied topics are known.
-    pub(super) async fn run_to_end(&self) -> Result<BTreeSet<String>, CallError> {
+    pub(super) async fn run_to_end(&self) -> Result<SortedSet<String>, CallError> {
         loop {
             let readable = self.run().await?;
             if self.is_complete.get() {
@@ -110,7 +110,7 @@ impl Survey {
     }
 
     /// Fails if more topics match than a group member may read, or if topics match and none may be read.
-    pub(super) fn check(&self, readable: &BTreeSet<String>) -> Outcome {
+    pub(super) fn check(&self, readable: &SortedSet<String>) -> Outcome {
         let named = self.named.borrow();
         let missing = named.keys().filter(|it| !readable.contains(*it));
         match readable.len() + missing.count() {
@@ -144,9 +144,9 @@ impl Survey {
     }
 
     /// Lists the topics that the user may see and that match a pattern.
-    async fn matching(&self) -> Result<BTreeSet<String>, CallError> {
+    async fn matching(&self) -> Result<SortedSet<String>, CallError> {
         if self.patterns.is_empty() {
-            return Ok(BTreeSet::new());
+            return Ok(SortedSet::new());
         }
         let failed = self.failed_topic.as_ref().map(TopicName::as_str);
         let mut names = names_once(&self.client).await?;

@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use model::{PartitionIndex, Record};
 use serde_json::Value;
+use sorted::Order as _;
 use wire::Batch;
 
 use super::{BatchSettings, Batcher, ClosedBatch, RecordError};
@@ -32,7 +33,7 @@ impl Batcher {
         for batch in batches {
             unsent.extend(records_of(batch)?);
         }
-        unsent.sort_unstable_by_key(|(line, _)| *line);
+        unsent.order_by_key(|(line, _)| *line);
         let fixed = self
             .fixed
             .map(|it| PartitionIndex(it.0 % settings.partitions.max(1)));

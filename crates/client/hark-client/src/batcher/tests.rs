@@ -186,7 +186,7 @@ fn each_sealed_batch_has_a_key_of_its_own_and_stays_within_the_limit() {
         Err(RecordError::TooLarge { .. })
     ));
     let mut opener = envelope::Opener::new([secret]);
-    let (mut wrapped, mut messages) = (std::collections::BTreeSet::new(), Vec::new());
+    let (mut wrapped, mut messages) = (sorted::SortedSet::new(), Vec::new());
     let mut batches = 0;
     while let Some(closed) = deliver(&mut batcher) {
         let batch = Batch::parse(closed.bytes.clone()).unwrap();

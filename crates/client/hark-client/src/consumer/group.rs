@@ -108,7 +108,7 @@ impl ConsumerBuilder {
             }
         }
         driver.client.discover_servers().await;
-        consumer.task = Some(tokio::spawn(async move { driver.run().await }));
+        consumer.task = Some(tasks::spawn(async move { driver.run().await }));
         Ok(consumer)
     }
 }

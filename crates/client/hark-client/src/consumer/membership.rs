@@ -1,6 +1,5 @@
 //! The requests of a consumer group member: join, poll, commit and leave.
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
@@ -8,6 +7,7 @@ use std::time::Duration;
 use http_api::{CommitAnswer, CommitRequest, NodeRef, SubscribeRequest, UnsubscribeRequest};
 use model::TopicName;
 use model::limits::SESSION_TIMEOUT_DEFAULT;
+use sorted::SortedSet;
 use wire::cursor::Cursor;
 
 use super::{Positions, Topics};
@@ -60,7 +60,7 @@ impl Membership {
     pub async fn join(
         &self,
         client: &Client,
-        topics: &BTreeSet<TopicName>,
+        topics: &SortedSet<TopicName>,
     ) -> Result<(), CallError> {
         let request = Request::post(&["subscribe"]).json(&SubscribeRequest {
             group: Some(self.group.clone()),

@@ -1,12 +1,12 @@
 //! The consumer of several topics and patterns, with or without a group. The server does the matching.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use http_api::{
     CommitAnswer, CommitRequest, GroupAnswer, PollAnswer, RecordAnswer, UnavailableAnswer,
 };
 use model::limits::POLL_RECORDS_DEFAULT;
+use sorted::SortedSet;
 
 use super::{ConsumerBuilder, Membership, POLL_WAIT, POLL_WAIT_BRIEF, Start, record_gaps};
 use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage, Request};
@@ -188,7 +188,7 @@ impl MultiTopicConsumer {
         }
         let describe = Request::group(group, Request::get, &[]);
         let GroupAnswer { commits, .. } = self.client.ask(&describe).await?;
-        let committed = BTreeSet::from_iter(commits.iter().map(|it| (&it.topic, it.partition)));
+        let committed = SortedSet::from_iter(commits.iter().map(|it| (&it.topic, it.partition)));
         self.unavailable.retain(|it| {
             !committed.contains(&(it.topic.as_ref().unwrap_or(&self.topics), it.partition))
         });

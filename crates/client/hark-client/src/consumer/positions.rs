@@ -1,8 +1,7 @@
 //! Offsets in the partitions of any number of topics.
 
-use std::collections::BTreeSet;
-
 use model::{Offset, PartitionId, TopicId};
+use sorted::{Order as _, SortedSet};
 use wire::cursor::Cursor;
 
 /// The next offset to read in each partition. [`Topics`](super::Topics) converts positions from and to cursors.
@@ -37,7 +36,7 @@ impl Positions {
         Cursor::new(topic, own.map(|(id, next)| (id.index, *next)))
     }
 
-    pub(super) fn partitions(&self) -> BTreeSet<PartitionId> {
+    pub(super) fn partitions(&self) -> SortedSet<PartitionId> {
         self.iter().map(|(id, _)| id).collect()
     }
 
@@ -58,7 +57,7 @@ impl Positions {
 impl FromIterator<(PartitionId, Offset)> for Positions {
     fn from_iter<I: IntoIterator<Item = (PartitionId, Offset)>>(positions: I) -> Self {
         let mut positions = Vec::from_iter(positions);
-        positions.sort_by_key(|(id, _)| *id);
+        positions.order_by_key(|(id, _)| *id);
         positions.dedup_by_key(|(id, _)| *id);
         Self(positions)
     }

@@ -7,10 +7,10 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::{Offset, PartitionId, TopicId};
+use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
 use super::Positions;
@@ -34,7 +34,7 @@ pub struct Progress {
     pub committed: Option<Positions>,
     /// The offset after the last offered record of each partition, until it is committed. A revoked partition is held
     /// that long.
-    pending: BTreeMap<PartitionId, Offset>,
+    pending: SortedMap<PartitionId, Offset>,
     burst: usize,
     /// The time at which the reader last took a burst.
     last_taken: Option<Instant>,
@@ -48,7 +48,7 @@ impl Progress {
             processing: None,
             finished: None,
             committed: None,
-            pending: BTreeMap::new(),
+            pending: SortedMap::new(),
             burst: 1,
             last_taken: None,
         }
@@ -78,7 +78,7 @@ impl Progress {
         &mut self,
         mut up_to: Positions,
         after: Option<&Positions>,
-        obsolete: &BTreeSet<TopicId>,
+        obsolete: &SortedSet<TopicId>,
     ) {
         self.pending.retain(|id, _| !obsolete.contains(&id.topic));
         self.keep(&up_to.partitions());
@@ -193,7 +193,7 @@ impl Progress {
     }
 
     /// Drops all partitions except the `owned` ones and those with uncommitted offered records.
-    pub(super) fn keep(&mut self, owned: &BTreeSet<PartitionId>) {
+    pub(super) fn keep(&mut self, owned: &SortedSet<PartitionId>) {
         if let Some(fetched) = &mut self.fetched {
             fetched.retain(|id| owned.contains(&id));
         }
@@ -222,7 +222,7 @@ impl Progress {
         self.keep(&owned);
     }
 
-    fn owned(&self) -> BTreeSet<PartitionId> {
+    fn owned(&self) -> SortedSet<PartitionId> {
         self.fetched
             .as_ref()
             .map(Positions::partitions)

@@ -1,18 +1,18 @@
 //! The messages that a group consumer has received and not finished, which a transaction commits.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use http_api::TransactCommit;
 use model::{Offset, PartitionId};
 use reqwest::StatusCode;
+use sorted::SortedMap;
 use wire::Cursor;
 
 use crate::{CallError, ErrorCode};
 
 #[derive(Debug, Default)]
 pub(super) struct Received {
-    offsets: BTreeMap<PartitionId, Range<Offset>>,
+    offsets: SortedMap<PartitionId, Range<Offset>>,
     /// True if the consumer has started again, so that the application has processed a message twice.
     has_repeats: bool,
 }

@@ -4,9 +4,8 @@
 //! records. The assignment distinguishes them, but it omits the partitions of a topic that has a successor. So the
 //! assignment is consulted only once per generation: a partition that is dropped by mistake is simply fetched again.
 
-use std::collections::BTreeSet;
-
 use model::PartitionId;
+use sorted::SortedSet;
 
 use super::{Positions, Topics};
 
@@ -16,7 +15,7 @@ pub struct Revocations {
     /// Whether the member never commits. The coordinator then holds no revoked partitions for it.
     never_commits: bool,
     generation: Option<u32>,
-    revoked: BTreeSet<PartitionId>,
+    revoked: SortedSet<PartitionId>,
 }
 
 impl Revocations {

@@ -1,11 +1,11 @@
 //! Converts between [`Positions`] and the cursors of a poll, which differ for one topic and for several.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use http_api::{PollAnswer, RecordAnswer};
 use model::{Offset, PartitionId, PartitionIndex, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 use wire::cursor::{Cursor, MultiCursor};
 
 use super::Positions;
@@ -27,10 +27,10 @@ pub struct Topics {
     /// The selection of the next poll.
     pub selection: Selection,
     /// The response's cursor in each topic, by name.
-    cursors: BTreeMap<String, Cursor>,
+    cursors: SortedMap<String, Cursor>,
     /// The response's cursor of several topics, without its positions.
     blank: Option<MultiCursor>,
-    assigned: BTreeSet<PartitionId>,
+    assigned: SortedSet<PartitionId>,
 }
 
 impl Selection {
@@ -69,9 +69,9 @@ impl Topics {
     pub const fn new(selection: Selection) -> Self {
         Self {
             selection,
-            cursors: BTreeMap::new(),
+            cursors: SortedMap::new(),
             blank: None,
-            assigned: BTreeSet::new(),
+            assigned: SortedSet::new(),
         }
     }
 
@@ -107,7 +107,7 @@ impl Topics {
 
     /// Replaces this state. Returns the topic ids that now have another id under their name. Such a topic is fully
     /// read or was deleted, so its positions are obsolete.
-    pub fn update(&mut self, next: Self) -> BTreeSet<TopicId> {
+    pub fn update(&mut self, next: Self) -> SortedSet<TopicId> {
         let before = std::mem::replace(self, next).cursors.into_iter();
         let ids = before.map(|(name, cursor)| (name, cursor.topic()));
         let replaced =
@@ -217,7 +217,7 @@ mod tests {
 
     fn parse(ids: &[(&str, u8)], cursor: &str) -> Topics {
         let ids = ids.iter().map(|(name, it)| (*name, id(*it).to_string()));
-        let ids = BTreeMap::from_iter(ids);
+        let ids = SortedMap::from_iter(ids);
         let answer = serde_json::json!({"records": [], "cursor": cursor, "topic_ids": ids, "assignment": {"a": [0]}});
         let answer = serde_json::from_value(answer).unwrap();
         Topics::parse(&Selection::Several("*".to_owned()), &answer).unwrap()

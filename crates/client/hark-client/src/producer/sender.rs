@@ -2,7 +2,6 @@
 
 mod window;
 
-use std::collections::BTreeSet;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -13,6 +12,7 @@ use http_api::{
 };
 use model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use parking_lot::Mutex;
+use sorted::SortedSet;
 use tokio::time::Instant;
 
 use self::window::Window;
@@ -99,7 +99,7 @@ pub struct BatchSender {
     /// Whether a leader deduplicates the batches. In a gossip topic, two nodes would each store a hedged batch.
     pub(crate) may_hedge: AtomicBool,
     /// The batches in flight, by partition and first record number.
-    in_flight: Mutex<BTreeSet<(PartitionIndex, u64)>>,
+    in_flight: Mutex<SortedSet<(PartitionIndex, u64)>>,
     window: Window,
 }
 

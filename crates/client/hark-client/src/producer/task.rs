@@ -1,12 +1,12 @@
 //! The background task of a [`Producer`](super::Producer).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use http_api::BatchReceipt;
 use model::{Record, Timestamp};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::{BatchSender, DeliveryError, ProducerBuilder};
@@ -34,7 +34,7 @@ pub(super) struct Reply {
 /// The unacknowledged messages of one producer id.
 struct Session {
     batcher: Batcher,
-    replies: BTreeMap<u64, Reply>,
+    replies: SortedMap<u64, Reply>,
     last_number: u64,
     /// The batches that wait for the others in flight, because the topic has changed.
     refused: Vec<ClosedBatch>,
@@ -59,7 +59,7 @@ pub(super) async fn run(
             Ok((batcher, sender)) => {
                 let mut session = Session {
                     batcher,
-                    replies: BTreeMap::new(),
+                    replies: SortedMap::new(),
                     last_number: 0,
                     refused: Vec::new(),
                     failed: Vec::new(),

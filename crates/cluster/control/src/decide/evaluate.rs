@@ -1,10 +1,10 @@
 //! The leader's rules for fencing, learners and leadership transfer.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use catalog::{NodeState, RaftId};
 use model::Instant;
+use sorted::SortedSet;
 
 use super::{Action, ControllerInput, ControllerState, LAG_MAX, LeaderProgress, NodeFacts};
 use crate::Timings;
@@ -81,7 +81,7 @@ impl Evaluation<'_> {
         if !self.facts.stable {
             return None;
         }
-        let registered: BTreeSet<RaftId> = self.facts.nodes.iter().map(|n| n.raft_id).collect();
+        let registered: SortedSet<RaftId> = self.facts.nodes.iter().map(|n| n.raft_id).collect();
         let present = &self.facts.voters | &self.facts.learners;
         let missing = &registered - &present;
         if !missing.is_empty() {
@@ -122,26 +122,26 @@ impl Evaluation<'_> {
         }
         let is_preferred = target.node() > me.node() && self.is_steady(target);
         (is_leaving || is_preferred).then(|| match votes_alone {
-            true => Action::Vote(BTreeSet::from([target])),
+            true => Action::Vote(SortedSet::from([target])),
             false => Action::Transfer(target),
         })
     }
 
     /// Picks the caught-up, healthy candidate with the highest id to succeed a departing leader. A leader that is no
     /// longer a voter cannot change the voters, so it accepts even a draining successor.
-    fn successor(&self, candidates: &BTreeSet<RaftId>) -> Option<RaftId> {
+    fn successor(&self, candidates: &SortedSet<RaftId>) -> Option<RaftId> {
         let ready = candidates
             .iter()
             .copied()
             .filter(|it| self.can_take_over(*it));
-        let ready: BTreeSet<RaftId> = ready.collect();
+        let ready: SortedSet<RaftId> = ready.collect();
         let has_vote = self.facts.voters.contains(&self.facts.me);
         let any = || ready.iter().copied().max_by_key(|it| it.node());
         self.highest_fit(&ready)
             .or_else(|| if has_vote { None } else { any() })
     }
 
-    fn highest_fit(&self, of: &BTreeSet<RaftId>) -> Option<RaftId> {
+    fn highest_fit(&self, of: &SortedSet<RaftId>) -> Option<RaftId> {
         let fit = self.fit().map(|node| node.raft_id);
         let others = fit.filter(|node| of.contains(node) && *node != self.facts.me);
         others.max_by_key(|node| node.node())

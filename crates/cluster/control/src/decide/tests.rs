@@ -129,13 +129,13 @@ fn shown(actions: &[Action]) -> String {
         Action::Forget(nodes) => format!("forget {}", named(nodes)),
         Action::Vote(nodes) => format!("vote {}", named(nodes)),
         Action::Finish => "finish".to_owned(),
-        Action::Transfer(node) => format!("transfer {}", named(&BTreeSet::from([*node]))),
+        Action::Transfer(node) => format!("transfer {}", named(&SortedSet::from([*node]))),
     });
     words.collect::<Vec<_>>().join(", ")
 }
 
 /// Formats node ids, with `'N` appended for a node's Nth replacement disk.
-fn named(nodes: &BTreeSet<RaftId>) -> String {
+fn named(nodes: &SortedSet<RaftId>) -> String {
     let names = nodes.iter().map(|node| match node.0 >> 16 {
         0 => node.node().to_string(),
         disk => format!("{}'{disk}", node.node()),

@@ -6,10 +6,10 @@
 //! Voters are spread over the racks. Three voters are preferred to five if only they survive the loss of any rack.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 use catalog::RaftId;
 use model::limits;
+use sorted::{Order as _, SortedSet};
 
 use super::evaluate::Evaluation;
 
@@ -33,7 +33,7 @@ enum VoterCondition {
 impl Evaluation<'_> {
     /// Returns the next voter set, if a change is due and safe. Joint consensus needs a majority of both sets, and
     /// cannot be rolled back.
-    pub(super) fn next_voters(&self) -> Option<BTreeSet<RaftId>> {
+    pub(super) fn next_voters(&self) -> Option<SortedSet<RaftId>> {
         let voters = &self.facts.voters;
         // A leader that is not a voter is about to step down.
         if !voters.contains(&self.facts.me) {
@@ -50,7 +50,7 @@ impl Evaluation<'_> {
     }
 
     /// Replaces a voter that is removed, down or draining with a spare learner.
-    fn swapped(&self) -> Option<BTreeSet<RaftId>> {
+    fn swapped(&self) -> Option<SortedSet<RaftId>> {
         let out = self.others().into_iter().next();
         let out = out.filter(|voter| self.should_replace(*voter))?;
         let mut next = self.facts.voters.clone();
@@ -59,7 +59,7 @@ impl Evaluation<'_> {
         Some(next)
     }
 
-    fn grown(&self) -> Option<BTreeSet<RaftId>> {
+    fn grown(&self) -> Option<SortedSet<RaftId>> {
         let mut next = self.facts.voters.clone();
         if limits::voters_among(self.fit().count()) < next.len() + 2 {
             return None;
@@ -73,11 +73,11 @@ impl Evaluation<'_> {
 
     /// Moves a vote from the most crowded rack to one that has at least two fewer. With two racks, one has the majority
     /// anyway, and a vote in a remote one would only make it depend on the link.
-    fn spread(&self) -> Option<BTreeSet<RaftId>> {
+    fn spread(&self) -> Option<SortedSet<RaftId>> {
         let racks = self
             .fit()
             .map(|node| node.rack.as_deref().ok_or(node.raft_id));
-        if BTreeSet::from_iter(racks).len() < 3 {
+        if SortedSet::from_iter(racks).len() < 3 {
             return None;
         }
         let voters = &self.facts.voters;
@@ -89,7 +89,7 @@ impl Evaluation<'_> {
     }
 
     /// Drops two voters if that ends a rack's majority.
-    fn thinned(&self) -> Option<BTreeSet<RaftId>> {
+    fn thinned(&self) -> Option<SortedSet<RaftId>> {
         let mut next = self.facts.voters.clone();
         if self.survives_any_rack(&next) {
             return None;
@@ -101,20 +101,20 @@ impl Evaluation<'_> {
     }
 
     /// Returns the first other voter to demote from the rack with the most voters.
-    fn most_crowded(&self, voters: &BTreeSet<RaftId>) -> Option<RaftId> {
+    fn most_crowded(&self, voters: &SortedSet<RaftId>) -> Option<RaftId> {
         let others = self.others().into_iter().filter(|it| voters.contains(it));
         others.min_by_key(|voter| Reverse(self.in_rack_of(*voter, voters)))
     }
 
     /// Returns whether the voters keep a majority after the loss of any one rack.
-    fn survives_any_rack(&self, voters: &BTreeSet<RaftId>) -> bool {
+    fn survives_any_rack(&self, voters: &SortedSet<RaftId>) -> bool {
         let mut sizes = voters.iter().map(|it| self.in_rack_of(*it, voters).max(1));
         sizes.all(|size| size * 2 < voters.len())
     }
 
     /// Drops two voters if one is permanently gone and there is no spare, or if there are too many. A voter that is
     /// only down keeps its vote, because it may return.
-    fn shrunk(&self) -> Option<BTreeSet<RaftId>> {
+    fn shrunk(&self) -> Option<SortedSet<RaftId>> {
         let voters = &self.facts.voters;
         let others = self.others();
         let (first, second) = (others.first()?, others.get(1)?);
@@ -124,7 +124,7 @@ impl Evaluation<'_> {
     }
 
     /// Adds or drops one voter to make the count odd.
-    fn evened(&self) -> Option<BTreeSet<RaftId>> {
+    fn evened(&self) -> Option<SortedSet<RaftId>> {
         let voters = &self.facts.voters;
         let worst = self.others().into_iter().next()?;
         let should_replace = self.should_replace(worst);
@@ -133,7 +133,7 @@ impl Evaluation<'_> {
             return None;
         }
         match self.best_spare(voters).filter(|_| !should_replace) {
-            Some(spare) => Some(voters | &BTreeSet::from([spare])),
+            Some(spare) => Some(voters | &SortedSet::from([spare])),
             None => Some(without(voters, &[worst])),
         }
     }
@@ -144,7 +144,7 @@ impl Evaluation<'_> {
         let mut others = without(voters, &[self.facts.me])
             .into_iter()
             .collect::<Vec<_>>();
-        others.sort_by_key(|voter| {
+        others.order_by_key(|voter| {
             let in_rack = self.in_rack_of(*voter, voters);
             (self.condition(*voter), Reverse(in_rack), voter.node())
         });
@@ -152,7 +152,7 @@ impl Evaluation<'_> {
     }
 
     /// Returns the best learner to promote: from the rack with the fewest voters, then with the highest id.
-    fn best_spare(&self, voters: &BTreeSet<RaftId>) -> Option<RaftId> {
+    fn best_spare(&self, voters: &SortedSet<RaftId>) -> Option<RaftId> {
         if voters.len() >= limits::VOTERS_MAX {
             return None;
         }
@@ -164,7 +164,7 @@ impl Evaluation<'_> {
     }
 
     /// Counts the voters in the rack of `node`. Returns 0 if the node has no rack.
-    fn in_rack_of(&self, node: RaftId, voters: &BTreeSet<RaftId>) -> usize {
+    fn in_rack_of(&self, node: RaftId, voters: &SortedSet<RaftId>) -> usize {
         let rack = |node: RaftId| self.node(node).and_then(|node| node.rack.as_deref());
         let Some(mine) = rack(node) else {
             return 0;
@@ -193,20 +193,20 @@ impl Evaluation<'_> {
         }
     }
 
-    fn has_majority(&self, voters: &BTreeSet<RaftId>) -> bool {
+    fn has_majority(&self, voters: &SortedSet<RaftId>) -> bool {
         self.answering(voters) * 2 > voters.len()
     }
 
     /// Returns whether `voters` would keep a responsive majority after one more failure, which may have happened
     /// undetected. A sole voter only needs to respond.
-    fn can_lose_one(&self, voters: &BTreeSet<RaftId>) -> bool {
+    fn can_lose_one(&self, voters: &SortedSet<RaftId>) -> bool {
         let spare = usize::from(voters.len() > 1);
         self.answering(voters).saturating_sub(spare) * 2 > voters.len()
     }
 
     /// Counts the voters that are alive and respond to Raft. Gossip alone is not enough: it takes seconds to detect a
     /// failure, and may see a node that this leader cannot reach.
-    fn answering(&self, voters: &BTreeSet<RaftId>) -> usize {
+    fn answering(&self, voters: &SortedSet<RaftId>) -> usize {
         let answers = |voter: &&RaftId| self.lives(**voter) && self.answers(**voter);
         voters.iter().filter(answers).count()
     }
@@ -216,7 +216,7 @@ const fn is_odd(count: usize) -> bool {
     count % 2 == 1
 }
 
-fn without(voters: &BTreeSet<RaftId>, out: &[RaftId]) -> BTreeSet<RaftId> {
+fn without(voters: &SortedSet<RaftId>, out: &[RaftId]) -> SortedSet<RaftId> {
     let stays = |voter: &RaftId| !out.contains(voter);
     voters.iter().copied().filter(stays).collect()
 }

@@ -1,9 +1,9 @@
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use expect_test::expect;
 use openraft::vote::RaftLeaderId;
 use proptest::prelude::*;
+use sorted::SortedSet;
 
 use super::*;
 use crate::Role;
@@ -91,8 +91,8 @@ fn status() -> Status {
         role: Role::Leader,
         term: 4,
         controller: Some(RaftId(1)),
-        voters: BTreeSet::from([RaftId(1), RaftId(2)]),
-        learners: BTreeSet::from([RaftId(3)]),
+        voters: SortedSet::from([RaftId(1), RaftId(2)]),
+        learners: SortedSet::from([RaftId(3)]),
         stable: true,
         last: Some(10),
         committed: Some(9),

@@ -2,7 +2,6 @@
 //!
 //! tokio's channel wakes them in a random order that cannot be seeded, which would make simulations nondeterministic.
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -11,6 +10,7 @@ use openraft::async_runtime::watch::{RecvError, SendError};
 use openraft::async_runtime::{self, WatchReceiver, WatchSender};
 use openraft::{OptionalSend, OptionalSync};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use sorted::SortedMap;
 
 #[derive(Debug)]
 pub(crate) struct Watch;
@@ -38,7 +38,7 @@ struct State {
     receivers: usize,
     next_id: u64,
     /// The wakers of the waiting receivers, by receiver id.
-    waiting: BTreeMap<u64, Waker>,
+    waiting: SortedMap<u64, Waker>,
 }
 
 impl<T> Sender<T> {
@@ -48,7 +48,7 @@ impl<T> Sender<T> {
             senders: 1,
             receivers: 0,
             next_id: 0,
-            waiting: BTreeMap::new(),
+            waiting: SortedMap::new(),
         };
         Self(Arc::new(Channel {
             value: RwLock::new(value),

@@ -1,9 +1,9 @@
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::ClusterId;
 use openraft::Membership;
 use openraft::vote::RaftLeaderId;
+use sorted::SortedMap;
 
 use super::*;
 use crate::raft_types::{LeaderId, StoredMembership};
@@ -55,7 +55,7 @@ async fn a_catalog_that_uses_later_features_is_refused() {
             snapshot: snapshot::encode_contents(&catalog, &DedupCache::default()),
             ..snapshot_at(9)
         };
-        let values = BTreeMap::from([(Key::Snapshot, snapshot::encode(&snapshot))]);
+        let values = SortedMap::from([(Key::Snapshot, snapshot::encode(&snapshot))]);
         let saved = SavedState {
             values,
             ..SavedState::default()

@@ -1,11 +1,11 @@
 //! Random crashes, cut links and slow disks. Acknowledged commands must survive, and none may apply twice.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use catalog::{Command, NodeState};
 use control::Role;
 use model::Rng;
+use sorted::SortedSet;
 
 use crate::helpers::{first_of, has_topic, run_paused, set_state, sleep_ms, topic};
 use crate::world::World;
@@ -19,8 +19,8 @@ fn any_node(rng: &mut Rng) -> u16 {
 /// The results that were acknowledged to clients.
 #[derive(Default)]
 struct Acknowledged {
-    topics: BTreeSet<u32>,
-    ids: BTreeSet<u64>,
+    topics: SortedSet<u32>,
+    ids: SortedSet<u64>,
 }
 
 async fn run(seed: u64) {
@@ -95,7 +95,7 @@ async fn ask(world: &World, rng: &mut Rng, n: u32, acknowledged: &mut Acknowledg
 
 /// Asserts at most one leader per leader id, which in openraft is the pair of term and node.
 fn check_leaders(world: &World) {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for control in world.running() {
         let status = control.status();
         if status.role == Role::Leader {

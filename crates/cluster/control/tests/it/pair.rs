@@ -1,17 +1,17 @@
 //! Two-node clusters, in which one node is the sole voter and the leader.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use catalog::{NodeState, RaftId, Refusal};
 use control::ProposeError;
+use sorted::SortedSet;
 use tokio::time::Instant;
 
 use crate::helpers::{raft, remove_node, set_state, sleep_ms, sleep_secs, topic};
 use crate::world::World;
 
-fn only(id: u16) -> BTreeSet<RaftId> {
-    BTreeSet::from([raft(id)])
+fn only(id: u16) -> SortedSet<RaftId> {
+    SortedSet::from([raft(id)])
 }
 
 impl World {

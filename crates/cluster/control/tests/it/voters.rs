@@ -1,18 +1,18 @@
 //! Voter changes and fencing.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use catalog::{NodeState, RaftId};
 use control::testing::MemoryDisk;
 use model::NodeId;
+use sorted::SortedSet;
 use tokio::time::Instant;
 
 use crate::helpers::{raft, remove_node, set_state, sleep_ms, sleep_secs, topic};
 use crate::world::{Node, World};
 
 impl World {
-    fn voters(&self) -> BTreeSet<u16> {
+    fn voters(&self) -> SortedSet<u16> {
         let leader = self.leader().or_else(|| self.nodes.keys().next().copied());
         let status = self.control(leader.unwrap()).status();
         status.voters.iter().map(|voter| voter.node().0).collect()
@@ -142,7 +142,7 @@ async fn removing_a_voter_without_a_spare_demotes_a_second_one() {
     world.kill(gone);
     world
         .until("one votes", 10, || {
-            world.voters() == BTreeSet::from([leader])
+            world.voters() == SortedSet::from([leader])
         })
         .await;
     let other = (1..=3).find(|id| *id != leader && *id != gone).unwrap();

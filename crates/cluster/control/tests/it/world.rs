@@ -2,7 +2,6 @@
 
 mod port;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,10 +14,11 @@ use control::{
 };
 use model::{NodeId, Site};
 use port::{Port, WorldState};
+use sorted::SortedMap;
 
 pub(crate) struct World {
     shared: Arc<WorldState>,
-    pub(crate) nodes: BTreeMap<u16, Node>,
+    pub(crate) nodes: SortedMap<u16, Node>,
     pub(crate) timings: Timings,
     pub(crate) snapshot_after: Option<u64>,
 }
@@ -54,7 +54,7 @@ impl World {
     pub(crate) fn with_seed(seed: u64) -> Self {
         Self {
             shared: Arc::new(WorldState::new(seed)),
-            nodes: BTreeMap::new(),
+            nodes: SortedMap::new(),
             timings: Timings::product(),
             snapshot_after: None,
         }
@@ -301,7 +301,7 @@ impl World {
         *self.shared.canned.lock() = Some((request.into(), answer.into()));
     }
 
-    pub(crate) fn arrived(&self) -> BTreeMap<u16, u64> {
+    pub(crate) fn arrived(&self) -> SortedMap<u16, u64> {
         self.shared.arrived.lock().clone()
     }
 

@@ -1,16 +1,15 @@
 //! Replay detection with a sliding window per sender.
 
-use std::collections::BTreeMap;
-
 use model::BootId;
 use model::limits::DATAGRAM_SENDERS_MAX;
+use sorted::SortedMap;
 
 const WORDS: usize = 16;
 const WINDOW: u64 = WORDS as u64 * 64;
 
 #[derive(Debug, Default)]
 pub(super) struct ReplayFilter {
-    windows: BTreeMap<BootId, Window>,
+    windows: SortedMap<BootId, Window>,
     /// A logical clock for evicting the least recently seen sender.
     clock: u64,
 }
@@ -89,9 +88,9 @@ fn place(sequence: u64) -> (usize, u64) {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use proptest::prelude::*;
+    use sorted::SortedSet;
 
     use super::*;
 
@@ -100,7 +99,7 @@ mod tests {
         #[test]
         fn the_window_matches_a_set_model(steps in prop::collection::vec((0u64..1500, any::<bool>()), 1..400)) {
             let mut window = Window { highest: 0, seen: [0; WORDS], last_seen: 0 };
-            let mut seen = BTreeSet::new();
+            let mut seen = SortedSet::new();
             let mut highest = 0u64;
             for (distance, ahead) in steps {
                 let number = if ahead { highest + distance } else { highest.saturating_sub(distance) };

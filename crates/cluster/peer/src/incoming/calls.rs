@@ -1,9 +1,10 @@
 //! Tracks the running request handlers of one connection.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::future::Future;
 
 use model::limits;
+use sorted::SortedMap;
 use system::panics::contain;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 
@@ -11,7 +12,7 @@ use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     tasks: JoinSet<()>,
-    running: BTreeMap<u64, AbortHandle>,
+    running: SortedMap<u64, AbortHandle>,
     numbers: HashMap<Id, u64>,
 }
 

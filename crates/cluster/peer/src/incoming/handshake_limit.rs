@@ -5,11 +5,12 @@
 //! are chosen last. A real handshake takes milliseconds, so the oldest connection is the least likely to be a node.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use model::limits::{PEER_HANDSHAKES_MAX, PEER_HANDSHAKES_PER_ADDRESS_MAX};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::sync::oneshot;
 
 use crate::log_limiter::LogRateLimiter;
@@ -33,7 +34,7 @@ type Waiting = VecDeque<(u64, oneshot::Sender<()>)>;
 #[derive(Debug, Default)]
 struct PendingHandshakes {
     /// Pending handshakes, oldest first. Dropping a sender evicts its connection.
-    by_source: BTreeMap<Source, Waiting>,
+    by_source: SortedMap<Source, Waiting>,
     count: usize,
     arrivals: u64,
     eviction_log: LogRateLimiter,

@@ -116,7 +116,7 @@ impl Gossip {
             exchange,
         };
         let run = run::run(options, socket, shared, inbox.incoming);
-        let task = tokio::spawn(async move {
+        let task = tasks::spawn(async move {
             tokio::select! {
                 () = run => {}
                 () = resolver => {}

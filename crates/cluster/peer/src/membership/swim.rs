@@ -26,13 +26,14 @@ mod table;
 mod tcp_fallback;
 mod timers;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
 use foca::{Foca, NoCustomBroadcast};
 use model::{BootId, Incarnation, Instant, NodeId, Rng};
+use sorted::{SortedMap, SortedSet};
 
 pub use counters::SwimCounters;
 
@@ -114,8 +115,8 @@ pub struct Swim {
     engine: Engine,
     effects: Effects,
     random: Rng,
-    member_list: BTreeMap<NodeId, ListedNode>,
-    rows: BTreeMap<NodeId, Row>,
+    member_list: SortedMap<NodeId, ListedNode>,
+    rows: SortedMap<NodeId, Row>,
     timers: Timers,
     health: LocalHealth,
     sent_probes: SentProbes,
@@ -167,8 +168,8 @@ impl Swim {
             engine,
             effects: Effects::default(),
             random,
-            member_list: BTreeMap::new(),
-            rows: BTreeMap::new(),
+            member_list: SortedMap::new(),
+            rows: SortedMap::new(),
             timers,
             health: LocalHealth::default(),
             sent_probes: SentProbes::default(),
@@ -269,7 +270,7 @@ impl Swim {
     /// Announces this node to listed nodes that foca does not know yet, or to any listed node if none is alive.
     fn seek(&mut self, now: Instant) {
         let is_alone = self.engine.num_members() == 0;
-        let held: BTreeSet<NodeId> = self
+        let held: SortedSet<NodeId> = self
             .engine
             .iter_membership_state()
             .map(|member| member.id().node)

@@ -96,7 +96,7 @@ impl Connection {
                 limits::PEER_REQUEST_BYTES_PER_CONNECTION_MAX,
             )),
             round_trip,
-            driver: tokio::spawn(driver.run(frames, writer)),
+            driver: tasks::spawn(driver.run(frames, writer)),
         })
     }
 

@@ -1,11 +1,11 @@
 //! Conversions for the cluster and its nodes.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use broker::environment::NodeOverview;
 use broker::{Client, DiskSpace, Encryption, Monitor, NodeNames};
 use http_api::{ClusterAnswer, DiskAnswer, EdgeAnswer, NodeAnswer, NodeNameMap};
+use sorted::SortedMap;
 
 use model::NodeId;
 
@@ -42,7 +42,7 @@ pub(crate) fn node_names(client: &Client) -> NodeNameMap {
     map
 }
 
-pub(crate) type Addresses = BTreeMap<NodeId, String>;
+pub(crate) type Addresses = SortedMap<NodeId, String>;
 
 pub(crate) fn numbers(nodes: &[NodeId]) -> Vec<u16> {
     nodes.iter().map(|node| node.0).collect()

@@ -1,12 +1,13 @@
 //! The lag and the members of consumer groups. A node exports only the groups that it coordinates, so each appears once.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BinaryHeap;
 use std::time::Duration;
 
 use broker::{GroupDescription, Monitor};
 use model::Timestamp;
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::time::timeout;
 
 use super::SERIES_MAX;
@@ -86,7 +87,7 @@ impl LagSnapshot {
 
     fn of(groups: &[GroupDescription]) -> Self {
         // Sum the lags: after a mode switch, a group can lag on the same partition index of the old and new topic.
-        let mut lags: BTreeMap<_, u64> = BTreeMap::new();
+        let mut lags: SortedMap<_, u64> = SortedMap::new();
         for group in groups {
             for position in group.commits.iter().chain(&group.uncommitted) {
                 if let Some(lag) = position.lag {

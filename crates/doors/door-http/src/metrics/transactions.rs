@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use broker::TransactionStats;
 use model::Timestamp;
+use sorted::Order as _;
 
 use super::page::Page;
 
@@ -20,7 +21,7 @@ pub(super) fn write(page: &mut Page, stats: &TransactionStats, now: Timestamp) {
             .iter()
             .map(|it| (it.age(now), &it.id)),
     );
-    unfinished.sort_unstable_by_key(|(age, _)| Reverse(*age));
+    unfinished.order_by_key(|(age, _)| Reverse(*age));
     page.gauge(
         "transactions_open",
         "Transactions that readers may be waiting for",

@@ -3,16 +3,15 @@
 //! One chunk is in flight while the next is read and parsed. Never two: the broker may accept parts of a large publish
 //! while other parts wait for memory, so a second chunk could overtake the first within a partition.
 
-use std::collections::BTreeMap;
-
 use broker::{Acks, Publish, PublishError, Published, Receipt};
 use bytes::Bytes;
-use futures_util::future::join_all;
 use http_api::{BulkReceipt, PartitionReceipt};
 use listener::LimitError;
 use listener_http::BodyReader;
 use model::{ErrorCode, PartitionIndex, TopicName};
+use sorted::SortedMap;
 use system::panics::contain;
+use tasks::join_all;
 use tokio::task::{JoinError, JoinHandle};
 
 use super::lines::{Chunk, LineBuffer};
@@ -251,7 +250,7 @@ struct Acknowledged {
     duplicates: u64,
     scheduled: u64,
     has_failed: bool,
-    ranges: BTreeMap<PartitionIndex, PartitionReceipt>,
+    ranges: SortedMap<PartitionIndex, PartitionReceipt>,
 }
 
 impl Acknowledged {
@@ -291,7 +290,7 @@ const fn range(receipt: &Receipt) -> PartitionReceipt {
     }
 }
 
-fn extend(ranges: &mut BTreeMap<PartitionIndex, PartitionReceipt>, more: &PartitionReceipt) {
+fn extend(ranges: &mut SortedMap<PartitionIndex, PartitionReceipt>, more: &PartitionReceipt) {
     let range = ranges
         .entry(PartitionIndex(more.partition))
         .or_insert(PartitionReceipt { count: 0, ..*more });

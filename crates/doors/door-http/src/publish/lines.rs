@@ -1,7 +1,5 @@
 //! Parses NDJSON lines into records, without I/O.
 
-use std::collections::BTreeMap;
-
 use broker::{DelayedMessage, has_id, set_id};
 use bytes::{Bytes, BytesMut};
 use files::text::LineEnds;
@@ -9,6 +7,7 @@ use http_api::{PublishLine, with_whole_number};
 use listener::BlockBuffer;
 use memchr::{memchr, memchr_iter, memrchr};
 use model::{PartitionIndex, Record, TopicName};
+use sorted::SortedMap;
 
 use super::Placement;
 use crate::convert::line_record;
@@ -77,9 +76,9 @@ impl LineBuffer {
 #[derive(Debug)]
 pub(crate) struct Chunk {
     /// The records by requested partition, in line order.
-    pub(crate) records: BTreeMap<Option<PartitionIndex>, Vec<Record>>,
+    pub(crate) records: SortedMap<Option<PartitionIndex>, Vec<Record>>,
     /// The line numbers of the records that have an id, by their place in `records`.
-    pub(super) id_lines: BTreeMap<Option<PartitionIndex>, Vec<(usize, u64)>>,
+    pub(super) id_lines: SortedMap<Option<PartitionIndex>, Vec<(usize, u64)>>,
     /// The messages to schedule, in line order.
     pub(super) delayed: Vec<DelayedMessage>,
     pub(super) bytes: usize,
@@ -98,8 +97,8 @@ pub(crate) struct Chunk {
 impl Chunk {
     pub(crate) const fn new(first_line: u64) -> Self {
         Self {
-            records: BTreeMap::new(),
-            id_lines: BTreeMap::new(),
+            records: SortedMap::new(),
+            id_lines: SortedMap::new(),
             delayed: Vec::new(),
             bytes: 0,
             record_bytes: 0,

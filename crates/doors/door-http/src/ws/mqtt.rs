@@ -40,7 +40,7 @@ pub(crate) fn upgrade(
     })?;
     let forwarded = forwarded_for(&request.headers).map(Vec::from).collect();
     let (service, connection) = (Arc::clone(service), Arc::clone(from));
-    tokio::spawn(contain(async move {
+    tasks::spawn(contain(async move {
         let Some(stream) = BinaryStream::after(upgraded).await else {
             return;
         };

@@ -1,9 +1,8 @@
-use std::collections::BTreeSet;
-
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::{Value, json};
+use sorted::SortedSet;
 use test_broker::until;
 
 use crate::node::{Node, TIMEOUT, assert_error, execute, messages, node};
@@ -34,7 +33,7 @@ async fn twenty_workers_share_one_partition_and_finish_the_job_of_a_dead_one() {
     }
     let abandoned = take(&node, json!({"lease_ms": 1000, "consumer": "dead"})).await;
     assert_eq!(messages(&abandoned), ["0"]);
-    let done = Mutex::new(BTreeSet::new());
+    let done = Mutex::new(SortedSet::new());
     let worker = async |_| {
         while done.lock().len() < 60 {
             let taken = take(&node, json!({"timeout_ms": 200})).await;

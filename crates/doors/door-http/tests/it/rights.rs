@@ -1,12 +1,11 @@
 //! Every route needs a login, and exactly the rights that the manual lists.
 
-use std::collections::BTreeSet;
-
 use broker::UserChanges;
 use futures_util::StreamExt as _;
 use login::{AclEntry, Effect, parse_operation, parse_pattern};
 use reqwest::Method;
 use serde_json::{Value, json};
+use sorted::SortedSet;
 use test_support::required_rights;
 
 use crate::client::Request;
@@ -240,7 +239,7 @@ async fn every_route_needs_a_login_and_each_of_its_rights() {
     let (_, polled) = as_ann(&node, "GET /poll?topic=t&from=earliest", "").await;
     let broker = &node.broker;
     let state = || (broker.topics(), broker.users(), broker.rules());
-    let (before, mut tried) = (state(), BTreeSet::new());
+    let (before, mut tried) = (state(), SortedSet::new());
     for row in ROUTES.trim().lines() {
         let row: Vec<_> = row.split('|').map(str::trim).collect();
         let (route, body) = (row[0], row[1].replace("CURSOR", cursor(&polled)));

@@ -1,10 +1,10 @@
 //! HTTP conventions that hold for every route: allowed methods, error headers, and reads without side effects.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use door_http::{Limits, serve_short_requests, waiting_handler};
 use serde_json::{Value, json};
+use sorted::{SortedMap, SortedSet};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
@@ -25,7 +25,7 @@ async fn for_pages(change: fn(&mut Limits)) -> Node {
 }
 
 /// Returns all paths with their methods, with example values for the path parameters.
-fn routes() -> BTreeMap<String, BTreeSet<String>> {
+fn routes() -> SortedMap<String, SortedSet<String>> {
     let description: Value = serde_json::from_str(include_str!("../../openapi.json")).unwrap();
     let paths = description["paths"].as_object().unwrap().iter();
     let methods = |item: &Value| {
@@ -42,14 +42,14 @@ fn routes() -> BTreeMap<String, BTreeSet<String>> {
         .collect()
 }
 
-async fn exchange(node: &Node, request: &str) -> (u16, BTreeMap<String, String>, String) {
+async fn exchange(node: &Node, request: &str) -> (u16, SortedMap<String, String>, String) {
     exchange_over(node.connect(), request).await
 }
 
 async fn exchange_over(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: &str,
-) -> (u16, BTreeMap<String, String>, String) {
+) -> (u16, SortedMap<String, String>, String) {
     let response = raw_over(stream, request.as_bytes()).await;
     let (head, body) = response.split_once("\r\n\r\n").expect(&response);
     let mut lines = head.lines();
@@ -76,7 +76,11 @@ async fn every_path_lists_its_allowed_methods() {
             let (status, headers, _) = exchange(&node, &request).await;
             assert_eq!(status, 405, "{method} {path}");
             let allowed = headers["allow"].split(',').map(str::to_owned);
-            assert_eq!(allowed.collect::<BTreeSet<_>>(), methods, "{method} {path}");
+            assert_eq!(
+                allowed.collect::<SortedSet<_>>(),
+                methods,
+                "{method} {path}"
+            );
             assert_eq!(headers["access-control-allow-origin"], PAGE);
         }
     }

@@ -18,6 +18,7 @@ use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, TopicName,
 };
 use model::{Offset, PartitionIndex};
+use sorted::SortedMap;
 
 use crate::admin::{distinct, existing_name, invalid_request, status};
 use crate::convert::uuid;
@@ -56,7 +57,7 @@ async fn alter_all(
             .iter()
             .map(|it| target(route.as_ref().map_err(Clone::clone)?, it));
         let targets = Vec::from_iter(targets);
-        let offsets = broker::map_of(targets.iter().flatten().copied());
+        let offsets = SortedMap::from_iter(targets.iter().flatten().copied());
         if let (Ok(route), false) = (&route, offsets.is_empty()) {
             let moved = client.share_seek(group, route.name.clone(), offsets.into_iter().collect());
             moved.await.map_err(group_error)?;

@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, TopicName,
 };
 use model::{PartitionId, TopicId};
+use tasks::Concurrently as _;
 
 use crate::convert::{authorized_operations, kafka_name, uuid};
 use crate::membership::{GROUPS_IN_FLIGHT_MAX, classic_code, distinct, group_name, text};
@@ -30,7 +31,7 @@ pub(super) async fn handle(
     let with_operations = request.include_authorized_operations;
     let groups = stream::iter(distinct(request.group_ids, |id| id));
     let groups = groups.map(|id| describe(cx, id, with_operations));
-    let groups = groups.buffered(GROUPS_IN_FLIGHT_MAX).collect().await;
+    let groups = groups.run_in_order(GROUPS_IN_FLIGHT_MAX).collect().await;
     ConsumerGroupDescribeResponse::default().with_groups(groups)
 }
 

@@ -4,17 +4,17 @@
 //! - A member needs the right to read each topic that it names. A pattern matches only the topics that it may read.
 //! - An invalid topic name is ignored, because no topic can have it.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{ClassicError, Operation, Resource, set_of};
+use broker::{ClassicError, Operation, Resource};
 use groups::{Assignor, Error, MemberEpoch, PatternMatches, Reconcile, ReconcileReply, Rematch};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_heartbeat_request as request;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use model::PartitionId;
+use sorted::SortedSet;
 use tokio::task::coop::consume_budget;
 
 use crate::convert::{topic_id, uuid, whole_name_pattern};
@@ -181,8 +181,8 @@ async fn matches(cx: &Context, pattern: &str) -> Result<PatternMatches, KafkaErr
     Ok(found)
 }
 
-fn owned(topics: &[request::TopicPartitions]) -> BTreeSet<PartitionId> {
-    set_of(topics.iter().flat_map(|it| {
+fn owned(topics: &[request::TopicPartitions]) -> SortedSet<PartitionId> {
+    SortedSet::from_iter(topics.iter().flat_map(|it| {
         let topic = topic_id(it.topic_id);
         let indexes = it.partitions.iter().copied().filter_map(partition_index);
         indexes.map(move |index| PartitionId { topic, index })

@@ -2,7 +2,7 @@
 //!
 //! A rule for `admin` appears as several bindings. If only some are deleted, the others become rules of their own.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use broker::{AccessError, Client, Operation, Resource};
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -11,6 +11,7 @@ use kafka_protocol::messages::delete_acls_response::{
 };
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use login::AclEntry;
+use sorted::SortedSet;
 
 use crate::acl::{self, ANY_HOST, Binding, Changes, Filter};
 use crate::admin::{invalid_request, status};
@@ -29,7 +30,7 @@ pub(super) async fn handle(cx: &Context, request: DeleteAclsRequest) -> DeleteAc
     cx.client().refresh_access().await;
     let rules = cx.client().rules();
     let bindings: Vec<_> = rules.iter().map(acl::bindings).collect();
-    let (mut distinct, mut deleted) = (BTreeSet::new(), BTreeSet::<&Binding>::new());
+    let (mut distinct, mut deleted) = (SortedSet::new(), SortedSet::<&Binding>::new());
     distinct.extend(bindings.iter().flatten().map(|(_, it)| it));
     let matches = find_matches(request.filters, &distinct).await;
     deleted.extend(matches.iter().flatten().flatten().copied());
@@ -52,7 +53,7 @@ pub(super) async fn handle(cx: &Context, request: DeleteAclsRequest) -> DeleteAc
 
 async fn find_matches<'a>(
     filters: Vec<DeleteAclsFilter>,
-    bindings: &BTreeSet<&'a Binding>,
+    bindings: &SortedSet<&'a Binding>,
 ) -> Vec<Matches<'a>> {
     let (mut all, mut left) = (Vec::new(), ACLS_DELETED_MAX);
     for filter in filters {

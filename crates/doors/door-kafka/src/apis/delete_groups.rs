@@ -4,6 +4,7 @@ use futures_util::{StreamExt as _, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
+use tasks::Concurrently as _;
 
 use crate::membership::{GROUPS_IN_FLIGHT_MAX, distinct, group_code, text};
 use crate::session::Context;
@@ -11,7 +12,7 @@ use crate::session::Context;
 pub(super) async fn handle(cx: &Context, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let groups = stream::iter(distinct(request.groups_names, |id| id));
     let results = groups.map(|id| delete(cx, id));
-    let results = results.buffered(GROUPS_IN_FLIGHT_MAX).collect().await;
+    let results = results.run_in_order(GROUPS_IN_FLIGHT_MAX).collect().await;
     DeleteGroupsResponse::default().with_results(results)
 }
 

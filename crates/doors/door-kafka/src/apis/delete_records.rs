@@ -3,8 +3,6 @@
 //! - Any node accepts the request, and forwards it to the leaders.
 //! - A gossip topic is refused with `POLICY_VIOLATION`, like one whose cleanup policy lacks `delete`.
 
-use std::collections::BTreeMap;
-
 use broker::TrimError;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_records_response::{
@@ -12,6 +10,7 @@ use kafka_protocol::messages::delete_records_response::{
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use model::{Offset, PartitionIndex};
+use sorted::SortedMap;
 
 use crate::admin::{Sequence, existing_name};
 use crate::error::KafkaError;
@@ -23,7 +22,7 @@ type Outcome = Result<Offset, ResponseError>;
 
 pub(super) async fn handle(cx: &Context, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     // As in Kafka, the last offset for a partition counts.
-    let mut asked: BTreeMap<_, BTreeMap<i32, i64>> = BTreeMap::new();
+    let mut asked: SortedMap<_, SortedMap<i32, i64>> = SortedMap::new();
     for topic in request.topics {
         let offsets = topic
             .partitions
@@ -50,7 +49,7 @@ pub(super) async fn handle(cx: &Context, request: DeleteRecordsRequest) -> Delet
 async fn trim(
     cx: &Context,
     name: &str,
-    offsets: &BTreeMap<i32, i64>,
+    offsets: &SortedMap<i32, i64>,
 ) -> Result<Vec<Outcome>, KafkaError> {
     let name = existing_name(name)?;
     // Negative numbers become values that no topic has, so that they get the broker's errors.

@@ -2,11 +2,10 @@
 //!
 //! Unlike Kafka, shows a client that may describe but not alter the cluster only the rules that apply to it.
 
-use std::collections::BTreeSet;
-
 use broker::{Operation, Resource};
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
+use sorted::SortedSet;
 
 use crate::acl::{self, ANY_HOST, Binding, Filter};
 use crate::session::Context;
@@ -33,7 +32,7 @@ pub(super) async fn handle(cx: &Context, request: DescribeAclsRequest) -> Descri
     cx.client().refresh_access().await;
     let rules = cx.client().rules();
     let all = Vec::from_iter(rules.iter().flat_map(acl::bindings).map(|(_, it)| it));
-    let mut found = BTreeSet::new();
+    let mut found = SortedSet::new();
     found.extend(all.iter().filter(|it| filter.matches(it)));
     let found: Vec<&Binding> = found.into_iter().collect();
     let by_resource = found.chunk_by(|a, b| {

@@ -9,6 +9,7 @@ use groups::{Description, MemberDescription, StateName};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
+use tasks::Concurrently as _;
 
 use crate::convert::authorized_operations;
 use crate::membership::{
@@ -22,7 +23,7 @@ pub(super) async fn handle(cx: &Context, request: DescribeGroupsRequest) -> Desc
     let with_operations = request.include_authorized_operations;
     let groups = stream::iter(distinct(request.groups, |id| id));
     let groups = groups.map(|id| describe(cx, id, with_operations));
-    let groups = groups.buffered(GROUPS_IN_FLIGHT_MAX).collect().await;
+    let groups = groups.run_in_order(GROUPS_IN_FLIGHT_MAX).collect().await;
     DescribeGroupsResponse::default().with_groups(groups)
 }
 

@@ -1,8 +1,6 @@
 //! DescribeProducers, version 0. Every node answers for every partition, and a repeated partition is answered once. There
 //! are no coordinator epochs.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use broker::ActiveProducer;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_producers_response::{
@@ -10,6 +8,7 @@ use kafka_protocol::messages::describe_producers_response::{
 };
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, TopicName};
 use model::Offset;
+use sorted::{SortedMap, SortedSet};
 
 use crate::convert::topic_name;
 use crate::error::{KafkaError, read_error};
@@ -20,7 +19,7 @@ pub(super) async fn handle(
     cx: &Context,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
-    let mut asked = BTreeMap::<&str, BTreeSet<i32>>::new();
+    let mut asked = SortedMap::<&str, SortedSet<i32>>::new();
     for topic in &request.topics {
         asked
             .entry(&topic.name)
@@ -39,7 +38,7 @@ pub(super) async fn handle(
     DescribeProducersResponse::default().with_topics(topics)
 }
 
-async fn rows(cx: &Context, name: &str, indexes: BTreeSet<i32>) -> Vec<PartitionResponse> {
+async fn rows(cx: &Context, name: &str, indexes: SortedSet<i32>) -> Vec<PartitionResponse> {
     let valid = indexes
         .iter()
         .copied()

@@ -17,6 +17,7 @@ use kafka_protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic as TopicRow,
 };
 use kafka_protocol::messages::{DescribeShareGroupOffsetsResponse, GroupId, TopicName};
+use tasks::Concurrently as _;
 
 use crate::convert::{kafka_name, topic_name, uuid};
 use crate::membership::{GROUPS_IN_FLIGHT_MAX, distinct, text};
@@ -33,7 +34,7 @@ pub(super) async fn handle(
     let groups = stream::iter(distinct(request.0.groups, |it| &it.group_id));
     let groups = groups
         .map(|it| describe(cx, it))
-        .buffered(GROUPS_IN_FLIGHT_MAX);
+        .run_in_order(GROUPS_IN_FLIGHT_MAX);
     let (groups, lags): (Vec<_>, Vec<_>) = groups.unzip().await;
     AnyShareOffsetsResponse {
         response: DescribeShareGroupOffsetsResponse::default().with_groups(groups),

@@ -8,6 +8,7 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 };
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
+use sorted::Order as _;
 
 use super::metadata::{find, partition_row};
 use crate::brokers::{Broker, brokers};
@@ -50,7 +51,7 @@ pub(super) async fn handle(
             ),
         }
     }
-    routes.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    routes.order_by(|a, b| a.name.cmp(&b.name));
     let mut left = request
         .response_partition_limit
         .clamp(1, PAGE_PARTITIONS_MAX);

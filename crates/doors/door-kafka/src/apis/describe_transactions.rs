@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use model::Timestamp;
+use tasks::Concurrently as _;
 
 use crate::convert::kafka_name;
 use crate::membership::{GROUPS_IN_FLIGHT_MAX, text};
@@ -25,7 +26,7 @@ pub(super) async fn handle(
     ids.retain(|id| seen.insert(id.clone()));
     let rows = stream::iter(ids)
         .map(|id| row(cx, id))
-        .buffered(GROUPS_IN_FLIGHT_MAX);
+        .run_in_order(GROUPS_IN_FLIGHT_MAX);
     DescribeTransactionsResponse::default().with_transaction_states(rows.collect().await)
 }
 

@@ -3,7 +3,6 @@
 //! Any node accepts the request, as it does all group requests, and forwards it to the coordinator. A session timeout
 //! may be as short as a second. While the group has members of other doors, no Kafka member is its leader.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
+use sorted::SortedSet;
 
 use crate::membership::{
     classic_code, client_host, group_name, instance_id, member_id, text, unless_closing,
@@ -64,7 +64,7 @@ fn join(cx: &Context, request: &JoinGroupRequest) -> Result<Join, ResponseError>
         subscription: MemberSubscription::ByClient {
             protocol_type: Arc::from(&*request.protocol_type),
             protocols: protocols.collect(),
-            topics: BTreeSet::new(),
+            topics: SortedSet::new(),
         },
         member_id_required: cx.version >= FIRST_VERSION_REQUIRING_MEMBER_ID,
     })

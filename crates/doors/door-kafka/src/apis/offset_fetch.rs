@@ -13,6 +13,7 @@ use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
+use tasks::Concurrently as _;
 
 use crate::commits;
 use crate::convert::kafka_name;
@@ -34,7 +35,7 @@ pub(super) async fn handle(cx: &Context, request: OffsetFetchRequest) -> OffsetF
     if cx.version >= FIRST_BATCHED_VERSION {
         let groups = stream::iter(distinct(request.groups, |it| &it.group_id));
         let groups = groups.map(|group| fetch_batched(cx, group, request.require_stable));
-        return response.with_groups(groups.buffered(GROUPS_IN_FLIGHT_MAX).collect().await);
+        return response.with_groups(groups.run_in_order(GROUPS_IN_FLIGHT_MAX).collect().await);
     }
     let wanted = request.topics.map(|topics| {
         let topics = topics.into_iter();

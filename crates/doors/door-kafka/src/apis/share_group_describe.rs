@@ -10,6 +10,7 @@ use kafka_protocol::messages::share_group_describe_response::{
 };
 use kafka_protocol::messages::{GroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use parking_lot::Mutex;
+use tasks::Concurrently as _;
 
 use crate::convert::{authorized_operations, kafka_name, uuid};
 use crate::limits::SHARE_PARTITIONS_DESCRIBED_MAX;
@@ -27,7 +28,7 @@ pub(super) async fn handle(
     let groups = stream::iter(distinct(request.group_ids, |id| id));
     let room = Mutex::new(SHARE_PARTITIONS_DESCRIBED_MAX);
     let groups = groups.map(|id| describe(cx, id, with_operations, &room));
-    let groups = groups.buffered(GROUPS_IN_FLIGHT_MAX).collect().await;
+    let groups = groups.run_in_order(GROUPS_IN_FLIGHT_MAX).collect().await;
     ShareGroupDescribeResponse::default().with_groups(groups)
 }
 

@@ -1,10 +1,10 @@
 //! Builds the request that a share session sends to its group's coordinator.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::{AssignedTopic, Lease, ShareFetch, ShareFetchTopic, Verdict};
 use model::TopicId;
+use sorted::SortedMap;
 
 use super::session::{Ack, AckKind, SharePartition, ShareSession, partitions_of};
 
@@ -54,7 +54,7 @@ impl Call {
 }
 
 fn answers(acks: &[Ack]) -> Vec<(Verdict, Vec<Lease>)> {
-    let mut by_kind = BTreeMap::<AckKind, Vec<Lease>>::new();
+    let mut by_kind = SortedMap::<AckKind, Vec<Lease>>::new();
     for ack in acks {
         by_kind.entry(ack.kind).or_default().push(ack.lease);
     }

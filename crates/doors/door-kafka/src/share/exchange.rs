@@ -1,6 +1,5 @@
 //! Serves a `ShareFetch` or `ShareAcknowledge` request with one call to the group's coordinator.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker::{
@@ -13,6 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use listener::{LINGER, LimitError};
 use model::limits::{GROUP_NAME_BYTES_MAX, POLL_TIMEOUT_MAX, TAKE_RECORDS_MAX};
 use model::{ErrorCode, TopicId};
+use sorted::{Order as _, SortedMap, SortedSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::call::Call;
@@ -39,7 +39,7 @@ pub(crate) struct Exchange {
     pub(crate) epoch: i32,
     pub(crate) may_renew: bool,
     /// The partitions that the request names, with their acknowledgements.
-    pub(crate) named: BTreeMap<SharePartition, Vec<AckRange>>,
+    pub(crate) named: SortedMap<SharePartition, Vec<AckRange>>,
     /// `None` only acknowledges, and keeps the session's partitions.
     pub(crate) fetch: Option<FetchOptions>,
 }
@@ -55,7 +55,7 @@ pub(crate) struct FetchOptions {
 #[derive(Debug, Default)]
 pub(crate) struct Exchanged {
     /// The partitions that the request names, and those that have records or an error.
-    pub(crate) rows: BTreeMap<SharePartition, Row>,
+    pub(crate) rows: SortedMap<SharePartition, Row>,
     pub(crate) lock_timeout_ms: i32,
 }
 
@@ -162,7 +162,7 @@ async fn enter<'a>(
         // A member that opens its session again may still acknowledge its records.
         release_all(client, slot.take_if(|it| !is_own(it))).await;
         let session = slot.get_or_insert_with(|| ShareSession::new(group, member, memory));
-        (session.epoch, session.partitions) = (OPENING_EPOCH, BTreeSet::new());
+        (session.epoch, session.partitions) = (OPENING_EPOCH, SortedSet::new());
     }
     let session = slot.as_mut().filter(|it| is_own(it));
     let session = match session {
@@ -203,15 +203,15 @@ fn add_moved(
     if forgotten.is_empty() {
         return;
     }
-    let held = BTreeSet::from_iter(session.releases(|_| true).map(|it| it.partition));
+    let held = SortedSet::from_iter(session.releases(|_| true).map(|it| it.partition));
     let is_moved = |(id, index): &&SharePartition| {
         held.contains(&(*id, *index))
             && !client
                 .routes_elsewhere(&TopicKey::Id(*id), &[*index])
                 .is_empty()
     };
-    let moved = BTreeSet::from_iter(forgotten.iter().filter(is_moved));
-    let answered = BTreeSet::from_iter(acks.iter().map(|it| it.lease));
+    let moved = SortedSet::from_iter(forgotten.iter().filter(is_moved));
+    let answered = SortedSet::from_iter(acks.iter().map(|it| it.lease));
     let releases = session.releases(|it| moved.contains(it));
     acks.extend(releases.filter(|it| !answered.contains(&it.lease)));
 }
@@ -232,7 +232,7 @@ fn plan(
         topics: Vec::new(),
         is_fetching: options.is_some(),
     };
-    let mut by_topic = BTreeMap::<TopicId, Vec<Ack>>::new();
+    let mut by_topic = SortedMap::<TopicId, Vec<Ack>>::new();
     for (id, _) in session.partitions.iter().filter(|_| call.is_fetching) {
         by_topic.entry(*id).or_default();
     }
@@ -428,7 +428,7 @@ impl Exchanged {
             row.records.extend(records.by_ref().take(count));
         }
         for (_, row) in self.rows.range_mut(partitions_of(topic)) {
-            row.records.sort_by_key(|it| it.delivered.offset);
+            row.records.order_by_key(|it| it.delivered.offset);
             // Only repeated redrives open a position twice. The second lease expires.
             row.records.dedup_by_key(|it| it.delivered.offset);
             session.hold(topic, &row.records, now);

@@ -1,6 +1,5 @@
 //! The share session of a connection: the partitions that its member fetches, and the leases that it holds.
 
-use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use kafka_protocol::ResponseError;
 use memory::Share;
 use model::{Offset, PartitionIndex, TopicId};
 use queue::DenseMap;
+use sorted::SortedSet;
 use tokio::time::Instant;
 
 use crate::admin::invalid_request;
@@ -36,7 +36,7 @@ pub(crate) struct ShareSession {
     pub(super) member: String,
     /// The epoch of the next request.
     pub(super) epoch: i32,
-    pub(super) partitions: BTreeSet<SharePartition>,
+    pub(super) partitions: SortedSet<SharePartition>,
     /// The duration of a lease, as the coordinator last reported it. Clients expect it in every response.
     pub(super) lease: Duration,
     /// True if the node had no majority at the last check.
@@ -82,7 +82,7 @@ impl ShareSession {
             group: group.to_owned(),
             member: member.to_owned(),
             epoch: 0,
-            partitions: BTreeSet::new(),
+            partitions: SortedSet::new(),
             lease: QueueSettings::of_share_group().lease,
             was_cut_off: false,
             leases: DenseMap::default(),

@@ -4,7 +4,7 @@
 //! that falls behind the oldest chunk reads by itself until it has caught up. So do all of them after anything unusual, such as an
 //! error, an unavailable partition or a change of mode. The right to read is checked for each subscriber.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use bytes::Bytes;
 use memory::{Evictable, Pool, Reservation};
 use model::TopicName;
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use system::panics::contain;
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, yield_now};
@@ -38,7 +39,7 @@ const WAKE_AT_ONCE: usize = 32;
 type Key = (TopicName, ReadOptions, bool);
 
 #[derive(Debug, Default)]
-pub(crate) struct Feeds(Mutex<BTreeMap<Key, Arc<Feed>>>);
+pub(crate) struct Feeds(Mutex<SortedMap<Key, Arc<Feed>>>);
 
 /// A subscriber's share in a feed.
 #[derive(Debug)]
@@ -287,7 +288,7 @@ impl Feed {
         state.due += std::mem::take(&mut state.waiting);
         if !is_waking && self.wake_some(state) {
             let feed = Arc::clone(self);
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 loop {
                     yield_now().await;
                     if !feed.wake_some(&mut feed.state.lock()) {

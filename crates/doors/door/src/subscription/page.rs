@@ -6,6 +6,7 @@ use broker::{
     Assignment, Delivered, Gap, MultiCursor, MultiPolled, Polled, TopicRecords, Unavailable,
 };
 use model::{TopicId, TopicName};
+use sorted::Order as _;
 use wire::cursor::Cursor;
 
 use super::{Delivery, memory_cost};
@@ -150,7 +151,7 @@ fn rewound(polled: &Polled) -> Cursor {
 
 /// Puts each gap before the next record of its partition, so that no cursor skips an unreported gap.
 fn append_in_order(items: &mut VecDeque<Delivery>, records: Vec<Delivered>, mut gaps: Vec<Gap>) {
-    gaps.sort_unstable_by_key(|gap| (gap.partition, gap.from));
+    gaps.order_by_key(|gap| (gap.partition, gap.from));
     items.reserve_exact(records.len() + gaps.len());
     for record in records {
         let is_before = |gap: &Gap| gap.partition == record.partition && gap.to <= record.offset;

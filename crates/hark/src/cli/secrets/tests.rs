@@ -65,7 +65,7 @@ fn printed(command: &mut Command, words: &[&str], secret: &str) -> String {
 fn no_argument_of_any_command_repeats_a_secret() {
     let mut root = Cli::command();
     root.build();
-    let mut tried = std::collections::BTreeSet::new();
+    let mut tried = sorted::SortedSet::new();
     for command in leaves(&root) {
         // Missing required arguments would end parsing before the value is checked.
         let mut command = command

@@ -1,11 +1,10 @@
 //! Output tables of `hark topic`.
 
-use std::collections::BTreeSet;
-
 use http_api::{
     CleanupName, IntegrityName, ModeName, NodeNameMap, RetentionPolicyName, TopicAnswer,
     TopicSummary, TopicsAnswer, UnavailableAnswer,
 };
+use sorted::SortedSet;
 use terminal::output::Table;
 use terminal::text::{escaped, or_dash, or_unknown};
 use terminal::time::rfc3339;
@@ -53,7 +52,7 @@ const fn incomplete(unavailable: &[UnavailableAnswer]) -> &'static str {
 
 /// Returns the nodes whose replicas of a topic are all in sync, and the nodes with at least one that is not.
 fn replicas_by_state(topic: &TopicSummary) -> (Vec<u16>, Vec<u16>) {
-    let (mut in_sync, mut behind) = (BTreeSet::<u16>::new(), BTreeSet::new());
+    let (mut in_sync, mut behind) = (SortedSet::<u16>::new(), SortedSet::new());
     for partition in &topic.placement {
         let (replicas, isr) = (partition.replicas.iter(), &partition.isr);
         behind.extend(replicas.filter(|node| !isr.contains(node)));

@@ -1,8 +1,7 @@
 //! A replica that was down catches up from a compacted log.
 
-use std::collections::BTreeMap;
-
 use serde_json::Value;
+use sorted::SortedMap;
 
 use crate::fixtures::{Cluster, Line, Node, Publisher, run, source_lines};
 use crate::until;
@@ -54,7 +53,7 @@ async fn a_restarted_replica_gets_the_newest_value_of_each_key() {
     assert_eq!(last.trim_end_matches('\n'), newest[&line.key]);
 }
 
-fn newest(lines: &[Line]) -> BTreeMap<String, String> {
+fn newest(lines: &[Line]) -> SortedMap<String, String> {
     let lines = lines.iter();
     lines
         .map(|line| (line.key.clone(), line.text.clone()))
@@ -62,8 +61,8 @@ fn newest(lines: &[Line]) -> BTreeMap<String, String> {
 }
 
 /// Reads a node's own replica. Returns the last value of each key, and the number of records.
-async fn read(member: &Node, node: usize) -> (BTreeMap<String, String>, usize) {
-    let (mut table, mut count) = (BTreeMap::new(), 0);
+async fn read(member: &Node, node: usize) -> (SortedMap<String, String>, usize) {
+    let (mut table, mut count) = (SortedMap::new(), 0);
     let mut place = "from=earliest".to_owned();
     loop {
         let target = format!("/poll?topic={TOPIC}&prefer={node}&max=10000&timeout_ms=0&{place}");

@@ -1,7 +1,8 @@
 //! Controller election when nodes are killed, paused and restarted. The node with the highest id is preferred.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+
+use sorted::SortedSet;
 
 use super::{create_topic, has_topic};
 use crate::fixtures::{Cluster, SHORT_FAILURE_TIMEOUT, Signal};
@@ -76,6 +77,6 @@ async fn another_leads(cluster: &mut Cluster, victim: usize) {
     }
 }
 
-fn others(victim: usize) -> BTreeSet<usize> {
+fn others(victim: usize) -> SortedSet<usize> {
     (0..5).filter(|id| *id != victim).collect()
 }

@@ -1,10 +1,10 @@
 //! Cluster formation by peers file, by discovery service, and with certificates.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
+use sorted::SortedMap;
 
 use super::create_topic;
 use crate::fixtures::{Cluster, Process, command, free_port};
@@ -50,7 +50,7 @@ async fn a_cluster_forms_through_a_discovery_service_and_survives_its_outage() {
     for member in &mut cluster.nodes {
         member.ready().await.unwrap();
     }
-    let mut by_id = BTreeMap::new();
+    let mut by_id = SortedMap::new();
     for member in cluster.nodes.drain(..) {
         by_id.insert(member.status().await.unwrap().cluster.id, member);
     }

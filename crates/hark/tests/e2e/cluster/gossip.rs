@@ -4,12 +4,12 @@
 //! Every consumer must receive every message exactly once, in its publisher's order. The group must receive every
 //! message too, and keep reading on both sides of the partition.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use sorted::{SortedMap, SortedSet};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -22,7 +22,7 @@ const CUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Message sequence numbers, by the publisher's node id.
-type Messages = BTreeMap<usize, Vec<u64>>;
+type Messages = SortedMap<usize, Vec<u64>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_sides_of_a_partition_accept_messages_and_all_are_delivered_once() {
@@ -69,7 +69,7 @@ async fn both_sides_of_a_partition_accept_messages_and_all_are_delivered_once() 
     let everything = expected
         .iter()
         .flat_map(|(id, all)| all.iter().map(|number| (*id, *number)));
-    let everything: BTreeSet<_> = everything.collect();
+    let everything: SortedSet<_> = everything.collect();
     crate::until("the group has everything", async || {
         everything.is_subset(&group.seen.lock().unwrap())
     })
@@ -126,7 +126,7 @@ struct Publishing {
 #[derive(Default)]
 struct Group {
     /// The publisher's node id and the sequence number of each received message.
-    seen: Mutex<BTreeSet<(usize, u64)>>,
+    seen: Mutex<SortedSet<(usize, u64)>>,
     read_by: [AtomicUsize; NODES as usize],
 }
 

@@ -1,9 +1,9 @@
 //! Network partitions: five nodes in network namespaces, two of them isolated from the rest.
 
-use std::collections::BTreeSet;
 use std::time::Instant;
 
 use serde_json::json;
+use sorted::SortedSet;
 
 use super::{create_topic, has_topic};
 use crate::fixtures::{Cluster, Net, SHORT_FAILURE_TIMEOUT};
@@ -21,7 +21,7 @@ async fn the_majority_makes_progress_and_the_minority_catches_up() {
 
     each_cut(|from, to| net.cut(from, to).unwrap());
     let cut = Instant::now();
-    let majority: BTreeSet<usize> = (0..3).collect();
+    let majority: SortedSet<usize> = (0..3).collect();
     until("the majority has a controller of its own", async || {
         let agreed = cluster.agreed_among(&majority).await;
         majority.contains(&agreed.unwrap())

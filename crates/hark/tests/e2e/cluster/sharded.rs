@@ -1,9 +1,8 @@
 //! Every node serves all partitions of a topic that is spread over three nodes.
 
-use std::collections::BTreeSet;
-
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
+use sorted::SortedSet;
 use tokio::net::TcpStream;
 use tokio_tungstenite::client_async;
 use tokio_tungstenite::tungstenite::Message;
@@ -64,12 +63,12 @@ fn lag(group: &Value) -> Option<u64> {
     commits.map(|commit| commit["lag"].as_u64()).sum()
 }
 
-fn all() -> BTreeSet<String> {
+fn all() -> SortedSet<String> {
     (0..MESSAGES).map(|n| n.to_string()).collect()
 }
 
-async fn polled(member: &Node) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
+async fn polled(member: &Node) -> SortedSet<String> {
+    let mut found = SortedSet::new();
     let mut position = "from=earliest".to_owned();
     while found.len() < all().len() {
         let target = format!("/poll?topic={TOPIC}&{position}&timeout_ms=1000");
@@ -83,11 +82,11 @@ async fn polled(member: &Node) -> BTreeSet<String> {
     found
 }
 
-async fn from_socket(member: &Node) -> BTreeSet<String> {
+async fn from_socket(member: &Node) -> SortedSet<String> {
     let stream = TcpStream::connect(member.http).await.unwrap();
     let url = format!("ws://{}/topics/{TOPIC}/ws?from=earliest", member.http);
     let (mut socket, _) = client_async(url, stream).await.unwrap();
-    let mut found = BTreeSet::new();
+    let mut found = SortedSet::new();
     while found.len() < all().len() {
         let message = tokio::time::timeout(DEADLINE, socket.next()).await;
         let Message::Text(text) = message.unwrap().unwrap().unwrap() else {
@@ -101,7 +100,7 @@ async fn from_socket(member: &Node) -> BTreeSet<String> {
     found
 }
 
-async fn received(subscriber: &Subscriber) -> BTreeSet<String> {
+async fn received(subscriber: &Subscriber) -> SortedSet<String> {
     let lines = subscriber.lines(MESSAGES).await;
     lines.into_iter().map(|line| line.text).collect()
 }

@@ -1,6 +1,6 @@
 //! `Dockerfile`, `compose.yaml` and `examples/containers.sh`.
 
-use std::collections::BTreeSet;
+use sorted::SortedSet;
 
 use crate::deploy::docker;
 use crate::deploy::shell::{HARK, Shell};
@@ -185,7 +185,7 @@ fn nodes_meet_again_at_new_addresses(shell: &Shell) {
         let all = shell.ok(&format!(
             "docker inspect --format {format} $(./compose ps -q a b c d)"
         ));
-        BTreeSet::from_iter(all.lines().map(str::to_owned))
+        SortedSet::from_iter(all.lines().map(str::to_owned))
     };
     let before = addresses();
     shell.ok("./compose kill");

@@ -1,8 +1,7 @@
 //! The alert rules and the dashboard, with a real Prometheus that scrapes real nodes.
 
-use std::collections::BTreeSet;
-
 use serde_json::{Value, json};
+use sorted::SortedSet;
 
 use crate::deploy::shell::{Shell, until};
 use crate::fixtures::{Cluster, Process, free_port};
@@ -114,7 +113,7 @@ fn node_faults_raise_their_alerts_and_every_panel_has_data() {
     }
     // Check that every metric in the rules exists, including those of alerts that this test does not trigger.
     let words = RULES.split(|it: char| !it.is_ascii_lowercase() && it != '_');
-    for metric in BTreeSet::from_iter(words.filter(|it| it.starts_with("hark_"))) {
+    for metric in SortedSet::from_iter(words.filter(|it| it.starts_with("hark_"))) {
         until_figures(&shell, metric);
     }
     let almost_full = RULES
@@ -195,7 +194,7 @@ fn until_figures(shell: &Shell, expression: &str) {
 
 /// Waits until exactly the expected alerts fire. Disk alerts depend on the host, and are ignored.
 fn alerts_become(shell: &Shell, expected: &[&str]) {
-    let expected = BTreeSet::from_iter(expected.iter().map(|name| format!("Hark{name}")));
+    let expected = SortedSet::from_iter(expected.iter().map(|name| format!("Hark{name}")));
     until(&format!("{expected:?}"), || {
         let firing = query(
             shell,
@@ -204,6 +203,6 @@ fn alerts_become(shell: &Shell, expected: &[&str]) {
         let names = firing
             .iter()
             .map(|it| it["metric"]["alertname"].as_str().unwrap().to_owned());
-        Some(BTreeSet::from_iter(names)).filter(|names| *names != expected)
+        Some(SortedSet::from_iter(names)).filter(|names| *names != expected)
     });
 }

@@ -1,8 +1,7 @@
 //! Runs the manual's queue worker through a bad job, the death of a worker and a crash of its node.
 
-use std::collections::BTreeSet;
-
 use serde_json::json;
+use sorted::SortedSet;
 
 use super::{examples, processed, root};
 use crate::fixtures::single;
@@ -50,8 +49,8 @@ async fn the_worker_finishes_every_job() {
     })
     .await;
 
-    let done = BTreeSet::from_iter(processed(&workers));
-    assert_eq!(done, BTreeSet::from_iter(0..JOBS));
+    let done = SortedSet::from_iter(processed(&workers));
+    assert_eq!(done, SortedSet::from_iter(0..JOBS));
     let failed = node.get("/admin/groups/mail/messages").await.unwrap();
     assert_eq!(failed["messages"][0]["record"]["message"], "not JSON");
 }

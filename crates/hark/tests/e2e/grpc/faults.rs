@@ -1,10 +1,9 @@
 //! Publish and subscribe streams while their node is killed or shut down.
 
-use std::collections::BTreeSet;
-
 use grpc_api::SubscribeRequest;
 use grpc_api::publish_response::Outcome;
 use serde_json::json;
+use sorted::SortedSet;
 use tonic::Code;
 
 use super::{Hark, code_of, create, follow, message, next, number, start};
@@ -72,7 +71,7 @@ async fn killing_the_leader_loses_and_duplicates_no_acknowledged_message() {
     assert!(
         read.iter().copied().eq(0..read.len()),
         "{} different ones",
-        BTreeSet::from_iter(&read).len()
+        SortedSet::from_iter(&read).len()
     );
 }
 

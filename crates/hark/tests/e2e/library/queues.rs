@@ -1,10 +1,10 @@
 //! Workers of queues, and their administration.
 
-use std::collections::BTreeSet;
 use std::slice;
 use std::time::Duration;
 
 use hark_client::{Client, ErrorCode, QueueSettings, Start, Verdict};
+use sorted::SortedSet;
 
 use super::{create, number, publish, soon, start};
 use crate::fixtures;
@@ -73,7 +73,7 @@ async fn a_worker_keeps_its_leases_when_its_only_configured_node_is_killed() {
     let worker = client.worker("t", "q").lease(HOUR);
     let mut jobs = soon(worker.take(5)).await.unwrap();
     cluster.node(0).kill();
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     while seen.len() < 20 {
         if jobs.is_empty() {
             jobs = soon(worker.take(5)).await.unwrap();

@@ -1,11 +1,11 @@
 //! Every limit error names the setting that raises the limit, or says that the limit is fixed.
 
-use std::collections::BTreeSet;
 use std::fs;
 
 use broker::{AccessError, GroupError, PublishError, TopicError};
 use listener::LimitError;
 use serde_json::Value;
+use sorted::SortedSet;
 
 use crate::advice::http;
 use crate::support::node;
@@ -22,7 +22,7 @@ fn every_limit_names_its_setting() {
     for (code, message, remedy) in &refusals {
         assert!(message.contains(remedy), "{code}: {message}");
     }
-    let covered: BTreeSet<&str> = refusals.iter().map(|(code, ..)| code.as_str()).collect();
+    let covered: SortedSet<&str> = refusals.iter().map(|(code, ..)| code.as_str()).collect();
     let codes = codes_of_limits();
     assert!(codes.len() >= 11, "{codes:?}");
     for code in codes {

@@ -1,10 +1,10 @@
 //! Reassigns partitions when a node is removed or loses its disk.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::{LeaderEpoch, NodeId, PartitionId, PartitionIndex};
+use sorted::SortedSet;
 
 use crate::{Catalog, PartitionState, Refusal, Topic};
 
@@ -68,7 +68,7 @@ impl Catalog {
     }
 
     fn topics_on(&self, id: NodeId) -> Vec<Arc<Topic>> {
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         let topics = self.held_by(id).map(|(topic, _, _)| topic);
         topics
             .filter(|topic| seen.insert(topic.id))

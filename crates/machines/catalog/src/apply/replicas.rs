@@ -1,12 +1,12 @@
 //! Commands that change a partition's replicas, ISR and leader, and leader election when a node is fenced.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::limits::{PARTITIONS_PER_NODE_MAX, REPLICAS_MAX};
 use model::{NodeId, TopicId};
+use sorted::{SortedMap, SortedSet};
 
 use super::{limit, loss};
 use crate::{Catalog, Outcome, PartitionChange, PartitionState, Refusal, Topic};
@@ -39,7 +39,7 @@ impl Catalog {
 
     /// Applies each change that is valid and whose expected epoch is current. Skips the other changes.
     pub(super) fn change_partitions(&mut self, changes: &[PartitionChange]) -> Outcome {
-        let mut by_topic: BTreeMap<TopicId, Vec<&PartitionChange>> = BTreeMap::new();
+        let mut by_topic: SortedMap<TopicId, Vec<&PartitionChange>> = SortedMap::new();
         for change in changes {
             let topic = by_topic.entry(change.partition.topic).or_default();
             topic.push(change);
@@ -111,7 +111,7 @@ impl Catalog {
     pub(super) fn leave_isrs(&mut self, id: NodeId) -> bool {
         let is_shared = |state: &PartitionState| state.isr.contains(&id) && state.isr.len() > 1;
         let shared = self.held_by(id).filter(|(_, _, state)| is_shared(state));
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         let topics = shared.map(|(topic, _, _)| topic);
         let topics = topics.filter(|topic| seen.insert(topic.id)).cloned();
         let topics: Vec<Arc<Topic>> = topics.collect();
@@ -139,6 +139,6 @@ fn elect(state: &mut PartitionState) {
 }
 
 fn are_distinct(ids: &[NodeId]) -> bool {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     ids.iter().all(|id| seen.insert(*id))
 }

@@ -1,12 +1,12 @@
 //! Encodes catalog snapshots, and validates them when decoding.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::{IntoIter, Vec};
 
 use model::TopicId;
 use model::limits::REPLICAS_MAX;
+use sorted::SortedSet;
 use wire::codec::{Coded, DecodeError};
 
 use super::{
@@ -276,7 +276,7 @@ impl Catalog {
 }
 
 fn are_distinct<'a, T: Ord + 'a>(mut things: impl Iterator<Item = &'a T>) -> bool {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     things.all(|thing| seen.insert(thing))
 }
 

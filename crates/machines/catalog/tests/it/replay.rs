@@ -1,11 +1,10 @@
 //! Random command sequences: invariants, and equal results from a full replay and from a snapshot.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use catalog::{Catalog, Command, Outcome};
 use model::{ClusterId, Incarnation, NodeId, TopicId};
 use proptest::collection::vec;
 use proptest::prelude::*;
+use sorted::{SortedMap, SortedSet};
 
 use crate::clusters::CLUSTER;
 use crate::strategies::command;
@@ -14,10 +13,10 @@ use crate::strategies::command;
 #[derive(Debug, Default)]
 struct CheckedCatalog {
     catalog: Catalog,
-    topics_deleted: BTreeSet<TopicId>,
-    nodes_removed: BTreeSet<NodeId>,
-    incarnations: BTreeMap<NodeId, Incarnation>,
-    slots: BTreeMap<u32, NodeId>,
+    topics_deleted: SortedSet<TopicId>,
+    nodes_removed: SortedSet<NodeId>,
+    incarnations: SortedMap<NodeId, Incarnation>,
+    slots: SortedMap<u32, NodeId>,
     producer_ids: u64,
 }
 
@@ -72,14 +71,14 @@ impl CheckedCatalog {
     fn check_touched(&self, before: &Catalog) {
         let topics = before.topics().chain(self.catalog.topics());
         let has_changed = |id: &TopicId| before.topic_by_id(*id) != self.catalog.topic_by_id(*id);
-        let changed: BTreeSet<_> = topics.map(|topic| topic.id).filter(has_changed).collect();
+        let changed: SortedSet<_> = topics.map(|topic| topic.id).filter(has_changed).collect();
         let touched = self.catalog.touched_since(before.revision()).unwrap();
-        assert_eq!(touched.collect::<BTreeSet<_>>(), changed);
+        assert_eq!(touched.collect::<SortedSet<_>>(), changed);
     }
 
     fn check(&self) {
         let catalog = &self.catalog;
-        let storages: BTreeSet<_> = catalog.nodes().map(|node| node.storage).collect();
+        let storages: SortedSet<_> = catalog.nodes().map(|node| node.storage).collect();
         assert_eq!(storages.len(), catalog.nodes().count());
         assert!(
             self.nodes_removed

@@ -1,9 +1,9 @@
 //! Step 3: picks the partitions that fill each quota.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use model::{PartitionId, PartitionIndex, TopicId};
+use sorted::{Order as _, SortedMap, SortedSet};
 
 use super::quota::Quotas;
 
@@ -15,7 +15,7 @@ pub(super) fn fill(
     topic: TopicId,
     count: u32,
     quotas: &Quotas,
-    held: Option<&BTreeMap<usize, BTreeSet<u32>>>,
+    held: Option<&SortedMap<usize, SortedSet<u32>>>,
     assigned: &mut [Vec<PartitionId>],
 ) {
     assert_eq!(
@@ -24,7 +24,7 @@ pub(super) fn fill(
         "every partition has one quota"
     );
     let mut kept: Vec<Vec<u32>> = Vec::new();
-    let mut free: BTreeSet<u32> = (0..count).collect();
+    let mut free: SortedSet<u32> = (0..count).collect();
     for (member, quota) in quotas {
         let own = held.and_then(|held| held.get(member)).into_iter().flatten();
         let keeps: Vec<u32> = own.take(*quota as usize).copied().collect();
@@ -37,7 +37,7 @@ pub(super) fn fill(
         while own.len() < *quota as usize {
             own.extend(free.pop_first());
         }
-        own.sort_unstable();
+        own.order();
         if let Some(list) = assigned.get_mut(*member) {
             let partition = |index: &u32| PartitionId {
                 topic,

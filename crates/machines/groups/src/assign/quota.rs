@@ -4,24 +4,24 @@
 //! *extra*. So each topic is balanced, and the totals are balanced if the extras are. As far as balance allows, extras
 //! go to members that already own more than `p / n`.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use model::TopicId;
+use sorted::{SortedMap, SortedSet};
 
 use super::share::Shares;
 use super::{Class, Holdings};
 use crate::insert::InsertAll;
 
 /// The number of a topic's partitions for each member index. Members with none may be absent.
-pub(super) type Quotas = BTreeMap<usize, u32>;
+pub(super) type Quotas = SortedMap<usize, u32>;
 
 pub(super) fn quotas(
     classes: &[Class],
     holdings: &Holdings,
     shares: &Shares,
-) -> BTreeMap<TopicId, Quotas> {
-    let mut quotas: BTreeMap<TopicId, Quotas> = BTreeMap::new();
+) -> SortedMap<TopicId, Quotas> {
+    let mut quotas: SortedMap<TopicId, Quotas> = SortedMap::new();
     for (index, class) in classes.iter().enumerate() {
         let demands = demands(index, class, holdings, shares);
         let extras = Extras::choose(&class.members, &demands);
@@ -44,12 +44,12 @@ struct Demand {
     base: u32,
     extras: usize,
     /// The members that own more than the base quota. An extra lets them keep a partition.
-    preferred: BTreeSet<usize>,
+    preferred: SortedSet<usize>,
 }
 
 fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) -> Vec<Demand> {
     let count = class.members.len() as u32;
-    let no_holders = BTreeMap::new();
+    let no_holders = SortedMap::new();
     let demand = |topic: &TopicId| {
         let share = shares
             .get(topic)?
@@ -57,7 +57,7 @@ fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) ->
             .find(|share| share.class == index)?;
         let base = share.partitions / count;
         let holders = holdings.get(topic).unwrap_or(&no_holders);
-        let is_preferred = |held: &BTreeSet<u32>| held.len() > base as usize;
+        let is_preferred = |held: &SortedSet<u32>| held.len() > base as usize;
         let of_class = class.members.iter();
         let preferred = of_class
             .filter(|member| holders.get(member).is_some_and(is_preferred))
@@ -75,10 +75,10 @@ fn demands(index: usize, class: &Class, holdings: &Holdings, shares: &Shares) ->
 
 struct Extras {
     /// For each topic, the members that get an extra partition.
-    of_topic: Vec<BTreeSet<usize>>,
+    of_topic: Vec<SortedSet<usize>>,
     /// Pairs of (number of extras, member), fewest first.
-    ranking: BTreeSet<(usize, usize)>,
-    counts: BTreeMap<usize, usize>,
+    ranking: SortedSet<(usize, usize)>,
+    counts: SortedMap<usize, usize>,
 }
 
 impl Extras {
@@ -104,8 +104,8 @@ impl Extras {
             .preferred
             .iter()
             .map(|member| (self.count(*member), *member));
-        let ranked: BTreeSet<(usize, usize)> = ranked.insert_all();
-        let chosen: BTreeSet<usize> = ranked
+        let ranked: SortedSet<(usize, usize)> = ranked.insert_all();
+        let chosen: SortedSet<usize> = ranked
             .into_iter()
             .take(demand.extras)
             .map(|(_, member)| member)

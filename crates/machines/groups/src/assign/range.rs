@@ -1,22 +1,22 @@
 //! The range assignor, for consumers that join topics by partition number.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 
 use model::{PartitionId, PartitionIndex, TopicId};
+use sorted::{SortedMap, SortedSet};
 
 /// Divides each topic into consecutive ranges, one for each of its subscribers in the order of `members`. So topics with
 /// equal partition counts and subscribers have partition *n* on the same member. Returns one sorted list per member.
 pub fn assign_ranges(
-    topics: &BTreeMap<TopicId, u32>,
-    members: &[&BTreeSet<TopicId>],
+    topics: &SortedMap<TopicId, u32>,
+    members: &[&SortedSet<TopicId>],
 ) -> Vec<Vec<PartitionId>> {
-    let mut subscribers: BTreeMap<TopicId, u32> = BTreeMap::new();
+    let mut subscribers: SortedMap<TopicId, u32> = SortedMap::new();
     for topic in members.iter().copied().flatten() {
         *subscribers.entry(*topic).or_default() += 1;
     }
-    let (mut starts, mut assigned) = (BTreeMap::new(), vec![Vec::new(); members.len()]);
+    let (mut starts, mut assigned) = (SortedMap::new(), vec![Vec::new(); members.len()]);
     for (wanted, share) in members.iter().zip(&mut assigned) {
         for &topic in *wanted {
             let (Some(count), Some(waiting)) = (topics.get(&topic), subscribers.get_mut(&topic))

@@ -1,14 +1,14 @@
 //! Step 1: decides how many partitions of each topic go to each class.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use model::TopicId;
+use sorted::{Order as _, SortedMap, SortedSet};
 
 use super::{Class, Holdings};
 use crate::insert::InsertAll;
 
-pub(super) type Shares = BTreeMap<TopicId, Vec<Share>>;
+pub(super) type Shares = SortedMap<TopicId, Vec<Share>>;
 
 /// The number of a topic's partitions that one class gets.
 #[derive(Debug, Clone, Copy)]
@@ -20,7 +20,7 @@ pub(super) struct Share {
 /// Starts from the current assignment, distributes the unowned partitions, and then moves single partitions between
 /// classes while that improves the balance.
 pub(super) fn share(
-    topics: &BTreeMap<TopicId, u32>,
+    topics: &SortedMap<TopicId, u32>,
     classes: &[Class],
     holdings: &Holdings,
 ) -> Shares {
@@ -28,7 +28,7 @@ pub(super) fn share(
     let mut shares = held(topics, classes, holdings, &mut loads);
     // Handle the topics with the fewest subscribing classes first, because they leave the least choice.
     let mut by_choice: Vec<TopicId> = shares.keys().copied().collect();
-    by_choice.sort_unstable_by_key(|topic| (shares.get(topic).map_or(0, Vec::len), *topic));
+    by_choice.order_by_key(|topic| (shares.get(topic).map_or(0, Vec::len), *topic));
     for topic in by_choice {
         let count = topics.get(&topic).copied().unwrap_or(0);
         if let Some(of_topic) = shares.get_mut(&topic) {
@@ -70,12 +70,12 @@ impl Load {
 }
 
 fn held(
-    topics: &BTreeMap<TopicId, u32>,
+    topics: &SortedMap<TopicId, u32>,
     classes: &[Class],
     holdings: &Holdings,
     loads: &mut [Load],
 ) -> Shares {
-    let mut class_of = BTreeMap::new();
+    let mut class_of = SortedMap::new();
     let mut shares: Shares = topics.keys().map(|topic| (*topic, Vec::new())).insert_all();
     for (index, class) in classes.iter().enumerate() {
         class_of.extend(class.members.iter().map(|member| (*member, index)));
@@ -114,7 +114,7 @@ fn give_rest(of_topic: &mut [Share], count: u32, loads: &mut [Load]) {
     let given: u32 = of_topic.iter().map(|share| share.partitions).sum();
     let least = |loads: &[Load], class: usize| loads.get(class).map_or(0, Load::least);
     let places = of_topic.iter().enumerate();
-    let mut lightest: BTreeSet<(usize, usize)> = places
+    let mut lightest: SortedSet<(usize, usize)> = places
         .map(|(place, share)| (least(loads, share.class), place))
         .insert_all();
     for _ in given..count {

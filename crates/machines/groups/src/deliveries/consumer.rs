@@ -1,11 +1,11 @@
 //! One consumer's uncommitted records and session.
 
-use alloc::collections::BTreeMap;
 use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
 
 use model::limits::HANDOVER_TIMEOUT;
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
+use sorted::SortedMap;
 use wire::cursor::Cursor;
 
 use super::pace::{Batch, Pace};
@@ -13,7 +13,7 @@ use super::pace::{Batch, Pace};
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Consumer {
-    pub(super) holds: BTreeMap<PartitionId, Hold>,
+    pub(super) holds: SortedMap<PartitionId, Hold>,
     /// The batch in progress and its cursor. `None` if the consumer polls before it has finished its batches.
     pub(super) batch: Option<(Batch, Cursor)>,
     /// The adapted batch limit and session timeout. Set once a session in this group has timed out.

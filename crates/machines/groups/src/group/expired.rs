@@ -3,9 +3,8 @@
 //! Such a member may merely be slow, and no other member has started on its records. So its commits are accepted until
 //! its partitions are reassigned or the group's offsets are reset.
 
-use alloc::collections::BTreeMap;
-
 use model::PartitionId;
+use sorted::SortedMap;
 
 use crate::member::Member;
 use crate::{MemberFence, MemberId};
@@ -13,7 +12,7 @@ use crate::{MemberFence, MemberId};
 /// The expired members of the current assignment, each with its last generation.
 #[derive(Debug, Default)]
 pub(super) struct ExpiredMembers {
-    members: BTreeMap<MemberId, (u32, Member)>,
+    members: SortedMap<MemberId, (u32, Member)>,
     memory: usize,
 }
 

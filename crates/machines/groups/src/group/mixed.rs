@@ -7,11 +7,11 @@
 //! partition stays unassigned in this generation. The member commits it and rejoins, and the next rebalance assigns it.
 //! Likewise, a rejoining member gets a reconciling member's partition in a further rebalance, once that has given it up.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::{PartitionId, TopicId};
+use sorted::{SortedMap, SortedSet};
 
 use super::Group;
 use crate::assign::{Subscriber, assign, assign_ranges};
@@ -26,10 +26,12 @@ impl Group {
         let members = self.members.ids_where(|_| true);
         for (id, share) in members.iter().zip(self.plan_shares(topics)) {
             if self.members.state_of(id).is_some() {
-                let target: BTreeSet<_> = share.iter().map(|it| topics.in_oldest(*it)).insert_all();
+                let target: SortedSet<_> =
+                    share.iter().map(|it| topics.in_oldest(*it)).insert_all();
                 self.members.set_target(id, target.into_iter().collect());
             } else {
-                let links: BTreeSet<_> = share.iter().flat_map(|it| topics.links(*it)).insert_all();
+                let links: SortedSet<_> =
+                    share.iter().flat_map(|it| topics.links(*it)).insert_all();
                 let links = Assignment::Partitions(links.into_iter().collect());
                 self.members.set_assignment(id, links);
             }
@@ -69,7 +71,7 @@ impl Group {
         let revoked = |member: &Member| {
             let mut owned = self.owned_by(member, topics);
             owned.retain(|it| !member.is_assigned_any(topics.links(*it)));
-            let links: BTreeSet<_> = owned.iter().flat_map(|it| topics.links(*it)).insert_all();
+            let links: SortedSet<_> = owned.iter().flat_map(|it| topics.links(*it)).insert_all();
             (member.id.clone(), links.into_iter().collect())
         };
         let all: Vec<(MemberId, Arc<[PartitionId]>)> = self.members.iter().map(revoked).collect();
@@ -81,14 +83,14 @@ impl Group {
     /// Returns true if the assigned and revoked partitions are not exactly those of the subscribed chains.
     pub(super) fn is_mixed_assignment_stale(&self, topics: &Topics) -> bool {
         let members = || self.members.iter();
-        let wanted: BTreeSet<TopicId> = members().flat_map(|it| chains(it, topics)).insert_all();
+        let wanted: SortedSet<TopicId> = members().flat_map(|it| chains(it, topics)).insert_all();
         let links = wanted.iter().flat_map(|id| topics.chain(*id));
-        let expected: BTreeMap<TopicId, u32> = links.insert_all();
+        let expected: SortedMap<TopicId, u32> = links.insert_all();
         let assigned = members().filter_map(|it| it.assignment.partitions());
         let assigned = assigned.flat_map(|it| it.iter());
         let revoked = members().flat_map(|it| it.revoked.iter());
         let revoked = revoked.filter(|it| expected.contains_key(&it.topic));
-        let mut all: BTreeSet<PartitionId> = assigned.chain(revoked).copied().insert_all();
+        let mut all: SortedSet<PartitionId> = assigned.chain(revoked).copied().insert_all();
         for state in members().filter_map(Member::state) {
             let is_wanted = |it: &PartitionId| wanted.contains(&topics.newest(it.topic));
             if !state
@@ -108,7 +110,7 @@ impl Group {
                     .flat_map(|it| topics.links(it)),
             );
         }
-        let mut counts = BTreeMap::new();
+        let mut counts = SortedMap::new();
         for partition in all {
             *counts.entry(partition.topic).or_insert(0) += 1;
         }
@@ -116,10 +118,10 @@ impl Group {
     }
 
     /// Returns each member's next assignment or target, without the partitions that it cannot have in this generation.
-    fn plan_shares(&self, topics: &Topics) -> Vec<BTreeSet<PartitionId>> {
+    fn plan_shares(&self, topics: &Topics) -> Vec<SortedSet<PartitionId>> {
         let owned = self.members.iter().map(|it| self.owned_by(it, topics));
         let owned: Vec<_> = owned.collect();
-        let in_use: BTreeSet<&PartitionId> = owned.iter().flatten().insert_all();
+        let in_use: SortedSet<&PartitionId> = owned.iter().flatten().insert_all();
         let states = self
             .members
             .iter()
@@ -128,13 +130,13 @@ impl Group {
         let held = states
             .flat_map(|it| &it.held)
             .map(|it| topics.in_newest(it.partition));
-        let held: BTreeSet<PartitionId> = held.insert_all();
+        let held: SortedSet<PartitionId> = held.insert_all();
         let shares = self
             .members
             .iter()
             .zip(self.divide(topics, &owned))
             .zip(&owned);
-        let available = |((member, share), own): ((&Member, Vec<_>), &BTreeSet<_>)| {
+        let available = |((member, share), own): ((&Member, Vec<_>), &SortedSet<_>)| {
             let is_free = |it: &PartitionId| {
                 (own.contains(it) || !in_use.contains(it))
                     && (member.state().is_some() || !held.contains(it))
@@ -145,9 +147,9 @@ impl Group {
     }
 
     /// Divides the subscribed chains among the members.
-    fn divide(&self, topics: &Topics, owned: &[BTreeSet<PartitionId>]) -> Vec<Vec<PartitionId>> {
+    fn divide(&self, topics: &Topics, owned: &[SortedSet<PartitionId>]) -> Vec<Vec<PartitionId>> {
         let wanted: Vec<_> = self.members.iter().map(|it| chains(it, topics)).collect();
-        let all: BTreeSet<&TopicId> = wanted.iter().flatten().insert_all();
+        let all: SortedSet<&TopicId> = wanted.iter().flatten().insert_all();
         let counts = all
             .into_iter()
             .map(|id| (*id, topics.chain_partitions(*id)))
@@ -157,9 +159,9 @@ impl Group {
             let ranked = self.members.iter().zip(&wanted).enumerate();
             let ranked = ranked
                 .map(|(at, (it, wanted))| ((it.instance.is_none(), &it.instance, at), wanted));
-            let ranked: BTreeMap<_, _> = ranked.insert_all();
+            let ranked: SortedMap<_, _> = ranked.insert_all();
             let shares = assign_ranges(&counts, &Vec::from_iter(ranked.values().copied()));
-            let shares: BTreeMap<_, _> = ranked.keys().map(|(.., at)| at).zip(shares).insert_all();
+            let shares: SortedMap<_, _> = ranked.keys().map(|(.., at)| at).zip(shares).insert_all();
             return shares.into_values().collect();
         }
         let previous = self.members.iter().map(|it| assigned_chains(it, topics));
@@ -173,8 +175,8 @@ impl Group {
     }
 
     /// Returns the chain partitions that a cooperative member was reading when it joined.
-    fn owned_by(&self, member: &Member, topics: &Topics) -> BTreeSet<PartitionId> {
-        let mut all = BTreeSet::new();
+    fn owned_by(&self, member: &Member, topics: &Topics) -> SortedSet<PartitionId> {
+        let mut all = SortedSet::new();
         if self.protocol.as_deref() != Some(COOPERATIVE_ASSIGNOR) {
             return all;
         }
@@ -191,14 +193,14 @@ impl Group {
     }
 }
 
-fn chains(member: &Member, topics: &Topics) -> BTreeSet<TopicId> {
+fn chains(member: &Member, topics: &Topics) -> SortedSet<TopicId> {
     let names = member.subscription.topics().iter();
     let found = names.filter_map(|name| topics.get(name));
     found.map(|(id, _)| topics.newest(id)).insert_all()
 }
 
 /// Returns a member's assignment, or its target.
-fn assigned_chains(member: &Member, topics: &Topics) -> BTreeSet<PartitionId> {
+fn assigned_chains(member: &Member, topics: &Topics) -> SortedSet<PartitionId> {
     let target = member.state().map(|it| &it.target);
     let assigned = target
         .or_else(|| member.assignment.partitions())

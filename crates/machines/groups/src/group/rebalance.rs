@@ -1,12 +1,12 @@
 //! Rebalances: the transition from one generation to the next.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::limits::SESSION_TIMEOUT_MIN;
 use model::{PartitionId, TopicId};
+use sorted::{SortedMap, SortedSet};
 
 use super::session::retention;
 use super::{Context, Group, State};
@@ -127,8 +127,8 @@ impl Group {
         }
     }
 
-    fn assigned(&self) -> BTreeMap<TopicId, u32> {
-        let mut counts = BTreeMap::new();
+    fn assigned(&self) -> SortedMap<TopicId, u32> {
+        let mut counts = SortedMap::new();
         let shares = self
             .members
             .iter()
@@ -139,7 +139,7 @@ impl Group {
         counts
     }
 
-    fn assignable(&self, topics: &Topics) -> BTreeMap<TopicId, u32> {
+    fn assignable(&self, topics: &Topics) -> SortedMap<TopicId, u32> {
         let wanted = self
             .members
             .iter()
@@ -257,7 +257,7 @@ impl Group {
 
     /// Returns the protocol that all clients support and most prefer. Ties go to the first by name.
     pub(super) fn vote(&self) -> Option<Arc<str>> {
-        let mut votes: BTreeMap<&Arc<str>, usize> = self
+        let mut votes: SortedMap<&Arc<str>, usize> = self
             .members
             .common_protocols()
             .map(|name| (name, 0))
@@ -284,7 +284,7 @@ impl Group {
                 .filter_map(|name| cx.topics.get(name));
             found.map(|(id, _)| id).insert_all()
         };
-        let wanted: Vec<BTreeSet<TopicId>> = self.members.iter().map(ids).collect();
+        let wanted: Vec<SortedSet<TopicId>> = self.members.iter().map(ids).collect();
         let held = self
             .members
             .iter()

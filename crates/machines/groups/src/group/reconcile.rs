@@ -10,12 +10,12 @@ mod admit;
 mod describe;
 mod storage;
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::PartitionId;
+use sorted::{Order as _, SortedSet};
 
 use super::{Context, Group, State};
 use crate::topics::Topics;
@@ -41,7 +41,7 @@ impl Group {
         cx: &mut Context<'_>,
         token: CallId,
         request: &Reconcile,
-        handed_over: Option<&BTreeSet<PartitionId>>,
+        handed_over: Option<&SortedSet<PartitionId>>,
     ) {
         let sender = match request.epoch {
             MemberEpoch::Joining => self.admit(cx, request),
@@ -95,7 +95,7 @@ impl Group {
         cx: &mut Context<'_>,
         Sender { id, is_changed }: &Sender,
         request: &Reconcile,
-        handed_over: Option<&BTreeSet<PartitionId>>,
+        handed_over: Option<&SortedSet<PartitionId>>,
     ) -> ReconcileReply {
         let Some(before) = self.members.state_of(id).cloned() else {
             return self.reconciled(id, false);
@@ -127,7 +127,7 @@ impl Group {
         &self,
         state: &mut ReconcilingMember,
         sent: MemberEpoch,
-        handed_over: Option<&BTreeSet<PartitionId>>,
+        handed_over: Option<&SortedSet<PartitionId>>,
     ) {
         if state.epoch != self.generation {
             state.previous_epoch = match sent {
@@ -149,7 +149,7 @@ impl Group {
             });
         let gained: Vec<HeldPartition> = gained.collect();
         state.held.extend(gained);
-        state.held.sort_unstable_by_key(|it| it.partition);
+        state.held.order_by_key(|it| it.partition);
     }
 
     /// Returns true if no member of another kind has a partition of a target, or could have it again after a crash.
@@ -204,7 +204,7 @@ impl Group {
 }
 
 /// Revokes the partitions outside the target, and frees the revoked ones that the member no longer reports.
-fn revoke(state: &mut ReconcilingMember, owned: Option<&BTreeSet<PartitionId>>) {
+fn revoke(state: &mut ReconcilingMember, owned: Option<&SortedSet<PartitionId>>) {
     for held in &mut state.held {
         held.is_revoked |= state.target.binary_search(&held.partition).is_err();
     }

@@ -3,11 +3,11 @@
 //! Membership is checked when offsets are staged, and never at the end: by then the transaction's records are committed. A
 //! plain commit in between replaces the staged offset.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use model::PartitionId;
 use model::limits::{COMMIT_METADATA_BYTES_MAX, GROUP_COMMITS_MAX};
+use sorted::{SortedMap, SortedSet};
 use wire::transaction::Outcome;
 
 use super::{Context, Group};
@@ -22,7 +22,7 @@ use crate::{
 const TRANSACTION_BYTES: usize = 1024;
 
 #[derive(Debug, Default)]
-pub(crate) struct StagedOffsets(pub(super) BTreeMap<Transaction, Commits>);
+pub(crate) struct StagedOffsets(pub(super) SortedMap<Transaction, Commits>);
 
 impl StagedOffsets {
     pub(crate) fn transactions(&self) -> impl Iterator<Item = Transaction> {
@@ -34,7 +34,7 @@ impl StagedOffsets {
         offsets.map(|(id, commit)| (id, commit.clone())).collect()
     }
 
-    pub(crate) fn partitions(&self) -> BTreeSet<PartitionId> {
+    pub(crate) fn partitions(&self) -> SortedSet<PartitionId> {
         self.0.values().flat_map(Commits::partitions).insert_all()
     }
 
@@ -148,7 +148,7 @@ impl Group {
                 StateRecord::Commit { partition, .. } => Some(*partition),
                 _ => None,
             });
-            let committed: BTreeSet<_> = committed.insert_all();
+            let committed: SortedSet<_> = committed.insert_all();
             records.extend(self.unstage(|_, partition| committed.contains(&partition)));
         }
     }

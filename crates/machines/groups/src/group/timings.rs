@@ -1,10 +1,10 @@
 //! Keeps a group's settings for its reconciling members. They are deleted with the group.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::limits::{SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_MIN};
+use sorted::SortedMap;
 
 use super::session::retention;
 use super::{Context, Group, State};
@@ -13,10 +13,10 @@ use crate::insert::InsertAll;
 use crate::{CallId, Error, GroupReply, StateRecord, Timing};
 
 #[derive(Debug, Default)]
-pub(crate) struct Timings(BTreeMap<Timing, Slot<Duration>>);
+pub(crate) struct Timings(SortedMap<Timing, Slot<Duration>>);
 
 impl Timings {
-    pub(super) fn restore(stored: BTreeMap<Timing, Duration>) -> Self {
+    pub(super) fn restore(stored: SortedMap<Timing, Duration>) -> Self {
         let slots = stored
             .into_iter()
             .map(|(timing, it)| (timing, Slot::new(Some(it))));

@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use model::{PartitionId, PartitionIndex, TopicId};
+use sorted::Order as _;
 use wire::codec::{Coded, DecodeError, Format};
 use wire::coded;
 
@@ -174,7 +175,7 @@ impl Coded<RecordFormat> for Arc<[PartitionId]> {
             all.extend(indexes.iter().map(|&index| PartitionId { topic, index }));
         }
         // Ownership checks use binary search.
-        all.sort_unstable();
+        all.order();
         all.dedup();
         Ok(all.into())
     }

@@ -1,14 +1,13 @@
 //! The sticky assignor: complete, balanced, sticky, deterministic.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use groups::assign::{Subscriber, assign};
 use model::{PartitionId, PartitionIndex, TopicId};
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
+use sorted::{SortedMap, SortedSet};
 
-type Topics = BTreeMap<TopicId, u32>;
-type Subscriptions = Vec<BTreeSet<TopicId>>;
+type Topics = SortedMap<TopicId, u32>;
+type Subscriptions = Vec<SortedSet<TopicId>>;
 type Assigned = Vec<Vec<PartitionId>>;
 
 fn topic(number: u8) -> TopicId {
@@ -60,7 +59,7 @@ fn count(assigned: &[PartitionId], topic: TopicId) -> usize {
 
 fn check_complete(topics: &Topics, subscriptions: &Subscriptions, assigned: &Assigned) {
     let all: Vec<PartitionId> = assigned.iter().flatten().copied().collect();
-    let distinct: BTreeSet<PartitionId> = all.iter().copied().collect();
+    let distinct: SortedSet<PartitionId> = all.iter().copied().collect();
     assert_eq!(all.len(), distinct.len(), "a partition has two owners");
     for (topic, partitions) in topics {
         let wanted = subscriptions
@@ -80,12 +79,12 @@ fn check_complete(topics: &Topics, subscriptions: &Subscriptions, assigned: &Ass
 }
 
 fn check_balanced(topics: &Topics, subscriptions: &Subscriptions, assigned: &Assigned) {
-    let real = |topics_wanted: &BTreeSet<TopicId>| {
+    let real = |topics_wanted: &SortedSet<TopicId>| {
         topics_wanted
             .iter()
             .filter(|topic| topics.contains_key(topic))
             .copied()
-            .collect::<BTreeSet<_>>()
+            .collect::<SortedSet<_>>()
     };
     for (a, wish_a) in subscriptions.iter().enumerate() {
         for (b, wish_b) in subscriptions.iter().enumerate() {
@@ -113,7 +112,7 @@ fn moved(
     before: &Assigned,
     after: &Assigned,
 ) -> usize {
-    let mut claimed = BTreeSet::new();
+    let mut claimed = SortedSet::new();
     let mut moved = 0;
     for ((topics_wanted, held), now) in subscriptions.iter().zip(before).zip(after) {
         for partition in held {
@@ -163,7 +162,7 @@ proptest! {
     ) {
         let topics = Topics::from([(topic(0), partitions)]);
         let assigned = run(&topics, &subscriptions, &held);
-        let mut valid = BTreeSet::new();
+        let mut valid = SortedSet::new();
         let mut holds = |own: &Vec<PartitionId>| {
             own.iter()
                 .filter(|p| p.topic == topic(0) && p.index.0 < partitions && valid.insert(**p))
@@ -195,7 +194,7 @@ proptest! {
 #[test]
 fn only_the_partitions_of_a_leaving_member_move() {
     let topics = Topics::from([(topic(0), 12)]);
-    let topics_wanted: BTreeSet<TopicId> = [topic(0)].into();
+    let topics_wanted: SortedSet<TopicId> = [topic(0)].into();
     let before = run(&topics, &vec![topics_wanted.clone(); 4], &vec![]);
     let after = run(&topics, &vec![topics_wanted; 3], &before[1..].to_vec());
     for (was, is) in before[1..].iter().zip(&after) {
@@ -206,7 +205,7 @@ fn only_the_partitions_of_a_leaving_member_move() {
 
 #[test]
 fn new_partitions_go_to_the_least_loaded_members() {
-    let topics_wanted: BTreeSet<TopicId> = [topic(0), topic(1)].into();
+    let topics_wanted: SortedSet<TopicId> = [topic(0), topic(1)].into();
     let subscriptions = vec![topics_wanted; 3];
     let before = run(&Topics::from([(topic(0), 4)]), &subscriptions, &vec![]);
     let grown = Topics::from([(topic(0), 5), (topic(1), 1)]);

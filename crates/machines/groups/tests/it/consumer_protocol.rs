@@ -1,7 +1,5 @@
 //! Subscriptions and assignments round-trip, and any bytes decode without a panic.
 
-use std::collections::BTreeSet;
-
 use groups::consumer_protocol::{
     TopicPartitions, decode_assignment, decode_subscription, encode_assignment, encode_subscription,
 };
@@ -9,17 +7,19 @@ use model::{PartitionIndex, TopicName};
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::prelude::*;
 use proptest::sample::Index;
+use sorted::SortedSet;
 
 fn partitions() -> impl Strategy<Value = TopicPartitions> {
     let name = "[a-z]{1,9}".prop_map(|name| name.parse::<TopicName>().unwrap());
     let index = (0..=i32::MAX as u32).prop_map(PartitionIndex);
-    btree_map(name, btree_set(index, 0..4), 0..4)
+    let indexes = btree_set(index, 0..4).prop_map(SortedSet::from_iter);
+    btree_map(name, indexes, 0..4).prop_map(TopicPartitions::from_iter)
 }
 
 proptest! {
     #[test]
     fn subscriptions_and_assignments_round_trip(partitions in partitions()) {
-        let topics: BTreeSet<_> = partitions.keys().cloned().collect();
+        let topics: SortedSet<_> = partitions.keys().cloned().collect();
         let decoded = decode_subscription(&encode_subscription(&topics)).unwrap();
         prop_assert_eq!(decoded.topics, topics);
         prop_assert_eq!(decode_assignment(&encode_assignment(&partitions)), Some(partitions));

@@ -1,11 +1,11 @@
 //! Handovers and pacing, with simulated time.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use groups::{Delivery, DeliveryRequest, DeliveryTracker, GroupState, InstanceId};
 use model::limits::{HANDOVER_TIMEOUT, LATE_COMMIT_MAX};
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
+use sorted::SortedMap;
 use wire::cursor::Cursor;
 
 const SESSION: Duration = Duration::from_secs(10);
@@ -77,7 +77,7 @@ impl World {
         let end = start + grant.max_records as u64;
         let delivery = Delivery {
             records: grant.max_records,
-            offsets: BTreeMap::from([(PARTITION.index, offset(start)..offset(end))]),
+            offsets: SortedMap::from([(PARTITION.index, offset(start)..offset(end))]),
             cursor: &cursor(end),
         };
         assert!(self.deliveries.deliver(self.now, &claim, &grant, delivery));

@@ -3,12 +3,11 @@
 mod invariants;
 mod world;
 
-use std::collections::BTreeMap;
-
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
+use sorted::SortedMap;
 
 use self::world::World;
 
@@ -129,7 +128,7 @@ proptest! {
 fn random_histories_are_not_trivial() {
     let rng = TestRng::deterministic_rng(RngAlgorithm::XorShift);
     let mut runner = TestRunner::new_with_rng(config(), rng);
-    let mut seen = BTreeMap::new();
+    let mut seen = SortedMap::new();
     for _ in 0..150 {
         let ops = vec(op(), 150).new_tree(&mut runner).unwrap().current();
         let mut world = World::new();

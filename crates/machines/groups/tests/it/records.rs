@@ -1,6 +1,5 @@
 //! Round trips of the stored records, and rejection of invalid bytes.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId, TopicName
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
+use sorted::SortedSet;
 use wire::codec::DecodeFault;
 
 fn partition() -> impl Strategy<Value = PartitionId> {
@@ -34,8 +34,9 @@ fn commit() -> impl Strategy<Value = Commit> {
     )
 }
 
-fn topics() -> impl Strategy<Value = BTreeSet<TopicName>> {
+fn topics() -> impl Strategy<Value = SortedSet<TopicName>> {
     btree_set("[a-z]{1,9}".prop_map(|name| name.parse().unwrap()), 0..4)
+        .prop_map(SortedSet::from_iter)
 }
 
 fn bytes() -> impl Strategy<Value = Bytes> {
@@ -259,7 +260,7 @@ fn a_member_record_has_the_documented_bytes() {
         topic: TopicId::from_bytes([0xaa; 16]),
         index: PartitionIndex(3),
     };
-    let names = |name: &str| BTreeSet::from([name.parse().unwrap()]);
+    let names = |name: &str| SortedSet::from([name.parse().unwrap()]);
     let state = ReconcilingMember {
         instance: "i".parse().ok(),
         client: "c".into(),

@@ -24,7 +24,7 @@
 mod print;
 mod reconcile;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -36,6 +36,7 @@ use groups::{
     Request, StateRecord, Sync, WriteId,
 };
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 /// Runs the `> ` lines of `text`, and returns them with their output.
 pub(crate) fn run(text: &str) -> String {
@@ -68,11 +69,11 @@ struct Script {
     disk: Disk,
     log: Vec<StateRecord>,
     held: VecDeque<(WriteId, Vec<StateRecord>)>,
-    topics: BTreeMap<String, (TopicId, u32)>,
+    topics: SortedMap<String, (TopicId, u32)>,
     successions: Vec<(TopicId, TopicId)>,
     requests: Vec<String>,
-    names: BTreeMap<MemberId, String>,
-    ids: BTreeMap<String, MemberId>,
+    names: SortedMap<MemberId, String>,
+    ids: SortedMap<String, MemberId>,
     processes: u64,
     trace: String,
 }
@@ -89,11 +90,11 @@ impl Script {
             disk: Disk::Ok,
             log: Vec::new(),
             held: VecDeque::new(),
-            topics: BTreeMap::new(),
+            topics: SortedMap::new(),
             successions: Vec::new(),
             requests: Vec::new(),
-            names: BTreeMap::new(),
-            ids: BTreeMap::new(),
+            names: SortedMap::new(),
+            ids: SortedMap::new(),
             processes: 0,
             trace: String::new(),
         }
@@ -175,7 +176,7 @@ impl Script {
                 .into_iter()
                 .flat_map(|list| list.split(','))
         };
-        let topics: BTreeSet<TopicName> =
+        let topics: SortedSet<TopicName> =
             list("topics").map(|name| name.parse().unwrap()).collect();
         let metadata = match options.contains_key("owns") {
             true => owning(&topics, list("owns")),
@@ -406,8 +407,8 @@ impl Script {
 }
 
 /// Encodes a subscription of version 1, whose member owns these partitions of each topic.
-fn owning<'a>(topics: &BTreeSet<TopicName>, indexes: impl Iterator<Item = &'a str>) -> Bytes {
-    let indexes = BTreeSet::from_iter(indexes.map(|it| PartitionIndex(it.parse().unwrap())));
+fn owning<'a>(topics: &SortedSet<TopicName>, indexes: impl Iterator<Item = &'a str>) -> Bytes {
+    let indexes = SortedSet::from_iter(indexes.map(|it| PartitionIndex(it.parse().unwrap())));
     let owned = topics.iter().map(|topic| (topic.clone(), indexes.clone()));
     let (subscription, owned) = (
         encode_subscription(topics),
@@ -416,7 +417,7 @@ fn owning<'a>(topics: &BTreeSet<TopicName>, indexes: impl Iterator<Item = &'a st
     [&[0, 1], &subscription[2..], &owned[2..]].concat().into()
 }
 
-fn options<'a>(words: &[&'a str]) -> BTreeMap<&'a str, &'a str> {
+fn options<'a>(words: &[&'a str]) -> SortedMap<&'a str, &'a str> {
     let pairs = words.iter();
     pairs
         .map(|word| word.split_once('=').unwrap_or((word, "")))

@@ -1,8 +1,9 @@
 //! The requests of a connection: it takes a session, updates it, and leaves it (sections 3.1.2.4 and 3.1.4).
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+
+use sorted::{SortedMap, SortedSet};
 
 use super::table::header_size;
 use super::{Connect, Coordinator, Disconnection, Output, Reply, StateRecord, after};
@@ -18,7 +19,7 @@ const SMALL_SESSION_BYTES: usize = 1024;
 ///
 /// They are not stored, because a request that was meant for an earlier coordinator does not reach this one.
 #[derive(Debug, Default)]
-pub(super) struct ClosedConnections([BTreeSet<u64>; 2]);
+pub(super) struct ClosedConnections([SortedSet<u64>; 2]);
 
 impl Coordinator {
     pub(super) fn connect(&mut self, connect: Connect) -> Reply {
@@ -187,8 +188,8 @@ fn apply(disconnection: Disconnection, header: &mut SessionHeader) {
 }
 
 /// Returns the subscriptions that an update has and the session lacks, with their sizes.
-fn added_by(update: &Update, session: &StoredSession) -> BTreeMap<Filter, usize> {
-    let mut added = BTreeMap::new();
+fn added_by(update: &Update, session: &StoredSession) -> SortedMap<Filter, usize> {
+    let mut added = SortedMap::new();
     for edit in &update.edits {
         match edit {
             Edit::Subscribe(it) if session.subscriptions.contains_key(&it.filter) => None,
@@ -202,7 +203,7 @@ fn added_by(update: &Update, session: &StoredSession) -> BTreeMap<Filter, usize>
 fn empty_session(header: SessionHeader) -> Box<StoredSession> {
     Box::new(StoredSession {
         header,
-        subscriptions: BTreeMap::new(),
+        subscriptions: SortedMap::new(),
         progress: Progress::default(),
     })
 }

@@ -2,11 +2,11 @@
 //!
 //! Silence is counted in rounds, not in time, so that a stall of the coordinator itself declares no fleet offline.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::{NodeId, mix};
+use sorted::{SortedMap, SortedSet};
 
 use super::{Coordinator, Disconnection, Reply};
 use crate::Owner;
@@ -21,9 +21,9 @@ const ROUNDS_IF_UP: u32 = 60;
 #[derive(Debug)]
 pub(super) struct Liveness {
     own: Owner,
-    silent_rounds: BTreeMap<Owner, u32>,
+    silent_rounds: SortedMap<Owner, u32>,
     /// The boot of each node that was heard last.
-    boots: BTreeMap<NodeId, u64>,
+    boots: SortedMap<NodeId, u64>,
 }
 
 /// Summarises the numbers of a node's connections, in any order.
@@ -35,8 +35,8 @@ impl Liveness {
     pub(super) const fn new(own: Owner) -> Self {
         Self {
             own,
-            silent_rounds: BTreeMap::new(),
-            boots: BTreeMap::new(),
+            silent_rounds: SortedMap::new(),
+            boots: SortedMap::new(),
         }
     }
 
@@ -68,7 +68,7 @@ impl Coordinator {
     }
 
     pub(super) fn reconcile(&mut self, owner: Owner, below: u64, open: Vec<u64>) -> Reply {
-        let (mut unknown, mut closed) = (BTreeSet::from_iter(open), Vec::new());
+        let (mut unknown, mut closed) = (SortedSet::from_iter(open), Vec::new());
         for (number, client) in self.table.connections_of(owner) {
             if !unknown.remove(number) && *number < below {
                 closed.push(client.clone());

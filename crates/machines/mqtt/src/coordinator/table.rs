@@ -1,12 +1,12 @@
 //! The stored sessions, and the indexes that follow from them.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound::{Excluded, Unbounded};
 
 use model::Timestamp;
+use sorted::{SortedMap, SortedSet};
 
 use super::StateRecord;
 use crate::{ClientId, Edit, Filter, Owner, SessionHeader, StoredSession, Subscription, Update};
@@ -16,13 +16,13 @@ const SESSION_BYTES: usize = 512;
 
 #[derive(Debug, Default)]
 pub struct SessionTable {
-    sessions: BTreeMap<ClientId, Box<StoredSession>>,
+    sessions: SortedMap<ClientId, Box<StoredSession>>,
     /// The time of each offline session's will, or else of its end.
-    timers: BTreeSet<(Timestamp, ClientId)>,
+    timers: SortedSet<(Timestamp, ClientId)>,
     /// The open connections of each node, by number.
-    connections: BTreeMap<Owner, BTreeMap<u64, ClientId>>,
+    connections: SortedMap<Owner, SortedMap<u64, ClientId>>,
     /// The number of members of each shared subscription.
-    shares: BTreeMap<Filter, usize>,
+    shares: SortedMap<Filter, usize>,
     vacated: Vec<Filter>,
     bytes: usize,
 }

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::cell::OnceCell;
 
 use model::TopicName;
+use sorted::Order as _;
 use wire::Cursor;
 use wire::mqtt::name_of;
 
@@ -59,7 +60,7 @@ impl Fanout {
             let entry = matches
                 .first()
                 .and_then(|_| Entry::of(link, record, &self.meter));
-            matches.sort_by_key(|(id, _)| *id);
+            matches.order_by_key(|(id, _)| *id);
             for own in matches.chunk_by(|a, b| a.0 == b.0) {
                 let (Some(entry), Some((id, _))) = (&entry, own.first()) else {
                     break;

@@ -1,10 +1,11 @@
 //! One session's inbox for one topic, and its positions.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::task::Waker;
 
+use sorted::SortedMap;
 use wire::Cursor;
 
 use crate::{ClientId, Delivery, Entry, Filter, Meter, Position, Subscription};
@@ -21,7 +22,7 @@ const NEAR_RECORDS: u64 = 4_000;
 #[derive(Debug)]
 pub(super) struct Subscriber {
     pub(super) client: ClientId,
-    pub(super) filters: BTreeMap<Filter, Arc<Subscription>>,
+    pub(super) filters: SortedMap<Filter, Arc<Subscription>>,
     pub(super) online_since: Option<Arc<Cursor>>,
     /// All matching records before it have been taken.
     taken: Cursor,
@@ -41,7 +42,7 @@ impl Subscriber {
     pub(super) fn new(client: ClientId, cursor: Cursor, online_since: Option<Arc<Cursor>>) -> Self {
         Self {
             client,
-            filters: BTreeMap::new(),
+            filters: SortedMap::new(),
             online_since,
             lag: Some(cursor.clone()),
             taken: cursor,

@@ -1,11 +1,11 @@
 //! A trie of topic filters, with one edge for each level.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::str::Split;
 
+use sorted::SortedMap;
 use wire::mqtt::{ALL_LEVELS, ONE_LEVEL, is_reserved};
 
 use super::SubscriberId;
@@ -15,8 +15,8 @@ pub(super) type Matches<'a> = Vec<(SubscriberId, &'a Subscription)>;
 
 #[derive(Debug, Default)]
 pub(super) struct FilterTree {
-    children: BTreeMap<Box<str>, Box<Self>>,
-    subscriptions: BTreeMap<SubscriberId, Arc<Subscription>>,
+    children: SortedMap<Box<str>, Box<Self>>,
+    subscriptions: SortedMap<SubscriberId, Arc<Subscription>>,
 }
 
 impl FilterTree {

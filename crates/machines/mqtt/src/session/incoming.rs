@@ -9,11 +9,12 @@
 //!
 //! If the client repeats a PUBLISH whose intent is open, the host first searches the topic for that id.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
 
 use super::saving::{Revision, Saver, Urgency};
@@ -28,9 +29,9 @@ pub(super) struct Receiver {
     step_bytes: usize,
     step: Step,
     /// The number of unanswered QoS 2 publishes with each id.
-    unanswered: BTreeMap<PacketId, usize>,
-    received: BTreeSet<PacketId>,
-    intents: BTreeMap<PacketId, Intent>,
+    unanswered: SortedMap<PacketId, usize>,
+    received: SortedSet<PacketId>,
+    intents: SortedMap<PacketId, Intent>,
     receive_max: Option<u16>,
     last_message: MessageId,
 }
@@ -76,7 +77,7 @@ impl Receiver {
             queued_bytes: 0,
             step_bytes: 0,
             step: Step::Idle,
-            unanswered: BTreeMap::new(),
+            unanswered: SortedMap::new(),
             received: received.into_iter().collect(),
             intents: intents.into_iter().map(|it| (it.packet, it)).collect(),
             receive_max,
@@ -219,7 +220,7 @@ impl Receiver {
     }
 
     fn begin_round(&mut self, id: Option<PacketId>, message: Message, saver: &Saver) -> Next {
-        let (mut round, mut ids) = (Round::new(), BTreeSet::new());
+        let (mut round, mut ids) = (Round::new(), SortedSet::new());
         let mut next = Some(Inbound::Publish(id, message));
         while let Some(Inbound::Publish(id, message)) = next {
             ids.extend(id.filter(|_| message.qos == Qos::ExactlyOnce));

@@ -1,10 +1,11 @@
 //! Decides when a session is saved, and holds the packets that must wait for that.
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::Instant;
+use sorted::SortedSet;
 
 use super::Outbound;
 use crate::{Edit, Filter, PacketId, Qos, Refusal, Share};
@@ -131,9 +132,9 @@ impl Saver {
     /// Refuses filters in the SUBACKs of the save in flight. Returns those that the next save does not decide again.
     pub(super) fn refuse(
         &mut self,
-        mut refused: BTreeSet<Filter>,
+        mut refused: SortedSet<Filter>,
         why: &Refusal,
-    ) -> BTreeSet<Filter> {
+    ) -> SortedSet<Filter> {
         let subacks = self.packets.iter_mut().filter_map(|it| match it {
             (revision, Outbound::SubAck(_, granted)) if *revision == self.begun => Some(granted),
             _ => None,

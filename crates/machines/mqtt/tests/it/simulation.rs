@@ -17,12 +17,12 @@ mod connection;
 mod coordinator;
 mod node;
 
-use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 use std::time::{Duration, UNIX_EPOCH};
 
 use model::{Instant, Rng, Timestamp};
 use mqtt::{MessageId, Position, Qos};
+use sorted::SortedMap;
 
 use self::client::Client;
 use self::connection::Connection;
@@ -66,7 +66,7 @@ struct World {
     rng: Rng,
     now: u64,
     /// By time, and then in the order of scheduling.
-    events: BTreeMap<(u64, u64), Event>,
+    events: SortedMap<(u64, u64), Event>,
     last_event: u64,
     log: Log,
     /// The log's records in the order of their appends.
@@ -76,10 +76,10 @@ struct World {
     clients: Vec<Client>,
     nodes: Vec<Node>,
     /// By a number that is unique across nodes.
-    connections: BTreeMap<u64, Connection>,
+    connections: SortedMap<u64, Connection>,
     last_connection: u64,
     cluster: Cluster,
-    cases: BTreeMap<&'static str, u64>,
+    cases: SortedMap<&'static str, u64>,
 }
 
 struct Appended {
@@ -100,7 +100,7 @@ fn invariants_hold_under_faults() {
     if let Ok(seed) = std::env::var("HARK_SIM_SEED") {
         return drop(run(seed.parse().unwrap()));
     }
-    let mut cases = BTreeMap::<_, u64>::new();
+    let mut cases = SortedMap::<_, u64>::new();
     for seed in seeds() {
         let replay = format!("replay: HARK_SIM_SEED={seed} cargo test -p mqtt invariants_hold");
         for (case, count) in catch_unwind(|| run(seed)).unwrap_or_else(|_| panic!("{replay}")) {
@@ -128,7 +128,7 @@ fn seeds() -> impl Iterator<Item = u64> {
 }
 
 /// Returns how often each case occurred.
-fn run(seed: u64) -> BTreeMap<&'static str, u64> {
+fn run(seed: u64) -> SortedMap<&'static str, u64> {
     let mut world = World::new(seed);
     world.run_for(FAULTS_END + QUIET_TIME);
     let is_drained = |world: &World| (0..world.clients.len()).all(|it| world.is_drained(it));
@@ -159,7 +159,7 @@ impl World {
         let nodes = Vec::from_iter((0..2 + rng.index(2)).map(|it| Node::new(it, &mut rng)));
         let mut this = Self {
             now: 0,
-            events: BTreeMap::new(),
+            events: SortedMap::new(),
             last_event: 0,
             log: Log::new(1 + rng.index(3)),
             appended: Vec::new(),
@@ -167,9 +167,9 @@ impl World {
             clients: (0..4).map(|it| Client::new(it, &mut rng)).collect(),
             cluster: Cluster::new(nodes[0].owner),
             nodes,
-            connections: BTreeMap::new(),
+            connections: SortedMap::new(),
             last_connection: 0,
-            cases: BTreeMap::new(),
+            cases: SortedMap::new(),
             rng,
         };
         (0..this.nodes.len()).for_each(|it| this.boot(it));

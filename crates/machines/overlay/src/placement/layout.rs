@@ -5,11 +5,11 @@
     reason = "node and partition indices come from this layout"
 )]
 
-use alloc::collections::BTreeMap;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use model::NodeId;
+use sorted::SortedMap;
 
 use super::Candidate;
 use super::span::spans;
@@ -229,7 +229,7 @@ impl Layout {
 
 /// Numbers the racks. A node without a rack gets its own.
 fn form_racks(nodes: &mut [NodeLoad], candidates: &[Candidate<'_>]) -> Vec<Rack> {
-    let mut names = BTreeMap::new();
+    let mut names = SortedMap::new();
     let mut racks = Vec::new();
     for (node, candidate) in nodes.iter_mut().zip(candidates) {
         let new = racks.len();

@@ -3,8 +3,10 @@
 //! Each topic is balanced on its own, so that an idle topic cannot offset a busy one. The totals across topics only
 //! break ties.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+
+use sorted::{Order as _, SortedMap, SortedSet};
 
 use super::layout::Layout;
 
@@ -13,7 +15,7 @@ use super::layout::Layout;
 const ROUNDS_MAX: usize = 32;
 
 /// The number of partitions that each node leads. Includes every node with a replica.
-type Leads = BTreeMap<usize, usize>;
+type Leads = SortedMap<usize, usize>;
 
 pub(super) fn even_out(layout: &mut Layout, topics: &[Vec<usize>]) {
     for partitions in topics {
@@ -115,7 +117,7 @@ fn make_leader(layout: &mut Layout, partition: usize, node: usize) {
 /// new leader) pairs, last step first.
 fn chain(layout: &Layout, partitions: &[usize], leads: &Leads) -> Option<Vec<(usize, usize)>> {
     let least = leads.values().min()?;
-    let mut led: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+    let mut led: SortedMap<usize, Vec<usize>> = SortedMap::new();
     for partition in partitions {
         if let Some(leader) = layout.replicas(*partition).first() {
             led.entry(*leader).or_default().push(*partition);
@@ -123,9 +125,9 @@ fn chain(layout: &Layout, partitions: &[usize], leads: &Leads) -> Option<Vec<(us
     }
     let too_many = leads.iter().filter(|(_, count)| **count > least + 1);
     let mut starts: Vec<_> = too_many.map(|(node, count)| (*count, *node)).collect();
-    starts.sort_unstable();
+    starts.order();
     // Shared by all searches: a node that was a dead end from a busier start is one from the later starts too.
-    let mut reached = BTreeSet::new();
+    let mut reached = SortedSet::new();
     starts
         .into_iter()
         .rev()
@@ -134,13 +136,13 @@ fn chain(layout: &Layout, partitions: &[usize], leads: &Leads) -> Option<Vec<(us
 
 fn search(
     layout: &Layout,
-    led: &BTreeMap<usize, Vec<usize>>,
+    led: &SortedMap<usize, Vec<usize>>,
     leads: &Leads,
     (start, count): (usize, usize),
-    reached: &mut BTreeSet<usize>,
+    reached: &mut SortedSet<usize>,
 ) -> Option<Vec<(usize, usize)>> {
     // For each reached node: the previous leader, and the partition that it passes on.
-    let mut from: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
+    let mut from: SortedMap<usize, (usize, usize)> = SortedMap::new();
     let mut next = VecDeque::new();
     if reached.insert(start) {
         next.push_back(start);
@@ -162,7 +164,7 @@ fn search(
     None
 }
 
-fn steps(from: &BTreeMap<usize, (usize, usize)>, start: usize, end: usize) -> Vec<(usize, usize)> {
+fn steps(from: &SortedMap<usize, (usize, usize)>, start: usize, end: usize) -> Vec<(usize, usize)> {
     let (mut steps, mut at) = (Vec::new(), end);
     while at != start
         && let Some((giver, partition)) = from.get(&at)

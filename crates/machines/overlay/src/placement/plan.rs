@@ -1,11 +1,11 @@
 //! Plans replica moves after nodes join or leave.
 
-use alloc::collections::BTreeMap;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use model::{NodeId, PartitionId, TopicId};
+use sorted::{Order as _, SortedMap};
 
 use super::layout::{Layout, NodeLoad};
 use super::leader::LeaderPicker;
@@ -32,7 +32,7 @@ pub fn plan(
     members: &[Member<'_>],
 ) -> Vec<ReplicaMove> {
     let mut members = members.to_vec();
-    members.sort_unstable_by_key(|member| member.id);
+    members.order_by_key(|member| member.id);
     members.dedup_by_key(|member| member.id);
     let copies = copies.min(members.len());
     if copies == 0 {
@@ -51,7 +51,7 @@ pub fn plan(
 }
 
 fn by_topic(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<Vec<usize>> {
-    let mut topics: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
+    let mut topics: SortedMap<TopicId, Vec<usize>> = SortedMap::new();
     for (at, (id, _)) in present.iter().enumerate() {
         topics.entry(id.topic).or_default().push(at);
     }
@@ -76,7 +76,7 @@ struct Plan {
 impl Plan {
     fn new(present: &[(PartitionId, Vec<NodeId>)], copies: usize, members: &[Member<'_>]) -> Self {
         let candidates: Vec<_> = members.iter().map(|member| idle(*member)).collect();
-        let places: BTreeMap<_, _> = members.iter().map(|member| member.id).zip(0..).collect();
+        let places: SortedMap<_, _> = members.iter().map(|member| member.id).zip(0..).collect();
         let mut layout = Layout::new(&candidates, present.len(), copies);
         for (partition, (_, replicas)) in present.iter().enumerate() {
             for node in replicas.iter().filter_map(|id| places.get(id)) {
@@ -146,7 +146,7 @@ impl Plan {
     fn take_shares(&mut self) {
         for receiver in self.layout.nodes_where(NodeLoad::is_far_below_share) {
             let mut order: Vec<_> = (0..self.layout.partitions()).collect();
-            order.sort_by_cached_key(|partition| Reverse(self.affinity(*partition, receiver)));
+            order.order_by_cached_key(|partition| Reverse(self.affinity(*partition, receiver)));
             self.take(receiver, &order, |node| node.load > node.most);
             self.take(receiver, &order, |node| node.load > node.least);
         }

@@ -1,10 +1,10 @@
 //! Anti-entropy: announces end offsets to neighbours, and pulls from those that are ahead.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
+use sorted::SortedMap;
 
 use super::{Disseminator, OriginEnds, Output, Topic};
 use crate::{Members, Peer};
@@ -22,7 +22,7 @@ pub(super) struct Announcer {
     /// The value of `changes` in the previous round.
     last: u64,
     /// The value of `changes` at the last announcement to each peer.
-    announced: BTreeMap<Peer, u64>,
+    announced: SortedMap<Peer, u64>,
     turn: u32,
 }
 
@@ -56,7 +56,7 @@ impl Announcer {
             refreshed: now,
             changes: 0,
             last: 0,
-            announced: BTreeMap::new(),
+            announced: SortedMap::new(),
             turn: 0,
         }
     }
@@ -268,7 +268,7 @@ pub fn ahead_of(
     heads: &[(PartitionIndex, Offset)],
     is_all: bool,
 ) -> OriginEnds {
-    let announced: BTreeMap<PartitionIndex, Offset> = heads.iter().copied().collect();
+    let announced: SortedMap<PartitionIndex, Offset> = heads.iter().copied().collect();
     let is_ahead = |(index, end): &(PartitionIndex, Offset)| match announced.get(index) {
         Some(announced) => end > announced,
         None => is_all && *end > Offset::ZERO,

@@ -1,10 +1,11 @@
 //! The simulation's event queue.
 
-use alloc::collections::{BTreeMap, BinaryHeap};
+use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;
 use core::cmp::{Ordering, Reverse};
 
 use model::Instant;
+use sorted::SortedMap;
 
 /// Events are bucketed into time slices of 2¹⁸ ns.
 const SLICE_BITS: u32 = 18;
@@ -14,7 +15,7 @@ const SLICE_BITS: u32 = 18;
 pub(super) struct Queue<T> {
     current: BinaryHeap<Reverse<Event<T>>>,
     slice: u64,
-    later: BTreeMap<u64, Vec<Reverse<Event<T>>>>,
+    later: SortedMap<u64, Vec<Reverse<Event<T>>>>,
     /// A sequence number that orders simultaneous events.
     made: u64,
 }
@@ -31,7 +32,7 @@ impl<T> Queue<T> {
         Self {
             current: BinaryHeap::new(),
             slice: 0,
-            later: BTreeMap::new(),
+            later: SortedMap::new(),
             made: 0,
         }
     }

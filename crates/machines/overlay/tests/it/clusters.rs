@@ -1,9 +1,8 @@
 //! Generates test clusters from seeds, and measures their balance.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use model::{NodeId, PartitionId, PartitionIndex, TopicId};
 use overlay::placement::{Candidate, Member, place};
+use sorted::{SortedMap, SortedSet};
 
 pub(crate) const PARTITIONS: u32 = 10_000;
 
@@ -89,8 +88,8 @@ pub(crate) fn members(ids: &[NodeId], racks: Racks) -> Vec<Member<'static>> {
 #[derive(Debug, Default)]
 pub(crate) struct Placed {
     pub(crate) partitions: Vec<(PartitionId, Vec<NodeId>)>,
-    pub(crate) leads: BTreeMap<NodeId, usize>,
-    pub(crate) holds: BTreeMap<NodeId, usize>,
+    pub(crate) leads: SortedMap<NodeId, usize>,
+    pub(crate) holds: SortedMap<NodeId, usize>,
 }
 
 impl Placed {
@@ -156,7 +155,7 @@ pub(crate) fn partitions_of(topic: TopicId, count: u32) -> Vec<PartitionId> {
     indexes.map(|index| PartitionId { topic, index }).collect()
 }
 
-fn load(loads: &BTreeMap<NodeId, usize>, member: &Member<'_>) -> usize {
+fn load(loads: &SortedMap<NodeId, usize>, member: &Member<'_>) -> usize {
     loads.get(&member.id).copied().unwrap_or_default()
 }
 
@@ -174,7 +173,7 @@ pub(crate) fn shares(
     members: &[Member<'_>],
     partitions: usize,
     copies: usize,
-) -> BTreeMap<NodeId, f64> {
+) -> SortedMap<NodeId, f64> {
     let racks = racks(members);
     let (partitions, copies) = (partitions as f64, copies.min(members.len()) as f64);
     let spare = (copies - racks.len() as f64).max(0.0);
@@ -211,8 +210,8 @@ pub(crate) fn shares(
 
 pub(crate) fn racks<'a>(
     members: &[Member<'a>],
-) -> BTreeMap<(Option<&'a str>, Option<NodeId>), Vec<NodeId>> {
-    let mut racks: BTreeMap<_, Vec<_>> = BTreeMap::new();
+) -> SortedMap<(Option<&'a str>, Option<NodeId>), Vec<NodeId>> {
+    let mut racks: SortedMap<_, Vec<_>> = SortedMap::new();
     for member in members {
         let alone = member.rack.is_none().then_some(member.id);
         racks
@@ -226,14 +225,14 @@ pub(crate) fn racks<'a>(
 /// Asserts that every partition's replicas are on distinct nodes and span as many racks as possible.
 pub(crate) fn assert_spread(placed: &Placed, members: &[Member<'_>], copies: usize, what: &str) {
     let racks = racks(members);
-    let rack_of: BTreeMap<_, _> = racks
+    let rack_of: SortedMap<_, _> = racks
         .values()
         .enumerate()
         .flat_map(|(rack, ids)| ids.iter().map(move |id| (*id, rack)))
         .collect();
     for (_, replicas) in &placed.partitions {
-        let nodes = BTreeSet::from_iter(replicas).len();
-        let used = BTreeSet::from_iter(replicas.iter().map(|id| rack_of[id])).len();
+        let nodes = SortedSet::from_iter(replicas).len();
+        let used = SortedSet::from_iter(replicas.iter().map(|id| rack_of[id])).len();
         assert_eq!(nodes, copies.min(members.len()), "{replicas:?}, {what}");
         assert_eq!(used, copies.min(racks.len()), "{replicas:?}, {what}");
     }

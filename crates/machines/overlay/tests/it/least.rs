@@ -1,10 +1,11 @@
 //! Compares plans with the minimum number of moves, computed independently as a min-cost flow.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use model::NodeId;
 use overlay::placement::Member;
 use proptest::prelude::*;
+use sorted::SortedMap;
 
 use crate::clusters::{ALL_RACKS, Placed, Random, members, racks, shares};
 use crate::movement::change;
@@ -14,7 +15,7 @@ use crate::movement::change;
 struct Flow {
     /// Each edge's target, capacity and cost. The reverse of edge `i` is edge `i ^ 1`.
     edges: Vec<(usize, usize, i64)>,
-    from: BTreeMap<usize, Vec<usize>>,
+    from: SortedMap<usize, Vec<usize>>,
 }
 
 impl Flow {
@@ -27,7 +28,7 @@ impl Flow {
 
     /// Sends one unit from vertex 0 to vertex 1 on the cheapest path (Bellman-Ford), and returns its cost.
     fn send_one(&mut self) -> Option<i64> {
-        let mut by: BTreeMap<usize, (i64, usize)> = BTreeMap::from([(0, (0, usize::MAX))]);
+        let mut by: SortedMap<usize, (i64, usize)> = SortedMap::from([(0, (0, usize::MAX))]);
         let mut next = VecDeque::from([0]);
         while let Some(at) = next.pop_front() {
             let cost = by[&at].0;

@@ -1,6 +1,5 @@
-use std::collections::BTreeSet;
-
 use overlay::{Members, Peer};
+use sorted::SortedSet;
 
 fn sets() -> impl Iterator<Item = Members> {
     let small = (1_u32..1 << 9).map(|bits| {
@@ -38,7 +37,7 @@ fn each_member_gets_one_copy_over_few_hops() {
 fn subcube_members_are_ordered_by_xor_distance() {
     for members in sets() {
         for from in members.iter() {
-            let mut seen = BTreeSet::new();
+            let mut seen = SortedSet::new();
             for level in 1..=members.levels(from) {
                 let subcube: Vec<Peer> = members.subcube(from, level).collect();
                 let opposite = from.0 ^ (1 << (level - 1));

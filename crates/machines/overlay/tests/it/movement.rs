@@ -1,12 +1,12 @@
 //! Data movement and balance when nodes join or leave.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use expect_test::expect;
 use model::NodeId;
 use overlay::placement::{Member, plan};
 use proptest::prelude::*;
+use sorted::SortedSet;
 
 use crate::clusters::{
     ALL_RACKS, FOUR, NO_RACKS, PARTITIONS, Placed, Racks, Random, assert_spread, members, shares,
@@ -227,10 +227,10 @@ proptest! {
         let now = &all[24 - after..];
         let placed = Placed::of(numbers.topic(), 200, copies, then);
         let cost = change(&placed, copies, then, now);
-        let there: BTreeSet<NodeId> = now.iter().map(|member| member.id).collect();
+        let there: SortedSet<NodeId> = now.iter().map(|member| member.id).collect();
         for (_, replicas) in &cost.after.partitions {
             prop_assert_eq!(replicas.len(), copies.min(after));
-            prop_assert_eq!(BTreeSet::from_iter(replicas).len(), replicas.len());
+            prop_assert_eq!(SortedSet::from_iter(replicas).len(), replicas.len());
             prop_assert!(replicas.iter().all(|id| there.contains(id)));
         }
         prop_assert!(plan(&cost.after.partitions, copies, now).is_empty());

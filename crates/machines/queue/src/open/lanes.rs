@@ -1,8 +1,7 @@
 //! The ready messages by partition, for takes that accept only some partitions, and the limit on their leases.
 
-use alloc::collections::BTreeMap;
-
 use model::{PartitionId, PartitionIndex};
+use sorted::SortedMap;
 
 use super::{Entry, OpenMessages};
 use crate::dense::DenseSet;
@@ -10,13 +9,13 @@ use crate::{MessageNumber, Selection};
 
 /// The ready messages in each partition that has any.
 #[derive(Debug, Default)]
-pub(super) struct Lanes(BTreeMap<PartitionId, DenseSet<MessageNumber>>);
+pub(super) struct Lanes(SortedMap<PartitionId, DenseSet<MessageNumber>>);
 
 /// The number of leases in each partition that has any, and its limit.
 #[derive(Debug)]
 pub(super) struct Locks {
     max: u32,
-    held: BTreeMap<PartitionIndex, u32>,
+    held: SortedMap<PartitionIndex, u32>,
 }
 
 impl Lanes {
@@ -38,7 +37,7 @@ impl Locks {
     pub(super) const fn cleared(&self) -> Self {
         Self {
             max: self.max,
-            held: BTreeMap::new(),
+            held: SortedMap::new(),
         }
     }
 
@@ -81,7 +80,7 @@ impl OpenMessages {
     pub(crate) fn set_max_locks(&mut self, max: Option<u32>) {
         self.index.has_new_ready = true;
         self.index.locks = max.map(|max| {
-            let held = BTreeMap::new();
+            let held = SortedMap::new();
             let mut locks = Locks { max, held };
             let leased = self.index.leased.iter().filter_map(|(_, it)| self.get(it));
             leased.for_each(|it| locks.add(it));

@@ -3,11 +3,11 @@
 //! A range has a place in its key's line, so it blocks the later messages. It reserves a block of message numbers, and has
 //! the last of them. The messages that leave it get the others, and so stay ahead of everything that was opened later.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use model::{Offset, PartitionId};
+use sorted::SortedMap;
 
 use super::{FIRST, LAST, OpenMessages, Rank};
 use crate::message::Status;
@@ -60,7 +60,7 @@ impl ParkedRange {
 }
 
 impl OpenMessages {
-    pub(crate) const fn parked(&self) -> &BTreeMap<MessageNumber, ParkedRange> {
+    pub(crate) const fn parked(&self) -> &SortedMap<MessageNumber, ParkedRange> {
         &self.parked
     }
 

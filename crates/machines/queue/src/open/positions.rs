@@ -1,10 +1,10 @@
 //! The open messages of one partition, by offset.
 
-use alloc::collections::BTreeSet;
 use core::iter::once;
 use core::ops::RangeInclusive;
 
 use model::Offset;
+use sorted::SortedSet;
 
 use super::{FIRST, LAST};
 use crate::{DenseMap, MessageNumber};
@@ -14,7 +14,7 @@ pub(super) struct Positions {
     /// The oldest message at each offset.
     oldest: DenseMap<Offset, MessageNumber>,
     /// The other messages, which only a repeated redrive opens.
-    repeats: BTreeSet<(Offset, MessageNumber)>,
+    repeats: SortedSet<(Offset, MessageNumber)>,
 }
 
 impl Positions {
@@ -75,7 +75,7 @@ mod tests {
     proptest! {
         #[test]
         fn messages_may_share_an_offset(steps in vec((0..3_u64, 0..4_u64), 0..40)) {
-            let (mut positions, mut expected) = (Positions::default(), BTreeSet::new());
+            let (mut positions, mut expected) = (Positions::default(), SortedSet::new());
             for (offset, number) in steps {
                 let (offset, number) = (Offset::new(offset).unwrap(), MessageNumber(number));
                 if expected.remove(&(offset, number)) {

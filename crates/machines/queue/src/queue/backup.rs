@@ -1,9 +1,9 @@
 //! Saves a queue's state for a backup, and replaces it by a saved one.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use model::{Offset, PartitionId, TopicId, TopicName};
+use sorted::SortedMap;
 use wire::Cursor;
 
 use super::{ChosenCopies, Cursors, Floors, Queue};
@@ -211,14 +211,14 @@ impl SavedQueue {
 
 fn in_order(
     open: impl Iterator<Item = (MessageNumber, (Message, Status))>,
-    parked: &BTreeMap<MessageNumber, ParkedRange>,
+    parked: &SortedMap<MessageNumber, ParkedRange>,
 ) -> Vec<Saved> {
     let open = open.map(|(number, (message, status))| (number, Saved::Open(message, status)));
     let next = MessageNumber::default();
     let parked = parked
         .iter()
         .map(|(number, it)| (*number, Saved::Parked(ParkedRange { next, ..*it })));
-    BTreeMap::from_iter(open.chain(parked))
+    SortedMap::from_iter(open.chain(parked))
         .into_values()
         .collect()
 }

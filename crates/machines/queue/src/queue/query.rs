@@ -1,10 +1,10 @@
 //! Read-only queries. They may report changes that are not on disk yet.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use model::{Offset, PartitionId, TopicName};
+use sorted::{Order as _, SortedMap};
 use wire::Cursor;
 
 use super::Queue;
@@ -153,7 +153,7 @@ impl Queue {
     }
 
     /// Returns, for each partition, the offset before which all messages are done.
-    pub fn done_before(&self) -> BTreeMap<PartitionId, Offset> {
+    pub fn done_before(&self) -> SortedMap<PartitionId, Offset> {
         self.marks(self.open.first_offsets())
     }
 
@@ -162,8 +162,8 @@ impl Queue {
     /// must be durable. The search starts at the `known` marks.
     pub fn attempted_before(
         &self,
-        known: &BTreeMap<PartitionId, Offset>,
-    ) -> BTreeMap<PartitionId, Offset> {
+        known: &SortedMap<PartitionId, Offset>,
+    ) -> SortedMap<PartitionId, Offset> {
         self.marks(self.open.first_offsets().filter_map(|(partition, first)| {
             let mut open = self
                 .open
@@ -189,7 +189,7 @@ impl Queue {
                 .position(id.index)
                 .filter(|at| id.topic == cursor.topic() && *at != Offset::MAX);
             pending.extend(unread.map(|at| (at, Offset::MAX)));
-            pending.sort_unstable();
+            pending.order();
             let mut end = pending.first().map_or(Offset::ZERO, |(from, _)| *from);
             for (from, to) in pending {
                 done.extend((end < from).then_some((id, end..from)));
@@ -241,10 +241,10 @@ impl Queue {
     fn marks(
         &self,
         pending: impl Iterator<Item = (PartitionId, Offset)>,
-    ) -> BTreeMap<PartitionId, Offset> {
+    ) -> SortedMap<PartitionId, Offset> {
         let topic = self.cursors.topic.topic();
         let positions = self.cursors.topic.positions().iter();
-        let mut marks: BTreeMap<_, _> = positions
+        let mut marks: SortedMap<_, _> = positions
             .map(|&(index, at)| (PartitionId { topic, index }, at))
             .collect();
         let parked = self

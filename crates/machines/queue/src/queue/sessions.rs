@@ -1,8 +1,9 @@
 //! The leases that share consumers hold through a session at a node, and their release when either is gone.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use sorted::SortedSet;
 
 use super::Queue;
 use crate::message::Holder;
@@ -19,14 +20,14 @@ pub struct SessionId {
 
 impl Queue {
     /// Returns the share sessions that hold leases.
-    pub fn sessions(&self) -> BTreeSet<SessionId> {
-        let mut sessions = BTreeSet::new();
+    pub fn sessions(&self) -> SortedSet<SessionId> {
+        let mut sessions = SortedSet::new();
         sessions.extend(self.takes_of_sessions().map(|(_, session)| session));
         sessions
     }
 
     /// Ends the leases of these sessions as if they had expired. Staged acks keep theirs.
-    pub(super) fn abandon(&mut self, sessions: &BTreeSet<SessionId>) {
+    pub(super) fn abandon(&mut self, sessions: &SortedSet<SessionId>) {
         let takes = self.takes_of_sessions();
         let takes = takes.filter(|(_, session)| sessions.contains(session));
         let leased = takes.flat_map(|(take, _)| self.open.leased_to(take..=take));

@@ -1,9 +1,9 @@
 //! The parts of a queue that only share groups use.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use model::{Offset, PartitionId, PartitionIndex};
+use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
 
 use super::Queue;
@@ -27,14 +27,14 @@ impl Queue {
     }
 
     /// Returns the first offset and the number of the open and parked messages of each partition, without failed ones.
-    pub fn unfinished_by_partition(&self) -> BTreeMap<PartitionId, (Offset, u64)> {
+    pub fn unfinished_by_partition(&self) -> SortedMap<PartitionId, (Offset, u64)> {
         let open = self
             .open
             .iter()
             .filter(|(_, it)| it.status.state != State::Failed);
         let open = open.map(|(_, it)| (it.message.partition, it.message.offset, 1));
         let parked = self.open.parked().values();
-        let mut all = BTreeMap::new();
+        let mut all = SortedMap::new();
         for (id, offset, count) in open.chain(parked.map(|it| (it.partition, it.from, it.count))) {
             let (first, sum) = all.entry(id).or_insert((offset, 0));
             (*first, *sum) = (offset.min(*first), *sum + count);
@@ -43,9 +43,9 @@ impl Queue {
     }
 
     /// Returns the partitions for which takes wait, although the queue has enough ready messages in others to stop reading.
-    pub fn starved(&self) -> BTreeSet<PartitionIndex> {
+    pub fn starved(&self) -> SortedSet<PartitionIndex> {
         if self.definition.settings.paused || !self.has_read_enough() {
-            return BTreeSet::new();
+            return SortedSet::new();
         }
         let selections = self.takes.values().filter_map(|it| it.selection.as_ref());
         let wanted = selections.flat_map(|it| &it.partitions).copied();

@@ -3,19 +3,19 @@
 //! A staged message stays leased, keeps its key, does not expire, and accepts no other answer. After an abort, its lease
 //! starts again.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use sorted::{SortedMap, SortedSet};
 use wire::transaction::{Outcome, Transaction};
 
 use super::Queue;
 use crate::{Lease, LeaseError, MessageNumber, QueueReply, State};
 
-pub(crate) type StagedAcks = BTreeMap<MessageNumber, Transaction>;
+pub(crate) type StagedAcks = SortedMap<MessageNumber, Transaction>;
 
 impl Queue {
     /// Returns the transactions that have staged acks.
-    pub fn transactions(&self) -> BTreeSet<Transaction> {
+    pub fn transactions(&self) -> SortedSet<Transaction> {
         self.staged.values().copied().collect()
     }
 

@@ -1,10 +1,10 @@
 //! The members of a share group.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::{Instant, TopicName};
 use queue::{AssignedTopic, Heartbeat, MemberError, MemberIdentity, Members};
+use sorted::SortedSet;
 
 use crate::host::PARTITION;
 
@@ -35,7 +35,7 @@ fn assign(members: &mut Members, id: &str, partitions: u32) -> u32 {
         id: PARTITION.topic,
         partitions,
     };
-    members.assign(id, vec![topic], BTreeSet::new()).unwrap()
+    members.assign(id, vec![topic], SortedSet::new()).unwrap()
 }
 
 #[test]

@@ -1,12 +1,11 @@
 //! Checks that parked messages are delivered once and in the order of their keys, whatever interrupts the queue.
 
-use std::collections::BTreeMap;
-
 use model::{Offset, Rng};
 use proptest::prelude::*;
 use queue::{
     Disposal, GrantedLease, Input, KeyHash, Parking, QueueReply, Request, Settings, Verdict, reread,
 };
+use sorted::SortedMap;
 
 use crate::host::{Host, PARTITION, cursor, message};
 
@@ -56,7 +55,7 @@ fn restart(host: &mut Host) {
 
 /// The offsets that were acknowledged, in order, for each key.
 #[derive(Default)]
-struct Finished(BTreeMap<Option<KeyHash>, Vec<Offset>>);
+struct Finished(SortedMap<Option<KeyHash>, Vec<Offset>>);
 
 impl Finished {
     fn ack(&mut self, host: &mut Host, grants: &[GrantedLease]) {
@@ -112,7 +111,7 @@ proptest! {
         }
         finished.ack(&mut host, &leased);
         finished.drain(&mut host);
-        let mut published = BTreeMap::<_, Vec<_>>::new();
+        let mut published = SortedMap::<_, Vec<_>>::new();
         host.topic.iter().for_each(|it| published.entry(it.key).or_default().push(it.offset));
         prop_assert_eq!(finished.0, published);
         prop_assert_eq!((host.queue.open_count(), host.queue.totals().lost), (0, 0));

@@ -143,7 +143,7 @@ fn unknown_versions_and_invalid_settings_are_refused() {
 #[test]
 fn keys_that_differ_only_in_padding_have_different_hashes() {
     let keys: [&[u8]; 5] = [b"", b"\0", b"\0\0", b"a", b"\0a"];
-    let hashes = std::collections::BTreeSet::from(keys.map(KeyHash::of));
+    let hashes = sorted::SortedSet::from(keys.map(KeyHash::of));
     assert_eq!(hashes.len(), keys.len());
     expect!["KeyHash(8545764988866062958)"]
         .assert_eq(&format!("{:?}", KeyHash::of(b"customer-1234567")));

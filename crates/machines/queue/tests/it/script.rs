@@ -20,13 +20,13 @@
 
 mod print;
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::str::FromStr;
 use std::time::Duration;
 
 use model::{Offset, PartitionId, TopicId};
 use queue::{CallId, Input, Lease, Message, Request, Settings, SettingsChange, Take, Verdict};
+use sorted::SortedMap;
 use wire::Cursor;
 
 use crate::host::{self, Host, PARTITION, cursor};
@@ -38,8 +38,8 @@ pub(crate) fn run(text: &str) -> String {
     let mut script = Script {
         host: Host::new(Settings::default()),
         disk: Disk::Ok,
-        requests: BTreeMap::new(),
-        takes: BTreeMap::new(),
+        requests: SortedMap::new(),
+        takes: SortedMap::new(),
         trace: String::new(),
     };
     for line in text.lines() {
@@ -65,16 +65,16 @@ struct Script {
     host: Host,
     disk: Disk,
     /// The label of each request that has no reply yet.
-    requests: BTreeMap<CallId, String>,
+    requests: SortedMap<CallId, String>,
     /// The last take of each worker.
-    takes: BTreeMap<String, (CallId, Take)>,
+    takes: SortedMap<String, (CallId, Take)>,
     trace: String,
 }
 
 struct Command<'a> {
     name: &'a str,
     words: Vec<&'a str>,
-    options: BTreeMap<&'a str, &'a str>,
+    options: SortedMap<&'a str, &'a str>,
 }
 
 impl Script {

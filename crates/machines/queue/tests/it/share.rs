@@ -1,6 +1,5 @@
 //! Takes that select partitions, and the other parts of a queue that share groups use.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use queue::{
     CallId, Error, Gateway, GrantedLease, Input, Message, MessageNumber, QueueReply, Request,
     SavedQueue, Seek, Selection, Settings, ShareStart, Sharing, State, Take, Verdict,
 };
+use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
 
 use crate::host::{Host, PARTITION, cursor, grants, message, take};
@@ -105,7 +105,7 @@ fn a_waiting_take_is_starved_only_once_the_queue_stops_reading() {
     let mut host = Host::new(Settings::default());
     select(&mut host, [1, 2], 1);
     open(&mut host, (0..999).map(|it| at(PARTITION, it)));
-    assert_eq!(host.queue.starved(), BTreeSet::new());
+    assert_eq!(host.queue.starved(), SortedSet::new());
     open(&mut host, [at(PARTITION, 999)]);
     assert_eq!(host.queue.starved(), [1, 2].map(PartitionIndex).into());
 }
@@ -177,7 +177,7 @@ fn failed_messages_cannot_fill_a_queue_that_caps_them() {
         .failed(MessageNumber(0))
         .map(|it| it.message.offset.get());
     assert_eq!(Vec::from_iter(failed), [7, 8]);
-    assert_eq!(host.queue.unfinished_by_partition(), BTreeMap::new());
+    assert_eq!(host.queue.unfinished_by_partition(), SortedMap::new());
     host.feed(Input::Trimmed(PARTITION, offset(9)));
     let totals = host.queue.totals();
     assert_eq!(
@@ -263,7 +263,7 @@ fn the_leases_of_an_abandoned_session_end_even_after_a_restart() {
 #[derive(Debug, Clone)]
 enum Step {
     Open(u32, u8),
-    Take(BTreeSet<u32>, usize),
+    Take(SortedSet<u32>, usize),
     Ack,
     Release,
     SwitchKeyOrder,
@@ -272,7 +272,7 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         4 => (0..4_u32, 0..3_u8).prop_map(|(index, key)| Step::Open(index, key)),
-        3 => (btree_set(0..4_u32, 1..3), 1..4_usize).prop_map(|(set, max)| Step::Take(set, max)),
+        3 => (btree_set(0..4_u32, 1..3), 1..4_usize).prop_map(|(set, max)| Step::Take(SortedSet::from_iter(set), max)),
         2 => Just(Step::Ack),
         1 => Just(Step::Release),
         1 => Just(Step::SwitchKeyOrder),
@@ -283,7 +283,7 @@ proptest! {
     #[test]
     fn takes_get_only_their_partitions_and_never_wait_beside_a_ready_message(steps in vec(step(), 1..80)) {
         let mut host = Host::new(Settings { max_attempts: u32::MAX, ..Settings::default() });
-        let (mut waiting, mut held) = (BTreeMap::new(), Vec::<GrantedLease>::new());
+        let (mut waiting, mut held) = (SortedMap::new(), Vec::<GrantedLease>::new());
         for (step, number) in steps.into_iter().zip(0..) {
             let release = Verdict::Nack { delay: Some(Duration::ZERO), counts: true, reason: None };
             match step {

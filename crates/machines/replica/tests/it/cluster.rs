@@ -1,11 +1,11 @@
 //! A simulated cluster with one replica per node. Each node acts on its own, possibly stale, view of the catalog.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use catalog::PartitionState;
 use model::{Instant, LeaderEpoch, NodeId, Rng};
 use replica::{LogMatch, Replica, compare, truncation_offset};
+use sorted::SortedMap;
 
 use crate::log::{Log, offset};
 
@@ -14,8 +14,8 @@ pub(crate) struct Cluster {
     random: Rng,
     now: Instant,
     agreed: PartitionState,
-    nodes: BTreeMap<NodeId, Node>,
-    acknowledged: BTreeMap<u64, u64>,
+    nodes: SortedMap<NodeId, Node>,
+    acknowledged: SortedMap<u64, u64>,
     next_value: u64,
     truncations: usize,
     deletions: usize,
@@ -29,7 +29,7 @@ struct Node {
     view: PartitionState,
     is_up: bool,
     /// The values that this node appended as leader and has not acknowledged yet, by offset.
-    waiting: BTreeMap<u64, u64>,
+    waiting: SortedMap<u64, u64>,
 }
 
 impl Cluster {
@@ -51,7 +51,7 @@ impl Cluster {
                 replica,
                 view: agreed.clone(),
                 is_up: true,
-                waiting: BTreeMap::new(),
+                waiting: SortedMap::new(),
             };
             (*id, node)
         };
@@ -60,7 +60,7 @@ impl Cluster {
             now: Instant::ZERO,
             nodes: replicas.iter().map(node).collect(),
             agreed,
-            acknowledged: BTreeMap::new(),
+            acknowledged: SortedMap::new(),
             next_value: 0,
             truncations: 0,
             deletions: 0,

@@ -1,10 +1,10 @@
 //! Decides the requests of producers, operators and participants.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::Timestamp;
+use sorted::{Order as _, SortedSet};
 use wire::transaction::{Outcome, Serial};
 
 use super::{Coordinator, bytes_of};
@@ -121,11 +121,11 @@ impl Coordinator {
 
     /// Returns the participants that the transaction lacks, if it may get them.
     fn new_participants(&self, enrol: &Enrol) -> Result<Vec<Participant>, Error> {
-        let none = BTreeSet::new();
+        let none = SortedSet::new();
         let known = self.unfinished.get(&enrol.id).unwrap_or(&none);
         let mut added = enrol.participants.clone();
         added.retain(|it| !known.contains(it));
-        added.sort_unstable();
+        added.order();
         added.dedup();
         if let Enrolment::Verify { predecessors } = &enrol.enrolment {
             let is_earlier = |it: &Participant| matches!(it.target, Target::Log(log) if predecessors.contains(&log.topic));
@@ -186,7 +186,7 @@ impl Coordinator {
     }
 
     fn resolve(&mut self, participants: &[Participant]) -> Handled {
-        let mut orphans = BTreeSet::from_iter(participants);
+        let mut orphans = SortedSet::from_iter(participants);
         for enrolled in self.unfinished.values().flatten() {
             orphans.remove(enrolled);
         }

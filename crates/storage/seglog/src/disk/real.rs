@@ -14,6 +14,7 @@ use std::thread::Builder;
 
 use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, OFlags};
+use sorted::Order as _;
 use system::os::{self, Platform};
 
 use super::{Disk, DiskFile, DiskSpace};
@@ -136,7 +137,7 @@ impl Disk for RealDisk {
         for entry in entries {
             names.push(entry?.file_name().to_string_lossy().into_owned());
         }
-        names.sort_unstable();
+        names.order();
         Ok(names)
     }
 

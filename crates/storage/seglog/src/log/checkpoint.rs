@@ -5,10 +5,11 @@
 
 mod table;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+
+use sorted::SortedSet;
 
 use crate::{Disk, DiskFile, StoreError};
 
@@ -50,7 +51,7 @@ pub(super) enum CheckpointMode {
 struct Snapshot {
     table: Table,
     files: Vec<Arc<dyn DiskFile>>,
-    names: BTreeSet<String>,
+    names: SortedSet<String>,
     removable: RemovableFiles,
     /// The segments that may be written in place once the checkpoint is durable.
     extensible: Vec<Arc<Segment>>,

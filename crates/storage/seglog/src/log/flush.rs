@@ -1,11 +1,11 @@
 //! The flush step: writes committed batches from memory to their segments.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use model::{Offset, PartitionId};
+use sorted::{SortedMap, SortedSet};
 use wire::segment::{SegmentEncryption, SegmentHeader};
 
 use crate::DiskFile;
@@ -32,11 +32,11 @@ pub(super) struct FlushState {
     pub(super) end: JournalPosition,
     /// The segment files with unsynced writes. They are written and synced through these descriptors, because a
     /// reopened descriptor might not report a writeback error.
-    pub(super) dirty: BTreeMap<(PartitionId, Offset), Arc<dyn DiskFile>>,
+    pub(super) dirty: SortedMap<(PartitionId, Offset), Arc<dyn DiskFile>>,
     /// The number of files that the checkpoint step holds open to sync them.
     pub(super) held: usize,
     /// Directories with unsynced entries.
-    pub(super) names: BTreeSet<String>,
+    pub(super) names: SortedSet<String>,
     /// The rest of a round that reached the open-file limit. It is finished first, because a new round would start with
     /// the same partitions again and starve the others.
     pub(super) interrupted: Option<Round>,
@@ -60,7 +60,7 @@ type OpenSegment = (Arc<Segment>, Arc<dyn DiskFile>);
 pub(super) struct Round {
     sequence: u64,
     end: JournalPosition,
-    partitions: BTreeMap<PartitionId, Arc<Partition>>,
+    partitions: SortedMap<PartitionId, Arc<Partition>>,
 }
 
 /// Batches that go to one segment with one write.

@@ -6,11 +6,11 @@
 //!
 //! A run that cannot take this path at once goes through the journal.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use model::PartitionId;
+use sorted::SortedMap;
 
 use crate::{AppendDone, DiskFile};
 
@@ -131,7 +131,7 @@ fn large_runs(items: &[Item], bytes_min: usize) -> Vec<Run> {
     if items.iter().map(Item::frame_bytes).sum::<usize>() < total_min {
         return Vec::new();
     }
-    let mut changes: BTreeMap<PartitionId, Vec<&Item>> = BTreeMap::new();
+    let mut changes: SortedMap<PartitionId, Vec<&Item>> = SortedMap::new();
     for item in items {
         changes.entry(item.partition.id).or_default().push(item);
     }

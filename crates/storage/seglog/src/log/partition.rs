@@ -1,11 +1,12 @@
 //! The state of one partition: its bounds, its unflushed batches and its segments.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use model::{Offset, PartitionId};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 
 use crate::{AppendError, Bounds, PartitionSettings, StoreError};
 
@@ -44,7 +45,7 @@ pub(super) struct State {
     pub(super) flushed: Offset,
     /// Durable batches from `flushed` on, held in memory until they are flushed.
     pub(super) tail: VecDeque<TailEntry>,
-    pub(super) segments: BTreeMap<Offset, Arc<Segment>>,
+    pub(super) segments: SortedMap<Offset, Arc<Segment>>,
     /// True once the partition is dropped. Nothing more is flushed for it.
     pub(super) dropped: bool,
     pub(super) has_directory: bool,
@@ -68,7 +69,7 @@ impl Partition {
             end: flushed,
             flushed,
             tail: VecDeque::new(),
-            segments: BTreeMap::new(),
+            segments: SortedMap::new(),
             dropped: false,
             has_directory: false,
         };

@@ -12,7 +12,6 @@ mod samples;
 mod tail;
 mod truncate;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,6 +19,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use model::{Offset, PartitionId};
 use parking_lot::{Mutex, RwLock};
+use sorted::{SortedMap, SortedSet};
 
 use crate::disk::{lock_directory, wrong_engine};
 use crate::sqlite::DATABASE_FILE;
@@ -129,9 +129,9 @@ fn assemble(
     let flushing = FlushState {
         sequence: table.next_sequence - 1,
         end: table.end,
-        dirty: BTreeMap::new(),
+        dirty: SortedMap::new(),
         held: 0,
-        names: BTreeSet::new(),
+        names: SortedSet::new(),
         interrupted: None,
     };
     let checkpointing = CheckpointState {
@@ -243,7 +243,7 @@ impl Log {
     }
 
     fn replay_group(&self, tail: &Tail, head: &GroupHead, group: &Group) -> Result<(), StoreError> {
-        let mut partitions: BTreeMap<PartitionId, Arc<Partition>> = BTreeMap::new();
+        let mut partitions: SortedMap<PartitionId, Arc<Partition>> = SortedMap::new();
         let mut at = usize::try_from(head.table_end()).unwrap_or(usize::MAX);
         let mut bytes = 0;
         for entry in &group.entries {

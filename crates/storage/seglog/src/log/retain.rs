@@ -2,11 +2,11 @@
 //!
 //! A file is removed only after a checkpoint that no longer lists it, so recovery never looks for a removed file.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use model::{Offset, PartitionId};
+use sorted::SortedMap;
 
 use super::Log;
 use super::partition::{Partition, State, directory};
@@ -21,7 +21,7 @@ const ENDED_SEGMENT_SHARE: u64 = 16;
 pub(super) struct Garbage {
     segments: Vec<Arc<Segment>>,
     /// Dropped partitions whose files still exist, each with the sequence number of its drop.
-    partitions: BTreeMap<PartitionId, u64>,
+    partitions: SortedMap<PartitionId, u64>,
 }
 
 #[derive(Default)]
@@ -72,7 +72,7 @@ impl Log {
     /// Implements [`crate::Store::retain`]. Retention by size never removes the active segment. Retention by time does
     /// once all its records have expired, so that an idle topic eventually empties. The next checkpoint removes the
     /// files.
-    pub fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) {
+    pub fn retain(&self, ages: &SortedMap<PartitionId, RetentionCutoff>) {
         for partition in self.all_partitions() {
             let aged = ages.get(&partition.id).copied().unwrap_or_default();
             let mut state = partition.state.lock();

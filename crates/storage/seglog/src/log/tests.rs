@@ -70,11 +70,11 @@ fn batch(base: u64, bytes: usize) -> Batch {
 }
 
 /// Returns a retention cutoff at offset `too_old` that rolls no segment.
-fn aged(too_old: u64) -> BTreeMap<PartitionId, RetentionCutoff> {
+fn aged(too_old: u64) -> SortedMap<PartitionId, RetentionCutoff> {
     aged_and_ending(too_old, 0)
 }
 
-fn aged_and_ending(too_old: u64, ending: u64) -> BTreeMap<PartitionId, RetentionCutoff> {
+fn aged_and_ending(too_old: u64, ending: u64) -> SortedMap<PartitionId, RetentionCutoff> {
     let aged = RetentionCutoff {
         kept_from: None,
         ignores_size: false,

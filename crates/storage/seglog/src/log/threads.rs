@@ -1,6 +1,5 @@
 //! [`LogStore`]: runs the log's steps on background threads.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use model::{Offset, PartitionId, Timestamp};
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use wire::Batch;
 
 use crate::{
@@ -157,7 +157,7 @@ impl Store for LogStore {
         self.log.replace(partition, offsets, batches)
     }
 
-    fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
+    fn retain(&self, ages: &SortedMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
         self.log.retain(ages);
         Ok(())
     }

@@ -15,11 +15,11 @@
 //! | 56 | 4 | zero |
 //! | 60 | 4 | CRC32C of bytes 0 to 59 |
 
-use std::collections::BTreeMap;
 use std::io;
 
 use model::PartitionId;
 use model::limits::STORAGE_KEYS_MAX;
+use sorted::SortedMap;
 
 use super::{KeyId, NONCE_BYTES, Sealer, TAG_BYTES, Xaes};
 use crate::frame::{be_u32, field};
@@ -95,8 +95,8 @@ fn verify(sealer: Option<&Sealer>, entries: &[Entry]) -> Result<(), StoreError> 
 fn keys_of(
     sealer: Option<&Sealer>,
     show: impl FnOnce(Visit<'_>) -> Result<(), StoreError>,
-) -> Result<BTreeMap<KeyId, bool>, StoreError> {
-    let (mut keys, mut seen) = (BTreeMap::new(), 0);
+) -> Result<SortedMap<KeyId, bool>, StoreError> {
+    let (mut keys, mut seen) = (SortedMap::new(), 0);
     show(&mut |partition, frame| {
         seen += 1;
         if let Some(id) = frame.key_id() {
@@ -112,7 +112,7 @@ fn keys_of(
 fn recreate(
     disk: &dyn Disk,
     sealer: &Sealer,
-    keys: BTreeMap<KeyId, bool>,
+    keys: SortedMap<KeyId, bool>,
 ) -> Result<(), StoreError> {
     if keys.is_empty() {
         return Err(refuse(

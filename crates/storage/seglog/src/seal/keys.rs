@@ -4,11 +4,11 @@
 //! the others only decrypt older data. For a line with only the 64 digits, the id is derived from the key. Empty lines
 //! and lines that begin with `#` are ignored.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
 use model::limits::{STORAGE_KEY_TEXT_BYTES_MAX, STORAGE_KEYS_MAX};
+use sorted::SortedMap;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
@@ -58,7 +58,7 @@ impl Sealer {
 fn add(ring: &mut Option<Sealer>, id: KeyId, key: Xaes) -> Result<(), KeyRingError> {
     let ring = ring.get_or_insert_with(|| Sealer {
         current: id,
-        keys: BTreeMap::new(),
+        keys: SortedMap::new(),
     });
     if ring.keys.len() >= STORAGE_KEYS_MAX {
         return Err(KeyRingError::TooMany);

@@ -1,8 +1,7 @@
 //! Deletes obsolete rows in small chunks, so that appends are not delayed.
 
-use std::collections::BTreeSet;
-
 use rusqlite::{Connection, OptionalExtension};
+use sorted::SortedSet;
 
 use super::Fault;
 
@@ -12,13 +11,13 @@ const PIECE_BYTES_MAX: i64 = 4 << 20;
 /// The keys of partitions that may have obsolete rows. Startup rebuilds this set.
 #[derive(Debug, Default)]
 pub(super) struct Purge {
-    keys: BTreeSet<i64>,
+    keys: SortedSet<i64>,
 }
 
 impl Purge {
     /// Schedules every partition key that has batches, including those of dropped partitions.
     pub(super) fn of_everything(connection: &Connection) -> Result<Self, Fault> {
-        let mut keys = BTreeSet::new();
+        let mut keys = SortedSet::new();
         let mut next =
             connection.prepare("SELECT min(partition) FROM batches WHERE partition > ?1")?;
         let mut after = i64::MIN;

@@ -1,9 +1,8 @@
 //! Retention by time and size. This engine has no segments, so it works on single batches.
 
-use std::collections::BTreeMap;
-
 use model::{Offset, PartitionId, Timestamp};
 use rusqlite::params;
+use sorted::SortedMap;
 
 use super::change::NewStart;
 use super::read::{Readers, first_base, offset, stored_bytes, unsigned};
@@ -17,7 +16,7 @@ const MERGE_WINDOW_MS: i64 = 60_000;
 pub(super) fn moves(
     shared: &SharedState,
     readers: &Readers,
-    ages: &BTreeMap<PartitionId, RetentionCutoff>,
+    ages: &SortedMap<PartitionId, RetentionCutoff>,
 ) -> Result<Vec<NewStart>, ReadError> {
     let mut moves = Vec::new();
     for partition in shared.partitions() {

@@ -7,7 +7,6 @@
 //! Rows below their partition's `start`, and rows of dropped partitions, are obsolete; `purge` deletes them
 //! incrementally. Partition keys are never reused.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use bytes::Bytes;
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, OptionalExtension, Row, params};
+use sorted::SortedMap;
 
 use super::sharing::Sharing;
 use super::state::Partition;
@@ -175,7 +175,7 @@ pub(super) fn visit_samples(
 
 pub(super) fn load(
     connection: &Connection,
-) -> Result<BTreeMap<PartitionId, Partition>, StoreError> {
+) -> Result<SortedMap<PartitionId, Partition>, StoreError> {
     let read = || -> Result<_, Fault> {
         let mut rows = connection.prepare(
             "SELECT key, topic, number, segment_bytes, retention_ms, retention_bytes, start, crc
@@ -184,7 +184,7 @@ pub(super) fn load(
         let mut last = connection
             .prepare("SELECT last FROM batches WHERE partition = ?1 ORDER BY base DESC LIMIT 1")?;
         let mut rows = rows.query([])?;
-        let mut partitions = BTreeMap::new();
+        let mut partitions = SortedMap::new();
         while let Some(row) = rows.next()? {
             let (id, mut partition) = partition(row)?;
             let last: Option<i64> = last

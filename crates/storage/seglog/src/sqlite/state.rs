@@ -1,12 +1,13 @@
 //! The state shared by callers and the writer thread: partition bounds, the job queue and the store's health.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use model::limits::GROUP_COMMIT_BYTES_MAX;
 use model::{Offset, PartitionId};
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use sorted::SortedMap;
 
 use super::Fault;
 use super::change::Change;
@@ -26,7 +27,7 @@ pub(super) struct SharedState {
 }
 
 pub(super) struct State {
-    pub(super) partitions: BTreeMap<PartitionId, Partition>,
+    pub(super) partitions: SortedMap<PartitionId, Partition>,
     pub(super) health: Health,
     /// The time spent writing and syncing group commits.
     pub(super) disk: WaitStats,
@@ -99,7 +100,7 @@ impl Partition {
 }
 
 impl SharedState {
-    pub(super) fn new(partitions: BTreeMap<PartitionId, Partition>) -> Self {
+    pub(super) fn new(partitions: SortedMap<PartitionId, Partition>) -> Self {
         let health = Health::Ok;
         let state = State {
             partitions,
@@ -373,7 +374,7 @@ mod tests {
             index: PartitionIndex(0),
         };
         let partition = Partition::new(1, PartitionSettings::default(), Offset::ZERO);
-        let shared = SharedState::new(BTreeMap::from([(id, partition)]));
+        let shared = SharedState::new(SortedMap::from([(id, partition)]));
         let (reply, response) = mpsc::channel();
         shared.submit(Change::Drop(vec![id]), reply).unwrap();
         assert_eq!(shared.place(id).unwrap_err(), ReadError::NoPartition);

@@ -1,6 +1,5 @@
 //! Full-disk scenarios on real file systems, including those where overwrites need free space.
 
-use std::collections::BTreeMap;
 use std::fs::{remove_dir_all, remove_file};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,6 +9,7 @@ use model::{LeaderEpoch, Offset, PartitionId};
 use seglog::disk::RealDisk;
 use seglog::log::{LogOptions, LogStore};
 use seglog::{AppendError, Health, SqliteOptions, SqliteStore, Store};
+use sorted::SortedMap;
 use system::os::{NATIVE, PORTABLE, Platform};
 use test_support::{FileSystem, eventually, fill_disk, on_small_disk};
 use wire::Batch;
@@ -137,7 +137,7 @@ struct User<'a> {
     kind: Kind,
     root: &'a Path,
     store: Option<Box<dyn Store>>,
-    acknowledged: BTreeMap<PartitionId, Vec<Batch>>,
+    acknowledged: SortedMap<PartitionId, Vec<Batch>>,
 }
 
 impl<'a> User<'a> {
@@ -147,7 +147,7 @@ impl<'a> User<'a> {
             kind,
             root,
             store: None,
-            acknowledged: BTreeMap::new(),
+            acknowledged: SortedMap::new(),
         };
         // A ballast file reduces the space that the test must fill.
         run(&["fallocate", "-l", "150M"], &[&root.join("ballast")]);

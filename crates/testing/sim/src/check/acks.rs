@@ -1,9 +1,9 @@
 //! Checks acks against the disk's operation log: the data (S1) and file name (S6) are durable, and no I/O failed (S4).
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use simdisk::{Op, OpKind};
+use sorted::SortedMap;
 
 use super::{S1, S4, S6, Violation, ensure};
 use crate::batch::MARK;
@@ -19,7 +19,7 @@ pub(crate) struct WriteAndSync {
 }
 
 /// For each batch id, the writes that contained the whole batch.
-type Writes = BTreeMap<u64, Vec<WriteAndSync>>;
+type Writes = SortedMap<u64, Vec<WriteAndSync>>;
 
 /// Checks S1: every ack follows a write of the whole batch and a sync of that file that succeeded at once.
 pub(crate) fn s1_acked_bytes_were_synced(
@@ -98,10 +98,10 @@ pub(crate) fn s6_acked_files_have_durable_names(
 /// Finds the writes of each batch, each with the file's next sync. A write whose next sync failed never counts as durable.
 pub(crate) fn writes_of_batches(ops: &[Op], history: &History) -> Writes {
     let entries = history.partitions.iter().flat_map(|it| &it.entries);
-    let entries: BTreeMap<u64, &Entry> = entries.map(|entry| (entry.id, entry)).collect();
+    let entries: SortedMap<u64, &Entry> = entries.map(|entry| (entry.id, entry)).collect();
     let mut writes = Writes::new();
     // Backwards, so that each file's next sync is known.
-    let mut next_syncs: BTreeMap<u64, &Op> = BTreeMap::new();
+    let mut next_syncs: SortedMap<u64, &Op> = SortedMap::new();
     for op in ops.iter().rev() {
         let next_sync = next_syncs.get(&op.inode).copied();
         if op.kind == OpKind::Sync {
@@ -121,7 +121,7 @@ pub(crate) fn writes_of_batches(ops: &[Op], history: &History) -> Writes {
 }
 
 /// Returns the ids of the entries whose batches are fully contained in `data`.
-fn whole_batches(data: &[u8], entries: &BTreeMap<u64, &Entry>) -> Vec<u64> {
+fn whole_batches(data: &[u8], entries: &SortedMap<u64, &Entry>) -> Vec<u64> {
     let mut found = Vec::new();
     for at in marks(data) {
         let Some(id) = id_at(data, at) else { continue };
@@ -150,8 +150,8 @@ fn id_at(data: &[u8], mark: usize) -> Option<u64> {
 }
 
 /// Maps the inode of each file created in `ops` to the directory sync that made its name durable, if any.
-fn durable_names(ops: &[Op]) -> BTreeMap<u64, Option<u64>> {
-    let mut named: BTreeMap<u64, Option<u64>> = BTreeMap::new();
+fn durable_names(ops: &[Op]) -> SortedMap<u64, Option<u64>> {
+    let mut named: SortedMap<u64, Option<u64>> = SortedMap::new();
     let mut open: Vec<(u64, &str)> = Vec::new();
     for op in ops.iter().filter(|op| op.ok()) {
         match op.kind {

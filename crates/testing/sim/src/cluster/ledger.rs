@@ -3,10 +3,9 @@
 mod nodes;
 mod topics;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use catalog::{Catalog, Command, Outcome, RaftId, Refusal};
 use model::{BootId, NodeId, Slot, StorageId, TopicId, TopicName};
+use sorted::{SortedMap, SortedSet};
 
 use super::check::{M1, M7};
 use crate::Violation;
@@ -22,16 +21,16 @@ pub(super) struct Ledger {
     restored: Catalog,
     commands: u64,
     /// For each boot, the earlier boots on its disk, or on the disk that it was copied from.
-    ancestors: BTreeMap<BootId, Vec<BootId>>,
+    ancestors: SortedMap<BootId, Vec<BootId>>,
     /// The name of every topic ever created.
-    topics: BTreeMap<TopicId, TopicName>,
-    deleted: BTreeSet<TopicId>,
-    removed: BTreeSet<NodeId>,
+    topics: SortedMap<TopicId, TopicName>,
+    deleted: SortedSet<TopicId>,
+    removed: SortedSet<NodeId>,
     /// Disks retired by `ForgetDisk`.
-    forgotten: BTreeSet<StorageId>,
+    forgotten: SortedSet<StorageId>,
     /// The disk behind every Raft id ever registered.
-    disks: BTreeMap<RaftId, StorageId>,
-    slots: BTreeMap<Slot, NodeId>,
+    disks: SortedMap<RaftId, StorageId>,
+    slots: SortedMap<Slot, NodeId>,
     next_producer_id: u64,
 }
 

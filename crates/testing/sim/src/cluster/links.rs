@@ -3,10 +3,10 @@
 //! Each direction of a link can be cut separately. All links that are up share one delay and loss setting. Datagrams
 //! can be lost or duplicated. Stream messages are only delayed, unless the link is cut.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::Rng;
+use sorted::SortedSet;
 
 pub(super) type Machine = usize;
 
@@ -67,7 +67,7 @@ pub(super) struct Links {
     rng: Rng,
     machines: usize,
     quality: Quality,
-    cut: BTreeSet<(Machine, Machine)>,
+    cut: SortedSet<(Machine, Machine)>,
 }
 
 impl Links {
@@ -76,7 +76,7 @@ impl Links {
             rng: Rng::new(seed),
             machines,
             quality: Quality::GOOD,
-            cut: BTreeSet::new(),
+            cut: SortedSet::new(),
         }
     }
 

@@ -1,6 +1,5 @@
 //! Runs the SWIM membership of every process on one shared event queue.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use model::{Instant, NodeId, Rng};
 use peer::membership::{
     Input, Liveness, MemberId, MemberRow, Output, ResolvedMember, Swim, SwimTimings,
 };
+use sorted::SortedMap;
 
 use super::clocks::Clocks;
 use super::links::{Links, Machine};
@@ -25,10 +25,10 @@ const SOCKET_QUEUE: usize = 256;
 /// The SWIM state machines of all processes, and the messages in flight between them.
 #[derive(Debug)]
 pub(super) struct GossipNetwork {
-    running: BTreeMap<Process, GossipNode>,
-    queue: BTreeMap<(Instant, u64), Event>,
+    running: SortedMap<Process, GossipNode>,
+    queue: SortedMap<(Instant, u64), Event>,
     queued: u64,
-    calls: BTreeMap<u64, (Process, NodeId)>,
+    calls: SortedMap<u64, (Process, NodeId)>,
     rng: Rng,
     profile: SwimTimings,
 }
@@ -38,7 +38,7 @@ struct GossipNode {
     machine: Machine,
     swim: Swim,
     clocks: Clocks,
-    addresses: BTreeMap<NodeId, SocketAddr>,
+    addresses: SortedMap<NodeId, SocketAddr>,
     /// The current wake-up time. Queued wake-ups for other times are stale.
     wakes_at: Option<Instant>,
     /// Inputs buffered while the process is paused. `None` while it runs.
@@ -56,10 +56,10 @@ enum Event {
 impl GossipNetwork {
     pub(super) const fn new(seed: u64, profile: SwimTimings) -> Self {
         Self {
-            running: BTreeMap::new(),
-            queue: BTreeMap::new(),
+            running: SortedMap::new(),
+            queue: SortedMap::new(),
             queued: 0,
-            calls: BTreeMap::new(),
+            calls: SortedMap::new(),
             rng: Rng::new(seed),
             profile,
         }
@@ -76,7 +76,7 @@ impl GossipNetwork {
             machine,
             swim: Swim::new(clocks.shows(now), me, self.profile, self.rng.next()),
             clocks,
-            addresses: BTreeMap::new(),
+            addresses: SortedMap::new(),
             wakes_at: None,
             paused: None,
         };

@@ -1,9 +1,8 @@
 //! Checks the voters and the leader of a cluster that has converged.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use catalog::{Catalog, NodeState, RaftId};
 use model::{NodeId, limits};
+use sorted::{SortedMap, SortedSet};
 
 use super::check::{B3, V2};
 use crate::check::{Violation, ensure};
@@ -11,8 +10,8 @@ use crate::check::{Violation, ensure};
 /// Checks that the voter set is complete (B3), and that the highest eligible voter leads (V2).
 pub(super) fn check_voters_and_leader(
     catalog: &Catalog,
-    serving: &BTreeSet<NodeId>,
-    voters: &BTreeSet<RaftId>,
+    serving: &SortedSet<NodeId>,
+    voters: &SortedSet<RaftId>,
     leader: Option<RaftId>,
 ) -> Result<(), Violation> {
     let is_registered = |voter: &RaftId| catalog.nodes().any(|node| node.raft_id() == *voter);
@@ -44,7 +43,7 @@ pub(super) fn check_voters_and_leader(
 
 /// Returns the number of voters that these nodes should have. Three are enough if one rack would have most of five.
 fn voters_wanted(catalog: &Catalog, eligible: &[NodeId]) -> usize {
-    let mut sizes = BTreeMap::<&str, usize>::new();
+    let mut sizes = SortedMap::<&str, usize>::new();
     for rack in eligible
         .iter()
         .filter_map(|id| catalog.node(*id)?.rack.as_deref())

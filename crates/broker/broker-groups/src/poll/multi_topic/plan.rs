@@ -1,14 +1,15 @@
 //! Joins a group for several topics, and finds the member's partitions and positions in each.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError, Outage};
-use broker_api::{GroupPoll, MemberOptions, Start, is_unresolved, set_of};
+use broker_api::{GroupPoll, MemberOptions, Start, is_unresolved};
 use broker_partitions::topic::Topic;
 use broker_read::multi_topic::{Lane, UnavailablePartitions, in_topic};
 use groups::{DeliveryAllowance, DeliveryRequest, Request};
 use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
+use sorted::SortedSet;
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 
@@ -170,9 +171,9 @@ impl Groups {
     }
 
     /// Returns the member's subscription. It keeps the topics that the consumer reads with other polls.
-    fn subscription(&self, poll: &MemberPoll<'_>, sources: &[Source]) -> BTreeSet<TopicName> {
+    fn subscription(&self, poll: &MemberPoll<'_>, sources: &[Source]) -> SortedSet<TopicName> {
         let (request, catalog) = (poll.request, self.node.catalog());
-        let mut names: BTreeSet<_> = request.names.iter().cloned().collect();
+        let mut names: SortedSet<_> = request.names.iter().cloned().collect();
         // A predecessor has a name of its own.
         let superseded = sources.iter().filter(|it| it.topic.is_superseded());
         names.extend(superseded.map(|it| it.topic.agreed().name.clone()));
@@ -284,7 +285,7 @@ impl Groups {
             return Ok(outages);
         }
         let _lock = poll.slot.beginning.lock().await;
-        let (mut positions, mut unknown) = (Positions::new(), BTreeSet::new());
+        let (mut positions, mut unknown) = (Positions::new(), SortedSet::new());
         for (topic, located) in self.read.locate_all(starts(sources)).await {
             match located {
                 Ok(located) => {
@@ -334,9 +335,9 @@ impl MemberPoll<'_> {
     }
 
     /// Returns the topics in which the group has a commit.
-    fn begun_topics(&self) -> BTreeSet<TopicId> {
+    fn begun_topics(&self) -> SortedSet<TopicId> {
         let commits = self.coordinator.commits(&self.slot.group, None);
-        set_of(commits.into_keys().map(|id| id.topic))
+        SortedSet::from_iter(commits.into_keys().map(|id| id.topic))
     }
 }
 

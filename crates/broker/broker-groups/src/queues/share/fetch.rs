@@ -3,7 +3,6 @@
 //! A response has the messages of one topic. If several have some, they take turns at random. If none has, the take waits in
 //! all their queues, and the first one to deliver wins.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_api::error::GroupError;
@@ -13,11 +12,12 @@ use broker_api::{
 use broker_partitions::node::budget::ResponseMemory;
 use broker_topics::chain::Chain;
 use futures_util::StreamExt as _;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use groups::InstanceId;
 use model::{PartitionId, PartitionIndex};
 use queue::{Gateway, Input, Lease, QueueReply, Request, Selection};
+use sorted::SortedSet;
+use tasks::join_all;
 use tokio::time::{Instant, sleep_until};
 
 use super::sessions::is_gone;
@@ -92,7 +92,7 @@ impl QueueService {
             .sharing()
             .is_none_or(|it| it.allows_renewal);
         let mut refused = Vec::from_iter(parts.iter_mut().map(|it| match allows_renewal {
-            true => BTreeSet::new(),
+            true => SortedSet::new(),
             false => it.remove_renewals(),
         }));
         join_all(parts.iter().map(Part::catch_up_if_idle)).await;
@@ -216,7 +216,7 @@ async fn first_leased(parts: &mut [Part<'_>], until: Instant) -> Result<Option<u
 }
 
 impl Part<'_> {
-    fn remove_renewals(&mut self) -> BTreeSet<Lease> {
+    fn remove_renewals(&mut self) -> SortedSet<Lease> {
         let is_renewal = |(verdict, _): &mut (_, _)| matches!(verdict, Verdict::Extend { .. });
         let renewals = self.answers.extract_if(.., is_renewal);
         renewals.flat_map(|(_, leases)| leases).collect()
@@ -256,7 +256,7 @@ impl Part<'_> {
     }
 
     /// Waits until the answers are on disk.
-    async fn add_refused(&mut self, refused: &mut BTreeSet<Lease>) -> Result<(), GroupError> {
+    async fn add_refused(&mut self, refused: &mut SortedSet<Lease>) -> Result<(), GroupError> {
         for (leases, mut reply) in std::mem::take(&mut self.submitted) {
             let QueueReply::Answered(results) = stored_reply(&mut reply).await? else {
                 return Err(wrong_response());

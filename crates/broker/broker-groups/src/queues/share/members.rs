@@ -1,6 +1,5 @@
 //! Serves the heartbeats of a share group's members, and creates the queues of their topics.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use broker_api::{
 use groups::InstanceId;
 use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
 use model::{PartitionIndex, TopicName};
+use sorted::SortedSet;
 use tokio::time::Instant;
 
 use crate::activity::with_client_id;
@@ -94,11 +94,11 @@ impl QueueService {
         main: &Arc<QueueHost>,
         member: &str,
         subscribed: &[(TopicName, bool)],
-    ) -> Result<(Vec<AssignedTopic>, BTreeSet<TopicName>), GroupError> {
+    ) -> Result<(Vec<AssignedTopic>, SortedSet<TopicName>), GroupError> {
         let hosts = coordinator
             .queues
             .of_topics(main, subscribed.iter().map(|(name, _)| name));
-        let (mut assigned, mut awaited) = (Vec::new(), BTreeSet::new());
+        let (mut assigned, mut awaited) = (Vec::new(), SortedSet::new());
         let until = Instant::now() + CREATION_TIME_MAX;
         for ((name, was_awaited), mut host) in subscribed.iter().zip(hosts) {
             let topic = self.topics.by_name(name);

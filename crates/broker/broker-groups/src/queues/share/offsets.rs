@@ -1,12 +1,11 @@
 //! Reports, moves and deletes a share group's progress in a topic.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use broker_api::error::{FetchError, GroupError, QueueError};
 use broker_api::{GroupCommit, GroupDescription, Start};
 use broker_topics::chain::{Chain, ChainLog};
 use model::{Offset, PartitionId, PartitionIndex, TopicName};
 use queue::{Request, Seek};
+use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
 
 use crate::coordinator::Coordinator;
@@ -14,7 +13,7 @@ use crate::queues::host::{HostState, stored_reply};
 use crate::queues::{QueueHost, QueueService};
 
 /// The first offset and the number of the unfinished open messages, by partition.
-type OpenByPartition = BTreeMap<PartitionIndex, (Offset, u64)>;
+type OpenByPartition = SortedMap<PartitionIndex, (Offset, u64)>;
 
 /// A partition of one link, with the offsets that a reader can have in it now.
 struct BoundedLog {
@@ -42,7 +41,7 @@ impl QueueService {
         let mut reply = host.update(|state| {
             let mut targets = host.unread_positions(state);
             targets.extend(offsets.iter().copied());
-            let moved = BTreeSet::from_iter(offsets.iter().map(|(index, _)| *index));
+            let moved = SortedSet::from_iter(offsets.iter().map(|(index, _)| *index));
             let seek = plan_seek(&chain, &logs, &targets, &moved);
             (!state.queue.is_in_use()).then(|| host.submit_move(state, Request::Seek(seek)))
         });
@@ -81,7 +80,7 @@ impl QueueService {
 
     /// Returns the logs of all links, oldest first. Fails unless all their leaders respond.
     async fn bounded_logs(&self, chain: &Chain) -> Result<Vec<BoundedLog>, FetchError> {
-        let mut logs = BTreeMap::new();
+        let mut logs = SortedMap::new();
         for index in (0..chain.partitions()).map(PartitionIndex) {
             match chain.logs(index) {
                 Ok(found) => logs.extend(found.into_iter().map(|it| (it.id(), it))),
@@ -100,7 +99,7 @@ impl QueueService {
                 .read
                 .all_positions(link, &indexes, &Start::Latest)
                 .await?;
-            let ends = BTreeMap::from_iter(ends);
+            let ends = SortedMap::from_iter(ends);
             all.extend(starts.into_iter().filter_map(|(index, start)| {
                 let log = logs.remove(&link.partition_id(index))?;
                 let end = (*ends.get(&index)?).min(log.stop()).max(start);
@@ -140,7 +139,7 @@ impl QueueHost {
     }
 
     /// Returns the offset from which the queue will open messages, in each partition that has a position.
-    fn unread_positions(&self, state: &HostState) -> BTreeMap<PartitionIndex, Offset> {
+    fn unread_positions(&self, state: &HostState) -> SortedMap<PartitionIndex, Offset> {
         let mut positions = self.resolved_positions(state.queue.cursor());
         // The floors of a deleted topic say nothing about a new one of its name.
         let is_current =
@@ -158,8 +157,8 @@ impl QueueHost {
 fn plan_seek(
     chain: &Chain,
     logs: &[BoundedLog],
-    targets: &BTreeMap<PartitionIndex, Offset>,
-    moved: &BTreeSet<PartitionIndex>,
+    targets: &SortedMap<PartitionIndex, Offset>,
+    moved: &SortedSet<PartitionIndex>,
 ) -> Seek {
     let target = |it: &BoundedLog| targets.get(&it.log.index).copied().unwrap_or_default();
     // A partition that stays keeps a position before the start, so that the queue still counts the loss.

@@ -2,19 +2,19 @@
 //!
 //! The holder of a lease is stored with its node, so this also works after a restart or a failover of the coordinator.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use catalog::Catalog;
 use model::Instant;
 use queue::{Gateway, Input, SessionId};
+use sorted::{SortedMap, SortedSet};
 
 use crate::queues::QueueHost;
 use crate::queues::host::HostState;
 
 /// The members that hold leases in a queue, each with the time from which it counts as gone.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct HolderDeadlines(BTreeMap<Arc<str>, Instant>);
+pub(in crate::queues) struct HolderDeadlines(SortedMap<Arc<str>, Instant>);
 
 impl QueueHost {
     pub(in crate::queues) fn release_abandoned(&self, state: &mut HostState) {
@@ -23,7 +23,7 @@ impl QueueHost {
             state.session_timeout(),
             std::mem::take(&mut state.holders.0),
         );
-        let mut abandoned = BTreeSet::new();
+        let mut abandoned = SortedSet::new();
         for session in state.queue.sessions() {
             let SessionId { member, gateway } = &session;
             let deadline = known.get(member).copied();

@@ -4,17 +4,16 @@
 //! moments are comparable. The median is right while fewer than half of the clocks are wrong. A clock without a reading
 //! could have any value, so the result is a range, and callers use the bound that cannot lose data.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_api::{map_of, sort_by};
 use model::{Instant, NodeId, Timestamp};
+use sorted::{Order as _, SortedMap};
 
 /// The clock readings, in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClockVotes {
     own: Option<LocalReading>,
-    others: BTreeMap<NodeId, RemoteReading>,
+    others: SortedMap<NodeId, RemoteReading>,
 }
 
 /// The process's start time by the local clock: the current value, and its extremes if the clock has jumped.
@@ -103,9 +102,7 @@ impl ClockVotes {
         let mut latest: Vec<_> = latest.chain([own.map(|own| own.1)]).collect();
         // Assume the worst case for a missing reading: earliest for the lower bound, latest for the upper.
         for (times, missing) in [(&mut earliest, i64::MIN), (&mut latest, i64::MAX)] {
-            sort_by(times, |a, b| {
-                a.unwrap_or(missing).cmp(&b.unwrap_or(missing))
-            });
+            times.order_by(|a, b| a.unwrap_or(missing).cmp(&b.unwrap_or(missing)));
         }
         let count = others.len() + 1;
         let of = |times: &[Option<i64>], place: usize| times.get(place).copied().flatten();
@@ -113,7 +110,7 @@ impl ClockVotes {
     }
 
     /// Returns how many milliseconds each node's clock is ahead of the median of the other clocks; negative if behind.
-    pub(crate) fn ahead(&self, me: NodeId) -> BTreeMap<NodeId, i64> {
+    pub(crate) fn ahead(&self, me: NodeId) -> SortedMap<NodeId, i64> {
         let mut all = self.others.clone();
         if let Some(LocalReading { now: began, .. }) = self.own {
             all.insert(me, RemoteReading { began, error: 0 });
@@ -121,7 +118,7 @@ impl ClockVotes {
         let ahead = all.iter().filter_map(|(node, reading)| {
             let others = all.iter().filter(|(other, _)| *other != node);
             let mut others: Vec<&RemoteReading> = others.map(|(_, reading)| reading).collect();
-            sort_by(&mut others, |a, b| a.began.cmp(&b.began));
+            others.order_by(|a, b| a.began.cmp(&b.began));
             let last = others.len().checked_sub(1)?;
             // With an even number of other clocks, any value between the middle two counts as right.
             let (low, high) = (others.get(last / 2)?, others.get(last.div_ceil(2))?);
@@ -136,7 +133,7 @@ impl ClockVotes {
             };
             Some((*node, ahead))
         });
-        map_of(ahead)
+        SortedMap::from_iter(ahead)
     }
 }
 

@@ -98,7 +98,7 @@ fn the_fingerprint_covers_key_value_and_headers_in_any_order() {
         of(None, None, &[a, a]),
         of(None, None, &[("a", None)]),
     ];
-    let distinct: std::collections::BTreeSet<_> = different.iter().collect();
+    let distinct: sorted::SortedSet<_> = different.iter().collect();
     assert_eq!(distinct.len(), different.len());
 }
 

@@ -12,6 +12,7 @@
 
 use model::Offset;
 use model::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
+use sorted::Order as _;
 use wire::codec::{DecodeError, Format};
 
 use super::{Entry, ProducerTable, Remembered};
@@ -49,7 +50,7 @@ impl ProducerTable {
             }
             entries.push(Entry::decode(&mut from).ok()?);
         }
-        entries.sort_unstable_by_key(|it| it.id);
+        entries.order_by_key(|it| it.id);
         entries.shrink_to_fit();
         entries.is_sorted_by(|a, b| a.id < b.id).then(|| Self {
             heap_bytes: entries.iter().map(Entry::heap_bytes).sum(),

@@ -1,7 +1,6 @@
-use std::collections::BTreeMap;
-
 use model::LeaderEpoch;
 use proptest::prelude::*;
+use sorted::SortedMap;
 
 use super::*;
 use crate::replica::testing::{batch_of, offset};
@@ -204,7 +203,7 @@ proptest! {
     #[test]
     fn each_batch_is_accepted_exactly_once(steps in steps()) {
         let mut log = Log::default();
-        let mut clients: BTreeMap<u64, Client> = BTreeMap::new();
+        let mut clients: SortedMap<u64, Client> = SortedMap::new();
         // Offsets given to batches that are not yet durable: (client, index, offset).
         let mut open: Vec<(u64, usize, u64)> = Vec::new();
         for step in steps {

@@ -3,11 +3,11 @@
 //! The leader takes a ticket, asks the coordinator, and exchanges the ticket for a permit. That fails if the transaction's
 //! marker has passed in between, or the leader has changed. The first batch uses the permit, and a marker revokes it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::PublishError;
 use model::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
+use sorted::SortedMap;
 use wire::BatchHeader;
 use wire::transaction::Serial;
 
@@ -33,9 +33,9 @@ pub struct AdmissionTicket {
 #[derive(Debug, Default)]
 pub(super) struct Admissions {
     /// The highest serial of the markers that have arrived since each ticket was taken.
-    tickets: BTreeMap<(ProducerId, u64), Option<Serial>>,
+    tickets: SortedMap<(ProducerId, u64), Option<Serial>>,
     last_ticket: u64,
-    permits: BTreeMap<ProducerId, Permit>,
+    permits: SortedMap<ProducerId, Permit>,
     /// The leader epoch in which `permits` are valid.
     leader_epoch: Option<LeaderEpoch>,
 }
@@ -160,7 +160,7 @@ impl Admissions {
         !is_superseded
     }
 
-    fn permits(&mut self, epoch: LeaderEpoch) -> &mut BTreeMap<ProducerId, Permit> {
+    fn permits(&mut self, epoch: LeaderEpoch) -> &mut SortedMap<ProducerId, Permit> {
         if self.leader_epoch.replace(epoch) != Some(epoch) {
             self.permits.clear();
         }

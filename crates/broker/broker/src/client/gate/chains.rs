@@ -1,6 +1,5 @@
 //! Reads of many chains at once. Each topic is authorized by itself, and fails by itself.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, TopicRef};
@@ -11,6 +10,7 @@ use broker_topics::chain::Chain;
 use broker_topics::lookup::Lookup;
 use futures_util::future::BoxFuture;
 use model::{NodeId, PartitionIndex, TopicId, TopicName};
+use sorted::SortedMap;
 
 use super::Client;
 use crate::client::Operation::{self, Describe, Read};
@@ -97,7 +97,7 @@ impl Client {
         key: &TopicKey,
         partitions: &[PartitionIndex],
         rack: &str,
-    ) -> Option<(TopicId, BTreeMap<PartitionIndex, NodeId>)> {
+    ) -> Option<(TopicId, SortedMap<PartitionIndex, NodeId>)> {
         let chain = self.local_chain(Read, key).ok()?;
         let router = self.services.topics.router();
         Some((

@@ -1,12 +1,10 @@
 //! The few queries that need no right.
 
-use std::collections::BTreeMap;
-
 use broker_api::error::{NodeError, TopicError};
-use broker_api::map_of;
 use broker_nodes::directory::{NodeNames, NodeSyntax};
 use model::{ClusterId, Mode, NodeId, Timestamp};
 use seglog::Health;
+use sorted::SortedMap;
 use wire::cursor::Cursor;
 
 use super::Client;
@@ -86,17 +84,17 @@ impl Client {
         self.services.node.options.default_mode
     }
 
-    pub fn addresses(&self) -> BTreeMap<NodeId, String> {
+    pub fn addresses(&self) -> SortedMap<NodeId, String> {
         let nodes = self.services.node.cluster.overview().nodes.into_iter();
         let here = &self.services.node;
         let nodes = nodes.filter(|node| node.id == here.id() || !here.is_edge_link(node.id));
         let all = nodes.map(|node| (node.id, node.registered.addresses.http.clone()));
-        map_of(all.filter(|(_, address)| !address.is_empty()))
+        SortedMap::from_iter(all.filter(|(_, address)| !address.is_empty()))
     }
 
     /// Returns the address that each node advertises for the extra client port at this position, or `None` if it advertises
     /// none. Omits the nodes whose addresses are not known yet.
-    pub fn listener_addresses(&self, index: usize) -> BTreeMap<NodeId, Option<String>> {
+    pub fn listener_addresses(&self, index: usize) -> SortedMap<NodeId, Option<String>> {
         self.services.directory.listener_addresses(index)
     }
 

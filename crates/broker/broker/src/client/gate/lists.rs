@@ -12,6 +12,7 @@ use broker_groups::message::GroupRequest;
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use model::limits::LIST_DIAGNOSED_GROUPS_MAX;
+use sorted::Order as _;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Client;
@@ -158,7 +159,7 @@ fn has_failed(group: &GroupDescription) -> bool {
 fn most_lagging(mut entries: Vec<GroupReport>, max: Option<usize>) -> ListPage<GroupReport> {
     entries.retain(|it| it.group.lag() != Some(0));
     // The sort is stable, so groups with equal lag stay sorted by name.
-    entries.sort_by_cached_key(|it| Reverse(it.group.lag()));
+    entries.order_by_cached_key(|it| Reverse(it.group.lag()));
     let total = entries.len();
     entries.truncate(max.unwrap_or(usize::MAX));
     ListPage {

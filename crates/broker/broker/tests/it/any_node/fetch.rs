@@ -1,12 +1,12 @@
 //! Deleting records and fetching batches through nodes that do not lead the partition.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{FetchError, GapReason, PartitionBatches, ReadRequest, Start};
 use catalog::Command;
 use model::{NodeId, Offset, PartitionIndex, TopicName};
+use sorted::SortedSet;
 use test_broker::eventually;
 use tokio::time::{Instant, timeout};
 use wire::cursor::Cursor;
@@ -71,10 +71,10 @@ async fn records_deleted_through_one_node_are_gone_for_all() {
         let read = polled(node, peek(&name, from_zero)).await;
         assert_eq!(read.records.len(), 9);
         let gaps = read.gaps.iter();
-        let gaps: BTreeSet<_> = gaps
+        let gaps: SortedSet<_> = gaps
             .map(|g| (g.partition.0, g.from.get(), g.to.get()))
             .collect();
-        assert_eq!(gaps, BTreeSet::from([(0, 0, 2), (1, 0, 2), (2, 0, 2)]));
+        assert_eq!(gaps, SortedSet::from([(0, 0, 2), (1, 0, 2), (2, 0, 2)]));
         assert!(read.gaps.iter().all(|gap| gap.reason == GapReason::Deleted));
 
         let index = PartitionIndex(0);

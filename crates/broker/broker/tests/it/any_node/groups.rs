@@ -1,11 +1,11 @@
 //! Groups whose members, coordinator and partitions are on different nodes.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::{GroupDescription, GroupError, GroupPoll, Start};
 use futures_util::future::join_all;
 use model::{NodeId, PartitionIndex, TopicName};
+use sorted::SortedMap;
 use test_broker::{Retry, eventually, options};
 use tokio::time::timeout;
 use wire::cursor::Cursor;
@@ -189,7 +189,7 @@ async fn a_dead_coordinator_affects_only_its_groups() {
         assert_eq!(texts(&polled.polled.records), ["a"]);
         let described = describe(&nodes[1], group).await;
         let lost = led_by(&nodes[0].broker, &name, NodeId(2))[0];
-        let lags: BTreeMap<_, _> = described
+        let lags: SortedMap<_, _> = described
             .commits
             .iter()
             .map(|c| (c.partition.0, c.lag))

@@ -1,10 +1,9 @@
 //! Builds random topics, and compares all pages of each with the records that were published.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use broker::{Acks, Browse, Delivered, ReadAllowance, Search, SearchFields};
 use model::{Mode, PartitionIndex, Record, StartAt, TopicName};
 use proptest::prelude::*;
+use sorted::{SortedMap, SortedSet};
 use test_broker::{options, until};
 use wire::cursor::{BrowseCursor, BrowseKind};
 use wire::{BatchBuilder, Compression};
@@ -70,7 +69,7 @@ async fn build(case: &Case) -> (Vec<ClusterNode>, TopicName, Vec<Delivered>) {
     let (mut published, mut partitions) = (Vec::new(), Some(3));
     // One restart per topic. More within a second would move the epoch past the start of a successor, and the next
     // switch would republish its records at other offsets.
-    let mut restarted = BTreeSet::new();
+    let mut restarted = SortedSet::new();
     for step in &case.steps {
         let id = nodes[0].topic(&name).unwrap().id;
         match step {
@@ -136,8 +135,8 @@ async fn append(
     placed.collect()
 }
 
-fn by_partition(records: &[Delivered]) -> BTreeMap<PartitionIndex, Vec<&Delivered>> {
-    let mut logs: BTreeMap<_, Vec<_>> = BTreeMap::new();
+fn by_partition(records: &[Delivered]) -> SortedMap<PartitionIndex, Vec<&Delivered>> {
+    let mut logs: SortedMap<_, Vec<_>> = SortedMap::new();
     for record in records {
         logs.entry(record.partition).or_default().push(record);
     }

@@ -1,11 +1,12 @@
 //! Without failures, each message is processed once and each key in order, across rebalances and topic changes.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use broker::{Broker, GroupPoll, MemberOptions, Polled, Publish};
 use model::{Mode, TopicName};
+use sorted::SortedMap;
 use test_broker::{eventually, until};
 use tokio::time::{sleep, timeout};
 
@@ -86,7 +87,7 @@ async fn max_uncommitted_pauses_a_member_until_it_commits() {
 }
 
 /// The message numbers of each key, appended once when a worker starts a message and once when it finishes.
-type Steps = RefCell<BTreeMap<usize, Vec<usize>>>;
+type Steps = RefCell<SortedMap<usize, Vec<usize>>>;
 
 struct Worker<'a> {
     broker: &'a Broker,

@@ -1,9 +1,8 @@
 //! A group that reads a gossip topic, with members on both sides of a network partition.
 
-use std::collections::BTreeMap;
-
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use seglog::{Reader as _, Store as _};
+use sorted::SortedMap;
 use test_broker::{Retry, eventually};
 
 use super::*;
@@ -27,7 +26,7 @@ impl<'a> Member<'a> {
     }
 
     /// Polls once, tolerating rebalances and an unavailable coordinator.
-    async fn read(&mut self, seen: &mut BTreeMap<String, u32>) {
+    async fn read(&mut self, seen: &mut SortedMap<String, u32>) {
         match self.node.group_poll(self.polling.clone(), None).await {
             Ok(polled) => {
                 for text in texts(&polled.polled.records) {
@@ -43,7 +42,7 @@ impl<'a> Member<'a> {
 }
 
 /// Polls with all members until they have seen `count` distinct messages.
-async fn read_until(members: &mut [Member<'_>], seen: &mut BTreeMap<String, u32>, count: usize) {
+async fn read_until(members: &mut [Member<'_>], seen: &mut SortedMap<String, u32>, count: usize) {
     let retry = Retry::start();
     while seen.len() < count {
         retry.pause(seen).await;
@@ -58,7 +57,7 @@ async fn read_until(members: &mut [Member<'_>], seen: &mut BTreeMap<String, u32>
 }
 
 /// Returns the group's offsets from the newest `__progress` record on a node.
-fn known_progress(node: &ClusterNode) -> Option<BTreeMap<PartitionIndex, Offset>> {
+fn known_progress(node: &ClusterNode) -> Option<SortedMap<PartitionIndex, Offset>> {
     let logs = (0..5).map(|index| PartitionId {
         topic: TopicId::from_bytes(*b"hark-__progress-"),
         index: PartitionIndex(index),
@@ -88,7 +87,7 @@ async fn both_sides_of_a_partition_keep_consuming() {
         let node: &ClusterNode = &nodes[at];
         Member::new(node, &name, consumer)
     });
-    let mut seen = BTreeMap::new();
+    let mut seen = SortedMap::new();
     let send_everywhere = async |round: usize| {
         for (id, node) in nodes.iter().enumerate() {
             node.send_texts(&name, &numbered_texts(id, 10 * round..10 * round + 10))
@@ -100,7 +99,7 @@ async fn both_sides_of_a_partition_keep_consuming() {
     assert!(seen.values().all(|times| *times == 1), "{seen:?}");
     let done = members.iter().flat_map(|member| &member.polling.done);
     let done = done.flat_map(|cursor| cursor.positions().iter().copied());
-    let done: BTreeMap<_, _> = done.collect();
+    let done: SortedMap<_, _> = done.collect();
     eventually("the other side has the group's offsets", || {
         known_progress(&nodes[4]).is_some_and(|known| known == done)
     })
@@ -111,10 +110,10 @@ async fn both_sides_of_a_partition_keep_consuming() {
     minority.iter().for_each(|id| hub.move_to_minority(*id));
     minority.iter().for_each(|id| hub.fence(*id, true));
     send_everywhere(1).await;
-    let mut there = BTreeMap::new();
+    let mut there = SortedMap::new();
     read_until(&mut members[1..], &mut there, 20).await;
     assert!(there.values().all(|times| *times == 1), "{there:?}");
-    let mut local = BTreeMap::new();
+    let mut local = SortedMap::new();
     read_until(&mut members[..1], &mut local, 30).await;
     assert!(local.values().all(|times| *times == 1), "{local:?}");
 
@@ -122,7 +121,7 @@ async fn both_sides_of_a_partition_keep_consuming() {
     minority.iter().for_each(|id| hub.fence(*id, false));
     minority.iter().for_each(|id| hub.return_to_majority(*id));
     send_everywhere(2).await;
-    let mut after = BTreeMap::new();
+    let mut after = SortedMap::new();
     read_until(&mut members, &mut after, 50).await;
     let again: Vec<_> = after
         .keys()
@@ -133,7 +132,7 @@ async fn both_sides_of_a_partition_keep_consuming() {
     assert!(after.values().all(|times| *times <= 2), "{after:?}");
 
     send_everywhere(3).await;
-    let mut last = BTreeMap::new();
+    let mut last = SortedMap::new();
     read_until(&mut members, &mut last, 50).await;
     assert!(last.values().all(|times| *times == 1), "{last:?}");
 }

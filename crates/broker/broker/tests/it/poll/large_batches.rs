@@ -1,8 +1,7 @@
 //! Small polls of a large batch read and decompress it only once.
 
-use std::collections::BTreeSet;
-
 use broker::{Poll, Start};
+use sorted::SortedSet;
 use wire::Compression;
 
 use crate::calls::Calls as _;
@@ -57,7 +56,7 @@ async fn several_readers_share_a_large_batch() {
         ..poll(&topic("t"), Start::Offset(offset(at)))
     });
     let before = store.reads();
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for _ in 0..20 {
         for reader in &mut readers {
             let polled = node.poll(reader.clone()).await.unwrap();

@@ -1,12 +1,12 @@
 //! Work queues across failovers and network partitions.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{Broker, LeaseError, QueueSettingsChange, Verdict};
 use model::{Mode, NodeId};
 use parking_lot::Mutex;
+use sorted::SortedSet;
 use test_broker::{eventually, until};
 
 use super::{
@@ -97,8 +97,8 @@ async fn a_take_that_is_abandoned_on_another_node_gets_no_message() {
 }
 
 /// Takes and acknowledges messages until it has had `last`. Returns all that it had.
-async fn work_until(broker: &Broker, last: &[&str]) -> BTreeSet<String> {
-    let done = Mutex::new(BTreeSet::new());
+async fn work_until(broker: &Broker, last: &[&str]) -> SortedSet<String> {
+    let done = Mutex::new(SortedSet::new());
     let round = async || {
         let taken = broker.take(request(100, Duration::from_millis(100))).await;
         for job in taken.unwrap_or_default().records {

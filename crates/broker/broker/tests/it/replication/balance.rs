@@ -1,10 +1,10 @@
 //! Leadership of a topic's partitions is balanced across its replicas.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::BrokerOptions;
 use model::{NodeId, PartitionIndex, TopicName};
+use sorted::SortedMap;
 use test_broker::{eventually, options, until};
 use wire::cursor::Cursor;
 
@@ -21,8 +21,8 @@ fn eager_balancing() -> BrokerOptions {
 }
 
 impl Replicas {
-    fn leader_counts(&self, name: &TopicName) -> BTreeMap<NodeId, usize> {
-        let (mut leader_counts, catalog) = (BTreeMap::new(), self.hub.catalog());
+    fn leader_counts(&self, name: &TopicName) -> SortedMap<NodeId, usize> {
+        let (mut leader_counts, catalog) = (SortedMap::new(), self.hub.catalog());
         for partition in &catalog.topic(name).unwrap().partitions {
             *leader_counts.entry(partition.leader.unwrap()).or_default() += 1;
         }
@@ -30,7 +30,7 @@ impl Replicas {
     }
 
     async fn until_balanced(&self, name: &TopicName, expected: &[(u16, usize)]) {
-        let expected: BTreeMap<_, _> = expected
+        let expected: SortedMap<_, _> = expected
             .iter()
             .map(|(id, led)| (NodeId(*id), *led))
             .collect();

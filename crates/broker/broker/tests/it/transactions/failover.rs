@@ -1,10 +1,9 @@
 //! Markers that are late, lost or overtaken.
 
-use std::collections::BTreeSet;
-
 use broker::{CommittedOffset, PartitionMap, Resource};
 use broker_remote::codec::Writer;
 use model::LeaderEpoch;
+use sorted::SortedSet;
 use test_broker::eventually;
 use tokio::time::sleep;
 
@@ -197,7 +196,7 @@ async fn only_an_isolated_node_sends_clients_to_other_replicas_of_a_coordinator(
     nodes[0].group_coordinators(&["g"]).await.remove(0).unwrap();
     crate::cluster::until_applied(&nodes).await;
     let named = async || {
-        let (mut of_id, mut of_group) = (BTreeSet::new(), BTreeSet::new());
+        let (mut of_id, mut of_group) = (SortedSet::new(), SortedSet::new());
         for _ in 0..50 {
             of_id.insert(nodes[0].transaction_coordinator(&id).unwrap());
             of_group.insert(nodes[0].group_coordinators(&["g"]).await.remove(0).unwrap());

@@ -5,6 +5,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use model::Offset;
+use sorted::Order as _;
 use system::os::NATIVE;
 
 const READ_BYTES: usize = 4 << 20;
@@ -63,7 +64,7 @@ pub(super) fn segments(dir: &Path) -> io::Result<Vec<SegmentFile>> {
             largest = found;
         }
     }
-    largest.sort_by_key(|segment| segment.base);
+    largest.order_by_key(|segment| segment.base);
     Ok(largest)
 }
 

@@ -43,7 +43,7 @@ impl Topic {
     fn new() -> Self {
         let shape = Rc::new(MessageTemplate::new(1, PARTITIONS, 120));
         let mut written = ExpectedMessages::default();
-        let mut next: BTreeMap<Series, u64> = BTreeMap::new();
+        let mut next: SortedMap<Series, u64> = SortedMap::new();
         let mut ends = [0; PARTITIONS as usize];
         let mut records = Vec::new();
         for count in 0..MESSAGES {

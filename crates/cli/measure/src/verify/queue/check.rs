@@ -4,8 +4,9 @@
 //! duration has passed since the take or the last confirmed extension was sent. The queue starts its timer later than
 //! that, so a live lease is certainly valid. A lease that arrives expired follows only the events before its take.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use sorted::SortedMap;
 
 use crate::traffic::message::{Message, Series};
 use crate::verify::findings::{Location, Problem};
@@ -15,11 +16,11 @@ const CLOCK_TOLERANCE: u32 = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct QueueChecker {
-    jobs: BTreeMap<JobId, JobHistory>,
+    jobs: SortedMap<JobId, JobHistory>,
     /// The latest lease that was live in each scope, and its expiry.
-    holders: BTreeMap<Scope, (String, Duration)>,
+    holders: SortedMap<Scope, (String, Duration)>,
     /// The latest job delivered for each key, and the time of its first delivery.
-    newest: BTreeMap<String, (JobId, Duration)>,
+    newest: SortedMap<String, (JobId, Duration)>,
 }
 
 /// A key belongs to one series, so the jobs of a key are ordered by number.

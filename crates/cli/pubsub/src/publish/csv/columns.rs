@@ -1,7 +1,6 @@
 //! Turns a CSV row into a JSON object whose fields are named by the header.
 
-use std::collections::BTreeMap;
-
+use sorted::SortedMap;
 use terminal::exit::Outcome;
 use terminal::text::counted;
 
@@ -28,7 +27,7 @@ pub(super) struct Columns {
 impl Columns {
     pub(super) fn new(header: &Row, needed: &FieldNames) -> Outcome<Self> {
         let line = header.lines.first;
-        let (mut names, mut seen) = (Vec::new(), BTreeMap::new());
+        let (mut names, mut seen) = (Vec::new(), SortedMap::new());
         for (field, column) in header.fields().zip(1..) {
             let name = text(header, column, field)?.trim();
             if let Some(earlier) = seen.insert(name, column).filter(|_| !name.is_empty()) {

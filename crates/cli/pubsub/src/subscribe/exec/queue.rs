@@ -6,11 +6,12 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use hark_client::consumer::Positions;
 use http_api::{Encoding, RecordAnswer};
 use model::{Offset, PartitionId, TopicId};
+use sorted::{SortedMap, SortedSet};
 
 type Message = RecordAnswer<'static>;
 /// The topic if several are read, whether the key is UTF-8 rather than base64, and its text.
@@ -20,9 +21,9 @@ type Key = (Option<String>, bool, String);
 pub(super) struct Queue {
     waiting: VecDeque<Job>,
     /// Keys of running messages. The next message with the same key waits.
-    busy: BTreeSet<Key>,
+    busy: SortedSet<Key>,
     /// Empty without a group.
-    partitions: BTreeMap<PartitionId, Partition>,
+    partitions: SortedMap<PartitionId, Partition>,
 }
 
 #[derive(Debug)]
@@ -47,7 +48,7 @@ struct Partition {
     /// The next offset to fetch; `None` after the membership was lost.
     fetched: Option<u64>,
     /// The state of each fetched message that is not committed yet, by offset.
-    open: BTreeMap<u64, State>,
+    open: SortedMap<u64, State>,
     is_revoked: bool,
     /// The offset after the last message that had started when the partition was last revoked.
     handover_end: u64,
@@ -75,10 +76,10 @@ impl Queue {
         up_to: &Positions,
     ) -> usize {
         let places = up_to.iter().filter(|(_, at)| is_known(*at));
-        let places: BTreeMap<_, _> = places.map(|(id, at)| (id, at.get())).collect();
+        let places: SortedMap<_, _> = places.map(|(id, at)| (id, at.get())).collect();
         self.partitions
             .retain(|id, partition| places.contains_key(id) || partition.revoke());
-        let mut firsts = BTreeMap::new();
+        let mut firsts = SortedMap::new();
         for (id, message) in &messages {
             firsts.entry(*id).or_insert(message.offset);
         }
@@ -102,7 +103,7 @@ impl Queue {
     }
 
     /// Drops the positions and waiting messages of topics that are fully committed or were deleted.
-    pub(super) fn drop_topics(&mut self, topics: &BTreeSet<TopicId>) {
+    pub(super) fn drop_topics(&mut self, topics: &SortedSet<TopicId>) {
         self.partitions.retain(|id, _| !topics.contains(&id.topic));
         self.drop_closed();
     }
@@ -139,7 +140,7 @@ impl Queue {
     /// Starts the next message whose key is free and that a later message of its partition has overtaken.
     pub(super) fn start_overtaken(&mut self) -> Option<Job> {
         let partitions = self.partitions.iter();
-        let ends: BTreeMap<PartitionId, u64> = partitions
+        let ends: SortedMap<PartitionId, u64> = partitions
             .filter(|(_, it)| !it.open.values().any(|state| *state == State::Unfinished))
             .filter_map(|(id, it)| Some((*id, it.started_end()?)))
             .collect();

@@ -2,12 +2,12 @@
 //!
 //! Each job is a task that extends its own lease and sends its own answer, so a waiting take delays neither.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hark_client::{CallError, Lease, Verdict, Worker};
 use http_api::LeasedRecordAnswer;
+use sorted::SortedMap;
 use terminal::exit::{FailureContext as _, Outcome};
 use terminal::output::note;
 use terminal::stop::HURRY;
@@ -34,7 +34,7 @@ struct Runner {
     jobs_max: usize,
     jobs: JoinSet<Outcome<JobEnd>>,
     /// The leases without an answer, by their id.
-    leases: BTreeMap<String, Lease>,
+    leases: SortedMap<String, Lease>,
 }
 
 #[derive(Debug)]
@@ -71,7 +71,7 @@ pub(super) async fn run(
         phase,
         jobs_max: jobs.map_or(1, usize::from),
         jobs: JoinSet::new(),
-        leases: BTreeMap::new(),
+        leases: SortedMap::new(),
     };
     let end = stop_events.of(runner.follow()).await;
     let limit = tokio::select! {

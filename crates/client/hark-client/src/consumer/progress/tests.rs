@@ -14,7 +14,7 @@ fn place(next: u64) -> Positions {
 /// Simulates a reader that takes each burst after the given milliseconds, and returns the resulting burst sizes.
 fn bursts(times: &[u64]) -> (Progress, Instant, Vec<usize>) {
     let (mut progress, mut now) = (Progress::new(), Instant::now());
-    progress.fetch(place(100), None, &BTreeSet::new());
+    progress.fetch(place(100), None, &SortedSet::new());
     let mut at = 0;
     let sizes = times.iter().map(|time| {
         at += 1;
@@ -72,13 +72,13 @@ fn the_last_burst_is_not_committed_until_it_is_finished() {
 /// Returns the state after one of five fetched records was taken and its partition was revoked.
 fn revoked() -> Progress {
     let mut progress = Progress::new();
-    progress.fetch(place(5), None, &BTreeSet::new());
+    progress.fetch(place(5), None, &SortedSet::new());
     let mut up_to = progress.last_offered().unwrap();
     progress.advance_past(&mut up_to, PARTITION, 0);
     progress.offer(up_to, Instant::now());
     assert_eq!(progress.after(), Some(place(5)));
     progress.taken(Instant::now());
-    progress.keep(&BTreeSet::new());
+    progress.keep(&SortedSet::new());
     progress.skip_fetched();
     progress
 }

@@ -94,7 +94,7 @@ impl Scene {
         is_registered && (voter == self.facts.me || belief.is_some_and(|is| is.alive))
     }
 
-    fn has_majority(&self, voters: &BTreeSet<RaftId>) -> bool {
+    fn has_majority(&self, voters: &SortedSet<RaftId>) -> bool {
         let live = voters.iter().filter(|voter| self.is_live(**voter));
         live.count() * 2 > voters.len()
     }
@@ -143,7 +143,7 @@ impl Scene {
         self.leading().heard.insert(old, Duration::ZERO);
     }
 
-    fn check(&self, next: &BTreeSet<RaftId>) {
+    fn check(&self, next: &SortedSet<RaftId>) {
         let now = &self.facts.voters;
         assert!(self.has_majority(now), "{now:?} have no majority");
         assert!(self.has_majority(next), "{now:?} to {next:?}");
@@ -195,7 +195,7 @@ proptest! {
             let is_caught_up = node.raft_id == scene.facts.me || matched == Some(&1000);
             node.state == NodeState::Active && !node.fenced && is_caught_up && scene.is_live(node.raft_id)
         });
-        let fit: BTreeSet<RaftId> = fit.map(|node| node.raft_id).collect();
+        let fit: SortedSet<RaftId> = fit.map(|node| node.raft_id).collect();
         let mut wanted = model::limits::voters_among(fit.len());
         // Three are enough if one rack would have the majority of five.
         let in_rack = |rack: u8| scene.facts.nodes.iter().filter(|it| fit.contains(&it.raft_id) && it.rack == Some(rack.to_string())).count();

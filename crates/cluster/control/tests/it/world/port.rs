@@ -1,6 +1,5 @@
 //! The simulated network, failure detector, clock and random source.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -12,6 +11,7 @@ use control::{
 };
 use model::{BootId, Instant, NodeId, Timestamp};
 use parking_lot::Mutex;
+use sorted::{SortedMap, SortedSet};
 
 /// The default one-way latency.
 const LATENCY: Duration = Duration::from_millis(2);
@@ -19,17 +19,17 @@ const LATENCY: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub(super) struct WorldState {
     origin: tokio::time::Instant,
-    pub(super) running: Mutex<BTreeMap<u16, Control>>,
+    pub(super) running: Mutex<SortedMap<u16, Control>>,
     /// The cut links, as `(from, to)`.
-    pub(super) cut: Mutex<BTreeSet<(u16, u16)>>,
+    pub(super) cut: Mutex<SortedSet<(u16, u16)>>,
     pub(super) latency: Mutex<Duration>,
-    pub(super) members: Mutex<BTreeMap<NodeId, MemberLiveness>>,
+    pub(super) members: Mutex<SortedMap<NodeId, MemberLiveness>>,
     drawn: AtomicU64,
-    pub(super) arrived: Mutex<BTreeMap<u16, u64>>,
+    pub(super) arrived: Mutex<SortedMap<u16, u64>>,
     /// The number of delivered messages, and a hash of their contents, routes and times.
     pub(super) heard: Mutex<(u64, u64)>,
     /// The last request of each kind that arrived anywhere.
-    pub(super) last_requests: Mutex<BTreeMap<u8, Bytes>>,
+    pub(super) last_requests: Mutex<SortedMap<u8, Bytes>>,
     /// A request, and the answer that replaces the real one once.
     pub(super) canned: Mutex<Option<(Bytes, Bytes)>>,
 }

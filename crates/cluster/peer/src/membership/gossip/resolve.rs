@@ -1,10 +1,11 @@
 //! Resolves the `host:port` addresses in the member list to socket addresses.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use sorted::{Order as _, SortedMap};
+use tasks::Concurrently as _;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
@@ -25,11 +26,11 @@ type MemberList = Vec<RegisteredMember>;
 pub(super) async fn run<F>(
     mut member_lists: watch::Receiver<MemberList>,
     to: mpsc::Sender<Request>,
-    look_up: impl Fn(String) -> F,
+    look_up: impl Fn(String) -> F + Sync,
 ) where
-    F: Future<Output = Option<SocketAddr>>,
+    F: Future<Output = Option<SocketAddr>> + Send,
 {
-    let mut found = BTreeMap::new();
+    let mut found = SortedMap::new();
     loop {
         let member_list = member_lists.borrow_and_update().clone();
         found.retain(|known, _| member_list.iter().any(|node| node.address == *known));
@@ -60,13 +61,13 @@ pub(super) async fn look_up(host: String) -> Option<SocketAddr> {
     let found = timeout(LOOKUP_TIMEOUT, names::look_up(&host)).await;
     let mut addresses = found.ok()?.ok()?;
     // Prefer IPv4: a name often has an IPv6 address that nothing listens on.
-    addresses.sort_by_key(SocketAddr::is_ipv6);
+    addresses.order_by_key(SocketAddr::is_ipv6);
     addresses.first().copied()
 }
 
 async fn forward(
     member_list: &MemberList,
-    found: &BTreeMap<String, SocketAddr>,
+    found: &SortedMap<String, SocketAddr>,
     to: &mpsc::Sender<Request>,
 ) -> bool {
     let listed = |node: &RegisteredMember| ResolvedMember {
@@ -90,15 +91,14 @@ fn names(member_list: &MemberList) -> Vec<String> {
 
 async fn look_up_all<F>(
     names: Vec<String>,
-    look_up: &impl Fn(String) -> F,
-    found: &mut BTreeMap<String, SocketAddr>,
+    look_up: &(impl Fn(String) -> F + Sync),
+    found: &mut SortedMap<String, SocketAddr>,
 ) where
-    F: Future<Output = Option<SocketAddr>>,
+    F: Future<Output = Option<SocketAddr>> + Send,
 {
-    let answers = stream::iter(names)
+    let mut answers = stream::iter(names)
         .map(async |name| (look_up(name.clone()).await, name))
-        .buffer_unordered(LOOK_UPS_AT_ONCE);
-    let mut answers = std::pin::pin!(answers);
+        .run_unordered(LOOK_UPS_AT_ONCE);
     while let Some((address, name)) = answers.next().await {
         if let Some(address) = address {
             found.insert(name, address);

@@ -1,6 +1,5 @@
 //! The event loop that drives the SWIM state machine.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +8,7 @@ use bytes::Bytes;
 use model::limits::DATAGRAM_RECEIVED_BYTES_MAX;
 use model::{Instant, NodeId};
 use parking_lot::Mutex;
+use sorted::SortedSet;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -51,7 +51,7 @@ struct GossipTask {
     published_at: Instant,
     challenges: LogRateLimiter,
     /// Nodes for which the warning about blocked UDP has been logged.
-    without_datagrams: BTreeSet<NodeId>,
+    without_datagrams: SortedSet<NodeId>,
     ended: bool,
 }
 
@@ -82,7 +82,7 @@ pub(super) async fn run(
         exchanges: JoinSet::new(),
         published_at: now,
         challenges: LogRateLimiter::default(),
-        without_datagrams: BTreeSet::new(),
+        without_datagrams: SortedSet::new(),
         ended: false,
     };
     run.input(Input::Tick);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use foca::State;
 use model::{Instant, NodeId};
+use sorted::Order as _;
 
 use super::Swim;
 use crate::membership::MemberId;
@@ -86,7 +87,7 @@ impl Swim {
             .map(|node| self.row(*node))
             .collect();
         table.push(me);
-        table.sort_by_key(|row| row.id);
+        table.order_by_key(|row| row.id);
         table
     }
 

@@ -371,7 +371,7 @@ fn a_withheld_suspicion_is_gossiped_once_a_message_arrives() {
     let heard = (1..5).find(|node| *node != silent).unwrap();
     let now = swim.deadline().unwrap();
     gossip(&mut swim, now, id(heard, 1), &[]);
-    let notified: BTreeSet<NodeId> = notified_of_suspicion(drain(&mut swim))
+    let notified: SortedSet<NodeId> = notified_of_suspicion(drain(&mut swim))
         .into_iter()
         .collect();
     assert_eq!(

@@ -1,10 +1,10 @@
 //! The timer queue of the SWIM state machine.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use foca::Timer;
 use model::{Instant, NodeId};
+use sorted::SortedMap;
 
 use super::claims::Suspicion;
 use crate::membership::MemberId;
@@ -22,7 +22,7 @@ pub(super) enum TimerKind {
 /// Pending timers, ordered by deadline and then by insertion.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    due: BTreeMap<(Instant, u64), TimerKind>,
+    due: SortedMap<(Instant, u64), TimerKind>,
     added: u64,
 }
 

@@ -1,6 +1,5 @@
 //! A network of a few nodes in simulated time, with cut links, slow links and paused nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId};
 use parking_lot::{Mutex, MutexGuard};
+use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
@@ -22,7 +22,7 @@ pub(super) const DELAY: Duration = Duration::from_millis(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Net {
-    nodes: BTreeMap<u16, Routes>,
+    nodes: SortedMap<u16, Routes>,
     state: Mutex<State>,
 }
 
@@ -30,16 +30,16 @@ pub(super) struct Net {
 #[derive(Default)]
 pub(super) struct State {
     /// Links that carry no call from the first node to the second.
-    pub cut: BTreeSet<(u16, u16)>,
-    pub delays: BTreeMap<(u16, u16), Duration>,
+    pub cut: SortedSet<(u16, u16)>,
+    pub delays: SortedMap<(u16, u16), Duration>,
     /// Links on which other data keeps arriving.
-    pub busy: BTreeSet<(u16, u16)>,
-    pub paused: BTreeSet<u16>,
+    pub busy: SortedSet<(u16, u16)>,
+    pub paused: SortedSet<u16>,
     /// Nodes whose process has exited.
-    pub ended: BTreeSet<u16>,
+    pub ended: SortedSet<u16>,
     /// Nodes of a release that cannot relay.
-    pub old: BTreeSet<u16>,
-    connections: BTreeMap<(u16, u16), Instant>,
+    pub old: SortedSet<u16>,
+    connections: SortedMap<(u16, u16), Instant>,
     arrived: Vec<Service>,
 }
 

@@ -4,13 +4,13 @@
 #[path = "net/wire.rs"]
 mod wire;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
 use model::{BootId, Incarnation, Instant, NodeId};
 use peer::membership::{Input, Liveness, MemberId, ResolvedMember, Swim, SwimTimings};
+use sorted::{SortedMap, SortedSet};
 
 use self::wire::{Event, address};
 
@@ -45,16 +45,16 @@ pub(crate) struct Net {
     pub(crate) now: Instant,
     pub(crate) observations: Vec<Observation>,
     processes: Vec<Simulated>,
-    queue: BTreeMap<(Instant, u64), Event>,
+    queue: SortedMap<(Instant, u64), Event>,
     queued: u64,
     random: u64,
     profile: SwimTimings,
     nodes: Vec<NodeId>,
     pub(crate) loss_permille: u64,
-    cut: BTreeSet<(Process, Process)>,
-    datagrams_lost: BTreeSet<Process>,
+    cut: SortedSet<(Process, Process)>,
+    datagrams_lost: SortedSet<Process>,
     slow_link: Option<SlowLink>,
-    calls: BTreeMap<u64, (Process, NodeId)>,
+    calls: SortedMap<u64, (Process, NodeId)>,
     /// Overrides the address that new processes advertise.
     pub(crate) own_address: Option<SocketAddr>,
 }
@@ -63,7 +63,7 @@ struct Simulated {
     node: NodeId,
     swim: Swim,
     state: State,
-    seen: BTreeMap<NodeId, Liveness>,
+    seen: SortedMap<NodeId, Liveness>,
     /// True once a member has refused this process's call because a later process replaced it.
     is_refused: bool,
     waiting: Vec<Input>,
@@ -89,16 +89,16 @@ impl Net {
             now: Instant::from_nanos(1_000_000_000),
             observations: Vec::new(),
             processes: Vec::new(),
-            queue: BTreeMap::new(),
+            queue: SortedMap::new(),
             queued: 0,
             random: seed,
             profile,
             nodes: (0..nodes).map(NodeId).collect(),
             loss_permille: 0,
-            cut: BTreeSet::new(),
-            datagrams_lost: BTreeSet::new(),
+            cut: SortedSet::new(),
+            datagrams_lost: SortedSet::new(),
             slow_link: None,
-            calls: BTreeMap::new(),
+            calls: SortedMap::new(),
             own_address: None,
         };
         for node in net.nodes.clone() {
@@ -121,7 +121,7 @@ impl Net {
             node,
             swim: Swim::new(self.now, me, self.profile, seed),
             state: State::Running,
-            seen: BTreeMap::new(),
+            seen: SortedMap::new(),
             is_refused: false,
             waiting: Vec::new(),
             traffic: Traffic::default(),

@@ -1,12 +1,12 @@
 //! Checks the sender of a heartbeat, and applies its join, its departure, or its new subscription.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::TopicName;
 use model::limits::{GROUP_MEMBER_BYTES_MAX, REBALANCE_TIMEOUT_MAX};
+use sorted::SortedSet;
 
 use super::Sender;
 use crate::group::{Context, Group};
@@ -227,6 +227,6 @@ fn updated(
     state
 }
 
-fn selected(matches: &PatternMatches) -> Option<(Arc<str>, BTreeSet<TopicName>)> {
+fn selected(matches: &PatternMatches) -> Option<(Arc<str>, SortedSet<TopicName>)> {
     (!matches.pattern.is_empty()).then(|| (matches.pattern.clone(), matches.topics.clone()))
 }

@@ -1,9 +1,9 @@
 //! Describes a group with reconciling members.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
 use model::PartitionId;
+use sorted::SortedSet;
 
 use crate::group::{Group, State};
 use crate::insert::InsertAll;
@@ -44,7 +44,7 @@ impl Group {
         let chains = links
             .flat_map(|it| it.iter())
             .map(|it| topics.in_oldest(*it));
-        let assigned: BTreeSet<PartitionId> = chains.insert_all();
+        let assigned: SortedSet<PartitionId> = chains.insert_all();
         let assigned: Arc<[PartitionId]> = assigned.into_iter().collect();
         let rejoining = MemberTargets {
             member: member.id.clone(),

@@ -1,8 +1,9 @@
 //! Persists and restores reconciling members, one record each.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use sorted::SortedMap;
 
 use crate::group::{Context, Group, State};
 use crate::member::Member;
@@ -16,7 +17,7 @@ impl Group {
     pub(in crate::group) fn restore_reconciling(
         &mut self,
         cx: &Context<'_>,
-        stored: BTreeMap<MemberId, Arc<ReconcilingMember>>,
+        stored: SortedMap<MemberId, Arc<ReconcilingMember>>,
     ) {
         for (id, state) in stored {
             self.records.restore(id.clone(), &state);

@@ -1,9 +1,8 @@
 //! The invariants that every response must satisfy.
 
-use std::collections::BTreeMap;
-
 use groups::{Commit, Error, GroupReply, StateRecord};
 use model::PartitionId;
+use sorted::SortedMap;
 
 use super::world::{PendingRequest, World, instance_of};
 use crate::error_name;
@@ -159,7 +158,7 @@ impl World {
             .log
             .iter()
             .take_while(|(key, _)| open.is_none_or(|open| **key < open));
-        let mut expected = BTreeMap::new();
+        let mut expected = SortedMap::new();
         for record in effective.flat_map(|(_, records)| records) {
             if let StateRecord::Commit {
                 group,
@@ -172,7 +171,7 @@ impl World {
             }
         }
         expected.retain(|_, commit| commit.is_some());
-        assert_eq!(rows.iter().cloned().collect::<BTreeMap<_, _>>(), expected);
+        assert_eq!(rows.iter().cloned().collect::<SortedMap<_, _>>(), expected);
         assert_eq!(rows.len(), expected.len());
     }
 

@@ -1,6 +1,5 @@
 //! The simulated clients, disk and clock of a random history.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use groups::{
     Output, Request, StateRecord, Sync, WriteId,
 };
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
+use sorted::{SortedMap, SortedSet};
 
 use super::{CLIENTS, Op, TOPICS};
 
@@ -36,16 +36,16 @@ pub(super) struct World {
     pub(super) coordinator: Coordinator,
     pub(super) now: Instant,
     pub(super) processes: u64,
-    pub(super) topics: BTreeMap<u8, u32>,
+    pub(super) topics: SortedMap<u8, u32>,
     pub(super) clients: Vec<Client>,
-    pub(super) pending: BTreeMap<CallId, PendingRequest>,
+    pub(super) pending: SortedMap<CallId, PendingRequest>,
     pub(super) tokens: u64,
-    pub(super) writes: BTreeMap<WriteId, Vec<StateRecord>>,
+    pub(super) writes: SortedMap<WriteId, Vec<StateRecord>>,
     /// The persisted records, by process and ticket.
-    pub(super) log: BTreeMap<(u64, WriteId), Vec<StateRecord>>,
-    pub(super) highest_generation: BTreeMap<GroupName, u32>,
-    pub(super) owners: BTreeMap<(GroupName, u32, PartitionId), String>,
-    pub(super) seen: BTreeMap<String, usize>,
+    pub(super) log: SortedMap<(u64, WriteId), Vec<StateRecord>>,
+    pub(super) highest_generation: SortedMap<GroupName, u32>,
+    pub(super) owners: SortedMap<(GroupName, u32, PartitionId), String>,
+    pub(super) seen: SortedMap<String, usize>,
     /// Every output, if the test asks for them.
     pub(super) trace: Option<String>,
 }
@@ -56,15 +56,15 @@ impl World {
             coordinator: CoordinatorLoader::new().start(Instant::ZERO, Options::default(), 1, []),
             now: Instant::ZERO,
             processes: 1,
-            topics: BTreeMap::new(),
+            topics: SortedMap::new(),
             clients: (0..CLIENTS).map(|_| Client::default()).collect(),
-            pending: BTreeMap::new(),
+            pending: SortedMap::new(),
             tokens: 0,
-            writes: BTreeMap::new(),
-            log: BTreeMap::new(),
-            highest_generation: BTreeMap::new(),
-            owners: BTreeMap::new(),
-            seen: BTreeMap::new(),
+            writes: SortedMap::new(),
+            log: SortedMap::new(),
+            highest_generation: SortedMap::new(),
+            owners: SortedMap::new(),
+            seen: SortedMap::new(),
             trace: None,
         };
         world.step(&Op::Topic { topic: 0, count: 4 });
@@ -210,12 +210,12 @@ impl World {
         }
         assert!(self.writes.is_empty(), "writes never stop");
         assert!(self.pending.is_empty(), "some requests are never answered");
-        let live: BTreeMap<_, _> = self
+        let live: SortedMap<_, _> = self
             .coordinator
             .live_records()
             .map(|record| (record.key(), record.value()))
             .collect();
-        let mut stored = BTreeMap::new();
+        let mut stored = SortedMap::new();
         for record in self.log.values().flatten() {
             stored.insert(record.key(), record.value());
         }
@@ -344,7 +344,7 @@ impl World {
         self.pending.clear();
         self.processes += 1;
         let mut loader = CoordinatorLoader::new();
-        let mut deleted = BTreeSet::from([group_name(0), group_name(1)]);
+        let mut deleted = SortedSet::from([group_name(0), group_name(1)]);
         for record in self.log.values().flatten() {
             let (key, value) = (record.key(), record.value());
             loader.apply(StateRecord::decode(&key, value.as_deref()).unwrap());

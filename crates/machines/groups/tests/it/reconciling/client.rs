@@ -1,6 +1,5 @@
 //! A consumer that follows its protocol.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use groups::{
@@ -8,6 +7,7 @@ use groups::{
     MemberSubscription, Reconcile, Request, Timing,
 };
 use model::{Instant, PartitionId, TopicName};
+use sorted::SortedSet;
 
 use super::RECONCILING;
 
@@ -24,11 +24,11 @@ pub(super) struct Client {
     member: Option<MemberId>,
     /// The epoch or generation; 0 if the client must join.
     epoch: u32,
-    pub(super) reading: BTreeSet<PartitionId>,
+    pub(super) reading: SortedSet<PartitionId>,
     /// The latest assignment of a reconciling client.
-    assigned: BTreeSet<PartitionId>,
+    assigned: SortedSet<PartitionId>,
     /// The topics and partitions that the coordinator is known to have heard.
-    reported: Option<(u8, BTreeSet<PartitionId>)>,
+    reported: Option<(u8, SortedSet<PartitionId>)>,
     /// The time at which the client sent the last request that renewed its session.
     renewed: Option<Instant>,
 }
@@ -176,7 +176,7 @@ impl Client {
 
     fn join(&mut self) -> Request {
         self.give_up();
-        self.reported = Some((self.topics, BTreeSet::new()));
+        self.reported = Some((self.topics, SortedSet::new()));
         let topics = self.names();
         Request::Join(Join {
             group: group(),
@@ -198,7 +198,7 @@ impl Client {
         })
     }
 
-    fn names(&self) -> BTreeSet<TopicName> {
+    fn names(&self) -> SortedSet<TopicName> {
         (0..2)
             .filter(|it| self.topics >> it & 1 == 1)
             .map(name)

@@ -1,12 +1,12 @@
 //! The topics, disk and clock of a random history, and its invariants.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use groups::{
     CallId, Coordinator, CoordinatorLoader, Input, Options, Output, Request, StateRecord, WriteId,
 };
 use model::{Instant, PartitionId, PartitionIndex, TopicId};
+use sorted::{SortedMap, SortedSet};
 
 use super::Op;
 use super::client::{Client, name};
@@ -24,12 +24,12 @@ pub(super) struct World {
     /// The links of each topic with their partition counts, oldest first.
     chains: [Vec<(TopicId, u32)>; 2],
     /// The oldest link of every topic that has existed.
-    oldest: BTreeMap<TopicId, TopicId>,
+    oldest: SortedMap<TopicId, TopicId>,
     clients: Vec<Client>,
-    calls: BTreeMap<CallId, Call>,
+    calls: SortedMap<CallId, Call>,
     tokens: u64,
-    writes: BTreeMap<WriteId, Vec<StateRecord>>,
-    log: BTreeMap<(u64, WriteId), Vec<StateRecord>>,
+    writes: SortedMap<WriteId, Vec<StateRecord>>,
+    log: SortedMap<(u64, WriteId), Vec<StateRecord>>,
 }
 
 impl World {
@@ -39,12 +39,12 @@ impl World {
             now: Instant::ZERO,
             processes: 0,
             chains: [vec![], vec![]],
-            oldest: BTreeMap::new(),
+            oldest: SortedMap::new(),
             clients: (0..clients).map(|index| Client::new(index, 0)).collect(),
-            calls: BTreeMap::new(),
+            calls: SortedMap::new(),
             tokens: 0,
-            writes: BTreeMap::new(),
-            log: BTreeMap::new(),
+            writes: SortedMap::new(),
+            log: SortedMap::new(),
         };
         world.add_link(0, 5);
         world.add_link(1, 2);
@@ -94,7 +94,7 @@ impl World {
     pub(super) fn settle(&mut self) {
         // The members of killed processes expire within two sessions.
         (0..20).for_each(|_| self.round());
-        let mut expected = BTreeSet::new();
+        let mut expected = SortedSet::new();
         for (topic, chain) in self.chains.iter().enumerate() {
             let is_subscribed = self.clients.iter().any(|it| it.topics >> topic & 1 == 1);
             let count = chain
@@ -109,7 +109,7 @@ impl World {
             }));
         }
         assert_eq!(
-            self.readers().into_keys().collect::<BTreeSet<_>>(),
+            self.readers().into_keys().collect::<SortedSet<_>>(),
             expected
         );
         let written = self.log.len();
@@ -120,10 +120,10 @@ impl World {
             .live_records()
             .map(|it| (it.key(), it.value()));
         let mut stored =
-            BTreeMap::from_iter(self.log.values().flatten().map(|it| (it.key(), it.value())));
+            SortedMap::from_iter(self.log.values().flatten().map(|it| (it.key(), it.value())));
         stored.retain(|_, value| value.is_some());
         assert_eq!(
-            BTreeMap::from_iter(live),
+            SortedMap::from_iter(live),
             stored,
             "the live records are the compacted log"
         );
@@ -144,8 +144,8 @@ impl World {
     }
 
     /// Returns the reader of each partition of a chain, and checks that it is the only one.
-    fn readers(&self) -> BTreeMap<PartitionId, usize> {
-        let mut readers = BTreeMap::new();
+    fn readers(&self) -> SortedMap<PartitionId, usize> {
+        let mut readers = SortedMap::new();
         for (reader, client) in self.clients.iter().enumerate() {
             for &PartitionId { topic, index } in &client.reading {
                 let topic = self.oldest[&topic];

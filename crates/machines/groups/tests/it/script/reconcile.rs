@@ -1,10 +1,10 @@
 //! The commands of reconciling members.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use groups::{Assignor, GroupName, MemberEpoch, PatternMatches, Reconcile, Rematch, Request};
 use model::TopicName;
+use sorted::{SortedMap, SortedSet};
 
 use super::{Script, duration, options};
 
@@ -81,13 +81,13 @@ impl Script {
     }
 }
 
-fn names(list: &str) -> BTreeSet<TopicName> {
+fn names(list: &str) -> SortedSet<TopicName> {
     list.split_terminator(',')
         .map(|it| it.parse().unwrap())
         .collect()
 }
 
-fn matches(options: &BTreeMap<&str, &str>) -> Option<PatternMatches> {
+fn matches(options: &SortedMap<&str, &str>) -> Option<PatternMatches> {
     Some(PatternMatches {
         pattern: (*options.get("pattern")?).into(),
         topics: names(options.get("matches").unwrap_or(&"")),

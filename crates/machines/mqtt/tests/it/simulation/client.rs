@@ -2,14 +2,13 @@
 
 mod receiving;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use model::{Offset, PartitionIndex, Rng, TopicId};
 use mqtt::coordinator::Connect;
 use mqtt::session::{
     Inbound, Input, Options, Outbound, Outgoing, RetainHandling, SubscriptionRequest,
 };
 use mqtt::{ClientId, ConnectionId, Message, PacketId, Position, Qos, SubscriptionOptions};
+use sorted::{SortedMap, SortedSet};
 
 use super::{FAULTS_END, Published, QUIET_TIME, SESSION_EXPIRY_SECONDS, World};
 use crate::fixtures;
@@ -46,7 +45,7 @@ struct Link {
     to_node: u64,
     to_client: u64,
     /// The node's publishes on this connection that are not complete.
-    open: BTreeSet<PacketId>,
+    open: SortedSet<PacketId>,
 }
 
 #[derive(Default)]
@@ -54,10 +53,10 @@ struct ClientSession {
     /// The open publishes in their order: the serial number, and the packet to repeat.
     outbox: Vec<(PacketId, usize, Inbound)>,
     /// The QoS 2 messages that wait for PUBREL.
-    held: BTreeSet<PacketId>,
+    held: SortedSet<PacketId>,
     interests: [Interest; FILTERS.len()],
-    delivered: BTreeSet<Position>,
-    last: BTreeMap<PartitionIndex, (TopicId, Offset)>,
+    delivered: SortedSet<Position>,
+    last: SortedMap<PartitionIndex, (TopicId, Offset)>,
 }
 
 /// One filter. Its times are counts of appended records.

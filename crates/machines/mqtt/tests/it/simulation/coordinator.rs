@@ -2,13 +2,14 @@
 
 mod requests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use model::Timestamp;
 use mqtt::coordinator::{
     Coordinator, DueWill, Input, Output, Reply, Request, SessionTable, StateRecord, WriteId,
 };
 use mqtt::{ClientId, ConnectionId, Owner};
+use sorted::{SortedMap, SortedSet};
 
 use super::{SESSION_EXPIRY_SECONDS, World};
 
@@ -22,8 +23,8 @@ pub(super) struct Cluster {
     durable: Vec<Vec<u8>>,
     unpersisted: VecDeque<(WriteId, Vec<StateRecord>)>,
     calls: Vec<(Request, Option<OnReply>)>,
-    latest: BTreeMap<ClientId, ConnectionId>,
-    histories: BTreeMap<ConnectionId, History>,
+    latest: SortedMap<ClientId, ConnectionId>,
+    histories: SortedMap<ConnectionId, History>,
 }
 
 /// The facts that decide about a connection's will.
@@ -35,7 +36,7 @@ struct History {
     is_will_discarded: bool,
     is_durably_offline: bool,
     /// The epochs in which the will was handed out.
-    handed_out: BTreeSet<u64>,
+    handed_out: SortedSet<u64>,
     is_will_stored: bool,
 }
 
@@ -54,8 +55,8 @@ impl Cluster {
             durable: Vec::new(),
             unpersisted: VecDeque::new(),
             calls: Vec::new(),
-            latest: BTreeMap::new(),
-            histories: BTreeMap::new(),
+            latest: SortedMap::new(),
+            histories: SortedMap::new(),
         }
     }
 

@@ -1,10 +1,10 @@
 //! A reference model of the queue, without indexes or storage. A message's number is its offset.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::Instant;
 use queue::{KeyHash, Lease, LeaseError, Message, Settings, State, Take, Verdict};
+use sorted::{SortedMap, SortedSet};
 
 use crate::host::{ID, lease};
 
@@ -56,7 +56,7 @@ impl Reference {
 
     pub(super) fn views(&self, now: Instant) -> Vec<View> {
         let leased = self.jobs.iter().filter(|it| it.phase == Phase::Leased);
-        let mut busy: BTreeSet<_> = leased.filter_map(|it| it.key).collect();
+        let mut busy: SortedSet<_> = leased.filter_map(|it| it.key).collect();
         let view = |(job, number): (&Job, u64)| {
             let state = match job.phase {
                 Phase::Acked => return None,
@@ -80,7 +80,7 @@ impl Reference {
     /// Serves the waiting takes in order, and returns their leases.
     pub(super) fn serve<T: Ord>(
         &mut self,
-        takes: &mut BTreeMap<T, Take>,
+        takes: &mut SortedMap<T, Take>,
     ) -> Vec<(T, Vec<Delivery>)> {
         if self.settings.paused || takes.is_empty() {
             return Vec::new();

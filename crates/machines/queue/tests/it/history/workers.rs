@@ -1,9 +1,8 @@
 //! The invariants that workers can observe. They use only requests and replies, not the reference model.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use model::Instant;
 use queue::{GrantedLease, KeyHash, Lease, Verdict};
+use sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Workers {
@@ -11,13 +10,13 @@ pub(super) struct Workers {
     /// Every lease that was received, oldest first.
     pub(super) leases: Vec<Lease>,
     /// The messages for which an ack was sent, and those for which it was confirmed.
-    pub(super) acks_sent: BTreeSet<u64>,
-    pub(super) acked: BTreeSet<u64>,
-    pub(super) redriven: BTreeSet<u64>,
+    pub(super) acks_sent: SortedSet<u64>,
+    pub(super) acked: SortedSet<u64>,
+    pub(super) redriven: SortedSet<u64>,
     /// The unanswered lease of each key, and its end.
-    holders: BTreeMap<KeyHash, (Lease, Instant)>,
+    holders: SortedMap<KeyHash, (Lease, Instant)>,
     /// The highest offset that was delivered for each key.
-    newest: BTreeMap<KeyHash, u64>,
+    newest: SortedMap<KeyHash, u64>,
 }
 
 impl Workers {

@@ -1,10 +1,9 @@
 //! Feeds the same inputs to a queue and to the reference model, and compares every reply and every state.
 
-use std::collections::BTreeMap;
-
 use queue::{
     CallId, Error, Input, Lease, MessageNumber, QueueReply, Request, Settings, Take, Verdict,
 };
+use sorted::SortedMap;
 
 use super::reference::{Delivery, Reference};
 use super::workers::Workers;
@@ -14,16 +13,16 @@ pub(super) struct World {
     pub(super) host: Host,
     pub(super) workers: Workers,
     /// The takes without a reply.
-    pub(super) takes: BTreeMap<CallId, Take>,
+    pub(super) takes: SortedMap<CallId, Take>,
     /// The takes whose worker received nothing because of a fault.
     pub(super) interrupted: Vec<Take>,
     pub(super) loses_replies: bool,
     reference: Reference,
-    waiting: BTreeMap<CallId, Take>,
+    waiting: SortedMap<CallId, Take>,
     /// The reference model as of the last stored write, and as of the write in flight.
     stored: Reference,
     writing: Option<Reference>,
-    pending: BTreeMap<CallId, Pending>,
+    pending: SortedMap<CallId, Pending>,
 }
 
 /// The reply that a request must get.
@@ -48,14 +47,14 @@ impl World {
         Self {
             host: Host::new(settings),
             workers,
-            takes: BTreeMap::new(),
+            takes: SortedMap::new(),
             interrupted: Vec::new(),
             loses_replies: false,
             stored: reference.clone(),
             reference,
-            waiting: BTreeMap::new(),
+            waiting: SortedMap::new(),
             writing: None,
-            pending: BTreeMap::new(),
+            pending: SortedMap::new(),
         }
     }
 

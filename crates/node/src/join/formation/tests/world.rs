@@ -7,7 +7,7 @@ use super::*;
 struct World {
     nodes: Vec<Member>,
     /// Messages in flight, by arrival time and sequence number.
-    in_flight: BTreeMap<(Instant, u64), InFlight>,
+    in_flight: SortedMap<(Instant, u64), InFlight>,
     sent: u64,
     random: Rng,
     now: Instant,
@@ -30,7 +30,7 @@ impl World {
     fn new(seed: u64, lists: &[Vec<u8>]) -> Self {
         let mut world = Self {
             nodes: Vec::new(),
-            in_flight: BTreeMap::new(),
+            in_flight: SortedMap::new(),
             sent: 0,
             random: Rng::new(seed),
             now: Instant::ZERO,

@@ -4,11 +4,11 @@
 //! number exists, the break is a torn write that was never acknowledged. If a higher number exists, the missing group
 //! was once durable and is now corrupt.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
 use model::PartitionId;
+use sorted::{SortedMap, SortedSet};
 
 use crate::{Disk, DiskFile, StoreError};
 
@@ -28,7 +28,7 @@ pub(super) struct Tail {
     /// Oldest first, without gaps.
     pub(super) groups: Vec<GroupHead>,
     pub(super) next_sequence: u64,
-    pub(super) dropped: BTreeSet<PartitionId>,
+    pub(super) dropped: SortedSet<PartitionId>,
     /// The extent entries, oldest first, each with its group.
     extents: Vec<(GroupHead, PartitionId, SegmentRow)>,
     journal: u64,
@@ -78,7 +78,7 @@ impl Tail {
         let mut tail = Self {
             groups: Vec::new(),
             next_sequence: table.next_sequence,
-            dropped: BTreeSet::new(),
+            dropped: SortedSet::new(),
             extents: Vec::new(),
             journal: table.journal,
             files: search
@@ -119,7 +119,7 @@ impl Tail {
     /// Advances the checkpoint's durable ends over the runs that were written in place.
     pub(super) fn apply_extents(&self, table: &mut Table) -> Result<(), StoreError> {
         let rows = table.partitions.iter_mut();
-        let mut rows: BTreeMap<_, _> = rows.map(|row| (row.id, row)).collect();
+        let mut rows: SortedMap<_, _> = rows.map(|row| (row.id, row)).collect();
         for (group, partition, segment) in &self.extents {
             // The checkpoint may be ahead of the groups that it covers, and already have the run or lack the partition.
             let row = rows.get_mut(partition);

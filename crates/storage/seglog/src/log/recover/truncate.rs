@@ -1,8 +1,9 @@
 //! Truncates segments to their durable ends. The journal has all acknowledged data beyond those.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+
+use sorted::SortedMap;
 
 use super::super::Log;
 use super::super::checkpoint::{PartitionRow, SegmentRow, Table};
@@ -12,7 +13,7 @@ use super::super::segment::{Segment, SegmentName};
 impl Log {
     /// Removes all segment data and partition directories that the checkpoint does not list.
     pub(super) fn truncate_unsynced(&self, table: &Table) -> io::Result<()> {
-        let known: BTreeMap<String, &PartitionRow> = table
+        let known: SortedMap<String, &PartitionRow> = table
             .partitions
             .iter()
             .map(|row| (row.id.to_string(), row))

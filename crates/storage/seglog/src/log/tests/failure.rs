@@ -244,7 +244,7 @@ fn an_idle_log_notices_when_a_full_disk_has_space_again() {
     });
     // Leave no space for the checkpoint that retention triggers.
     disk.set_capacity(Some(disk.used()));
-    store.retain(&BTreeMap::new()).unwrap();
+    store.retain(&SortedMap::new()).unwrap();
     // Sooner than the periodic checkpoint, which would hide a missing wake-up.
     let soon_becomes = |what: &str, health: Health| {
         let begun = test_support::running_time();

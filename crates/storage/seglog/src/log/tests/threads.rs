@@ -1,8 +1,9 @@
 //! Power cuts at random moments while the log's threads run and partitions are created and dropped.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::thread;
+
+use sorted::SortedMap;
 
 use super::*;
 
@@ -11,7 +12,7 @@ const ROUNDS: u32 = 6;
 const BATCHES: u64 = 40;
 
 /// For each partition known to exist: its creation round and its acknowledged end offset.
-type AckedPartitions = Mutex<BTreeMap<u32, (u32, u64)>>;
+type AckedPartitions = Mutex<SortedMap<u32, (u32, u64)>>;
 
 /// Repeatedly creates a partition, fills it, advances its start offset and drops it.
 fn write(store: &LogStore, index: u32, known: &Arc<AckedPartitions>, cuts: &AtomicUsize) {
@@ -113,7 +114,7 @@ fn acked_records_survive_power_cuts_while_threads_run() {
             .collect();
         scope.spawn(|| {
             while writing.load(Ordering::Relaxed) {
-                store.retain(&BTreeMap::new()).unwrap();
+                store.retain(&SortedMap::new()).unwrap();
                 thread::yield_now();
             }
         });

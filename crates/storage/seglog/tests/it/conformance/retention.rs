@@ -1,8 +1,8 @@
-use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
 
 use model::PartitionId;
 use seglog::{PartitionSettings, ReadError, RetentionCutoff, StoreError};
+use sorted::SortedMap;
 use test_support::eventually;
 
 use crate::engines::Engine;
@@ -127,7 +127,7 @@ pub(super) fn retention_by_size_removes_the_oldest_batches(engine: Engine) {
     bench.fill(40, 20_000);
     let most = limit + 2 * KEEP.segment_bytes;
     eventually("retention by size", TIMEOUT, || {
-        bench.store().retain(&BTreeMap::new()).unwrap();
+        bench.store().retain(&SortedMap::new()).unwrap();
         bench.store().size(partition(0)).unwrap() <= most
     });
     let (start, _) = bench.bounds(partition(0));
@@ -142,7 +142,7 @@ pub(super) fn retention_by_size_removes_the_oldest_batches(engine: Engine) {
         ..KEEP
     };
     bench.create(&[partition(0)], settings);
-    bench.store().retain(&BTreeMap::new()).unwrap();
+    bench.store().retain(&SortedMap::new()).unwrap();
     assert_eq!(bench.read(partition(0), 39).unwrap().len(), 1);
 }
 
@@ -157,7 +157,7 @@ pub(super) fn retention_by_size_is_accurate_with_large_segments(engine: Engine) 
     bench.create(&[partition(0)], settings);
     bench.fill(40, 300_000);
     eventually("retention by size", TIMEOUT, || {
-        bench.store().retain(&BTreeMap::new()).unwrap();
+        bench.store().retain(&SortedMap::new()).unwrap();
         bench.store().size(partition(0)).unwrap() <= limit + limit / 4
     });
     assert!(bench.store().size(partition(0)).unwrap() >= limit);
@@ -166,12 +166,12 @@ pub(super) fn retention_by_size_is_accurate_with_large_segments(engine: Engine) 
 pub(super) fn without_retention_everything_stays(engine: Engine) {
     let bench = TestStore::with_partition(engine);
     bench.fill(10, 20_000);
-    bench.store().retain(&BTreeMap::new()).unwrap();
+    bench.store().retain(&SortedMap::new()).unwrap();
     assert_eq!(bench.bounds(partition(0)), (0, 10));
     assert_eq!(bench.read_all(partition(0), usize::MAX).len(), 10);
 }
 
-fn aged(too_old: u64, ending: u64) -> BTreeMap<PartitionId, RetentionCutoff> {
+fn aged(too_old: u64, ending: u64) -> SortedMap<PartitionId, RetentionCutoff> {
     let aged = RetentionCutoff {
         kept_from: None,
         ignores_size: false,

@@ -1,9 +1,8 @@
 //! Checks catalog transitions that affect topics and replica placement.
 
-use std::collections::BTreeMap;
-
 use catalog::{Catalog, Command, NodeState, PartitionState};
 use model::{NodeId, PartitionId};
+use sorted::SortedMap;
 
 use super::super::check::{M2, M8, M9};
 use super::{Ledger, Step};
@@ -51,7 +50,7 @@ pub(super) fn m8_placement_is_valid(step: &Step<'_>) -> Result<(), Violation> {
     );
     let mut fit = fit_for_partitions(step.before);
     fit.retain(|id| step.after.node(*id).is_some());
-    let mut given: BTreeMap<NodeId, usize> = BTreeMap::new();
+    let mut given: SortedMap<NodeId, usize> = SortedMap::new();
     for (topic, index, state) in step.after.partitions() {
         let id = PartitionId {
             topic: topic.id,

@@ -1,11 +1,11 @@
 //! A mock of Raft: one shared log. A leader needs the complete log and links to a majority of the voters.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use catalog::{Command, Outcome, RaftId, Refusal};
 use control::decide::{Action, ControllerInput, LeaderProgress, NodeFacts, decide};
 use model::Instant;
+use sorted::{SortedMap, SortedSet};
 
 use super::super::check::{B1, B3};
 use super::super::membership::Process;
@@ -21,14 +21,14 @@ pub(super) struct MockRaft {
     pub(super) log: Vec<Command>,
     pub(super) term: u64,
     pub(super) leader: Option<Process>,
-    pub(super) voters: BTreeSet<RaftId>,
-    pub(super) learners: BTreeSet<RaftId>,
+    pub(super) voters: SortedSet<RaftId>,
+    pub(super) learners: SortedSet<RaftId>,
     lost_at: Instant,
     handed_at: Option<Instant>,
     transfer_seen: Option<Instant>,
     /// Set while a leadership transfer is incomplete. The leader then rejects commands.
     transfer_pending: bool,
-    heard: BTreeMap<RaftId, FollowerProgress>,
+    heard: SortedMap<RaftId, FollowerProgress>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -265,7 +265,7 @@ impl World {
     fn change_voters(
         &mut self,
         leader: Process,
-        voters: BTreeSet<RaftId>,
+        voters: SortedSet<RaftId>,
     ) -> Result<(), Violation> {
         let before = self.agreement.voters.clone();
         let changed = before.symmetric_difference(&voters).count();

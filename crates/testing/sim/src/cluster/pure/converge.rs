@@ -1,10 +1,10 @@
 //! Checks that the cluster recovers and converges after faults stop.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::NodeId;
 use peer::membership::Liveness;
+use sorted::SortedMap;
 
 use super::super::check::{E6, M1, M3, V1, V3, V6};
 use super::super::membership::Process;
@@ -59,8 +59,8 @@ impl World {
     }
 
     /// Checks M3: at most one process serves each node. Returns the serving processes.
-    fn m3_one_process_serves_a_node(&self) -> Result<BTreeMap<NodeId, Process>, Violation> {
-        let mut serving = BTreeMap::new();
+    fn m3_one_process_serves_a_node(&self) -> Result<SortedMap<NodeId, Process>, Violation> {
+        let mut serving = SortedMap::new();
         for (id, process) in &self.processes {
             let Some((node, incarnation)) = process.serves else {
                 continue;
@@ -79,7 +79,7 @@ impl World {
         Ok(serving)
     }
 
-    fn v3_catalogs_converge(&self, serving: &BTreeMap<NodeId, Process>) -> Result<(), Violation> {
+    fn v3_catalogs_converge(&self, serving: &SortedMap<NodeId, Process>) -> Result<(), Violation> {
         for id in serving.values() {
             let process = &self.processes[id];
             let (applied, last) = (process.applied, self.agreement.log.len());
@@ -96,7 +96,7 @@ impl World {
     /// Checks that membership reports each node's true liveness (V6), and that exactly the stopped nodes are fenced.
     fn v6_membership_is_accurate(
         &self,
-        serving: &BTreeMap<NodeId, Process>,
+        serving: &SortedMap<NodeId, Process>,
     ) -> Result<(), Violation> {
         for node in self.ledger.catalog().nodes() {
             let is_up = serving.contains_key(&node.id);

@@ -1,6 +1,5 @@
 //! The simulation state and its main loop.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use control::Timings;
 use control::decide::ControllerState;
 use model::{BootId, ClusterId, Instant, NodeId, Rng, StorageId};
 use peer::membership::SwimTimings;
+use sorted::SortedMap;
 
 use super::super::commands::CommandGenerator;
 use super::super::ledger::Ledger;
@@ -32,7 +32,7 @@ pub(super) struct World {
     pub(super) links: Links,
     pub(super) gossips: GossipNetwork,
     pub(super) machines: Vec<PureMachine>,
-    pub(super) processes: BTreeMap<Process, PureProcess>,
+    pub(super) processes: SortedMap<Process, PureProcess>,
     pub(super) agreement: MockRaft,
     pub(super) ledger: Ledger,
     pub(super) generator: CommandGenerator,
@@ -57,7 +57,7 @@ impl World {
             links: Links::new(rng.next(), machines as usize),
             gossips: GossipNetwork::new(rng.next(), SwimTimings::LAN),
             machines: (0..machines).map(machine).collect(),
-            processes: BTreeMap::new(),
+            processes: SortedMap::new(),
             agreement: MockRaft::default(),
             ledger: Ledger::default(),
             generator: CommandGenerator::new(rng.next()),

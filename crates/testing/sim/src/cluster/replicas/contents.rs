@@ -1,11 +1,11 @@
 //! The simulator's model of the durable batches on each disk.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::{LeaderEpoch, Offset, PartitionId};
 use parking_lot::Mutex;
 use seglog::Bounds;
+use sorted::SortedMap;
 use wire::Batch;
 
 use super::super::links::Machine;
@@ -30,9 +30,9 @@ pub(super) struct ReplicaContents {
     pub(super) start: Offset,
     pub(super) end: Offset,
     /// Keyed by base offset.
-    pub(super) batches: BTreeMap<Offset, StoredBatch>,
+    pub(super) batches: SortedMap<Offset, StoredBatch>,
     /// The base offset of each batch.
-    places: BTreeMap<BatchNumber, Offset>,
+    places: SortedMap<BatchNumber, Offset>,
     pub(super) truncations: u64,
     /// Batches truncated since the last check.
     pub(super) truncated: Vec<StoredBatch>,
@@ -42,7 +42,7 @@ pub(super) struct ReplicaContents {
 pub(super) struct Contents {
     /// Incremented each time the disk is opened or replaced.
     pub(super) number: u64,
-    pub(super) replicas: BTreeMap<PartitionId, ReplicaContents>,
+    pub(super) replicas: SortedMap<PartitionId, ReplicaContents>,
     pub(super) violation: Option<Violation>,
 }
 
@@ -56,7 +56,7 @@ pub(super) struct Witness {
 
 /// The batch written at each partition, leader epoch and offset, on any disk. Clones share state.
 #[derive(Debug, Clone, Default)]
-struct Epochs(Arc<Mutex<BTreeMap<BatchKey, BatchNumber>>>);
+struct Epochs(Arc<Mutex<SortedMap<BatchKey, BatchNumber>>>);
 
 type BatchKey = (PartitionId, LeaderEpoch, Offset);
 

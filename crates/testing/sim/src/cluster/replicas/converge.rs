@@ -1,11 +1,11 @@
 //! Checks that replicas converge after faults stop.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Start;
 use model::{Offset, PartitionId};
+use sorted::SortedMap;
 
 use super::check::{L1, V4, V5};
 use super::publishers::Topic;
@@ -39,14 +39,14 @@ impl World {
     /// Reads the topic through random nodes, and checks that no committed record is missing. Stop the clients first.
     pub(super) async fn read_all(&self, topic: &Topic) -> Result<(), Violation> {
         self.wait_until_equal(topic).await?;
-        let known: BTreeMap<PartitionId, Offset> = {
+        let known: SortedMap<PartitionId, Offset> = {
             let state = self.lock();
             let partitions = state.history.partitions.iter();
             partitions.map(|(id, known)| (*id, known.end())).collect()
         };
         let until = self.now().after(CONVERGENCE_TIMEOUT);
-        let (mut start, mut next) = (Start::Earliest, BTreeMap::new());
-        let mut reached = BTreeMap::new();
+        let (mut start, mut next) = (Start::Earliest, SortedMap::new());
+        let mut reached = SortedMap::new();
         loop {
             if let Some(polled) = self.poll(topic, &start).await {
                 self.seen(topic, &polled, &mut next)?;

@@ -1,8 +1,7 @@
 //! The history that clients observed: which records are committed, and at which offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use model::{NodeId, Offset, PartitionId};
+use sorted::{SortedMap, SortedSet};
 
 use super::check::{L2, L3};
 use super::contents::BatchNumber;
@@ -19,27 +18,27 @@ pub(super) struct CommittedBatch {
 #[derive(Debug, Default)]
 pub(super) struct PartitionHistory {
     /// Keyed by base offset.
-    pub(super) committed: BTreeMap<Offset, CommittedBatch>,
+    pub(super) committed: SortedMap<Offset, CommittedBatch>,
     /// Base offsets that have not been checked against the replicas yet.
     pub(super) unchecked: Vec<Offset>,
     /// Each replica's open count and truncation count at the last check. If unchanged, only new batches are checked.
-    pub(super) checked: BTreeMap<NodeId, (u64, u64)>,
+    pub(super) checked: SortedMap<NodeId, (u64, u64)>,
     /// Records below this offset may be deleted.
     pub(super) deleted: Offset,
     /// The end at which the latest message with an id was first sent. Deleting that message could make a node forget its id.
     pub(super) kept_from: Option<Offset>,
-    pub(super) delivered: BTreeSet<Offset>,
-    places: BTreeMap<BatchNumber, Offset>,
+    pub(super) delivered: SortedSet<Offset>,
+    places: SortedMap<BatchNumber, Offset>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct History {
-    pub(super) partitions: BTreeMap<PartitionId, PartitionHistory>,
+    pub(super) partitions: SortedMap<PartitionId, PartitionHistory>,
     pub(super) acknowledged: u64,
     pub(super) commit_tried: u64,
     pub(super) commit_acknowledged: u64,
     /// Commits with unknown outcome. Each may still take effect.
-    pub(super) commits_open: BTreeSet<u64>,
+    pub(super) commits_open: SortedSet<u64>,
     next_batch: BatchNumber,
 }
 

@@ -3,13 +3,13 @@
 //! All nodes start to publish to the same new name at about the same time, through all faults. An operator creates some of
 //! these names in either mode. After the faults every node must serve every acknowledged message once.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{Acks, Broker, NewTopic, Publish, Start};
 use model::{Instant, Mode, Record, TopicName};
 use parking_lot::Mutex;
+use sorted::{SortedMap, SortedSet};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -28,7 +28,7 @@ const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The numbers of the acknowledged messages of each topic.
-type Acknowledged = BTreeMap<TopicName, BTreeSet<u64>>;
+type Acknowledged = SortedMap<TopicName, SortedSet<u64>>;
 
 pub(super) async fn live(world: &World) -> Result<(), Violation> {
     let machines = world.machine_count();
@@ -143,8 +143,8 @@ impl World {
 }
 
 /// Reads a topic from its beginning, until its end or the first error.
-async fn read_once_each(broker: &Broker, name: &TopicName) -> Result<BTreeSet<u64>, Violation> {
-    let (mut start, mut read) = (Start::Earliest, BTreeSet::new());
+async fn read_once_each(broker: &Broker, name: &TopicName) -> Result<SortedSet<u64>, Violation> {
+    let (mut start, mut read) = (Start::Earliest, SortedSet::new());
     let mut topic = None;
     loop {
         let poll = poll_of(name, start, 1_000, Duration::from_millis(100));

@@ -1,11 +1,11 @@
 //! The reference contents of a gossip topic's origin logs. Replicas and readers are checked against them.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use catalog::Catalog;
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
 use parking_lot::Mutex;
+use sorted::{SortedMap, SortedSet};
 
 use super::super::links::Machine;
 use super::check::{G1, G2, G4, G7};
@@ -19,11 +19,11 @@ pub(super) struct Origins(Arc<Mutex<OriginLogs>>);
 #[derive(Debug, Default)]
 struct OriginLogs {
     topic: Option<TopicId>,
-    logs: BTreeMap<PartitionId, BTreeMap<Offset, StoredBatch>>,
-    places: BTreeMap<(BatchNumber, PartitionId), Offset>,
-    logs_with: BTreeMap<BatchNumber, usize>,
+    logs: SortedMap<PartitionId, SortedMap<Offset, StoredBatch>>,
+    places: SortedMap<(BatchNumber, PartitionId), Offset>,
+    logs_with: SortedMap<BatchNumber, usize>,
     /// The batches with a producer sequence. A node whose disk hangs may forward such a batch to several others.
-    retried: BTreeSet<BatchNumber>,
+    retried: SortedSet<BatchNumber>,
     has_disk_hung: bool,
     /// For each new batch since the last check, its log and the first machine that stored it.
     unchecked: Vec<(PartitionId, Machine)>,
@@ -111,7 +111,7 @@ impl Origins {
         Some((from.max(batch.base), *batch))
     }
 
-    pub(super) fn counts(&self) -> BTreeMap<PartitionIndex, usize> {
+    pub(super) fn counts(&self) -> SortedMap<PartitionIndex, usize> {
         let written = self.0.lock();
         let logs = written.logs.iter();
         logs.map(|(log, batches)| (log.index, batches.len()))
@@ -121,13 +121,13 @@ impl Origins {
     /// Describes the first log in which a machine's replicas differ from the reference.
     pub(super) fn difference(
         &self,
-        replicas: &BTreeMap<PartitionId, ReplicaContents>,
+        replicas: &SortedMap<PartitionId, ReplicaContents>,
     ) -> Option<String> {
         let written = self.0.lock();
-        let differs = |(log, batches): (&PartitionId, &BTreeMap<Offset, StoredBatch>)| {
+        let differs = |(log, batches): (&PartitionId, &SortedMap<Offset, StoredBatch>)| {
             let held = replicas.get(log).map(|held| &held.batches);
             (held != Some(batches)).then(|| {
-                let count = held.map_or(0, BTreeMap::len);
+                let count = held.map_or(0, SortedMap::len);
                 format!("{count} of {} batches of {log}", batches.len())
             })
         };

@@ -1,10 +1,10 @@
 //! Clients that read through random nodes, carrying their cursor from one node to the next.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::{GapReason, Poll, Polled, Start};
 use model::{Offset, PartitionIndex, TopicName};
+use sorted::SortedMap;
 
 use super::check::{L2, L6};
 use super::publishers::{Topic, batch_of};
@@ -18,7 +18,7 @@ impl World {
     /// Reads the topic from the beginning, forever.
     pub(super) async fn read(self, topic: Topic) {
         let mut start = Start::Earliest;
-        let mut next = BTreeMap::new();
+        let mut next = SortedMap::new();
         loop {
             if let Some(polled) = self.poll(&topic, &start).await {
                 self.record_violation(self.seen(&topic, &polled, &mut next));
@@ -33,7 +33,7 @@ impl World {
     fn check_ends(
         &self,
         topic: &Topic,
-        reached: &BTreeMap<PartitionIndex, Offset>,
+        reached: &SortedMap<PartitionIndex, Offset>,
     ) -> Result<(), Violation> {
         let catalog = self.lock().agreement.newest.clone();
         let brokers = (0..self.machine_count()).filter_map(|machine| self.broker_on(machine));
@@ -69,7 +69,7 @@ impl World {
         &self,
         topic: &Topic,
         polled: &Polled,
-        next: &mut BTreeMap<PartitionIndex, Offset>,
+        next: &mut SortedMap<PartitionIndex, Offset>,
     ) -> Result<(), Violation> {
         let mut state = self.lock();
         for gap in &polled.gaps {

@@ -1,6 +1,5 @@
 //! The production log on a simulated disk. The simulator calls its steps instead of background threads.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,6 +12,7 @@ use seglog::{
     RetentionCutoff, StepOutcome, Store, StoreError,
 };
 use simdisk::SimDisk;
+use sorted::SortedMap;
 use tokio::sync::Notify;
 use wire::Batch;
 
@@ -221,7 +221,7 @@ impl Store for SimStore {
         self.changing(|log| log.restore(partition, batches))
     }
 
-    fn retain(&self, ages: &BTreeMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
+    fn retain(&self, ages: &SortedMap<PartitionId, RetentionCutoff>) -> Result<(), StoreError> {
         self.changing(|log| {
             log.retain(ages);
             let mut contents = self.contents.lock();

@@ -1,11 +1,11 @@
 //! Liveness checks after faults stop: a healthy majority must be available, and the full cluster must converge.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use catalog::RaftId;
 use control::{Control, Role};
 use model::{Instant, NodeId};
+use sorted::SortedSet;
 
 use super::super::check::{B3, E6, M3, V1, V2, V3};
 use super::super::links::Machine;
@@ -172,12 +172,12 @@ impl State {
         others
     }
 
-    fn is_voter(&self, machine: Machine, sets: &BTreeSet<BTreeSet<RaftId>>) -> bool {
+    fn is_voter(&self, machine: Machine, sets: &SortedSet<SortedSet<RaftId>>) -> bool {
         let id = self.node_on(machine);
         id.is_some_and(|id| sets.iter().any(|set| set.contains(&id)))
     }
 
-    fn is_majority(&self, machines: &[Machine], of: &BTreeSet<RaftId>) -> bool {
+    fn is_majority(&self, machines: &[Machine], of: &SortedSet<RaftId>) -> bool {
         let named = machines.iter().filter_map(|machine| self.node_on(*machine));
         named.filter(|id| of.contains(id)).count() * 2 > of.len()
     }
@@ -207,7 +207,7 @@ impl State {
     /// Checks V2: all registered processes agree on the controller.
     fn v2_one_controller(&self, machines: &[Machine]) -> Result<(), Violation> {
         let serving = self.registered_on(machines);
-        let known: BTreeSet<Option<RaftId>> = serving
+        let known: SortedSet<Option<RaftId>> = serving
             .iter()
             .map(|(_, control)| control.status().controller)
             .collect();
@@ -237,7 +237,7 @@ impl State {
     }
 
     /// Checks M3: at most one process serves each node. Returns the nodes that are served.
-    fn m3_one_process_serves_a_node(&self) -> Result<BTreeSet<NodeId>, Violation> {
+    fn m3_one_process_serves_a_node(&self) -> Result<SortedSet<NodeId>, Violation> {
         let waiting = self.processes.iter().find(|(_, it)| it.serves.is_none());
         ensure(waiting.is_none(), V3, || {
             format!(
@@ -245,7 +245,7 @@ impl State {
                 waiting.map(|(id, _)| id)
             )
         })?;
-        let mut nodes = BTreeSet::new();
+        let mut nodes = SortedSet::new();
         for (id, node, control) in self.serving() {
             ensure(nodes.insert(node), M3, || {
                 format!("two processes serve node {node}, one is {id}")

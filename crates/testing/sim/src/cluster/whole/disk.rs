@@ -1,6 +1,5 @@
 //! Simulated control plane disks, with a decoded mirror of their contents for the checkers.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +7,7 @@ use control::testing::MemoryDisk;
 use control::{BoxFuture, Change, Key, SavedState, Store, StoreError};
 use model::BootId;
 use parking_lot::Mutex;
+use sorted::SortedMap;
 use tokio::time::Instant;
 
 use super::bytes::{self, Origin, Payload, Vote};
@@ -24,13 +24,13 @@ pub(super) struct WholeDisk {
 #[derive(Debug, Default)]
 pub(super) struct Record {
     pub(super) vote: Option<Vote>,
-    pub(super) log: BTreeMap<u64, (Origin, Payload)>,
+    pub(super) log: SortedMap<u64, (Origin, Payload)>,
     /// The last index that was purged or is covered by a snapshot.
     pub(super) covered: Option<u64>,
     /// Committed entries that were purged. Kept because an entry can be appended and purged between two checks.
-    gone: BTreeMap<u64, (Origin, Payload)>,
+    gone: SortedMap<u64, (Origin, Payload)>,
     /// The last time that each index was truncated because of a conflict with a newer leader.
-    truncated: BTreeMap<u64, Instant>,
+    truncated: SortedMap<u64, Instant>,
     identity: Vec<u8>,
 }
 

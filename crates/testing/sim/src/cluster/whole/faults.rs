@@ -1,7 +1,8 @@
 //! Counts injected faults, so that tests can assert that every kind occurred.
 
-use std::collections::BTreeMap;
 use std::fmt;
+
+use sorted::SortedMap;
 
 use super::super::links::{Machine, NetworkFault};
 
@@ -105,7 +106,7 @@ impl Fault {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Faults(BTreeMap<Fault, u64>);
+pub struct Faults(SortedMap<Fault, u64>);
 
 impl Faults {
     pub fn count(&self, fault: Fault) -> u64 {

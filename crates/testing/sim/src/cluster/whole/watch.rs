@@ -3,11 +3,10 @@
 mod agreement;
 mod leadership;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use catalog::RaftId;
 use control::Status;
 use model::Instant;
+use sorted::{SortedMap, SortedSet};
 
 use super::super::ledger::Ledger;
 use super::super::membership::Process;
@@ -22,20 +21,20 @@ pub(super) struct Watch {
     pub(super) ledger: Ledger,
     pub(super) agreed: Vec<CommittedEntry>,
     /// Ids of applied proposals, for deduplication.
-    proposals: BTreeSet<[u8; 16]>,
-    pub(super) commands: BTreeSet<Vec<u8>>,
+    proposals: SortedSet<[u8; 16]>,
+    pub(super) commands: SortedSet<Vec<u8>>,
     /// The last committed voter set, or both sets during joint consensus.
-    pub(super) voters: Vec<BTreeSet<RaftId>>,
+    pub(super) voters: Vec<SortedSet<RaftId>>,
     /// Leaders that removed themselves from the voter set, with the time of the change.
-    self_removals: BTreeMap<Origin, Instant>,
+    self_removals: SortedMap<Origin, Instant>,
     /// The process behind each leader of a term.
-    leaders: BTreeMap<Origin, Process>,
-    seen: BTreeMap<Process, ProcessObservation>,
+    leaders: SortedMap<Origin, Process>,
+    seen: SortedMap<Process, ProcessObservation>,
     pub(super) newest_revision: u64,
     /// Leadership transfers, keyed by the outgoing leader.
-    transfers: BTreeMap<Origin, Transfer>,
+    transfers: SortedMap<Origin, Transfer>,
     /// Replication progress, keyed by leader process and follower.
-    taken: BTreeMap<(Process, RaftId), FollowerProgress>,
+    taken: SortedMap<(Process, RaftId), FollowerProgress>,
 }
 
 /// A committed entry, with the fingerprint of the catalog after applying it.
@@ -55,7 +54,7 @@ struct Transfer {
     /// Set if the transfer was forced by a shutdown, drain or removal.
     leaves: bool,
     /// The processes that know of the transfer. The rate limit applies to them if they become leader.
-    known_to: BTreeSet<Process>,
+    known_to: SortedSet<Process>,
 }
 
 #[derive(Debug)]
@@ -99,7 +98,7 @@ impl Watch {
         let transfers = self.transfers.iter().map(|(leader, it)| (leader, it.at));
         let gave = self.self_removals.iter().map(|(leader, at)| (leader, *at));
         let since = transfers.chain(gave).filter(|(_, at)| *at >= begin);
-        let leaders: BTreeSet<&Origin> = since.map(|(leader, _)| leader).collect();
+        let leaders: SortedSet<&Origin> = since.map(|(leader, _)| leader).collect();
         leaders.len()
     }
 

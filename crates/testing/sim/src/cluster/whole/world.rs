@@ -1,6 +1,5 @@
 //! The simulation state: machines, processes, network and checkers.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
@@ -12,6 +11,7 @@ use control::{Control, Timings};
 use model::{Instant, NodeId, Rng};
 use parking_lot::{Mutex, MutexGuard};
 use peer::membership::SwimTimings;
+use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
@@ -46,12 +46,12 @@ pub(super) struct State {
     pub(super) links: Links,
     pub(super) gossips: GossipNetwork,
     pub(super) machines: Vec<WholeMachine>,
-    pub(super) processes: BTreeMap<Process, WholeProcess>,
+    pub(super) processes: SortedMap<Process, WholeProcess>,
     pub(super) generator: CommandGenerator,
     pub(super) watch: Watch,
     pub(super) history: History,
     /// Members whose removal the operator has requested, whether or not it is committed yet.
-    pub(super) given_up: BTreeSet<RaftId>,
+    pub(super) given_up: SortedSet<RaftId>,
     pub(super) timings: Timings,
     pub(super) snapshot_after: u64,
     /// Sync latency of a healthy disk.
@@ -76,11 +76,11 @@ impl World {
             machines: (0..machines)
                 .map(|number| WholeMachine::new(number, sync))
                 .collect(),
-            processes: BTreeMap::new(),
+            processes: SortedMap::new(),
             generator: CommandGenerator::new(rng.next()),
             watch: Watch::default(),
             history: History::default(),
-            given_up: BTreeSet::new(),
+            given_up: SortedSet::new(),
             timings: Timings::product(),
             snapshot_after: *rng.pick(&[20, 60, 200]).unwrap_or(&60),
             sync,

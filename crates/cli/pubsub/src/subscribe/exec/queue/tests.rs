@@ -11,7 +11,7 @@ const PARTITION: PartitionId = PartitionId {
 #[derive(Default)]
 struct Worker {
     queue: Queue,
-    running: BTreeMap<u64, Job>,
+    running: SortedMap<u64, Job>,
 }
 
 impl Worker {

@@ -84,7 +84,7 @@ fn exchanges_repeat_at_the_configured_interval() {
         pauses.clone().all(|pause| (10..=30).contains(&pause)),
         "{late:?}"
     );
-    let met: BTreeSet<NodeId> = began.iter().map(|(_, with)| *with).collect();
+    let met: SortedSet<NodeId> = began.iter().map(|(_, with)| *with).collect();
     assert_eq!(met.len(), 4, "with every listed node, alive or not");
 }
 

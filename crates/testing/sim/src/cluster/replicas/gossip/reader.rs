@@ -1,9 +1,8 @@
 //! Checks G7 on the records that one reader of a gossip topic receives.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use broker::Polled;
 use model::{Offset, PartitionId};
+use sorted::{SortedMap, SortedSet};
 
 use super::super::check::G7;
 use super::super::contents::{BatchNumber, StoredBatch};
@@ -15,8 +14,8 @@ pub(super) struct ReaderCheck {
     origins: Origins,
     /// True while nodes may lack records. One that has only the second copy of a batch cannot know of the first.
     may_get_both_copies: bool,
-    next: BTreeMap<PartitionId, Offset>,
-    begun: BTreeSet<BatchNumber>,
+    next: SortedMap<PartitionId, Offset>,
+    begun: SortedSet<BatchNumber>,
 }
 
 impl ReaderCheck {
@@ -24,8 +23,8 @@ impl ReaderCheck {
         Self {
             origins,
             may_get_both_copies: true,
-            next: BTreeMap::new(),
-            begun: BTreeSet::new(),
+            next: SortedMap::new(),
+            begun: SortedSet::new(),
         }
     }
 

@@ -1,9 +1,9 @@
 //! Checks that a queue finishes all jobs after faults stop.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker::{MessageQuery, MessageState, QueueMessage};
+use sorted::SortedSet;
 
 use super::super::check::Q1;
 use super::{QUEUE, Workload};
@@ -64,7 +64,7 @@ impl Workload {
         failed
             .iter()
             .try_for_each(|it| ledger.q1_failure_has_a_cause(it))?;
-        let failed: BTreeSet<_> = failed.iter().map(|it| (it.partition, it.offset)).collect();
+        let failed: SortedSet<_> = failed.iter().map(|it| (it.partition, it.offset)).collect();
         let lost = ledger.unacknowledged().find(|it| !failed.contains(it));
         Ok(lost.map(|it| format!("{it:?} is neither acknowledged nor failed")))
     }

@@ -4,12 +4,12 @@
 //! duration has passed since the take or the last confirmed extension was sent. The queue starts its timer later than
 //! that, and all clocks of this simulation run at the same rate, so a live lease is valid.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::{Lease, LeaseError, LeaseResult, LeasedRecord, QueueMessage, Verdict};
 use bytes::Bytes;
 use model::{Instant, Mode, Offset, PartitionIndex, Record};
+use sorted::SortedMap;
 
 use super::super::check::{Q1, Q2, Q3, Q4, Q5};
 use super::{Plan, UNLIMITED_ATTEMPTS};
@@ -24,12 +24,12 @@ pub(super) struct Ledger {
     /// True once faults have stopped. Workers then acknowledge every job at once.
     pub(super) is_calm: bool,
     pub(super) has_redriven: bool,
-    jobs: BTreeMap<Position, Job>,
-    leases: BTreeMap<Lease, HeldLease>,
+    jobs: SortedMap<Position, Job>,
+    leases: SortedMap<Lease, HeldLease>,
     /// The latest lease that was live for each scope.
-    holders: BTreeMap<Scope, Lease>,
+    holders: SortedMap<Scope, Lease>,
     /// The highest offset delivered for each key, and the time of its first delivery.
-    newest: BTreeMap<Bytes, (Offset, Instant)>,
+    newest: SortedMap<Bytes, (Offset, Instant)>,
 }
 
 #[derive(Debug, Default)]
@@ -69,10 +69,10 @@ impl Ledger {
             plan,
             is_calm: false,
             has_redriven: false,
-            jobs: BTreeMap::new(),
-            leases: BTreeMap::new(),
-            holders: BTreeMap::new(),
-            newest: BTreeMap::new(),
+            jobs: SortedMap::new(),
+            leases: SortedMap::new(),
+            holders: SortedMap::new(),
+            newest: SortedMap::new(),
         }
     }
 

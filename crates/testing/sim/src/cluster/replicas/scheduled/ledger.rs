@@ -1,10 +1,10 @@
 //! Records what the clients know of each delayed message, and checks the invariants D1 to D4.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::ScheduleReceipt;
 use model::{Delivered, Mode, Offset, PartitionIndex, Timestamp};
+use sorted::SortedMap;
 
 use super::super::check::{D1, D2, D3, D4};
 use crate::check::{Violation, ensure};
@@ -13,7 +13,7 @@ use crate::check::{Violation, ensure};
 const ROUNDING: Duration = Duration::from_millis(2);
 
 #[derive(Debug, Default)]
-pub(super) struct Ledger(BTreeMap<String, Message>);
+pub(super) struct Ledger(SortedMap<String, Message>);
 
 /// All times are true times, except that of the receipt.
 #[derive(Debug, Default)]

@@ -1,22 +1,21 @@
 //! Records what the clients know of each transaction, and checks the invariants T1 to T3.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use model::Record;
+use sorted::{SortedMap, SortedSet};
 
 use super::super::check::{T1, T2, T3};
 use crate::check::{Violation, ensure};
 
 /// The value of a message is the number of its transaction, and its own number in it.
 #[derive(Debug, Default)]
-pub(super) struct Ledger(BTreeMap<u64, Transaction>);
+pub(super) struct Ledger(SortedMap<u64, Transaction>);
 
 #[derive(Debug, Default)]
 struct Transaction {
     messages: u64,
     stage: Stage,
-    read: BTreeSet<u64>,
-    copied: BTreeSet<u64>,
+    read: SortedSet<u64>,
+    copied: SortedSet<u64>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

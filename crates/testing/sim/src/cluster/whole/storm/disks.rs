@@ -1,11 +1,11 @@
 //! Disk faults: failure, loss and restore from backup. Data loss is limited so that a quorum always survives.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use catalog::{NodeState, RaftId};
 use control::Control;
 use model::{NodeId, Rng};
+use sorted::SortedSet;
 
 use super::super::super::links::Machine;
 use super::super::bytes::Payload;
@@ -168,7 +168,7 @@ impl State {
     /// Returns whether the other machines hold a majority of every current and pending voter set.
     pub(in super::super) fn can_do_without(&self, machine: Machine) -> bool {
         let machines = (0..self.machines.len()).filter(|other| *other != machine);
-        let there: BTreeSet<RaftId> = machines
+        let there: SortedSet<RaftId> = machines
             .filter(|other| !self.machines[*other].retired)
             .filter_map(|other| self.node_on(other))
             .filter(|node| !self.given_up.contains(node))
@@ -182,7 +182,7 @@ impl State {
 
     /// Returns whether `voters` is a single draining node. Its vote can move to any other node at any time, so losing
     /// any disk could lose the only voter.
-    fn is_given_away(&self, voters: &BTreeSet<RaftId>) -> bool {
+    fn is_given_away(&self, voters: &SortedSet<RaftId>) -> bool {
         let catalog = self.watch.ledger.catalog();
         let is_drained = |voter: &RaftId| {
             let node = catalog.node(voter.node());
@@ -193,8 +193,8 @@ impl State {
 
     /// Returns the committed voter sets and all uncommitted ones on any disk. A Raft membership change takes effect
     /// when it is appended, not when it is committed.
-    pub(in super::super) fn voter_sets(&self) -> BTreeSet<BTreeSet<RaftId>> {
-        let mut sets: BTreeSet<BTreeSet<RaftId>> = self.watch.voters.iter().cloned().collect();
+    pub(in super::super) fn voter_sets(&self) -> SortedSet<SortedSet<RaftId>> {
+        let mut sets: SortedSet<SortedSet<RaftId>> = self.watch.voters.iter().cloned().collect();
         let agreed = self.watch.agreed.len() as u64;
         for machine in &self.machines {
             let record = machine.disk.record.lock();

@@ -1,12 +1,12 @@
 //! Checks Raft safety, and that catalogs at the same index are equal, against each process's status and disk.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::{Catalog, Command, RaftId};
 use control::{Control, Role, Status};
 use model::BootId;
+use sorted::SortedSet;
 
 use super::super::super::check::{E1, E2, E3, E4, E5, M1, M5};
 use super::super::super::membership::Process;
@@ -83,7 +83,7 @@ impl Watch {
             Payload::Voters(sets) => {
                 let set = |set: &Vec<u64>| set.iter().copied().map(RaftId).collect();
                 self.voters = sets.iter().map(set).collect();
-                let leaves = |set: &BTreeSet<RaftId>| !set.contains(&RaftId(origin.1));
+                let leaves = |set: &SortedSet<RaftId>| !set.contains(&RaftId(origin.1));
                 if self.voters.iter().all(leaves) {
                     self.self_removals.entry(origin).or_insert(self.now);
                 }

@@ -1,12 +1,12 @@
 //! Checks B1: leadership transfers are rare and go to a suitable node.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::{Node, NodeState, RaftId};
 use control::Control;
 use model::Instant;
+use sorted::SortedSet;
 
 use super::super::super::check::B1;
 use super::super::super::membership::Process;
@@ -47,7 +47,7 @@ impl State {
         let transfer = Transfer {
             at: self.now(),
             leaves,
-            known_to: BTreeSet::from([from]),
+            known_to: SortedSet::from([from]),
         };
         self.watch.transfers.insert(leader, transfer);
         self.note(format_args!("{leader:?} hands over to {to:?}"));

@@ -1,0 +1,38 @@
+//! Spawns and joins futures through one compiled copy of each algorithm.
+//!
+//! tokio and futures-util compile their schedulers again for each type of future. These functions box the futures and
+//! pass their outputs aside, so that the schedulers see one type. That costs an allocation for each future.
+
+#![expect(clippy::disallowed_methods, reason = "these are the shared copies")]
+
+mod join;
+mod stream;
+#[cfg(test)]
+mod tests;
+
+use futures_util::future::BoxFuture;
+use tokio::task::{AbortHandle, JoinHandle, JoinSet};
+
+pub use self::join::{JoinAll, join_all, try_join_all};
+pub use self::stream::Concurrently;
+
+/// Spawns a task on the current runtime.
+pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    spawn_boxed(Box::pin(task))
+}
+
+/// Spawns a task that belongs to `set`.
+pub fn spawn_in(
+    set: &mut JoinSet<()>,
+    task: impl Future<Output = ()> + Send + 'static,
+) -> AbortHandle {
+    spawn_boxed_in(set, Box::pin(task))
+}
+
+fn spawn_boxed(task: BoxFuture<'static, ()>) -> JoinHandle<()> {
+    tokio::spawn(task)
+}
+
+fn spawn_boxed_in(set: &mut JoinSet<()>, task: BoxFuture<'static, ()>) -> AbortHandle {
+    set.spawn(task)
+}
