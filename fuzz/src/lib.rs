@@ -1,5 +1,7 @@
 //! Helpers for the fuzz targets: seed inputs and a memory limit.
 
+#![cfg(feature = "targets")]
+
 use libfuzzer_sys::fuzzer_mutate;
 use peak_alloc::PeakAlloc;
 

@@ -125,6 +125,8 @@ fn renamed(manifest: &str) -> String {
 /// Returns the workspace's manifest with its members in [`FOLDER`].
 fn moved(manifest: &str) -> String {
     manifest
+        .replacen("\"bench\",", "", 1)
+        .replacen("\"fuzz\",", "", 1)
         .replacen("\"xtask\",", "", 1)
         .replace("\"crates/", &format!("\"{FOLDER}/"))
 }
@@ -144,4 +146,18 @@ fn copy_tree(from: &Path, to: &Path) -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_copy_has_only_members_that_were_copied() {
+        let manifest = fs::read_to_string(crate::root().join("Cargo.toml")).unwrap();
+        let manifest: toml::Table = moved(&manifest).parse().unwrap();
+        for member in manifest["workspace"]["members"].as_array().unwrap() {
+            assert!(member.as_str().unwrap().starts_with(FOLDER), "{member:?}");
+        }
+    }
 }

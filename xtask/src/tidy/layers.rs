@@ -68,6 +68,9 @@ const EXCLUDED: &[(&str, &str)] = &[
 const NO_STD: &str =
     "model sorted wire overlay catalog replica groups queue transactions archive mqtt";
 
+/// Crates outside the layers. They may use any crate, but only behind a feature that the test build leaves off.
+const OPTIONAL: &str = "hark-beside hark-fuzz";
+
 struct Package<'a> {
     name: &'a str,
     /// The folder in `crates/`.
@@ -83,6 +86,12 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
         let (name, manifest) = (text(&package["name"]), text(&package["manifest_path"]));
         if text(&package["description"]).is_empty() {
             problems.push(format!("{name}: has no description"));
+        }
+        if contains(OPTIONAL, name) {
+            let required = list(package, "dependencies").filter(|it| it["optional"] != true);
+            let required = required.map(|it| text(&it["name"]));
+            problems.extend(required.map(|it| format!("{name}: {it} must be optional")));
+            continue;
         }
         let lib = Path::new(manifest).with_file_name("src/lib.rs");
         if contains(NO_STD, name) && !read(&lib)?.contains("#![no_std]") {
