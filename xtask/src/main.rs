@@ -3,6 +3,7 @@
 mod ci;
 mod containers;
 mod kafka;
+mod metadata;
 mod mutants;
 mod processes;
 mod supervisor;

@@ -1,7 +1,8 @@
 //! Checks that the compiler cannot do: layers, links between docs, forgotten files, file sizes, debug output in log
-//! lines, and the programs and clocks that tests use.
+//! lines, tests that never run, and the programs and clocks that tests use.
 
 mod clocks;
+mod disabled_tests;
 mod docs;
 mod layers;
 mod logs;
@@ -20,7 +21,9 @@ use crate::say;
 /// Runs all checks, and prints every problem.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let mut found = Vec::new();
-    found.extend(layers::check(root)?);
+    let metadata = crate::metadata::workspace(root)?;
+    found.extend(layers::check(root, &metadata)?);
+    found.extend(disabled_tests::check(root, &metadata)?);
     found.extend(modules::check(root)?);
     found.extend(docs::check(root)?);
     found.extend(sources::check(root)?);

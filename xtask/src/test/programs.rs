@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::options::Options;
 use crate::cargo_command;
+use crate::metadata::name_and_version;
 
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Program {
@@ -69,12 +70,7 @@ impl Program {
         let message: Value = serde_json::from_str(message).ok()?;
         let text = |pointer| message.pointer(pointer)?.as_str();
         message.pointer("/profile/test")?.as_bool()?.then_some(())?;
-        // `URL#NAME@VERSION`, or `URL#VERSION` if the URL ends with the name.
-        let (url, fragment) = text("/package_id")?.rsplit_once('#')?;
-        let package = match fragment.split_once('@') {
-            Some((name, _)) => name,
-            None => url.rsplit('/').next()?,
-        };
+        let (package, _) = name_and_version(text("/package_id")?)?;
         let name = text("/target/name")?;
         let id = match text("/target/kind/0")? {
             "lib" => package.to_owned(),

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use super::read;
-use crate::cargo_command;
+use crate::metadata::{list, text};
 
 /// The folders of `crates/`, from the top. A crate may depend on its own folder and on those below it.
 const LAYERS: &str = "hark cli client node doors api broker cluster storage machines base";
@@ -79,10 +79,9 @@ struct Package<'a> {
     dependencies: Vec<&'a str>,
 }
 
-pub(super) fn check(root: &Path) -> Result<Vec<String>> {
-    let metadata = metadata(root)?;
+pub(super) fn check(root: &Path, metadata: &Value) -> Result<Vec<String>> {
     let (mut packages, mut problems) = (Vec::new(), Vec::new());
-    for package in list(&metadata, "packages") {
+    for package in list(metadata, "packages") {
         let (name, manifest) = (text(&package["name"]), text(&package["manifest_path"]));
         if text(&package["description"]).is_empty() {
             problems.push(format!("{name}: has no description"));
@@ -164,24 +163,6 @@ fn contains(names: &str, name: &str) -> bool {
         None => listed == name,
     };
     names.split(' ').any(matches)
-}
-
-fn metadata(root: &Path) -> Result<Value> {
-    let output = cargo_command()
-        .args(["metadata", "--no-deps", "--format-version", "1"])
-        .current_dir(root)
-        .output()
-        .context("start cargo metadata")?;
-    ensure!(output.status.success(), "cargo metadata failed");
-    serde_json::from_slice(&output.stdout).context("read cargo metadata")
-}
-
-fn list<'a>(value: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> {
-    value[key].as_array().into_iter().flatten()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }
 
 #[cfg(test)]
