@@ -1,6 +1,6 @@
 //! Counts the results, and formats the final report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -31,13 +31,20 @@ impl Totals {
         self.failed += other.failed;
     }
 
-    /// Lists the skipped tests, and ends with the totals. Each line of `skip_log` has a test, a tab and a requirement.
+    /// Counts the skipped tests by what is missing, and ends with the totals.
+    /// Each line of `skip_log` has a test, a tab and a requirement.
     pub(super) fn report(&self, skip_log: &str, time: Duration, processor: Duration) -> String {
-        let mut skipped = BTreeMap::<_, Vec<_>>::new();
-        for (test, requirement) in skip_log.lines().filter_map(|it| it.split_once('\t')) {
-            let requirements = skipped.entry(test).or_default();
-            if !requirements.contains(&requirement) {
-                requirements.push(requirement);
+        let mut skipped = BTreeSet::new();
+        let mut missing = BTreeMap::new();
+        for (test, requirements) in skip_log.lines().filter_map(|it| it.split_once('\t')) {
+            skipped.insert(test);
+            for requirement in split_programs(requirements) {
+                // A cause may follow, and differ between tests. The first one is shown.
+                let name = requirement.split(['(', ':']).next().map(str::trim);
+                let (_, tests) = missing
+                    .entry(name)
+                    .or_insert_with(|| (requirement, BTreeSet::new()));
+                tests.insert(test);
             }
         }
         let mut report = String::from(if skipped.is_empty() {
@@ -45,8 +52,14 @@ impl Totals {
         } else {
             "\nSkipped:\n"
         });
-        for (test, requirements) in &skipped {
-            report += &format!("    {test} needs {}\n", requirements.join("; "));
+        for (requirement, tests) in missing.values() {
+            let count = tests.len();
+            let need = if count == 1 {
+                "test needs"
+            } else {
+                "tests need"
+            };
+            report += &format!("{count:5} {need} {requirement}\n");
         }
         format!(
             "{report}\n{} passed, {} failed, {} skipped in {} s, with {} s of processor time",
@@ -57,6 +70,15 @@ impl Totals {
             processor.as_secs(),
         )
     }
+}
+
+/// Splits a list of programs, such as `ssh, sshd`. Any other requirement stays whole.
+fn split_programs(requirement: &str) -> Vec<&str> {
+    let programs = Vec::from_iter(requirement.split(", "));
+    if programs.iter().any(|it| it.contains(' ')) {
+        return vec![requirement];
+    }
+    programs
 }
 
 #[cfg(test)]
@@ -92,15 +114,15 @@ mod tests {
     }
 
     #[test]
-    fn a_skipped_test_is_listed_once_and_has_not_passed() {
-        let log = "tls b\topenssl\nhark a\troot\ntls b\tkeytool\ntls b\topenssl\n";
+    fn skipped_tests_are_counted_by_what_is_missing() {
+        let log = "tls b\topenssl\nhark a\troot (no, sorry)\ntls b\tkeytool, openssl\ntls b\troot (denied)\n";
         let totals = Totals {
             passed: 7,
             failed: 1,
         };
         assert_eq!(
             totals.report(log, Duration::from_secs(3), Duration::from_secs(5)),
-            "\nSkipped:\n    hark a needs root\n    tls b needs openssl; keytool\n\n\
+            "\nSkipped:\n    1 test needs keytool\n    1 test needs openssl\n    2 tests need root (no, sorry)\n\n\
              5 passed, 1 failed, 2 skipped in 3 s, with 5 s of processor time"
         );
     }
