@@ -8,7 +8,12 @@ use anyhow::{Context, Result, ensure};
 use crate::cargo;
 
 pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    cargo(root, &["build", "--package", "hark"], &[])?;
+    // Reuses the test build. `cargo build` selects other features, and would compile most crates again.
+    cargo(
+        root,
+        &["test", "--workspace", "--test=e2e", "--no-run"],
+        &[],
+    )?;
     run_to_end(Command::new(root.join("tests/kafka/install")).arg("programs"))?;
     let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
     run_to_end(

@@ -21,6 +21,8 @@ cargo xtask TASK
   test [FILTER…]  run the tests whose names contain a filter, or all
     -p CRATE, --lib, --test NAME, --bin NAME
                   only these test programs
+    --thorough    with many seeds and full sizes
+    --no-run      only build them
     --stall [--seed N]
                   stop and continue the tests' processes at seeded moments
   containers      run the tests that need Docker; as root, it starts an engine if none runs

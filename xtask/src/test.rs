@@ -10,6 +10,7 @@ mod runner;
 mod stall;
 mod totals;
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::path::Path;
 use std::time::Instant;
@@ -18,7 +19,6 @@ use anyhow::{Result, ensure};
 
 use self::config::Config;
 use self::options::Options;
-use self::programs::Program;
 use self::runner::Runner;
 use self::stall::Stalls;
 use self::totals::Totals;
@@ -28,25 +28,38 @@ use crate::{cargo_command, say};
 
 /// Names the file to which `test_support::skip` appends a line for each skipped test.
 const SKIP_LOG: &str = "TEST_SKIP_LOG";
+/// Makes the tests use many seeds and full sizes.
+const THOROUGH: &str = "HARK_TEST_THOROUGH";
+
+/// An environment variable of the tests, and its value.
+type Variable<'a> = (&'a str, &'a OsStr);
 
 pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
     let options = Options::parse(args)?;
     let programs = programs::build(root, &options)?;
+    if options.build_only {
+        return Ok(());
+    }
     let scratch = tempfile::tempdir()?;
     let skip_log = scratch.path().join("skipped");
-    let (started, used_by_build) = (Instant::now(), processor_time());
+    let mut variables = vec![(SKIP_LOG, skip_log.as_os_str())];
+    if options.thorough {
+        variables.push((THOROUGH, OsStr::new("1")));
+    }
+    let started = Instant::now();
+    let used_by_build = processor_time();
 
     let supervisor = Supervisor::new()?;
     // Stalls need our own runner, which stands still together with the tests.
     let mut totals = if options.stall_seed.is_none() && nextest::is_installed() {
-        nextest::run(&supervisor, root, &options, &skip_log)?
+        nextest::run(&supervisor, root, &options, &variables)?
     } else {
         let config = Config::read(root)?;
         let tests = programs::list(&programs, &options.filters)?;
         let stalls = options.stall_seed.map(Stalls::new);
-        Runner::new(&supervisor, &config, &skip_log).run(tests, stalls)?
+        Runner::new(&supervisor, &config, &variables).run(tests, stalls)?
     };
-    if options.targets.is_empty() && programs.iter().any(Program::is_library) {
+    if !options.doc_filters().is_empty() {
         let output = scratch.path().join("doc-tests");
         totals.add(run_doc_tests(&supervisor, root, &options, &output)?);
     }
@@ -72,11 +85,12 @@ fn run_doc_tests(
     say("Running doc tests");
     let file = File::create(output)?;
     let mut cargo = cargo_command();
-    cargo.args(["test", "--doc", "--quiet", "--no-fail-fast"]);
+    // With `--doc`, rustdoc would also compile each library that has `doctest = false`.
+    cargo.args(["test", "--quiet", "--no-fail-fast"]);
     cargo
         .args(&options.packages)
         .arg("--")
-        .args(&options.filters);
+        .args(options.doc_filters());
     let succeeded = supervisor.run(cargo.current_dir(root).stdout(file))?;
     let printed = fs::read_to_string(output)?;
     if !succeeded {

@@ -6,7 +6,7 @@ use std::thread;
 
 use anyhow::{Result, anyhow};
 
-use super::SKIP_LOG;
+use super::Variable;
 use super::options::Options;
 use super::totals::Totals;
 use crate::cargo_command;
@@ -21,14 +21,16 @@ pub(super) fn run(
     supervisor: &Supervisor,
     root: &Path,
     options: &Options,
-    skip_log: &Path,
+    variables: &[Variable<'_>],
 ) -> Result<Totals> {
     let (reader, writer) = io::pipe()?;
     let mut nextest = cargo_command();
     // The filters may match only doc tests.
     nextest.args(["nextest", "run", "--no-tests=pass", "--cargo-quiet"]);
     nextest.args(&options.packages).args(&options.targets);
-    nextest.args(&options.filters).env(SKIP_LOG, skip_log);
+    nextest
+        .args(&options.filters)
+        .envs(variables.iter().copied());
     if io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none() {
         nextest.arg("--color=always");
     }

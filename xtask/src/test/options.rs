@@ -13,6 +13,8 @@ pub(super) struct Options {
     /// If there are any, a test's name must contain one of them.
     pub(super) filters: Vec<String>,
     pub(super) stall_seed: Option<u64>,
+    pub(super) thorough: bool,
+    pub(super) build_only: bool,
 }
 
 impl Options {
@@ -26,6 +28,8 @@ impl Options {
                 "-p" | "--package" => options.packages.push(format!("--package={}", value()?)),
                 "--test" | "--bin" => options.targets.push(format!("{arg}={}", value()?)),
                 "--lib" => options.targets.push(arg.clone()),
+                "--thorough" => options.thorough = true,
+                "--no-run" => options.build_only = true,
                 "--stall" => stalls = true,
                 "--seed" => seed = Some(value()?.parse().context("--seed needs a number")?),
                 _ if arg.starts_with('-') => bail!("no such option: {arg}\n\n{}", crate::HELP),
@@ -39,6 +43,18 @@ impl Options {
             options.packages.push("--workspace".to_owned());
         }
         Ok(options)
+    }
+
+    /// Returns the filters that select doc tests and no others. Only the name of a doc test contains that of its file.
+    pub(super) fn doc_filters(&self) -> Vec<&str> {
+        if !self.targets.is_empty() {
+            return Vec::new();
+        }
+        if self.filters.is_empty() {
+            return vec![".rs"];
+        }
+        let filters = self.filters.iter().map(String::as_str);
+        filters.filter(|it| it.contains(".rs")).collect()
     }
 }
 
@@ -60,6 +76,21 @@ mod tests {
         assert_eq!(parse("").unwrap().packages, ["--workspace"]);
         assert_eq!(parse("").unwrap().stall_seed, None);
         assert!(parse("--stall").unwrap().stall_seed.is_some());
+        assert!(!options.thorough && !options.build_only);
+        assert!(parse("--thorough").unwrap().thorough);
+        assert!(parse("--no-run").unwrap().build_only);
+    }
+
+    #[test]
+    fn doc_tests_are_selected_by_their_file() {
+        for (line, expected) in [
+            ("-p wire", ".rs"),
+            ("a lib.rs", "lib.rs"),
+            ("a", ""),
+            ("--lib", ""),
+        ] {
+            assert_eq!(parse(line).unwrap().doc_filters().join(" "), expected);
+        }
     }
 
     #[test]

@@ -52,10 +52,6 @@ pub(super) fn list<'a>(programs: &'a [Program], filters: &[String]) -> Result<Ve
 }
 
 impl Program {
-    pub(super) fn is_library(&self) -> bool {
-        self.id == self.package
-    }
-
     /// Returns a command with the directory and the variables that Cargo gives a test.
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new(&self.path);

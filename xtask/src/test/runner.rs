@@ -2,13 +2,12 @@
 
 use std::fs::File;
 use std::io::{self, Seek as _};
-use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Result;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::SKIP_LOG;
+use super::Variable;
 use super::config::{Config, Settings};
 use super::programs::Test;
 use super::queue::Queue;
@@ -21,7 +20,7 @@ use crate::supervisor::Supervisor;
 pub(super) struct Runner<'a> {
     supervisor: &'a Supervisor,
     config: &'a Config,
-    skip_log: &'a Path,
+    variables: &'a [Variable<'a>],
     running: Vec<RunningTest<'a>>,
 }
 
@@ -35,11 +34,15 @@ struct RunningTest<'a> {
 }
 
 impl<'a> Runner<'a> {
-    pub(super) fn new(supervisor: &'a Supervisor, config: &'a Config, skip_log: &'a Path) -> Self {
+    pub(super) fn new(
+        supervisor: &'a Supervisor,
+        config: &'a Config,
+        variables: &'a [Variable<'a>],
+    ) -> Self {
         Self {
             supervisor,
             config,
-            skip_log,
+            variables,
             running: Vec::new(),
         }
     }
@@ -93,7 +96,7 @@ impl<'a> Runner<'a> {
         let output = tempfile::tempfile()?;
         let mut command = test.program.command();
         command.args(["--exact", &test.name, "--nocapture"]);
-        command.env(SKIP_LOG, self.skip_log);
+        command.envs(self.variables.iter().copied());
         command
             .stdout(output.try_clone()?)
             .stderr(output.try_clone()?);
@@ -174,7 +177,8 @@ mod tests {
         }];
         let (config, log) = (Config::parse(CONFIG).unwrap(), at("log"));
         let tests = programs::list(&programs, &[]).unwrap();
-        let totals = Runner::new(&supervisor, &config, &log).run(tests, None);
+        let variables = [(super::super::SKIP_LOG, log.as_os_str())];
+        let totals = Runner::new(&supervisor, &config, &variables).run(tests, None);
         let Totals { passed, failed } = totals.unwrap();
         assert_eq!((passed, failed), (2, 2));
         assert_eq!(fs::read_to_string(log).unwrap(), "fails\n");
