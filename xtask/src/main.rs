@@ -9,6 +9,7 @@ mod processes;
 mod supervisor;
 mod test;
 mod tidy;
+mod weight;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -28,6 +29,10 @@ cargo xtask TASK
   containers      run the tests that need Docker; as root, it starts an engine if none runs
   ci              check formatting, tidy and lints, also of bench/ and fuzz/
   tidy            check the layers, links between docs, file sizes and forgotten files
+  weight          print the code that a release build must optimise, and the slowest tests of the last run
+    --check       fail if the code exceeds its budget
+    --update      rewrite the budget
+    --release     print the code of a release build instead
   mutants [NAME…] plant bugs in a copy of the code; the simulator must find each
   kafka [ARGS…]   run the slow tests with Kafka clients; see tests/kafka/README.md
   sim ARGS…       run the simulator; a failure prints the command that replays it
@@ -55,6 +60,7 @@ fn run(task: &str, rest: &[String]) -> Result<()> {
         "kafka" => kafka::run(root, rest),
         "mutants" => mutants::run(root, rest),
         "tidy" => tidy::run(root),
+        "weight" => weight::run(root, rest),
         "sim" => cargo(root, &["run", "--quiet", "--package", "sim", "--"], rest),
         _ => bail!("no such task\n\n{HELP}"),
     }

@@ -8,6 +8,7 @@ mod programs;
 mod queue;
 mod runner;
 mod stall;
+mod timings;
 mod totals;
 
 use std::ffi::OsStr;
@@ -21,6 +22,7 @@ use self::config::Config;
 use self::options::Options;
 use self::runner::Runner;
 use self::stall::Stalls;
+pub(crate) use self::timings::Timings;
 use self::totals::Totals;
 use crate::processes::processor_time;
 use crate::supervisor::Supervisor;
@@ -51,7 +53,7 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
 
     let supervisor = Supervisor::new()?;
     // Stalls need our own runner, which stands still together with the tests.
-    let mut totals = if options.stall_seed.is_none() && nextest::is_installed() {
+    let (mut totals, timings) = if options.stall_seed.is_none() && nextest::is_installed() {
         nextest::run(&supervisor, root, &options, &variables)?
     } else {
         let config = Config::read(root)?;
@@ -59,6 +61,7 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
         let stalls = options.stall_seed.map(Stalls::new);
         Runner::new(&supervisor, &config, &variables).run(tests, stalls)?
     };
+    timings.save()?;
     if !options.doc_filters().is_empty() {
         let output = scratch.path().join("doc-tests");
         totals.add(run_doc_tests(&supervisor, root, &options, &output)?);

@@ -12,6 +12,7 @@ use super::config::{Config, Settings};
 use super::programs::Test;
 use super::queue::Queue;
 use super::stall::Stalls;
+use super::timings::Timings;
 use super::totals::Totals;
 use crate::processes::{descendants, processor_time};
 use crate::say;
@@ -51,11 +52,12 @@ impl<'a> Runner<'a> {
         mut self,
         tests: Vec<Test<'a>>,
         mut stalls: Option<Stalls>,
-    ) -> Result<Totals> {
+    ) -> Result<(Totals, Timings)> {
         let count = tests.len();
         let mut queue = Queue::new(self.config, tests)?;
         // `.ci/run` waits for this line, which nextest prints too.
         say(&format!("Starting {count} tests"));
+        let mut timings = Timings::default();
         let mut failures = Vec::new();
         for number in 1..=count {
             while let Some((test, settings)) = queue.pop(&self.running_settings()) {
@@ -70,9 +72,10 @@ impl<'a> Runner<'a> {
                 false => "FAIL",
             };
             let (seconds, test) = (ended.started.elapsed().as_secs_f64(), &ended.test);
-            say(&format!(
-                "{verdict:>8} [{seconds:8.3}s, {used:6.2}s CPU] ({number}/{count}) {test}"
-            ));
+            let line =
+                format!("{verdict:>8} [{seconds:8.3}s, {used:6.2}s CPU] ({number}/{count}) {test}");
+            say(&line);
+            timings.record(&line);
             if !passed {
                 failures.push(format!("{verdict:>8} {test}"));
                 ended.output.rewind()?;
@@ -82,10 +85,11 @@ impl<'a> Runner<'a> {
         if !failures.is_empty() {
             say(&format!("\nFailed:\n{}", failures.join("\n")));
         }
-        Ok(Totals {
+        let totals = Totals {
             passed: count - failures.len(),
             failed: failures.len(),
-        })
+        };
+        Ok((totals, timings))
     }
 
     fn running_settings(&self) -> Vec<&Settings> {
@@ -178,8 +182,9 @@ mod tests {
         let (config, log) = (Config::parse(CONFIG).unwrap(), at("log"));
         let tests = programs::list(&programs, &[]).unwrap();
         let variables = [(super::super::SKIP_LOG, log.as_os_str())];
-        let totals = Runner::new(&supervisor, &config, &variables).run(tests, None);
-        let Totals { passed, failed } = totals.unwrap();
+        let results = Runner::new(&supervisor, &config, &variables).run(tests, None);
+        let (Totals { passed, failed }, timings) = results.unwrap();
+        assert_eq!(timings.slowest_first().len(), 4);
         assert_eq!((passed, failed), (2, 2));
         assert_eq!(fs::read_to_string(log).unwrap(), "fails\n");
     }
