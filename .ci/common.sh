@@ -8,7 +8,7 @@ mkdir -p target
 : >"$phases"
 
 # NAME COMMAND...; runs the command up to its first error, and reports its times. The subshell keeps the processor time
-# of concurrent phases apart. Do not call it in a condition, where Bash ignores `set -e`.
+# of concurrent phases apart. In a condition Bash ignores `set -e`, so the command must not be a function there.
 phase() (
     started=$SECONDS
     set +e
