@@ -9,8 +9,9 @@ use tokio::net::TcpStream;
 use crate::node::{Node, TIMEOUT, node, node_with, until_counted, waiting_polls};
 use crate::{MEMORY, alone};
 
-/// The poll and its connection, and the entry in the list of connections.
-const WAITING_BYTES_MAX: usize = 13 * 1024 + 192;
+/// The size of hyper's read buffer, and of its write buffer.
+const BUFFER_BYTES: usize = 8 * 1024;
+const CLIENTS: usize = 25;
 const POLL: &str = "/poll?topic=t&timeout_ms=300000";
 const GROUP: &str = "auto_commit=true&consumer=c&from=latest&session_timeout_ms=1800000&group=g";
 const POLL_BODY: &str = r#"{"topic":"t","timeout_ms":300000}"#;
@@ -45,15 +46,12 @@ async fn read(stream: &mut (impl AsyncRead + Unpin), until: Option<&str>) -> Str
 }
 
 #[test]
-fn a_waiting_poll_and_its_connection_afterwards_take_little_memory() {
-    alone(measure);
+fn a_waiting_poll_and_its_connection_afterwards_keep_no_buffers() {
+    alone(compare_memory);
 }
 
-#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-async fn measure() {
-    const CLIENTS: usize = 200;
-    /// Connections in the pool of the test's own HTTP client.
-    const OWN_CONNECTIONS_MAX: u64 = 5;
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn compare_memory() {
     let node = node().await;
     node.create(json!({"name": "t"})).await;
     for number in 0..CLIENTS {
@@ -72,30 +70,71 @@ async fn measure() {
         request(&format!("GET {POLL} HTTP/1.0"), "", ""),
         request(&format!("GET {POLL} HTTP/1.1"), "connection: Close\r\n", ""),
     ] {
-        let before = MEMORY.current_usage();
-        let each = || MEMORY.current_usage().saturating_sub(before) / CLIENTS;
-        let mut clients = Vec::new();
-        for number in 0..CLIENTS {
-            clients.push(send(&node, &raw_request.replace("NUMBER", &number.to_string())).await);
-        }
-        waiting_polls(&node, CLIENTS as u64).await;
-        // A poll counts as waiting while the node still frees what it needed to start it.
-        let settle = async |what: &str| {
-            let measure = async || (each(), format!("bytes {what} {raw_request}"));
-            test_broker::until(measure, |it| it.0 <= WAITING_BYTES_MAX).await;
-        };
-        settle("for").await;
-        node.publish("t", "news").await;
-        for client in &mut clients {
-            read(client, Some("news")).await;
-        }
-        if !raw_request.contains("HTTP/1.0") && !raw_request.contains("Close") {
-            settle("after").await;
-        }
-        drop(clients);
-        let connections = async || node.get_ok("/status").await["connections"].as_u64();
-        test_broker::until(connections, |it| *it <= Some(OWN_CONNECTIONS_MAX)).await;
+        let parked = measure(&node, &raw_request).await;
+        // A request with this header is never parked.
+        let unparked = measure(
+            &node,
+            &raw_request.replace("host:", "upgrade: h2c\r\nhost:"),
+        )
+        .await;
+        let context = format!("{parked:?} against {unparked:?} for {raw_request}");
+        assert!(
+            parked.waiting + 2 * BUFFER_BYTES <= unparked.waiting,
+            "a buffer is kept: {context}"
+        );
+        assert!(
+            parked.waiting < 2 * BUFFER_BYTES,
+            "the poll outweighs the buffers: {context}"
+        );
+        assert!(
+            parked.afterwards < BUFFER_BYTES,
+            "a buffer is kept afterwards: {context}"
+        );
     }
+}
+
+/// The memory of one connection, in bytes.
+#[derive(Debug)]
+struct ConnectionMemory {
+    waiting: usize,
+    afterwards: usize,
+}
+
+/// Opens and closes connections one by one. Medians leave out the node's periodic work, such as starting the history of
+/// each group.
+async fn measure(node: &Node, raw_request: &str) -> ConnectionMemory {
+    let mut clients = Vec::new();
+    let mut added = [0; CLIENTS];
+    for (number, added) in added.iter_mut().enumerate() {
+        let raw_request = raw_request.replace("NUMBER", &number.to_string());
+        let before = settled_memory().await;
+        let mut client = node.connect();
+        client.write_all(raw_request.as_bytes()).await.unwrap();
+        clients.push(client);
+        waiting_polls(node, clients.len() as u64).await;
+        *added = settled_memory().await.saturating_sub(before);
+    }
+    node.publish("t", "news").await;
+    for client in &mut clients {
+        read(client, Some("news")).await;
+    }
+    let mut freed = [0; CLIENTS];
+    for (client, freed) in clients.into_iter().zip(&mut freed) {
+        let before = settled_memory().await;
+        drop(client);
+        *freed = before.saturating_sub(settled_memory().await);
+    }
+    let median = |mut bytes: [usize; CLIENTS]| *bytes.select_nth_unstable(CLIENTS / 2).1;
+    ConnectionMemory {
+        waiting: median(added),
+        afterwards: median(freed),
+    }
+}
+
+async fn settled_memory() -> usize {
+    // Paused time advances only when every task waits.
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    MEMORY.current_usage()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
