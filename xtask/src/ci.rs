@@ -18,7 +18,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         "--workspace",
         "--locked",
         "--keep-going",
-        "--features=hark-beside/clients,hark-fuzz/targets",
+        "--features=hark-beside/clients,hark-fuzz/targets,peer/measurements",
         // `--all-targets` would check each target with `test = false` a second time, as a benchmark.
         "--lib",
         "--bins",

@@ -1,6 +1,6 @@
 //! Measures calls between two nodes on the loopback interface: plain, and with TLS.
 //!
-//! `cargo run --release -p peer --example calls`
+//! `cargo run --release -p peer -F measurements --example calls`
 #![expect(
     clippy::print_stdout,
     clippy::unwrap_used,

@@ -11,7 +11,6 @@ use crate::fixtures::{Cluster, Node, node, run};
 use crate::until;
 
 const HUBS: usize = 3;
-const EDGES: usize = 30;
 
 fn edge(hubs: &Cluster, id: usize) -> Node {
     let mut edge = node(&hubs.path(&format!("edge{id}")));
@@ -58,11 +57,12 @@ async fn edges_seen_by(hub: &Node) -> Vec<NodeAnswer> {
 }
 
 #[tokio::test]
-async fn three_hubs_and_thirty_edge_nodes_work_apart_and_together() {
+async fn three_hubs_and_many_edge_nodes_work_apart_and_together() {
+    let count = test_support::scaled(3, 30);
     let mut hubs = Cluster::form(HUBS).await;
     run(&hubs.servers(), "topic create sales --mode gossip").ok();
     run(&hubs.servers(), "topic create orders --partitions 6").ok();
-    let mut edges = Vec::from_iter((HUBS..HUBS + EDGES).map(|id| edge(&hubs, id)));
+    let mut edges = Vec::from_iter((HUBS..HUBS + count).map(|id| edge(&hubs, id)));
     let mut expected = SortedSet::new();
     start_all(&mut edges).await;
     for (number, edge) in edges.iter().enumerate() {
@@ -79,7 +79,7 @@ async fn three_hubs_and_thirty_edge_nodes_work_apart_and_together() {
     edges.iter_mut().for_each(Node::kill);
     until("all edge nodes are away", async || {
         let seen = edges_seen_by(&hubs.nodes[0]).await;
-        seen.iter().filter(|it| it.liveness == "away").count() == EDGES
+        seen.iter().filter(|it| it.liveness == "away").count() == count
     })
     .await;
     assert!(

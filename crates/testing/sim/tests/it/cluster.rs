@@ -1,8 +1,9 @@
 //! Simulates the control plane: the pure state machines with many seeds, and full nodes with a few.
 
 use sim::cluster::{pure, whole};
+use test_support::{is_thorough, scaled};
 
-use crate::{assert_same_trace_in_two_processes, further_seeds, run_seeds, sum};
+use crate::{assert_same_trace_in_two_processes, run_seeds, seeds, sum};
 
 /// Seeds that once broke an invariant.
 const KNOWN_PURE: [u64; 17] = [
@@ -12,30 +13,36 @@ const KNOWN_PURE: [u64; 17] = [
 const KNOWN_WHOLE: [u64; 4] = [114, 900_222, 902_081, 902_678];
 
 #[test]
-fn pure_machines_survive_fixed_seeds() {
-    let reports = run_seeds("pure", (0..150).chain(KNOWN_PURE), pure::run);
+fn pure_machines_survive_seeded_faults() {
+    let reports = run_seeds("pure", seeds(5, 0..150, 100).chain(KNOWN_PURE), pure::run);
     let commands = sum(&reports, |it| it.commands);
     let refused = sum(&reports, |it| it.refused);
     let terms = sum(&reports, |it| it.terms);
     assert!(
-        commands > 10_000 && refused > 100 && terms > 400,
+        commands > scaled(1_000, 10_000) && refused > scaled(10, 100) && terms > scaled(40, 400),
         "{commands} {refused} {terms}"
     );
 }
 
 #[test]
-fn pure_machines_survive_further_seeds() {
-    run_seeds("pure", further_seeds(100), pure::run);
-}
-
-#[test]
-fn whole_nodes_survive_fixed_seeds() {
-    let reports = run_seeds("cluster", (0..16).chain(KNOWN_WHOLE), whole::run);
+fn whole_nodes_survive_seeded_faults() {
+    let reports = run_seeds(
+        "cluster",
+        seeds(2, (0..16).chain(KNOWN_WHOLE), 8),
+        whole::run,
+    );
     let acknowledged = sum(&reports, |it| it.acknowledged);
     let leaders = sum(&reports, |it| it.leaders);
     let transfers = sum(&reports, |it| it.transfers);
     let refused = sum(&reports, |it| it.refused);
-    assert!(acknowledged > 1_000, "{acknowledged} acknowledged");
+    assert!(
+        acknowledged > scaled(50, 1_000),
+        "{acknowledged} acknowledged"
+    );
+    // Two seeds do not reach every kind of fault.
+    if !is_thorough() {
+        return;
+    }
     assert!(
         leaders > 30 && transfers > 5 && refused > 3,
         "{leaders} {transfers} {refused}"
@@ -45,11 +52,6 @@ fn whole_nodes_survive_fixed_seeds() {
     for fault in whole::Fault::ALL {
         assert!(faults.count(fault) > 0, "no {fault:?}: {faults}");
     }
-}
-
-#[test]
-fn whole_nodes_survive_further_seeds() {
-    run_seeds("cluster", further_seeds(8), whole::run);
 }
 
 #[test]

@@ -13,15 +13,16 @@ use std::process::Command;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use sim::{Violation, chaos, crash, flip, rare_faults};
+use test_support::scaled;
 
 const STEPS: usize = 1000;
 
-/// Cuts the power at every disk operation of a 1,000-step workload, in four crash modes.
+/// Cuts the power at every disk operation of a workload, in four crash modes.
 #[test]
 fn every_invariant_holds_after_a_crash_at_every_operation() {
-    let report = crash::explore_all(2, STEPS, None).unwrap();
+    let report = crash::explore_all(2, scaled(150, STEPS), None).unwrap();
     assert!(
-        report.crash_points > 1_000 && report.acks > 200,
+        report.crash_points > scaled(150, 1_000) && report.acks > scaled(20, 200),
         "{report:?}"
     );
     assert_eq!(report.recoveries, report.crash_points * 4);
@@ -29,27 +30,28 @@ fn every_invariant_holds_after_a_crash_at_every_operation() {
 
 #[test]
 fn a_flipped_bit_is_found_and_never_served() {
-    let report = flip::explore(1, 150, 8).unwrap();
-    assert!(report.flips > 2_000, "{report:?}");
+    let report = flip::explore(1, 150, scaled(1, 8)).unwrap();
+    assert!(report.flips > scaled(250, 2_000), "{report:?}");
     assert!(
-        report.refused > 10 && report.reported > 100 && report.harmless > 100,
+        report.refused > scaled(1, 10)
+            && report.reported > scaled(12, 100)
+            && report.harmless > scaled(12, 100),
         "{report:?}"
     );
 }
 
 #[test]
-fn the_log_survives_mixed_faults_on_fixed_seeds() {
-    run_seeds("chaos", (0..100).chain(chaos::KNOWN_SEEDS), chaos::run);
+fn the_log_survives_seeded_faults() {
+    run_seeds(
+        "chaos",
+        seeds(10, 0..100, 40).chain(chaos::KNOWN_SEEDS),
+        chaos::run,
+    );
 }
 
 #[test]
 fn scripted_rare_faults_break_no_invariant() {
-    run_seeds("rare-faults", 1..=5, rare_faults::run);
-}
-
-#[test]
-fn the_log_survives_mixed_faults_on_further_seeds() {
-    run_seeds("chaos", further_seeds(40), chaos::run);
+    run_seeds("rare-faults", 1..=scaled(1, 5), rare_faults::run);
 }
 
 #[test]
@@ -76,6 +78,13 @@ fn run_seeds<R>(
         })
     };
     seeds.into_iter().map(run).collect()
+}
+
+/// Returns the first `few` of the fixed seeds. A thorough run takes all of them, and `further` others.
+fn seeds(few: usize, fixed: impl Iterator<Item = u64>, further: u64) -> impl Iterator<Item = u64> {
+    fixed
+        .take(scaled(few, usize::MAX))
+        .chain(further_seeds(scaled(0, further)))
 }
 
 /// Returns `count` constant seeds. If `HARK_SIM_SECONDS` is set, they are random and continue for that long.
