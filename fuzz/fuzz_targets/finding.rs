@@ -6,7 +6,7 @@
     reason = "these files are a part of the program, which is no library"
 )]
 
-#[path = "../../crates/node/src/join/messages.rs"]
+#[path = "../../crates/node/node/src/join/messages.rs"]
 mod messages;
 
 use catalog::{Addresses, Outcome, Registration};

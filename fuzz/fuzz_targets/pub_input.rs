@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use hark_fuzz::begin_with;
 use libfuzzer_sys::fuzz_target;
-use pubsub::publish::testing::{read_csv, read_lines};
+use pubsub_records::publish::testing::{read_csv, read_lines};
 
 begin_with!(|| {
     let inputs = [

@@ -162,7 +162,7 @@ fn read(mut command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap:
     let matches = command.try_get_matches_from_mut(arguments)?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.common.names_server = matches.value_source("server") == Some(ValueSource::CommandLine);
-    cli.common.login.origins = terminal::access::Origins::of(&matches);
+    cli.common.login.origins = user_input::access::Origins::of(&matches);
     cli.connection = connection_options(&matches);
     cli.unused = unused::UnusedOptions::of(&matches);
     cli.values.add_matches(&command, &matches);

@@ -17,8 +17,9 @@ pub(crate) mod user;
 use measure::{analyze, bench, load, simulate, verify};
 use pubsub::{browse, key, last, publish, subscribe};
 use serve::{ServeOptions, discovery, export, storage_keys};
-use terminal::context::{Settings, block_on, with_client};
+use terminal::context::block_on;
 use terminal::exit::Outcome;
+use user_input::settings::{Settings, with_client};
 
 use crate::cli::Command;
 

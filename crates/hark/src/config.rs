@@ -2,15 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use hark_client::url::UrlText;
 use serde::{Deserialize, Deserializer};
 use serve::{ServeOptions, Sources};
-use terminal::access::AccessOptions;
-use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, Settings};
+use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS};
 use terminal::exit::{Failure, Outcome};
+use terminal::list;
 use terminal::output::Format;
-use terminal::{hand_written, list};
+use user_input::access::AccessOptions;
+use user_input::hand_written;
+use user_input::settings::Settings;
 
 use crate::cli::secrets::Values;
 
@@ -62,7 +64,16 @@ pub(crate) struct ClientOptions {
         value_name = "FORMAT",
         help_heading = GLOBAL_HEADING
     )]
-    pub output: Option<Format>,
+    pub output: Option<FormatArg>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum FormatArg {
+    /// Aligned columns for a person.
+    Table,
+    /// One JSON document for a program.
+    Json,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -98,11 +109,10 @@ pub(crate) fn load(
         access,
         server_on_command_line,
         serve_keys: serve_keys(&table),
-        format: common
-            .client
-            .output
-            .or(file.client.output)
-            .unwrap_or_default(),
+        format: match common.client.output.or(file.client.output) {
+            Some(FormatArg::Json) => Format::Json,
+            Some(FormatArg::Table) | None => Format::Table,
+        },
     };
     if let Some(path) = common.config {
         file.serve.sources = Sources::of_file(path, settings.serve_keys.clone());

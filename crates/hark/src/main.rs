@@ -1,6 +1,6 @@
 //! The `hark` binary: [`cli`] defines the commands, and [`commands`] runs them.
 //!
-//! This crate is built without optimisation. Code that must be fast is in [`node`], [`serve`], [`pubsub`] and [`measure`].
+//! This crate is built without optimisation, like the crates of the other commands.
 
 mod cli;
 mod commands;
@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use terminal::exit::{Exit, Outcome};
 
 fn main() -> ExitCode {
-    serve::allow_huge_pages(false);
+    allocator::allow_huge_pages(false);
     redact::register(cli::secrets::in_environment());
     let cli = cli::parse();
     match run(cli) {
@@ -31,9 +31,9 @@ fn run(cli: cli::Cli) -> Outcome {
         return cli::print_help();
     };
     if matches!(command, cli::Command::Serve(_)) {
-        serve::limit_malloc_arenas();
+        allocator::limit_malloc_arenas();
     } else {
-        serve::allow_huge_pages(true);
+        allocator::allow_huge_pages(true);
     }
     terminal::advice::repeat_options(&cli.connection);
     let mut values = cli.values;

@@ -25,7 +25,7 @@ const INDEPENDENT: &[(&str, &str)] = &[
     ("control", "peer"),
     ("peer", "control"),
 ];
-const SERVER: &str = "node broker* listener control peer seglog statedb";
+const SERVER: &str = "node* broker* listener control peer seglog statedb";
 
 /// Libraries and low-level crates, and the only crates that may depend on them directly.
 const CONFINED: &[(&str, &str)] = &[
@@ -44,7 +44,10 @@ const CONFINED: &[(&str, &str)] = &[
         "rusqlite",
         "statedb seglog control broker-api broker-partitions",
     ),
-    ("seglog", "broker* node serve backup sim test-broker"),
+    (
+        "seglog",
+        "broker* node serve backup-records sim test-broker",
+    ),
     // Only `broker` checks rights, so nothing else may reach its services.
     ("broker-*", "broker*"),
     ("xaes-256-gcm", "seglog"),

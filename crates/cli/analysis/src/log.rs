@@ -29,6 +29,11 @@ pub enum LogError {
 impl Tally {
     /// Reads all events of a log. Ignores a truncated last line, which a killed run can leave.
     pub fn read(&mut self, name: &str, mut log: impl BufRead) -> Result<(), LogError> {
+        self.read_lines(name, &mut log)
+    }
+
+    /// Has no type parameter, so that this crate compiles the decoder, with optimisation.
+    fn read_lines(&mut self, name: &str, mut log: &mut dyn BufRead) -> Result<(), LogError> {
         self.begin_log(name);
         let (mut line, mut has_events) = (Vec::new(), false);
         for number in 1.. {

@@ -10,25 +10,27 @@ use std::path::PathBuf;
 
 use archive::contents::Access;
 use archive::{ClusterSummary, Manifest, Request, Response};
+use backup_records::calls::{call, describe_cluster, unexpected};
+use backup_records::check::{Delivered, check, check_sessions};
+use backup_records::directory::{Directory, Opened};
+use backup_records::meter::Meter;
+use backup_records::{Keys, hex};
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hark_client::Client;
 use model::{ClusterLineage, TopicId, TopicName};
 use serde::Serialize;
-use terminal::context::{Context, Settings};
+use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Out, note};
 use terminal::text::{counted, joined};
 use tokio::sync::Semaphore;
+use user_input::settings::Settings;
 
 use self::groups::Relocation;
 use self::select::Selected;
-use crate::calls::{call, describe_cluster, unexpected};
-use crate::check::{Delivered, check, check_sessions};
-use crate::directory::{Directory, Opened};
-use crate::meter::Meter;
-use crate::{Keys, hex, in_topic};
+use crate::in_topic;
 
 /// The number of topics, and of logs, that are restored at once. Each log holds a file in memory.
 const AT_ONCE: usize = 8;

@@ -3,7 +3,6 @@
 mod cut;
 mod delayed;
 mod groups;
-mod log;
 mod sessions;
 
 use std::cell::{Cell, RefCell};
@@ -15,11 +14,16 @@ use archive::contents::Access;
 use archive::{
     ClusterSummary, CopiedLog, CopiedTopic, DataFile, Manifest, Progress, Request, Response,
 };
+use backup_records::calls::{call, describe_cluster, unexpected};
+use backup_records::directory::Directory;
+use backup_records::log::{self, CopyError, Cut, LogCopier};
+use backup_records::meter::Meter;
+use backup_records::{Keys, random};
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use hark_client::{CallError, Client};
-use model::{ClusterId, ClusterLineage, ErrorCode, NodeId, PartitionId, TopicId, TopicName};
+use hark_client::Client;
+use model::{ClusterId, ClusterLineage, NodeId, TopicId, TopicName};
 use serde::Serialize;
 use sorted::{Order as _, SortedMap, SortedSet};
 use terminal::context::Context;
@@ -31,14 +35,8 @@ use terminal::units::Size;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-use self::cut::Cut;
-use crate::calls::{call, describe_cluster, unexpected};
-use crate::directory::Directory;
-use crate::meter::Meter;
-use crate::{Keys, in_topic, random};
+use crate::in_topic;
 
-/// The size at which a file ends.
-const FILE_BYTES: usize = 8 << 20;
 /// The number of topics, and of logs, that are copied at once. Each log holds up to a file in memory.
 const AT_ONCE: usize = 8;
 /// Later passes are incremental, and usually finish before the next compaction.
@@ -77,25 +75,10 @@ struct Summary {
 
 /// The state of one run.
 struct Run {
-    client: Client,
-    directory: Directory,
+    copier: LogCopier,
     cluster: ClusterId,
-    meter: Meter,
-    /// The logs of the last finished run.
-    earlier: SortedMap<PartitionId, CopiedLog>,
     earlier_delayed: SortedMap<TopicId, Vec<DataFile>>,
-    /// The logs that have got files since.
-    changed: RefCell<SortedMap<PartitionId, CopiedLog>>,
-    logs_at_once: Semaphore,
     unreachable: RefCell<SortedSet<NodeId>>,
-    /// True if compaction has made the run copy records beyond its cut, which may be a part of a transaction.
-    is_past_cut: Cell<bool>,
-}
-
-/// The reason why the copy of a topic ends early.
-enum Stop {
-    Deleted,
-    Failed(Failure),
 }
 
 pub async fn run(args: BackupArgs, keys: Keys, mut context: Context) -> Outcome {
@@ -135,19 +118,22 @@ async fn update(
     let (previous, changed) = earlier_runs(directory, cluster.id, is_full)?;
     let kept = previous.iter().filter(|_| !is_full);
     let earlier = kept.clone().flat_map(|it| &it.logs);
-    let run = Run {
+    let copier = LogCopier {
         client: client.clone(),
         meter: Meter::start("copying", cluster.topics.len(), None),
-        cluster: cluster.id,
         earlier: earlier.map(|it| (it.id, it.clone())).collect(),
+        changed: RefCell::new(changed.into_iter().map(|it| (it.id, it)).collect()),
+        logs_at_once: Semaphore::new(AT_ONCE),
+        is_past_cut: Cell::new(false),
+        directory: directory.clone(),
+    };
+    let run = Run {
+        copier,
+        cluster: cluster.id,
         earlier_delayed: kept
             .filter_map(|it| Some((it.topic.id()?, it.delayed.clone())))
             .collect(),
-        changed: RefCell::new(changed.into_iter().map(|it| (it.id, it)).collect()),
-        logs_at_once: Semaphore::new(AT_ONCE),
         unreachable: RefCell::default(),
-        is_past_cut: Cell::new(false),
-        directory: directory.clone(),
     };
     let mut manifest = run.until_interrupted(cluster).await?;
     if !prunes {
@@ -160,7 +146,7 @@ async fn update(
             ..it
         }));
     }
-    run.directory.finish(&manifest)?;
+    directory.finish(&manifest)?;
     Ok(run.summary(&manifest))
 }
 
@@ -209,7 +195,7 @@ impl Run {
         let mut signal = StopSignal::new()?;
         self.save_progress()?;
         let copied = tokio::select! {
-            copied = self.meter.during(Box::pin(self.copy(cluster))) => copied,
+            copied = self.copier.meter.during(Box::pin(self.copy(cluster))) => copied,
             saved = self.save_progress_regularly() => saved.map(|never| match never {}),
             _ = signal.next() => Err(Failure::interrupted()),
         };
@@ -224,7 +210,7 @@ impl Run {
         let (mut saved_bytes, mut pause) = (0, PROGRESS_INTERVAL);
         loop {
             sleep(pause).await;
-            if std::mem::replace(&mut saved_bytes, self.meter.bytes()) != saved_bytes {
+            if std::mem::replace(&mut saved_bytes, self.copier.meter.bytes()) != saved_bytes {
                 let begun = Instant::now();
                 self.save_progress()?;
                 pause = PROGRESS_INTERVAL.max(begun.elapsed() * 10);
@@ -234,8 +220,8 @@ impl Run {
 
     /// Blocks, so that no write of the file can outlive the run.
     fn save_progress(&self) -> Outcome {
-        let logs = self.changed.borrow().values().cloned().collect();
-        self.directory.save_progress(&Progress {
+        let logs = self.copier.changed.borrow().values().cloned().collect();
+        self.copier.directory.save_progress(&Progress {
             cluster: self.cluster,
             logs,
         })
@@ -244,16 +230,16 @@ impl Run {
     async fn copy(&self, cluster: ClusterSummary) -> Outcome<Manifest> {
         // Sessions and groups come first, so that the records include every cursor and commit.
         let sessions = self.copy_sessions().await?;
-        let (groups, cut) = cut::read_groups(&self.client).await?;
+        let (groups, cut) = cut::read_groups(&self.copier.client).await?;
         let cut = cut.as_ref();
         let access = self.read_access().await?;
         let copies = stream::iter(&cluster.topics).map(|name| async move {
             let copied = Box::pin(self.copy_topic(name, cut)).await;
-            self.meter.finish_topic();
+            self.copier.meter.finish_topic();
             match copied {
                 Ok(topic) => Ok(Some(topic)),
-                Err(Stop::Deleted) => Ok(None),
-                Err(Stop::Failed(failure)) => Err(in_topic(name)(failure)),
+                Err(CopyError::Deleted) => Ok(None),
+                Err(CopyError::Failed(failure)) => Err(in_topic(name)(failure)),
             }
         });
         let topics: Vec<_> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
@@ -272,13 +258,17 @@ impl Run {
     }
 
     async fn read_access(&self) -> Outcome<Access> {
-        match call(&self.client, &Request::ReadAccess).await? {
+        match call(&self.copier.client, &Request::ReadAccess).await? {
             Response::Access(access) => Ok(access),
             _ => Err(unexpected()),
         }
     }
 
-    async fn copy_topic(&self, name: &TopicName, cut: Option<&Cut>) -> Result<CopiedTopic, Stop> {
+    async fn copy_topic(
+        &self,
+        name: &TopicName,
+        cut: Option<&Cut>,
+    ) -> Result<CopiedTopic, CopyError> {
         // A message that is delivered after this list was read lies before the ends, or is in the list.
         let mut delayed = self.copy_delayed(name).await?;
         let describe = match cut {
@@ -289,14 +279,14 @@ impl Run {
             mut topic,
             at,
             unreachable,
-        } = call(&self.client, &describe).await?
+        } = call(&self.copier.client, &describe).await?
         else {
             return Err(unexpected().into());
         };
         self.unreachable.borrow_mut().extend(unreachable);
         self.keep_unlisted(topic.id(), &mut delayed).await?;
         let copies =
-            stream::iter(log::plans(&topic, at, cut)).map(|plan| Box::pin(self.copy_log(plan)));
+            stream::iter(log::plans(&topic, at, cut)).map(|plan| self.copier.copy_log(plan));
         let copies: Vec<_> = copies.buffered(AT_ONCE).try_collect().await?;
         let (logs, extents): (Vec<_>, Vec<_>) = copies.into_iter().unzip();
         for (log, extent) in topic
@@ -336,9 +326,9 @@ impl Run {
                 .chain(&manifest.sessions)
                 .map(|it| it.bytes)
                 .sum(),
-            copied_bytes: self.meter.bytes(),
+            copied_bytes: self.copier.meter.bytes(),
             unreachable_nodes: unreachable.iter().map(|it| it.0).collect(),
-            is_past_cut: self.is_past_cut.get(),
+            is_past_cut: self.copier.is_past_cut.get(),
         }
     }
 }
@@ -359,20 +349,5 @@ impl Summary {
             Size(self.bytes),
             Size(self.copied_bytes)
         )
-    }
-}
-
-impl From<Failure> for Stop {
-    fn from(failure: Failure) -> Self {
-        Self::Failed(failure)
-    }
-}
-
-impl From<CallError> for Stop {
-    fn from(error: CallError) -> Self {
-        match error.code() {
-            Some(ErrorCode::UnknownTopic) => Self::Deleted,
-            _ => Self::Failed(error.into()),
-        }
     }
 }

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
-use terminal::prompt::{is_interactive, prompt};
 use terminal::text::counted;
 use terminal::units::Span;
+use user_input::prompt::{is_interactive, prompt};
 
 use crate::file::{Host, names};
 use crate::session::Session;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use terminal::exit::{Failure, Outcome};
-use terminal::hand_written;
-use terminal::peers_file::{self, PeersFile};
+use user_input::hand_written;
+use user_input::peers_file::{self, PeersFile};
 
 use crate::FleetArgs;
 

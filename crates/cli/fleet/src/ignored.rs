@@ -1,8 +1,8 @@
 //! Warns about settings of `hark serve` that do not reach the nodes of a fleet.
 
-use terminal::context::Settings;
 use terminal::output::note;
 use terminal::serve_variables;
+use user_input::settings::Settings;
 
 use crate::file::{Host, names};
 

@@ -17,8 +17,8 @@ mod ssh;
 mod step;
 mod step_result;
 
-use terminal::context::Settings;
 use terminal::exit::Outcome;
+use user_input::settings::Settings;
 
 pub use self::args::FleetArgs;
 use self::args::FleetCommand;

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out};
-use terminal::peers_file::spelling;
 use terminal::units::Span;
+use user_input::peers_file::spelling;
 
 use crate::FleetArgs;
 use crate::file::{Host, names};

@@ -13,14 +13,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+pub use cluster::{LocalCluster, LocalNode};
 use harness::Signal;
-use terminal::context::{Settings, block_on};
+pub use show::try_out;
+use terminal::context::block_on;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Out, note};
 use terminal::units::Span;
-
-pub use cluster::{LocalCluster, LocalNode};
-pub use show::try_out;
+use user_input::settings::Settings;
 
 /// Time allowed for a node to start responding, or to exit after a signal.
 const NODE_TIMEOUT: Duration = Duration::from_secs(20);

@@ -11,10 +11,10 @@ use model::NodeId;
 use serde::Serialize;
 use serde_json::json;
 use sorted::SortedMap;
-use terminal::access::read_secret;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out, Table};
 use terminal::text::{counted, or_dash};
+use user_input::access::read_secret;
 
 use super::cluster::{LocalCluster, LocalNode};
 use super::{NODE_TIMEOUT, forming};

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use clap::builder::{BoolishValueParser, TypedValueParser as _};
-use terminal::context::Settings;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use terminal::serve_variables;
+use user_input::settings::Settings;
 
 const TLS_ONLY: &str = "HARK_TLS_ONLY";
 /// Variables that give one node its identity, addresses and peers. The local cluster sets these itself.

@@ -10,8 +10,7 @@ use files::text::Utf8Reader;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out, Table, note};
 use terminal::text::escaped;
-
-use crate::traffic::progress::Bar;
+use traffic::progress::Bar;
 
 /// Maximum rows per table in text output. JSON output is complete.
 const ROWS_MAX: usize = 40;

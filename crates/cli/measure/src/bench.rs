@@ -4,7 +4,6 @@
 //! that is removed at the end.
 
 mod cluster;
-mod connection;
 mod consume;
 mod failover;
 mod grow;
@@ -28,18 +27,16 @@ use std::time::Duration;
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
 use hark_client::url::ServerUrl;
-use indicatif::ProgressBar;
-use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, Settings};
+use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS};
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Out, note};
 use terminal::stop::StopSignal;
 use terminal::units::{Size, Span};
+use user_input::settings::Settings;
 
 use self::machine::Limits;
-pub(crate) use self::report::LatencyHistogram;
 use self::report::Report;
 use self::scratch::Scratch;
-use crate::traffic::progress::styled;
 
 #[derive(Debug, Args)]
 pub struct BenchArgs {
@@ -231,14 +228,4 @@ fn nonzero_duration(text: &str) -> Result<Span, String> {
 
 fn rate(bytes_per_second: f64) -> String {
     format!("{}/s", Size(bytes_per_second as u64))
-}
-
-fn byte_bar(what: &str, bytes: u64) -> ProgressBar {
-    let template = "{msg:12} {wide_bar} {bytes}/{total_bytes} {binary_bytes_per_sec} {eta}";
-    styled(ProgressBar::new(bytes), template).with_message(what.to_owned())
-}
-
-fn count_bar(what: &str, count: u64) -> ProgressBar {
-    let template = "{msg:12} {wide_bar} {pos}/{len} {eta}";
-    styled(ProgressBar::new(count), template).with_message(what.to_owned())
 }

@@ -7,7 +7,6 @@
 //! ```
 
 mod options;
-mod receiver;
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -17,36 +16,25 @@ use analysis::event::Event;
 use futures_util::future::{join, try_join_all};
 use hark_client::Client;
 use hark_client::producer::{BatchSender, Retry};
-use sorted::{Order as _, SortedMap};
-use terminal::context::{Context, Settings, with_client};
+use sorted::Order as _;
+use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note_producer;
 use terminal::stop::StopSignal;
 use tokio::time::Instant;
+use traffic::load::{LoadRun, Receiver};
+use traffic::log::Log;
+use traffic::message::MessageTemplate;
+use traffic::nodes::{self, Node};
+use traffic::progress::Bar;
+use traffic::{Traffic, random, sender};
+use user_input::settings::{Settings, with_client};
 
 pub use self::options::LoadArgs;
-use self::receiver::Receiver;
+use self::options::Start;
 use crate::analyze;
-use crate::traffic::log::Log;
-use crate::traffic::message::{MessageTemplate, Series};
-use crate::traffic::nodes::{self, Node};
-use crate::traffic::progress::Bar;
-use crate::traffic::{Traffic, random, sender};
 
 const CREATE_TIMEOUT: Duration = Duration::from_secs(15);
-
-#[derive(Debug)]
-struct Run {
-    args: LoadArgs,
-    traffic: Traffic,
-    log: RefCell<Log>,
-    tally: RefCell<Tally>,
-    /// One past the last acknowledged sequence number, for each sender and partition.
-    ends: RefCell<SortedMap<Series, u64>>,
-    acknowledged: Cell<u64>,
-    /// The number of messages received, summed over all receivers.
-    received: Cell<u64>,
-}
 
 /// The nodes that a run sends and receives through.
 #[derive(Debug)]
@@ -63,11 +51,11 @@ pub fn run(args: LoadArgs, settings: &Settings) -> Outcome {
 async fn load(args: LoadArgs, mut context: Context) -> Outcome {
     let routes = Routes::find(&context.client, &args).await?;
     let log = Log::create(args.log.as_deref())?;
-    let run = Run::begin(args, log, &context.client, &routes).await?;
+    let run = begin(&args, log, &context.client, &routes).await?;
     let mut stop = StopSignal::new()?;
     let outcome = tokio::select! {
-        outcome = run.send_and_receive(&routes) => outcome,
-        () = run.show_progress() => Ok(()),
+        outcome = send_and_receive(&run, &args, &routes) => outcome,
+        () = show_progress(&run, &args) => Ok(()),
         () = run.traffic.interrupts(&mut stop) => return Err(Failure::interrupted()),
     };
     if let Err(failure) = &outcome {
@@ -122,113 +110,84 @@ async fn spread(client: &Client, no_spread: bool) -> Outcome<Vec<Node>> {
     }
 }
 
-impl Run {
-    async fn begin(args: LoadArgs, log: Log, client: &Client, routes: &Routes) -> Outcome<Self> {
-        let retry = Retry {
-            time: CREATE_TIMEOUT,
-            is_explicit: false,
-        };
-        let mut partitions = 1;
-        if args.senders > 0 {
-            let sender = BatchSender::new(client, &args.topic, None, retry, note_producer).await?;
-            partitions = sender.terms().partitions;
-        }
-        let mut shape = MessageTemplate::new(random(), partitions, args.size()?);
-        shape.key.clone_from(&args.key);
-        shape.text = args.message.clone().unwrap_or_default();
-        let duration = args.duration.map(|span| span.0);
-        let mut traffic = Traffic::new(args.topic.clone(), shape, args.interval(), duration);
-        traffic.acks.clone_from(&args.acks);
-        let mut tally = Tally::default();
-        let name = args.log.as_ref().map(|it| it.to_string_lossy());
-        tally.begin_log(name.as_deref().unwrap_or("-"));
-        let run = Self {
-            args,
-            traffic,
-            log: RefCell::new(log),
-            tally: RefCell::new(tally),
-            ends: RefCell::default(),
-            acknowledged: Cell::new(0),
-            received: Cell::new(0),
-        };
-        let nodes = [routes.senders.as_slice(), &routes.receivers].concat();
-        run.emit(&run.traffic.start("load", run.args.setup()?, &nodes));
-        Ok(run)
+async fn begin(args: &LoadArgs, log: Log, client: &Client, routes: &Routes) -> Outcome<LoadRun> {
+    let retry = Retry {
+        time: CREATE_TIMEOUT,
+        is_explicit: false,
+    };
+    let mut partitions = 1;
+    if args.senders > 0 {
+        let sender = BatchSender::new(client, &args.topic, None, retry, note_producer).await?;
+        partitions = sender.terms().partitions;
     }
+    let mut shape = MessageTemplate::new(random(), partitions, args.size()?);
+    shape.key.clone_from(&args.key);
+    shape.text = args.message.clone().unwrap_or_default();
+    let duration = args.duration.map(|span| span.0);
+    let mut traffic = Traffic::new(args.topic.clone(), shape, args.interval(), duration);
+    traffic.acks.clone_from(&args.acks);
+    let mut tally = Tally::default();
+    let name = args.log.as_ref().map(|it| it.to_string_lossy());
+    tally.begin_log(name.as_deref().unwrap_or("-"));
+    let run = LoadRun {
+        senders: args.senders,
+        count: args.count(),
+        duration,
+        is_live: args.from == Start::Latest,
+        traffic,
+        log: RefCell::new(log),
+        tally: RefCell::new(tally),
+        ends: RefCell::default(),
+        acknowledged: Cell::new(0),
+        received: Cell::new(0),
+    };
+    let nodes = [routes.senders.as_slice(), &routes.receivers].concat();
+    run.emit(&run.traffic.start("load", args.setup()?, &nodes));
+    Ok(run)
+}
 
-    /// Fixes the receivers' start positions, then runs senders and receivers. Receivers are assigned nodes from the end
-    /// of the list, and still finish their checks if a sender fails.
-    async fn send_and_receive(&self, routes: &Routes) -> Outcome {
-        let nodes = &routes.receivers;
-        let last = nodes.len().saturating_sub(1);
-        let turn = |id: u32| last - id as usize % (last + 1);
-        let receivers =
-            (0..self.args.receivers).map(|id| Receiver::begin(self, id, nodes, turn(id)));
-        let receivers = try_join_all(receivers).await?;
-        let sending = async {
-            let emit = |event: &Event| self.emit(event);
-            let send = |id| {
-                sender::send(
-                    &self.traffic,
-                    id,
-                    self.args.share(id),
-                    &routes.senders,
-                    &emit,
-                )
-            };
-            let sent = try_join_all((0..self.args.senders).map(send)).await;
-            self.traffic.written_at.set(Some(Instant::now()));
-            sent
-        };
-        let receiving = async {
-            let received = try_join_all(receivers.into_iter().map(Receiver::receive)).await;
-            received.inspect_err(|_| self.traffic.ends.set(Instant::now()))
-        };
-        let (sent, received) = join(sending, receiving).await;
-        sent.and(received).map(drop)
-    }
+/// Fixes the receivers' start positions, then runs senders and receivers. Receivers are assigned nodes from the end
+/// of the list, and still finish their checks if a sender fails.
+async fn send_and_receive(run: &LoadRun, args: &LoadArgs, routes: &Routes) -> Outcome {
+    let nodes = &routes.receivers;
+    let last = nodes.len().saturating_sub(1);
+    let turn = |id: u32| last - id as usize % (last + 1);
+    let receivers = (0..args.receivers).map(|id| Receiver::begin(run, id, nodes, turn(id)));
+    let receivers = try_join_all(receivers).await?;
+    let sending = async {
+        let emit = |event: &Event| run.emit(event);
+        let send = |id| sender::send(&run.traffic, id, args.share(id), &routes.senders, &emit);
+        let sent = try_join_all((0..args.senders).map(send)).await;
+        run.traffic.written_at.set(Some(Instant::now()));
+        sent
+    };
+    let receiving = async {
+        let received = try_join_all(receivers.into_iter().map(Receiver::receive)).await;
+        received.inspect_err(|_| run.traffic.ends.set(Instant::now()))
+    };
+    let (sent, received) = join(sending, receiving).await;
+    sent.and(received).map(drop)
+}
 
-    fn emit(&self, event: &Event) {
-        self.log.borrow_mut().write(event);
-        let taken = self.tally.borrow_mut().take(event);
-        debug_assert!(taken.is_ok(), "a run begins once, and with its start");
-        match event {
-            Event::Acknowledged(batch) => {
-                let count = batch.waits.len() as u64;
-                self.acknowledged.update(|before| before + count);
-                let series = Series {
-                    writer: batch.sender,
-                    partition: batch.partition,
-                };
-                let mut ends = self.ends.borrow_mut();
-                let end = ends.entry(series).or_default();
-                *end = (batch.first + count).max(*end);
-            }
-            Event::Received(messages) => self.received.update(|before| before + messages.count),
-            _ => {}
-        }
-    }
-
-    async fn show_progress(&self) {
-        let (count, duration) = (self.args.count(), self.args.duration);
-        let bar = match (count, duration) {
-            (Some(_), _) => Bar::new(count, "{human_pos}/{human_len}"),
-            (None, Some(time)) => Bar::new(Some(time.0.as_secs()), "{pos}/{len} s"),
-            (None, None) => Bar::new(None, "{pos} s"),
+async fn show_progress(run: &LoadRun, args: &LoadArgs) {
+    let (count, duration) = (args.count(), args.duration);
+    let bar = match (count, duration) {
+        (Some(_), _) => Bar::new(count, "{human_pos}/{human_len}"),
+        (None, Some(time)) => Bar::new(Some(time.0.as_secs()), "{pos}/{len} s"),
+        (None, None) => Bar::new(None, "{pos} s"),
+    };
+    let now = || {
+        let received = run.received.get() / u64::from(args.receivers.max(1));
+        let acknowledged = run.acknowledged.get();
+        let position = match (count, args.senders) {
+            (None, _) => run.traffic.began.elapsed().as_secs(),
+            (Some(_), 0) => received,
+            (Some(_), _) => acknowledged,
         };
-        let now = || {
-            let received = self.received.get() / u64::from(self.args.receivers.max(1));
-            let acknowledged = self.acknowledged.get();
-            let position = match (count, self.args.senders) {
-                (None, _) => self.traffic.began.elapsed().as_secs(),
-                (Some(_), 0) => received,
-                (Some(_), _) => acknowledged,
-            };
-            (
-                position,
-                format!("{acknowledged} acknowledged, {received} received"),
-            )
-        };
-        bar.show(now).await;
-    }
+        (
+            position,
+            format!("{acknowledged} acknowledged, {received} received"),
+        )
+    };
+    bar.show(now).await;
 }

@@ -12,13 +12,12 @@ use overlay::Peer;
 use overlay::spread::Timings;
 use overlay::swarm::{GossipSimulation, Options, Outcome as Spreading};
 use serde::Serialize;
-use terminal::context::Settings;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Out, Table, note};
 use terminal::time::millis;
 use terminal::units::Span;
-
-use crate::traffic::progress::styled;
+use traffic::progress::styled;
+use user_input::settings::Settings;
 
 /// A million simulated nodes take about 7 GB of memory. A real cluster has at most 65,536 nodes.
 const NODES_MAX: u32 = 1_000_000;

@@ -8,15 +8,9 @@
 //! Every acknowledged message must appear exactly once, in order and in its key's partition, despite node failures.
 //! With `--queue`, the workers of a [`queue`] replace the readers.
 
-mod check;
 mod faults;
-mod findings;
 mod options;
-mod outages;
-mod queue;
-mod reader;
 mod report;
-mod run;
 mod topic;
 
 use std::cell::{Cell, RefCell};
@@ -25,31 +19,33 @@ use std::time::Duration;
 use analysis::event::{Duty, Event, Receiver};
 use futures_util::future::{try_join, try_join_all};
 use http_api::TopicAnswer;
-use terminal::context::{Context, Settings, with_client};
+use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::stop::StopSignal;
 use terminal::text::counted;
 use tokio::time::Instant;
+use traffic::log::Log;
+use traffic::message::{MessageTemplate, checked_size};
+use traffic::nodes::{self, Node};
+use traffic::progress::Bar;
+use traffic::verify::check::ReadChecker;
+use traffic::verify::findings::ReaderKind;
+use traffic::verify::run::Run;
+use traffic::verify::{queue, reader};
+use traffic::{Traffic, random, sender};
+use user_input::settings::{Settings, with_client};
 
-use self::check::ReadChecker;
 use self::faults::Plan;
-use self::findings::ReaderKind;
 pub use self::options::VerifyArgs;
 use self::report::{Layout, Report};
-use self::run::Run;
-use crate::traffic::log::Log;
-use crate::traffic::message::{MessageTemplate, checked_size};
-use crate::traffic::nodes::{self, Node};
-use crate::traffic::progress::Bar;
-use crate::traffic::{Traffic, random, sender};
 
 pub fn run(args: VerifyArgs, mut settings: Settings) -> Outcome {
     args.check()?;
     let seed = args.seed.unwrap_or_else(any_seed);
     let plan = (!args.faults.is_empty()).then(|| Plan {
         dir: args.local_dir(),
-        faults: args.faults.clone(),
+        faults: args.faults.iter().map(|it| it.fault()).collect(),
         every: args.faults_every.0,
         seed,
     });
@@ -71,7 +67,7 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     let topic = topic::create(args.topic_name(), &args, &nodes, &context).await?;
     let name = topic.name.clone();
     if args.queue {
-        queue::create(&args, &name, &nodes, &context).await?;
+        topic::create_queue(&args, &name, &nodes, &context).await?;
     }
     let mut stop = StopSignal::new()?;
     let run = begin(&args, &topic, &nodes, log)?;

@@ -6,12 +6,13 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use hark_client::{BrowseOptions, BrowsePage};
 use model::TopicName;
+use pubsub_records::printer::{Output, Printer, Style};
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::Format;
 
-use crate::sealing::{OpenArgs, OpeningKeys};
-use crate::subscribe::{Output, Printer, Style, checked_start};
+use crate::open_args::OpenArgs;
+use crate::subscribe::checked_start;
 use crate::unavailable::named;
 
 /// Options of `hark browse`.
@@ -69,7 +70,7 @@ pub async fn run(args: BrowseArgs, mut context: Context) -> Outcome {
         json: args.json || context.out.format == Format::Json,
         ..Style::default()
     };
-    let output = Output::new(style, OpeningKeys::new(&args.open)?, None);
+    let output = Output::new(style, args.open.load_keys()?, None);
     let mut printer = Printer::new(&args.topic, Rc::new(output));
     let mut options = BrowseOptions {
         oldest_first: args.oldest,

@@ -5,13 +5,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use envelope::{PublicKey, SecretKey};
+use pubsub_records::sealing::{FILE_BYTES_MAX, read_keys, read_secret_keys};
 use serde_json::json;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out, Table};
 use terminal::text::{quoted, yes_or_no};
 use terminal::time::{now, rfc3339};
-
-use crate::sealing::{FILE_BYTES_MAX, read_keys, read_secret_keys};
 
 /// The subcommands of `hark key`.
 #[derive(Debug, Subcommand)]

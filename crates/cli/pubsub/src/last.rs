@@ -8,12 +8,12 @@ use clap::builder::BoolishValueParser;
 use hark_client::Request;
 use http_api::LastAnswer;
 use model::TopicName;
+use pubsub_records::printer::{Output, Printer, Style};
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::Format;
 
-use crate::sealing::{OpenArgs, OpeningKeys};
-use crate::subscribe::{Output, Printer, Style};
+use crate::open_args::OpenArgs;
 
 /// The search timeout. Finding a key that was last written long ago scans much of the topic.
 const SEARCH_MAX: Duration = Duration::from_secs(600);
@@ -34,7 +34,7 @@ pub struct LastArgs {
 }
 
 pub async fn run(args: LastArgs, mut context: Context) -> Outcome {
-    let opening = OpeningKeys::new(&args.open)?;
+    let opening = args.open.load_keys()?;
     let topic = args.topic.as_str();
     let mut request = Request::get(&["topics", topic, "last"]);
     if let Some(key) = &args.key {

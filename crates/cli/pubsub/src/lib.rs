@@ -1,10 +1,12 @@
-//! The commands that move messages: `hark pub`, `sub`, `last` and `browse`, which must be fast, and `hark key`.
+//! The commands that move messages: `hark pub`, `sub`, `last` and `browse`, and `hark key`.
+//!
+//! This crate is not optimised. Work for each record belongs in [`pubsub_records`].
 
 pub mod browse;
 pub mod key;
 pub mod last;
+mod open_args;
 pub mod publish;
-mod sealing;
 pub mod subscribe;
 mod topic_prompt;
 pub mod unavailable;

@@ -8,65 +8,24 @@
 //! ```
 
 mod args;
-mod chunk;
-mod csv;
 mod delayed;
-mod detect;
-mod fields;
-mod input;
-mod json;
-mod lines;
-mod progress;
-mod sender;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
 
 use std::fs::File;
 use std::io::{IsTerminal as _, Read, stdin};
 use std::path::Path;
 
 use bytes::Bytes;
-use hark_client::Error;
 use model::limits::BATCH_BYTES_MAX;
 use model::{Header, Record, TopicName};
-use terminal::advice;
+use pubsub_records::publish::chunk::Chunk;
+use pubsub_records::publish::{LineOptions, failure, input, sender};
+use pubsub_records::sealing::SealingKeys;
 use terminal::context::{Context, block_on};
 use terminal::exit::{Failure, FailureContext as _, Outcome};
-use terminal::prompt::prompt;
 use tokio::sync::mpsc::{self, Receiver};
+use user_input::prompt::prompt;
 
 pub use self::args::PublishArgs;
-use self::chunk::Chunk;
-use self::fields::FieldNames;
-use crate::sealing::SealingKeys;
-
-/// The options that turn input lines into records.
-#[derive(Debug, Clone, Default)]
-struct LineOptions {
-    key: Option<Bytes>,
-    key_separator: Option<Vec<u8>>,
-    headers: Vec<Header>,
-    /// Disables the detection of JSON and the conversion of encodings and line ends.
-    is_raw: bool,
-    is_csv: bool,
-    csv_separator: Option<u8>,
-    fields: FieldNames,
-}
-
-impl LineOptions {
-    fn record(&self, message: Bytes) -> Record {
-        Record {
-            key: self.key.clone(),
-            value: Some(message),
-            headers: self.headers.clone(),
-            timestamp: None,
-        }
-    }
-
-    fn needs_json(&self) -> bool {
-        self.fields.options().next().is_some()
-    }
-}
 
 pub fn run(args: PublishArgs, context: Context) -> Outcome {
     block_on(Box::pin(publish(args, context)))
@@ -99,7 +58,10 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
                 Some(when) => {
                     delayed::lines(&topic, lines, (&args, &when), sealing.as_ref(), context).await
                 }
-                None => sender::run(topic, &args, sealing, context, lines).await,
+                None => {
+                    let options = args.send_options(topic, &context.client, sealing);
+                    sender::run(options, context, lines).await
+                }
             }
         }
     }
@@ -117,7 +79,8 @@ pub async fn publish_records(
             && sender.send(next.map(Chunk::from)).await.is_ok()
         {}
     });
-    sender::run(topic, &PublishArgs::default(), None, context, chunks).await
+    let options = PublishArgs::default().send_options(topic, &context.client, None);
+    sender::run(options, context, chunks).await
 }
 
 /// Opens a file, or standard input if there is none or its name is `-`.
@@ -181,15 +144,6 @@ async fn publish_one(
         receipt.offset
     );
     context.out.show_line(&receipt, &line)
-}
-
-fn failure(topic: &TopicName, error: Error) -> Failure {
-    match error {
-        Error::Call(error) => error.into(),
-        Error::DeliveryError(error) => error.into(),
-        Error::InvalidMessage(error) => Failure::refused(advice::unfit(topic.as_str(), &error)),
-        other => Failure::failed(other.to_string()),
-    }
 }
 
 fn line_options(args: &PublishArgs) -> Outcome<LineOptions> {

@@ -9,7 +9,6 @@ mod args;
 mod batches;
 mod combined;
 mod denied;
-mod end_offsets;
 mod exec;
 mod follow;
 mod handover;
@@ -19,8 +18,6 @@ mod leave;
 mod member;
 mod missing_topic;
 mod per_topic;
-mod printer;
-mod quota;
 mod reader_probe;
 mod retry;
 mod stdout;
@@ -38,6 +35,8 @@ use std::time::Duration;
 use hark_client::Client;
 use hark_client::consumer::{Membership, Selection};
 use model::{Timestamp, TopicName};
+use pubsub_records::end_offsets::{EndOffsets, EndsByTopic};
+use pubsub_records::printer::{Output, Printer};
 use terminal::context::{Context, block_on};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out};
@@ -50,18 +49,14 @@ pub use self::args::SubscribeArgs;
 pub(crate) use self::args::checked_start;
 use self::args::{Order, Until, absolute_start, is_relative};
 use self::denied::Bookmark;
-pub use self::end_offsets::EndOffsets;
-use self::end_offsets::EndsByTopic;
 use self::exec::JobSlots;
 pub use self::idle::OversubscribedTopic;
 use self::missing_topic::MissingTopic;
 pub(crate) use self::per_topic::names_once as topic_names;
-pub(crate) use self::printer::{Output, Printer, Style};
 use self::retry::{Retry, initial_backoff};
 use self::stdout::StdoutWriter;
 use self::stop::{StopEvents, StopReason};
 use self::topic_reader::{TopicReader, TopicSource};
-use crate::sealing::OpeningKeys;
 use crate::topic_prompt::prompt_topic;
 use crate::unavailable::UnavailableTopics;
 
@@ -98,7 +93,7 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
     if args.failed_topic.is_some() {
         args.open.set_aside_by_default();
     }
-    let opening = OpeningKeys::new(&args.open)?;
+    let opening = args.open.load_keys()?;
     if let Some(from) = &args.from {
         let now = match is_relative(from) {
             true => time_of_cluster(&context.client).await,

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use hark_client::Client;
 use terminal::exit::Outcome;
-use terminal::prompt::prompt_name;
 use tokio::time::timeout;
+use user_input::prompt::prompt_name;
 
 use crate::subscribe::topic_names;
 

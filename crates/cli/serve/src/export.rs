@@ -3,29 +3,26 @@
 //! It rescues data from directories that no cluster accepts any more: old copies, and those of removed or replaced
 //! nodes.
 
-mod present;
-
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker::{Delivered, StoredTopic, stored_topics};
+use backup_records::export::{print_all, send_chunks};
+use broker::{StoredTopic, stored_topics};
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use http_api::{PublishLine, record_answer};
 use model::TopicName;
 use node::storage::open_stopped;
 use pubsub::publish::publish_records;
-use seglog::Store;
-use terminal::context::{Context, Settings, block_on};
-use terminal::exit::{Exit, Failure, Outcome};
+use pubsub_records::existing::ExistingMessages;
+use terminal::context::{Context, block_on};
+use terminal::exit::{Failure, Outcome};
 use terminal::output::{Out, note};
 use tokio::sync::mpsc;
+use user_input::settings::Settings;
 
-use self::present::ExistingMessages;
 use crate::exit_code::failure;
 use crate::{ServeOptions, lock_directory, storage_keys};
 
-const CHUNK_RECORDS: usize = 1000;
 const CHUNKS_WAITING_MAX: usize = 8;
 
 type Records = mpsc::Receiver<Outcome<Vec<model::Record>>>;
@@ -103,9 +100,7 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
             }
             continue;
         }
-        read(&*store, topics, &mut present, |delivered| {
-            print(&mut out, &name, &delivered, args.text)
-        })?;
+        print_all(&*store, topics, &mut present, &mut out, args.text)?;
     }
     if args.publish && !is_any {
         note("hark: there is nothing to publish");
@@ -138,81 +133,4 @@ fn select_topics(all: Vec<StoredTopic>, names: &[TopicName]) -> Outcome<Vec<Stor
     }
     let is_chosen = |topic: &StoredTopic| names.is_empty() || names.contains(topic.name());
     Ok(all.into_iter().filter(is_chosen).collect())
-}
-
-/// Passes each record that the cluster lacks to `take`, and warns about unreadable partitions.
-fn read(
-    store: &dyn Store,
-    topics: &[StoredTopic],
-    present: &mut ExistingMessages,
-    mut take: impl FnMut(Delivered) -> Outcome,
-) -> Outcome {
-    for topic in topics {
-        let unreadable = topic.read(store, |delivered| match present.take(&delivered) {
-            true => Ok(()),
-            false => take(delivered),
-        })?;
-        for missing in unreadable {
-            let (index, from) = (missing.partition.index, missing.from);
-            let what = match missing.cause {
-                broker::Omission::Failed(why) => {
-                    format!("messages from offset {from} on cannot be read: {why}")
-                }
-                broker::Omission::OpenTransaction => format!(
-                    "the transaction that began at offset {from} was still open, so its own messages are left out"
-                ),
-            };
-            note(&format!(
-                "hark: {}, partition {index}: {what}",
-                topic.name()
-            ));
-        }
-    }
-    Ok(())
-}
-
-fn send_chunks(
-    store: &dyn Store,
-    topics: &[StoredTopic],
-    present: &mut ExistingMessages,
-    to: &mpsc::Sender<Outcome<Vec<model::Record>>>,
-) {
-    let mut chunk = Vec::new();
-    let mut is_taken = true;
-    let given = read(store, topics, present, |delivered| {
-        chunk.push(delivered.record);
-        if chunk.len() == CHUNK_RECORDS {
-            is_taken = to.blocking_send(Ok(std::mem::take(&mut chunk))).is_ok();
-        }
-        match is_taken {
-            true => Ok(()),
-            // The publisher has stopped, and reports the cause itself.
-            false => Err(Failure::new(Exit::Ok, "")),
-        }
-    });
-    let rest = match given {
-        Ok(()) if chunk.is_empty() => return,
-        Ok(()) => Ok(chunk),
-        Err(failure) => Err(failure),
-    };
-    let _ = to.blocking_send(rest);
-}
-
-fn print(out: &mut Out, topic: &TopicName, delivered: &Delivered, is_text: bool) -> Outcome {
-    if is_text {
-        let message = delivered.record.value.as_deref().unwrap_or_default();
-        out.content(message)?;
-        return out.bytes(b"\n");
-    }
-    let record = record_answer(delivered);
-    out.json(&PublishLine {
-        topic: Some(topic.as_str().into()),
-        message: record.message,
-        key: record.key,
-        headers: record.headers,
-        timestamp: Some(record.timestamp),
-        message_encoding: record.message_encoding,
-        key_encoding: record.key_encoding,
-        ..PublishLine::default()
-    })
 }

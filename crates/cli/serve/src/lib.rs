@@ -3,7 +3,6 @@
 //! `hark serve` turns its `options` into a `plan`, sets up `logging` and signals, starts a [`node::Node`], and prints the
 //! `banner`. `exit_code` maps the node's errors to exit codes.
 
-mod allocator;
 mod banner;
 mod check;
 mod data_directory;
@@ -19,7 +18,6 @@ mod serve;
 mod sources;
 mod supervisor;
 
-pub use allocator::{allow_huge_pages, limit_malloc_arenas};
 pub use data_directory::{lock_directory, standalone_broker};
 pub use options::{EngineArg, ServeOptions};
 pub use plan::storage_keys;

@@ -87,6 +87,10 @@ fn filter(text: &str) -> Result<Targets, String> {
             Some("listener") => targets
                 .with_target(module, level)
                 .with_target(module.replacen("listener", "listener_http", 1), level),
+            // The modules `cluster` and `transport` of a node are in the crate `node_net`.
+            Some("node") => targets
+                .with_target(module, level)
+                .with_target(module.replacen("node", "node_net", 1), level),
             Some("broker") => targets.with_targets(broker_modules(module).map(|it| (it, level))),
             _ => targets.with_target(module, level),
         };
@@ -199,6 +203,7 @@ mod tests {
             ("debug", "openraft::core", Level::WARN, false),
             ("openraft=debug", "openraft::core", Level::DEBUG, true),
             ("warn,hark=debug", "node::serve", Level::DEBUG, true),
+            ("node::cluster=", "node_net::cluster", Level::DEBUG, true),
             ("listener=", "listener_http::body", Level::DEBUG, true),
             ("listener::body=", "listener_http::body", Level::DEBUG, true),
         ];

@@ -13,8 +13,8 @@ use node::storage::Engine;
 use node::{KafkaListener, ListenAddress};
 use serde::{Deserialize, Deserializer};
 use terminal::list::{self, List};
-use terminal::mode::ModeArg;
 use terminal::units::{Size, Span};
+use user_input::mode::ModeArg;
 
 use crate::Sources;
 use crate::port_options::{self, PortArg};

@@ -18,9 +18,9 @@ use node::{FAILURE_TIMEOUT_DEFAULT, ListenAddress, NodePlan};
 use seglog::Sealer;
 use terminal::exit::{Failure, Outcome};
 use terminal::list::elements;
-use terminal::mode::ModeArg;
-use terminal::peers_file;
 use terminal::units::Span;
+use user_input::mode::ModeArg;
+use user_input::peers_file;
 use zeroize::Zeroizing;
 
 use crate::{EngineArg, ServeOptions, port_options};

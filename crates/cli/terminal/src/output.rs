@@ -4,9 +4,8 @@ use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal as _, Write as _};
 use std::os::fd::AsFd as _;
 
-use clap::ValueEnum;
 use hark_client::producer::Notice;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::advice;
 use crate::exit::{FailureContext as _, Outcome};
@@ -15,8 +14,7 @@ use crate::text::{counted, escaped, escaped_json, harmless};
 /// Small, because the command cannot handle signals while a write blocks on a slow reader.
 const BUFFER_BYTES: usize = 16 * 1024;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Format {
     /// Aligned columns for a person.
     #[default]

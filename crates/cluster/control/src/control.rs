@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use catalog::{Catalog, PeerIdentity, RaftId};
+use futures_util::future::BoxFuture;
 use model::{BootId, Instant};
 use parking_lot::Mutex;
 use sorted::SortedSet;
@@ -25,8 +26,7 @@ use crate::runtime::Scope;
 use crate::state_machine::{StateMachine, Views};
 use crate::time_scale::TimeScale;
 use crate::writer::Writer;
-use crate::{ControlDeps, Entropy, OpenError, Store, StoreError, Timings};
-use crate::{Status, controller};
+use crate::{ControlDeps, Entropy, OpenError, Status, Store, StoreError, Timings, controller};
 
 /// The timeout for each phase of a graceful shutdown.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -180,30 +180,33 @@ impl Control {
         self.inner.scope.pause()
     }
 
-    pub(crate) async fn start_engine(&self, member: Member) -> Result<(), OpenError> {
-        let inner = &self.inner;
-        let Some(machine) = inner.machine.lock().take() else {
-            return Ok(());
-        };
-        let me = member.raft_id;
-        let config = raft_types::config(&inner.base, inner.snapshot_after)?;
-        let members = RaftMembers::default();
-        let factory = ClientFactory {
-            members: members.clone(),
-            timings: inner.base.clone(),
-            scope: inner.scope.clone(),
-            me,
-            network: inner.deps.network.clone(),
-            gate: inner.gate.clone(),
-            catalog: inner.views.catalog.subscribe(),
-        };
-        let raft = Raft::new(me.0, Arc::new(config), factory, inner.log.clone(), machine);
-        let raft = inner.scope.run(raft).await;
-        let raft = raft.map_err(|error| OpenError::Engine(error.to_string()))?;
-        members.set(raft.server_metrics());
-        let _ = inner.engine.set(RaftNode { raft, me });
-        inner.scope.spawn(controller::run(Arc::downgrade(inner)));
-        Ok(())
+    /// Starts Raft. The future is boxed, so that openraft is compiled at this crate's level of optimisation.
+    pub(crate) fn start_engine(&self, member: Member) -> BoxFuture<'_, Result<(), OpenError>> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            let Some(machine) = inner.machine.lock().take() else {
+                return Ok(());
+            };
+            let me = member.raft_id;
+            let config = raft_types::config(&inner.base, inner.snapshot_after)?;
+            let members = RaftMembers::default();
+            let factory = ClientFactory {
+                members: members.clone(),
+                timings: inner.base.clone(),
+                scope: inner.scope.clone(),
+                me,
+                network: inner.deps.network.clone(),
+                gate: inner.gate.clone(),
+                catalog: inner.views.catalog.subscribe(),
+            };
+            let raft = Raft::new(me.0, Arc::new(config), factory, inner.log.clone(), machine);
+            let raft = inner.scope.run(raft).await;
+            let raft = raft.map_err(|error| OpenError::Engine(error.to_string()))?;
+            members.set(raft.server_metrics());
+            let _ = inner.engine.set(RaftNode { raft, me });
+            inner.scope.spawn(controller::run(Arc::downgrade(inner)));
+            Ok(())
+        })
     }
 }
 

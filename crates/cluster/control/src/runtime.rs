@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use model::Rng;
-use openraft::AsyncRuntime;
-use openraft::OptionalSend;
+use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::Mutex;
 use rand_core::TryRng;
@@ -75,10 +76,15 @@ impl Scope {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
+        self.spawn_boxed(Box::pin(future))
+    }
+
+    /// tokio compiles its task code for each type of future. With boxes, that is once for each type of output.
+    fn spawn_boxed<T: Send + 'static>(&self, future: BoxFuture<'static, T>) -> JoinHandle<T> {
         let future = SCOPE.scope(self.clone(), future);
         #[cfg(any(test, feature = "testing"))]
         let future = self.pause().hold(future);
-        let task = tokio::spawn(future);
+        let task = tokio::spawn(future.boxed());
         self.remember(task.abort_handle());
         task
     }
@@ -192,7 +198,7 @@ impl AsyncRuntime for Runtime {
     {
         match SCOPE.try_with(Scope::clone) {
             Ok(scope) => scope.spawn(future),
-            Err(_) => tokio::spawn(future),
+            Err(_) => tokio::spawn(future.boxed()),
         }
     }
 

@@ -4,7 +4,7 @@ use clap::{Arg, Command, CommandFactory as _};
 use expect_test::expect_file;
 use serde::de::DeserializeOwned;
 use serve::ServeOptions;
-use terminal::access::AccessOptions;
+use user_input::access::AccessOptions;
 
 use super::Cli;
 use crate::config::ClientOptions;

@@ -80,7 +80,7 @@ impl Values {
     }
 
     pub(crate) fn add_settings(&mut self, settings: &toml::Table) {
-        for (key, text) in terminal::hand_written::strings(settings) {
+        for (key, text) in user_input::hand_written::strings(settings) {
             self.values.push(Value {
                 name: key.to_owned(),
                 label: format!("the setting {key}"),

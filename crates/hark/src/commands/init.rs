@@ -8,11 +8,11 @@ use model::NodeId;
 use peer::SecurityError;
 use peer::pki::{self, CertHolder, ClientPortHolder, IssuedCertificates};
 use serde_json::json;
-use terminal::context::Settings;
 use terminal::exit::{Failure, Outcome};
 use terminal::list::{self, List};
 use terminal::output::{self, Out};
 use terminal::text::quoted;
+use user_input::settings::Settings;
 
 const NODES_MAX: u16 = 1024;
 

@@ -12,10 +12,11 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use hark_client::Request;
 use http_api::{ClusterAnswer, NodeRef};
-use terminal::context::{Context, Settings, with_client};
+use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
-use terminal::prompt::{is_interactive, prompt};
 use terminal::text::ID_DIGITS_MIN;
+use user_input::prompt::{is_interactive, prompt};
+use user_input::settings::{Settings, with_client};
 
 use self::add::AddArgs;
 use self::clean::CleanArgs;

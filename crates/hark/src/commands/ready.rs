@@ -8,12 +8,13 @@ use hark_client::{Access, CallError, Client, Request};
 use http_api::HealthAnswer;
 use node::ListenAddress;
 use serve::ProcessPorts;
-use terminal::access::AccessOptions;
-use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, Settings, block_on};
+use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, block_on};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::Out;
 use terminal::units::Span;
 use tokio::time::{Instant, sleep};
+use user_input::access::AccessOptions;
+use user_input::settings::Settings;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);

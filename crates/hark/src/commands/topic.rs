@@ -15,10 +15,10 @@ use model::TopicName;
 use pubsub::unavailable;
 use terminal::context::Context;
 use terminal::exit::Outcome;
-use terminal::mode::ModeArg;
 use terminal::output::{Format, note};
 use terminal::time::millis;
 use terminal::units::{Size, Span};
+use user_input::mode::ModeArg;
 
 use self::table::summary;
 

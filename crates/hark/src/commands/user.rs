@@ -10,12 +10,12 @@ use http_api::{
 };
 use login::ANONYMOUS;
 use serde::de::DeserializeOwned;
-use terminal::access::new_password;
 use terminal::advice;
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Table, note};
 use terminal::text::yes_or_no;
+use user_input::access::new_password;
 
 const NO_ADMINISTRATOR: &str = "hark: no user is an administrator; manage users and rules with --token-file and admin.token from a node's data directory";
 

@@ -2,6 +2,7 @@
 
 use archive::Request;
 use archive::contents::{GroupState, SavedCommit, SavedGroup};
+use backup_records::calls::call;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hark_client::Client;
 use model::{ErrorCode, Mode, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
@@ -10,7 +11,6 @@ use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 
 use super::topic::{NewLink, Restored};
-use crate::calls::call;
 
 const GROUPS_AT_ONCE: usize = 32;
 const COMMITS_PER_CALL: usize = 1_000;

@@ -2,14 +2,14 @@
 
 use archive::contents::SavedSession;
 use archive::{DataFile, Request, Response};
+use backup_records::calls::{call, unexpected};
+use backup_records::check::read_sessions;
 use model::TopicName;
 use mqtt::RestoredTopics;
 use terminal::exit::{Failure, Outcome};
 
 use super::Run;
 use super::topic::Restored;
-use crate::calls::{call, unexpected};
-use crate::check::read_sessions;
 
 /// The size after which a call ends.
 const CALL_BYTES: usize = 1 << 20;

@@ -2,6 +2,8 @@
 
 use archive::contents::{DelayedMessage, Log};
 use archive::{Append, CopiedLog, Request, Response};
+use backup_records::calls::{call, parts, unexpected};
+use backup_records::check::Delivered;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Mode, Offset, PartitionId, TopicId};
 use terminal::exit::{Failure, FailureContext as _, Outcome};
@@ -10,11 +12,6 @@ use wire::Batch;
 
 use super::select::Selected;
 use super::{AT_ONCE, Run};
-use crate::calls::{call, unexpected};
-use crate::check::Delivered;
-
-/// The size after which a call ends.
-const CALL_BYTES: usize = 2 << 20;
 
 pub(super) struct Restored<'a> {
     pub(super) selected: &'a Selected<'a>,
@@ -152,7 +149,7 @@ impl Run {
         for chunk in &copied.chunks {
             if chunk.end > end {
                 let file = chunk.file;
-                let batches: Vec<Batch> = self.directory.run(move |it| it.read(&file)).await?;
+                let batches = self.directory.run(move |it| it.read_batches(&file)).await?;
                 for part in parts(batches) {
                     end = append(end, part, Offset::ZERO).await?;
                 }
@@ -180,20 +177,4 @@ impl Run {
             _ => Err(unexpected()),
         }
     }
-}
-
-/// Splits batches into the parts for one call each.
-fn parts(batches: Vec<Batch>) -> Vec<Vec<Batch>> {
-    let (mut parts, mut bytes) = (Vec::<Vec<Batch>>::new(), 0);
-    for batch in batches {
-        bytes += batch.bytes().len();
-        match parts.last_mut().filter(|_| bytes <= CALL_BYTES) {
-            Some(part) => part.push(batch),
-            None => {
-                bytes = batch.bytes().len();
-                parts.push(vec![batch]);
-            }
-        }
-    }
-    parts
 }

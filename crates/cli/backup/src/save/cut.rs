@@ -3,38 +3,22 @@
 use std::time::Duration;
 
 use archive::contents::SavedGroup;
-use archive::{LogCut, Request, Response};
+use archive::{Request, Response};
+use backup_records::calls::{call, unexpected};
+use backup_records::log::Cut;
 use hark_client::Client;
-use model::{ErrorCode, Offset, PartitionId};
-use sorted::SortedMap;
+use model::ErrorCode;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use tokio::time::{Instant, sleep};
 
 use super::groups;
-use crate::calls::{call, unexpected};
 
 /// Together they cover a failover and the restart of a node, and leave commits most of that time.
 const ATTEMPTS: usize = 12;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The part of a pause that reading the groups may take.
 const GROUPS_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// The transactions that a run includes.
-pub(super) struct Cut(SortedMap<PartitionId, LogCut>);
-
-impl Cut {
-    /// A log that is newer than the cut has none of its transactions.
-    pub(super) fn of(&self, log: PartitionId) -> LogCut {
-        let (start, end, open) = (Offset::ZERO, Offset::ZERO, Vec::new());
-        self.0.get(&log).cloned().unwrap_or(LogCut {
-            log,
-            start,
-            end,
-            open,
-        })
-    }
-}
 
 /// Returns no cut if the cluster has had no transaction, or runs an earlier release.
 pub(super) async fn read_groups(client: &Client) -> Outcome<(Vec<SavedGroup>, Option<Cut>)> {

@@ -2,11 +2,12 @@
 
 use archive::contents::DelayedMessage;
 use archive::{DataFile, Request, Response};
+use backup_records::FILE_BYTES;
+use backup_records::calls::{call, unexpected};
 use model::{TopicId, TopicName};
 use sorted::SortedSet;
 
-use super::{FILE_BYTES, Run, Stop};
-use crate::calls::{call, unexpected};
+use super::{CopyError, Run};
 
 #[derive(Default)]
 pub(super) struct CopiedDelayed {
@@ -17,7 +18,7 @@ pub(super) struct CopiedDelayed {
 }
 
 impl Run {
-    pub(super) async fn copy_delayed(&self, topic: &TopicName) -> Result<CopiedDelayed, Stop> {
+    pub(super) async fn copy_delayed(&self, topic: &TopicName) -> Result<CopiedDelayed, CopyError> {
         let (mut copied, mut after) = (CopiedDelayed::default(), None);
         let (mut pending, mut bytes) = (Vec::<DelayedMessage>::new(), 0);
         loop {
@@ -29,7 +30,7 @@ impl Run {
                 messages,
                 next,
                 is_incomplete,
-            } = call(&self.client, &request).await?
+            } = call(&self.copier.client, &request).await?
             else {
                 return Err(unexpected().into());
             };
@@ -57,13 +58,13 @@ impl Run {
         &self,
         topic: Option<TopicId>,
         copied: &mut CopiedDelayed,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), CopyError> {
         let earlier = topic
             .filter(|_| copied.is_incomplete)
             .and_then(|id| self.earlier_delayed.get(&id));
         for file in earlier.cloned().unwrap_or_default() {
             let mut messages: Vec<DelayedMessage> =
-                self.directory.run(move |it| it.read(&file)).await?;
+                self.copier.directory.run(move |it| it.read(&file)).await?;
             messages.retain(|it| !copied.ids.contains(&it.id));
             self.write_delayed(messages, copied).await?;
         }
@@ -74,10 +75,14 @@ impl Run {
         &self,
         messages: Vec<DelayedMessage>,
         copied: &mut CopiedDelayed,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), CopyError> {
         if !messages.is_empty() {
-            let file = self.directory.run(move |it| it.add(&messages)).await?;
-            self.meter.add_bytes(file.bytes);
+            let file = self
+                .copier
+                .directory
+                .run(move |it| it.add(&messages))
+                .await?;
+            self.copier.meter.add_bytes(file.bytes);
             copied.files.push(file);
         }
         Ok(())

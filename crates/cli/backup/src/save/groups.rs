@@ -2,6 +2,7 @@
 
 use archive::contents::{GroupState, SavedCommit, SavedGroup};
 use archive::{CopiedTopic, Request, Response};
+use backup_records::calls::{call, unexpected};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hark_client::Client;
 use model::PartitionIndex;
@@ -10,7 +11,6 @@ use sorted::SortedMap;
 use terminal::exit::Outcome;
 
 use super::AT_ONCE;
-use crate::calls::{call, unexpected};
 
 pub(super) async fn read(client: &Client) -> Outcome<Vec<SavedGroup>> {
     let partitions =

@@ -2,12 +2,13 @@
 
 use archive::contents::SavedSession;
 use archive::{DataFile, Request, Response};
+use backup_records::FILE_BYTES;
+use backup_records::calls::{call, unexpected};
 use model::{ErrorCode, PartitionIndex};
 use mqtt::coordinator::COORDINATORS;
 use terminal::exit::Outcome;
 
-use super::{FILE_BYTES, Run};
-use crate::calls::{call, unexpected};
+use super::Run;
 
 impl Run {
     pub(super) async fn copy_sessions(&self) -> Outcome<Vec<DataFile>> {
@@ -39,7 +40,12 @@ impl Run {
         partition: PartitionIndex,
         after: Option<String>,
     ) -> Outcome<(Vec<SavedSession>, Option<String>)> {
-        match call(&self.client, &Request::ReadSessions { partition, after }).await {
+        match call(
+            &self.copier.client,
+            &Request::ReadSessions { partition, after },
+        )
+        .await
+        {
             Ok(Response::Sessions { sessions, next }) => Ok((sessions, next)),
             // An earlier release, which has no MQTT.
             Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => Ok((Vec::new(), None)),
@@ -49,8 +55,12 @@ impl Run {
     }
 
     async fn write_sessions(&self, sessions: Vec<SavedSession>) -> Outcome<DataFile> {
-        let file = self.directory.run(move |it| it.add(&sessions)).await?;
-        self.meter.add_bytes(file.bytes);
+        let file = self
+            .copier
+            .directory
+            .run(move |it| it.add(&sessions))
+            .await?;
+        self.copier.meter.add_bytes(file.bytes);
         Ok(file)
     }
 }

@@ -10,13 +10,14 @@ use http_api::ClusterAnswer;
 use terminal::exit::{FailureContext as _, Outcome};
 use terminal::units::Span;
 use tokio::task::JoinSet;
+use traffic::bench::connection::{Connection, request};
+use traffic::histogram::LatencyHistogram;
+use traffic::progress::count_bar;
 
 use self::usage::Usage;
-use super::connection::{Connection, request};
-use super::nodes;
-use super::report::{LatencyHistogram, MAX, P50};
+use super::report::{MAX, P50};
 use super::scratch::Scratch;
-use super::{Session, at_least_one, count_bar};
+use super::{Session, at_least_one, nodes};
 
 const AT_ONCE: u32 = 16;
 /// The smallest cluster that tolerates one failure.

@@ -5,17 +5,18 @@ mod files;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use broker::{Broker, Positions, ReadAllowance, ReadRequest};
+use broker::Broker;
 use clap::Args;
-use model::{Offset, PartitionIndex, TopicName};
-use terminal::exit::{Failure, FailureContext as _, Outcome};
+use model::Offset;
+use terminal::exit::{FailureContext as _, Outcome};
 use terminal::units::Size;
+use traffic::bench::in_process::{Load, fetch, produce};
+use traffic::progress::byte_bar;
 
-use super::produce::{Load, produce};
+use super::produce::create_load;
 use super::scratch::Scratch;
-use super::{Session, at_least_one, byte_bar, nonzero_size};
+use super::{Session, at_least_one, nonzero_size};
 
-const FETCH_BYTES: usize = 4 << 20;
 /// Batches per burst at the tail. A burst must still be in memory when it is read.
 const BURST_BATCHES: u64 = 256;
 
@@ -44,7 +45,7 @@ pub(super) struct ConsumeArgs {
 pub(super) async fn run(session: &mut Session, args: &ConsumeArgs) -> Outcome {
     let scratch = Scratch::new(&session.dir)?;
     let broker = serve::standalone_broker(scratch.path()).await?;
-    let mut load = Load::create(&broker, "consume", 1, args.bytes).await?;
+    let mut load = create_load(&broker, "consume", 1, args.bytes).await?;
     produce(&broker, load.clone(), "write").await?;
     // Reopen so that all data is in segment files. Dropping the last handle releases the directory lock.
     broker.close().await;
@@ -132,27 +133,4 @@ async fn read_tail(broker: &Broker, load: &Load, mut at: Offset, bursts: u32) ->
         reading += started.elapsed();
     }
     Ok(burst as f64 * f64::from(bursts) / reading.as_secs_f64().max(1e-9))
-}
-
-/// Fetches the batches from `at` on, advances `at`, and returns their size in bytes.
-async fn fetch(broker: &Broker, topic: &TopicName, at: &mut Offset) -> Outcome<u64> {
-    let positions = Positions::Exact(vec![(PartitionIndex(0), *at)]);
-    let request = ReadRequest {
-        max_bytes: ReadAllowance::new(FETCH_BYTES),
-        ..ReadRequest::new(topic.clone(), positions, Duration::from_secs(5))
-    };
-    let answer = broker.read(vec![request]).await.remove(0);
-    let mut bytes = 0;
-    for partition in answer.while_doing("read")?.parts {
-        for batch in partition.batches.while_doing("read a partition")? {
-            bytes += batch.bytes().len() as u64;
-            *at = batch.next_offset();
-        }
-    }
-    if bytes == 0 {
-        return Err(Failure::failed(
-            "records that were acknowledged cannot be read",
-        ));
-    }
-    Ok(bytes)
 }

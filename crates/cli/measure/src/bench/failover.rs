@@ -5,13 +5,14 @@ use std::time::Instant;
 use clap::{Args, ValueEnum};
 use harness::Signal;
 use terminal::exit::{Failure, Outcome};
+use traffic::bench::connection::{Connection, request};
+use traffic::histogram::LatencyHistogram;
+use traffic::progress::count_bar;
 
-use super::connection::{Connection, request};
-use super::nodes;
 use super::replicas::{PartitionLeader, WAIT_TIMEOUT, wait_in_sync};
-use super::report::{LatencyHistogram, MAX, P50, P99};
+use super::report::{MAX, P50, P99};
 use super::scratch::Scratch;
-use super::{Session, count_bar};
+use super::{Session, nodes};
 
 const TOPIC: &str = "failover";
 
@@ -127,9 +128,9 @@ impl Waits {
             ("", &self.all, beside.as_str()),
             (" that was the controller", &self.of_controller, ""),
         ];
-        for (which, times, beside) in kinds.into_iter().filter(|(_, times, _)| times.len() > 0) {
+        for (which, times, beside) in kinds.into_iter().filter(|(_, times, _)| times.count() > 0) {
             for (quantile, name) in [P50, P99, MAX] {
-                let name = format!("leader {how}{which}, {name} of {}", times.len());
+                let name = format!("leader {how}{which}, {name} of {}", times.count());
                 let millis = times.quantile_ms(quantile);
                 session.report.millis(&name, millis, beside);
             }

@@ -6,15 +6,16 @@ use clap::Args;
 use harness::Cluster;
 use terminal::exit::Outcome;
 use terminal::units::Size;
+use traffic::bench::connection::{Connection, request};
+use traffic::histogram::LatencyHistogram;
+use traffic::progress::count_bar;
 
 use super::cluster::{create_topics, millis};
-use super::connection::{Connection, request};
 use super::http::{Flood, publish};
-use super::nodes;
 use super::replicas::wait_in_sync;
-use super::report::{LatencyHistogram, MAX, P50, P99};
+use super::report::{MAX, P50, P99};
 use super::scratch::Scratch;
-use super::{Session, count_bar, nonzero_size};
+use super::{Session, nodes, nonzero_size};
 
 const CONNECTIONS: usize = 16;
 const TOPICS: &str = "grow";
@@ -79,7 +80,7 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     let beside = format!("{} in them", args.bytes);
     let report = &mut session.report;
     report.millis(&what, millis(started), &beside);
-    let (times, beside) = (&writes.times, format!("of {}", writes.times.len()));
+    let (times, beside) = (&writes.times, format!("of {}", writes.times.count()));
     report.quantiles("a publish meanwhile", times, &[P50, P99, MAX], &beside);
     report.count("messages refused meanwhile", writes.refused);
     Ok(())

@@ -12,13 +12,14 @@ use reqwest::Url;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::units::Size;
 use tokio::task::JoinSet;
+use traffic::bench::connection::{Connection, request};
+use traffic::bench::in_process::produce;
+use traffic::progress::byte_bar;
 
-use super::connection::{Connection, request};
 use super::local::RECORD_BYTES;
-use super::nodes;
-use super::produce::{Load, produce};
+use super::produce::create_load;
 use super::scratch::Scratch;
-use super::{Session, at_least_one, byte_bar, nonzero_size};
+use super::{Session, at_least_one, nodes, nonzero_size};
 
 const LINES: usize = 1024;
 
@@ -88,7 +89,7 @@ pub(super) async fn run(session: &mut Session, args: &HttpArgs) -> Outcome {
 async fn in_process(session: &Session, args: &HttpArgs) -> Outcome<f64> {
     let scratch = Scratch::new(&session.dir)?;
     let broker = serve::standalone_broker(scratch.path()).await?;
-    let load = Load::create(&broker, "compare", args.partitions, args.bytes).await?;
+    let load = create_load(&broker, "compare", args.partitions, args.bytes).await?;
     let rates = produce(&broker, load, "in process").await?;
     broker.close().await;
     Ok(rates.mean)

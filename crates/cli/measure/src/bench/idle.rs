@@ -7,12 +7,13 @@ use clap::Args;
 use harness::Node;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use tokio::sync::{mpsc, watch};
+use traffic::bench::connection::{Connection, request};
+use traffic::histogram::LatencyHistogram;
+use traffic::progress::count_bar;
 
-use super::connection::{Connection, request};
-use super::nodes;
-use super::report::{LatencyHistogram, MAX, P50, P99};
+use super::report::{MAX, P50, P99};
 use super::scratch::Scratch;
-use super::{Session, at_least_one, count_bar};
+use super::{Session, at_least_one, nodes};
 
 /// Limit on concurrent connection attempts, so that the node's accept queue does not overflow.
 const CONNECTING_AT_ONCE: usize = 200;

@@ -14,21 +14,21 @@ use clap::Args;
 use harness::Cluster;
 use serve::EngineArg;
 use terminal::exit::Outcome;
-use terminal::mode::ModeArg;
 use terminal::output::note;
 use terminal::units::{Size, Span};
 use tokio::time::Instant;
+use traffic::histogram::LatencyHistogram;
+use user_input::mode::ModeArg;
 
 use self::delivery::Reader;
 use self::disk::DiskProbe;
 use self::neighbour::Neighbour;
 use self::publisher::{Publisher, lateness};
 use super::machine::SmallWrites;
-use super::nodes;
 use super::replicas::wait_in_sync;
-use super::report::{LatencyHistogram, MAX, P50, P99, P999, Report};
+use super::report::{MAX, P50, P99, P999, Report};
 use super::scratch::Scratch;
-use super::{Session, at_least_one};
+use super::{Session, at_least_one, nodes};
 
 /// Extra, unmeasured messages that warm up caches, as a percentage of `--count`.
 const WARM_UP_PERCENT: u32 = 10;

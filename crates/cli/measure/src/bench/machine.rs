@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use model::Rng;
 use terminal::exit::{FailureContext as _, Outcome};
 use tokio::task::yield_now;
+use traffic::histogram::LatencyHistogram;
 
-use super::report::LatencyHistogram;
 use super::scratch::Scratch;
 
 const LARGE: usize = 1 << 20;

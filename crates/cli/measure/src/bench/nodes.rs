@@ -4,8 +4,7 @@ use std::path::Path;
 
 use harness::{Cluster, Node, Program, free_addresses};
 use terminal::exit::{Failure, Outcome};
-
-use super::connection::{Connection, request};
+use traffic::bench::connection::{Connection, request};
 
 /// Configures a cluster without starting it.
 pub(super) fn cluster(dir: &Path, count: u16) -> Outcome<Cluster> {

@@ -3,8 +3,8 @@
 use clap::Args;
 use terminal::exit::Outcome;
 use terminal::units::Size;
+use traffic::bench::in_process::{Load, Rates, produce};
 
-use super::produce::{Load, Rates, produce};
 use super::scratch::Scratch;
 use super::{Session, at_least_one, local, nonzero_size};
 

@@ -6,8 +6,7 @@ use harness::Node;
 use http_api::{ReplicaAnswer, ReplicasAnswer};
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use tokio::time::sleep;
-
-use super::connection::{Connection, request};
+use traffic::bench::connection::{Connection, request};
 
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

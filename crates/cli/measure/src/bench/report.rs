@@ -1,13 +1,10 @@
 //! Benchmark results, as a table or as JSON.
 
-use std::time::Duration;
-
-use hdrhistogram::Histogram;
 use serde::Serialize;
 use terminal::output::Table;
+use traffic::histogram::LatencyHistogram;
 
 use super::machine::Limits;
-use crate::traffic::micros;
 
 /// A quantile and its label.
 pub(super) type Quantile = (f64, &'static str);
@@ -35,10 +32,6 @@ struct Row {
     /// A comparison with the baseline, or a note, printed next to the value.
     beside: String,
 }
-
-/// A latency histogram in microseconds, with three significant digits and a maximum of one hour.
-#[derive(Debug)]
-pub(crate) struct LatencyHistogram(Histogram<u64>);
 
 impl Report {
     pub(super) fn new(limits: &Limits) -> Self {
@@ -112,38 +105,5 @@ impl Report {
             shown,
             beside,
         });
-    }
-}
-
-impl Default for LatencyHistogram {
-    fn default() -> Self {
-        #[expect(clippy::unwrap_used, reason = "these constant bounds are valid")]
-        Self(Histogram::new_with_bounds(1, 3_600_000_000, 3).unwrap())
-    }
-}
-
-impl LatencyHistogram {
-    pub(crate) fn note(&mut self, time: Duration) {
-        self.0.saturating_record(micros(time));
-    }
-
-    /// Records a sample from a fixed-rate schedule, correcting for coordinated omission.
-    pub(crate) fn note_paced(&mut self, time: Duration, every: Duration) {
-        let time = micros(time).min(self.0.high());
-        // Cannot fail: the value is clamped to the histogram's range.
-        let _ = self.0.record_correct(time, micros(every));
-    }
-
-    pub(crate) fn add(&mut self, other: &Self) {
-        // Cannot fail: both have the same bounds.
-        let _same_bounds = self.0.add(&other.0);
-    }
-
-    pub(crate) fn len(&self) -> u64 {
-        self.0.len()
-    }
-
-    pub(crate) fn quantile_ms(&self, quantile: f64) -> f64 {
-        self.0.value_at_quantile(quantile) as f64 / 1000.0
     }
 }

@@ -7,12 +7,11 @@ use harness::Node;
 use http_api::PollAnswer;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::units::Size;
+use traffic::bench::connection::{Connection, request};
 
-use super::connection::{Connection, request};
 use super::http::{Flood, publish};
-use super::nodes;
 use super::scratch::Scratch;
-use super::{Session, at_least_one, nonzero_size};
+use super::{Session, at_least_one, nodes, nonzero_size};
 
 /// Idle time before a node's memory is sampled.
 const IDLE: Duration = Duration::from_secs(2);

@@ -10,9 +10,8 @@ use model::TopicName;
 use terminal::exit::{Failure, Outcome};
 use terminal::text::counted;
 use terminal::units::{Size, Span};
-
-use crate::traffic::SENDERS_MAX;
-use crate::traffic::message::{checked_size, size_min};
+use traffic::SENDERS_MAX;
+use traffic::message::{checked_size, size_min};
 
 const COUNT_DEFAULT: u64 = 10_000;
 const RECEIVERS_MAX: i64 = 100;

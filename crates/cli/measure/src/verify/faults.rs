@@ -7,63 +7,23 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use analysis::event::Event;
-use clap::ValueEnum;
 use hark_client::url::UrlText;
 use hark_client::{Client, Request};
 use harness::Signal;
 use http_api::TopicAnswer;
+use local::{LocalCluster, LocalNode, forming};
 use model::NodeId;
-use serde::Serialize;
 use terminal::context::SERVER_DEFAULT;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use tokio::time::{Instant, sleep};
-
-use super::outages::millis;
-use super::run::Run;
-use local::forming;
-use local::{LocalCluster, LocalNode};
+use traffic::verify::run::{Fault, InjectedFault, Run};
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum time that a node stays killed or paused.
 const AWAY_MILLIS_MAX: u64 = 8_000;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Fault {
-    /// Kill a node (SIGKILL), and restart it after a while.
-    Kill,
-    /// Pause a node (SIGSTOP) for a while.
-    Pause,
-    /// Stop a node (SIGTERM), and restart it at once.
-    Restart,
-}
-
-impl Fault {
-    pub(super) const fn done(self) -> &'static str {
-        match self {
-            Self::Kill => "killed",
-            Self::Pause => "paused",
-            Self::Restart => "restarted",
-        }
-    }
-}
-
-#[derive(Debug, Clone, Serialize)]
-pub(super) struct InjectedFault {
-    #[serde(serialize_with = "millis", rename = "at_ms")]
-    pub at: Duration,
-    pub fault: Fault,
-    pub node: u16,
-    /// The longest acknowledgement wait attributed to this fault.
-    #[serde(serialize_with = "millis", rename = "longest_outage_ms")]
-    pub outage: Duration,
-    /// Time until the cluster fully recovered, including the node's downtime.
-    #[serde(serialize_with = "millis", rename = "whole_after_ms")]
-    pub whole_after: Duration,
-}
 
 /// A fault schedule, determined by the seed.
 #[derive(Debug)]

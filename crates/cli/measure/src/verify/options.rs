@@ -2,16 +2,15 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
+use local::{DIR_DEFAULT, DIR_VARIABLE};
 use model::TopicName;
 use terminal::exit::{Failure, Outcome};
-use terminal::mode::ModeArg;
 use terminal::units::{Size, Span};
-
-use super::faults::Fault;
-use crate::traffic::message::checked_size;
-use crate::traffic::{SENDERS_MAX, random};
-use local::{DIR_DEFAULT, DIR_VARIABLE};
+use traffic::message::checked_size;
+use traffic::verify::run::Fault;
+use traffic::{SENDERS_MAX, random};
+use user_input::mode::ModeArg;
 
 const MEMBERS_MAX: u32 = 100;
 
@@ -100,7 +99,7 @@ pub struct VerifyArgs {
         value_name = "FAULT",
         value_delimiter = ','
     )]
-    pub(super) faults: Vec<Fault>,
+    pub(super) faults: Vec<FaultArg>,
     /// Time between full recovery and the next fault.
     #[arg(
         long,
@@ -118,6 +117,26 @@ pub struct VerifyArgs {
     /// Write an event log to this file, for `hark analyze`.
     #[arg(long, env = "HARK_VERIFY_LOG", value_name = "FILE")]
     pub(super) log: Option<PathBuf>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(super) enum FaultArg {
+    /// Kill a node (SIGKILL), and restart it after a while.
+    Kill,
+    /// Pause a node (SIGSTOP) for a while.
+    Pause,
+    /// Stop a node (SIGTERM), and restart it at once.
+    Restart,
+}
+
+impl FaultArg {
+    pub(super) const fn fault(self) -> Fault {
+        match self {
+            Self::Kill => Fault::Kill,
+            Self::Pause => Fault::Pause,
+            Self::Restart => Fault::Restart,
+        }
+    }
 }
 
 impl VerifyArgs {

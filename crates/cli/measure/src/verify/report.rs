@@ -8,13 +8,11 @@ use serde::Serialize;
 use terminal::output::Table;
 use terminal::text::counted;
 use terminal::units::Size;
-
-use super::faults::InjectedFault;
-use super::findings::{Example, Problem, ProblemSummary};
-use super::outages::{Outage, millis};
-use super::queue::{self, QueueCounts};
-use super::run::{Counts, Run, State};
-use crate::bench::LatencyHistogram;
+use traffic::histogram::LatencyHistogram;
+use traffic::verify::findings::{Example, Problem, ProblemSummary};
+use traffic::verify::outages::{Outage, millis};
+use traffic::verify::queue::{self, QueueCounts};
+use traffic::verify::run::{Counts, InjectedFault, Run, State};
 
 #[derive(Debug, Serialize)]
 pub(super) struct Report {

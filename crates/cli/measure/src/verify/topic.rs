@@ -2,14 +2,16 @@
 
 use hark_client::Request;
 use http_api::{
-    CommitAnswer, CreateTopicRequest, DeletedAnswer, TopicAnswer, TopicConfig, UnsubscribeRequest,
+    CommitAnswer, CreateGroupRequest, CreateTopicRequest, DeletedAnswer, GroupAnswer, GroupKind,
+    QueueConfigRequest, TopicAnswer, TopicConfig, UnsubscribeRequest,
 };
 use terminal::context::{Context, delete_command};
 use terminal::exit::Outcome;
 use terminal::output::note;
+use traffic::nodes::Node;
+use traffic::verify::queue::{LEASE, MAX_ATTEMPTS, RETRY_MS, failed_topic};
 
 use super::options::VerifyArgs;
-use crate::traffic::nodes::Node;
 
 const RETENTION_MS: u64 = 10 * 365 * 86_400_000;
 /// The default replication factor, given enough nodes.
@@ -76,4 +78,38 @@ pub(super) async fn remove(name: &str, context: &Context) {
 
 pub(super) fn consumer(id: usize) -> String {
     format!("member-{id}")
+}
+
+/// Creates the failed topic, and the queue that is named after the run's topic. Deletes that topic on failure.
+pub(super) async fn create_queue(
+    args: &VerifyArgs,
+    name: &str,
+    nodes: &[Node],
+    context: &Context,
+) -> Outcome {
+    let failed = failed_topic(name);
+    if let Err(failure) = create(failed.clone(), args, nodes, context).await {
+        remove(name, context).await;
+        return Err(failure);
+    }
+    let request = Request::post(&["admin", "groups"]).json(&CreateGroupRequest {
+        name: name.to_owned(),
+        kind: GroupKind::Queue,
+        topic: Some(name.to_owned()),
+        from: None,
+        config: Some(QueueConfigRequest {
+            lease_ms: Some(Some(LEASE.as_millis() as u64)),
+            max_attempts: Some(Some(MAX_ATTEMPTS)),
+            retry_ms: Some(Some(RETRY_MS)),
+            failed_topic: Some(Some(failed.clone())),
+            ..QueueConfigRequest::default()
+        }),
+    });
+    let request = request.harmless();
+    if let Err(error) = context.client.call::<GroupAnswer>(&request).await {
+        remove(&failed, context).await;
+        remove(name, context).await;
+        return Err(error.into());
+    }
+    Ok(())
 }

@@ -7,13 +7,13 @@ use clap::builder::BoolishValueParser;
 use hark_client::{Acks, Client, Message, ProducerBuilder};
 use http_api::DeliverAt;
 use model::{Record, TopicName};
+use pubsub_records::publish::csv;
+use pubsub_records::publish::fields::FieldNames;
+use pubsub_records::publish::sender::SendOptions;
+use pubsub_records::sealing::SealingKeys;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note_producer;
 use terminal::units::Span;
-
-use super::csv;
-use super::fields::FieldNames;
-use crate::sealing::SealingKeys;
 
 /// Options of `hark pub`.
 #[derive(Debug, Default, Args)]
@@ -148,6 +148,22 @@ impl PublishArgs {
     pub(super) const fn already(&self, is_duplicate: bool) -> &'static str {
         let is_repeat = is_duplicate && (self.id.is_some() || self.id_field.is_some());
         if is_repeat { "already " } else { "" }
+    }
+
+    pub(super) fn send_options(
+        &self,
+        topic: TopicName,
+        client: &Client,
+        sealing: Option<SealingKeys>,
+    ) -> SendOptions {
+        SendOptions {
+            producer: self.producer(&topic, client, sealing.as_ref()),
+            topic,
+            sealing,
+            fields: self.fields(),
+            acks_file: self.acks_file.clone(),
+            unit: if self.csv { "row" } else { "line" },
+        }
     }
 
     pub(super) fn producer(

@@ -3,6 +3,9 @@
 use hark_client::ranges::Ranges;
 use hark_client::{Message, Schedule};
 use model::{ErrorCode, Record, TopicName};
+use pubsub_records::publish::chunk::{Chunk, LineMap, line_error};
+use pubsub_records::requests;
+use pubsub_records::sealing::SealingKeys;
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::stop::StopSignal;
@@ -10,9 +13,7 @@ use terminal::text::counted;
 use terminal::units::Span;
 use tokio::sync::mpsc::Receiver;
 
-use super::chunk::{Chunk, LineMap, line_error};
 use super::{PublishArgs, failure};
-use crate::sealing::SealingKeys;
 
 #[derive(Debug, serde::Serialize)]
 struct Summary<'a> {
@@ -88,9 +89,8 @@ pub(super) async fn lines(
             }
             let last = lines + messages.len() as u64;
             if !messages.is_empty() {
-                let sent = context
-                    .client
-                    .schedule_all(topic.as_str(), messages, schedule);
+                let sent =
+                    requests::schedule_all(&context.client, topic.as_str(), messages, schedule);
                 sent.await.map_err(|error| {
                     let (first, last) = match error.code() {
                         Some(ErrorCode::MessageTooLarge) => (largest.1, largest.1),

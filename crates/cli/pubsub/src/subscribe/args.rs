@@ -7,13 +7,13 @@ use clap::{ArgGroup, Args};
 use hark_client::consumer::Membership;
 use http_api::{NodeRef, STARTS, StartAt, parse_start};
 use model::{Timestamp, TopicName};
+use pubsub_records::printer::Style;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out};
 use terminal::units::Span;
 use wire::TopicSelector;
 
-use super::printer::Style;
-use crate::sealing::OpenArgs;
+use crate::open_args::OpenArgs;
 
 /// Options of `hark sub`.
 #[derive(Debug, Args)]

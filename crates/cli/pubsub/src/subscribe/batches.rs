@@ -3,17 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hark_client::CallError;
 use hark_client::consumer::{Fetch, FetchRequest, FetchedBatches, POLL_WAIT, Position};
-use hark_client::{CallError, Error};
 use model::TopicName;
-use terminal::exit::{Failure, Outcome};
-use terminal::output::note;
+use terminal::exit::Outcome;
 use tokio::task::yield_now;
 
 use super::TopicReader;
 
-/// The approximate size of one write to standard output.
-pub(super) const CHUNK_BYTES: usize = 64 * 1024;
 /// A response of this size indicates a backlog: the next one is probably large too.
 const BACKLOG_BYTES: usize = 256 * 1024;
 /// The long poll duration with `--until end`.
@@ -76,27 +73,16 @@ async fn print(
     fetched: &mut FetchedBatches,
 ) -> Outcome<Result<(), CallError>> {
     reader.printer.gaps(&fetched.head.gaps);
-    for record in fetched {
-        if reader.context.out.kept().len() >= CHUNK_BYTES {
-            reader.queue_output().await?;
-            // Lets signal handlers and timers run.
-            yield_now().await;
+    loop {
+        let out = &mut reader.context.out;
+        match reader
+            .printer
+            .fetched(out, fetched, reader.until.as_ref())?
+        {
+            Ok(true) => reader.queue_output().await?,
+            end => return Ok(end.map(drop)),
         }
-        match record {
-            _ if reader.printer.is_done() => break,
-            Ok(record) if reader.is_beyond_end(record.partition.0, record.offset.get()) => {}
-            Ok(record) => reader.printer.delivered(&mut reader.context.out, record)?,
-            Err(Error::Undecodable {
-                partition,
-                last_offset,
-                reason,
-            }) => note(&format!(
-                "hark: {}: records up to offset {last_offset} cannot be decoded: {reason}",
-                reader.printer.partition(None, partition)
-            )),
-            Err(Error::Call(error)) => return Ok(Err(error)),
-            Err(error) => return Err(Failure::failed(error.to_string())),
-        }
+        // Lets signal handlers and timers run.
+        yield_now().await;
     }
-    Ok(Ok(()))
 }

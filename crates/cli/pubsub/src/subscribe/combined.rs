@@ -21,7 +21,6 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use wire::cursor::{MultiCursor, Origin};
 
-use super::batches::CHUNK_BYTES;
 use super::survey::Survey;
 use super::{EndsByTopic, Retry, StopEvents, StopReason, Subscription, TopicReader, TopicSource};
 
@@ -245,16 +244,14 @@ async fn show(reader: &mut TopicReader, mut answer: PollAnswer<'static>) -> Outc
     reader.reached().await;
     reader.retry.succeeded();
     reader.on_poll(&mut answer)?;
-    for record in answer.records {
-        if reader.context.out.kept().len() >= CHUNK_BYTES {
-            reader.queue_output().await?;
-            // Lets signal handlers and timers run.
-            yield_now().await;
-        }
-        if reader.printer.is_done() {
-            break;
-        }
-        reader.printer.record(&mut reader.context.out, &record)?;
+    let mut records = answer.records.into_iter();
+    while reader
+        .printer
+        .polled(&mut reader.context.out, &mut records)?
+    {
+        reader.queue_output().await?;
+        // Lets signal handlers and timers run.
+        yield_now().await;
     }
     reader.queue_output().await?;
     Ok(answer.cursor)

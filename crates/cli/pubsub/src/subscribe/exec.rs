@@ -17,6 +17,7 @@ use std::time::Duration;
 use hark_client::CallError;
 use hark_client::consumer::{Membership, Positions, Revocations, Topics};
 use http_api::PollAnswer;
+use pubsub_records::sealing::OpenResult;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use terminal::stop::HURRY;
@@ -34,7 +35,6 @@ use self::queue::{Job, JobEnd, Queue};
 pub(super) use self::slots::JobSlots;
 use super::idle::Idle;
 use super::{DRAIN_TIMEOUT, StopEvents, StopReason, SubscribeArgs, TopicReader};
-use crate::sealing::OpenResult;
 
 const RETRIES_DEFAULT: u32 = 3;
 

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use hark_client::consumer::Position;
 use hark_client::sse::{Event, Parser};
 use hark_client::{CallError, ErrorCode, Request};
-use http_api::{RecordAnswer, SocketFrame};
+use http_api::SocketFrame;
 use model::TopicName;
+use pubsub_records::printer::{decode_event, decode_record};
 use reqwest::Response;
 use terminal::exit::{Failure, Outcome};
 use tokio::time::Instant;
@@ -150,7 +151,7 @@ fn show_all(reader: &mut TopicReader, parser: &mut Parser) -> Outcome<Option<Cal
     {
         reader.enter(parser.last_id());
         if event.kind == "error" {
-            return decode(&event.data).map(|error| Some(CallError::ended(error)));
+            return decode_event(&event.data).map(|error| Some(CallError::ended(error)));
         }
         show(reader, &event)?;
     }
@@ -160,18 +161,18 @@ fn show_all(reader: &mut TopicReader, parser: &mut Parser) -> Outcome<Option<Cal
 fn show(reader: &mut TopicReader, event: &Event) -> Outcome {
     match event.kind.as_str() {
         "" | "message" | "record" => {
-            let record: RecordAnswer<'_> = decode(&event.data)?;
+            let record = decode_record(&event.data)?;
             if reader.is_beyond_end(record.partition, record.offset) {
                 return Ok(());
             }
             reader.printer.record(&mut reader.context.out, &record)
         }
         "gap" => {
-            reader.printer.gaps(&[decode(&event.data)?]);
+            reader.printer.gaps(&[decode_event(&event.data)?]);
             Ok(())
         }
         "unavailable" => {
-            if let SocketFrame::Unavailable { unavailable } = decode(&event.data)? {
+            if let SocketFrame::Unavailable { unavailable } = decode_event(&event.data)? {
                 reader.unavailable.update(unavailable);
             }
             Ok(())
@@ -179,12 +180,4 @@ fn show(reader: &mut TopicReader, event: &Event) -> Outcome {
         // Newer servers may send other event types.
         _ => Ok(()),
     }
-}
-
-fn decode<'a, T: serde::Deserialize<'a>>(data: &'a str) -> Outcome<T> {
-    serde_json::from_str(data).map_err(|error| {
-        Failure::failed(format!(
-            "the server sent an event that cannot be decoded: {error}"
-        ))
-    })
 }

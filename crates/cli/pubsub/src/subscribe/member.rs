@@ -165,16 +165,10 @@ impl Member {
         let Some(mut up_to) = self.group.progress.last_offered() else {
             return Ok(());
         };
-        let (printer, out) = (&mut self.reader.printer, &mut self.reader.context.out);
-        for _ in 0..burst {
-            let Some(record) = self.group.buffered().front().filter(|_| !printer.is_done()) else {
-                break;
-            };
-            printer.record(out, record)?;
-            if printer.refusal().is_ok() {
-                self.group.pop(&mut up_to);
-            }
-        }
+        let out = &mut self.reader.context.out;
+        self.reader
+            .printer
+            .burst(out, &mut self.group, burst, &mut up_to)?;
         self.group.progress.offer(up_to, Instant::now());
         loop {
             tokio::select! {

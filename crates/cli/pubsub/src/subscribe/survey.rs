@@ -126,6 +126,9 @@ impl Survey {
 
     pub(super) fn note_readable<'a>(&self, topics: impl Iterator<Item = &'a str>) {
         let mut denied = self.denied.borrow_mut();
+        if denied.is_empty() {
+            return;
+        }
         for topic in topics.filter(|topic| denied.remove(*topic)) {
             note(&format!("hark: '{topic}' may be read now"));
         }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use hark_client::consumer::{Membership, Positions, Selection, Topics};
 use hark_client::{CallError, Request};
-use http_api::{NodeRef, PollAnswer, RecordAnswer};
+use http_api::{NodeRef, PollAnswer};
+use pubsub_records::end_offsets::{EndOffsets, EndsByTopic};
+use pubsub_records::printer::Printer;
 use terminal::context::Context;
 use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
@@ -18,9 +20,7 @@ use wire::cursor::Cursor;
 use super::SubscribeArgs;
 use super::combined::{is_unsupported, selection_of};
 use super::denied::{Bookmark, left_out};
-use super::end_offsets::{EndOffsets, EndsByTopic};
 use super::missing_topic::MissingTopic;
-use super::printer::Printer;
 use super::retry::Retry;
 use super::stdout::{StdoutWriter, is_reader_gone};
 use super::stop::{StopEvents, StopReason};
@@ -161,13 +161,10 @@ impl TopicReader {
         if let Some(ends) = &mut self.until {
             let topics = Topics::parse(&self.topic, answer)?;
             ends.enter(&topics, &answer.unavailable);
-            let is_beyond = |it: &RecordAnswer<'_>| {
-                ends.is_beyond(self.topic.topic_of(it), it.partition, it.offset)
-            };
             if answer.generation.is_none() {
-                answer.records.retain(|it| !is_beyond(it));
+                ends.drop_beyond(&self.topic, &mut answer.records);
                 self.is_at_end = ends.is_reached(&topics);
-            } else if answer.records.iter().any(is_beyond) {
+            } else if ends.is_any_beyond(&self.topic, &answer.records) {
                 self.overrun.get_or_insert_with(Instant::now);
             }
         }

@@ -1,19 +1,18 @@
 //! Stores the map of nodes in a file that is replaced atomically.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use door_http::{Registry, RegistryError};
 use futures_util::future::BoxFuture;
 use http_api::{BrokerEntry, BrokerMap};
 use terminal::exit::{Failure, Outcome};
-use terminal::hand_written;
 use terminal::time::millis;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
+use user_input::hand_written;
 
 use super::node_map::NodeMap;
 

@@ -5,9 +5,9 @@ use std::path::Path;
 use listener::Tls;
 use login::Secret;
 use node::AccessPlan;
-use terminal::access::{read_secret, warn_of_white_space};
 use terminal::exit::{Failure, Outcome};
 use tls::{Identity, ServerFiles, ServerTls};
+use user_input::access::{read_secret, warn_of_white_space};
 
 use crate::ServeOptions;
 

@@ -9,7 +9,7 @@ use node::{BindSource, ClusterPlan, ListenAddress, PeersEntry, discovery};
 use reqwest::Url;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::list;
-use terminal::peers_file::{PeersFile, without_brackets};
+use user_input::peers_file::{PeersFile, without_brackets};
 
 use crate::ServeOptions;
 

@@ -14,9 +14,10 @@ use clap::Args;
 use control::{RecoverError, SqliteStore, StoppedNode};
 use model::ClusterId;
 use serve::lock_directory;
-use terminal::context::{Settings, block_on};
+use terminal::context::block_on;
 use terminal::exit::{Exit, Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out};
+use user_input::settings::Settings;
 
 use self::show::{Action, RecoverAnswer};
 

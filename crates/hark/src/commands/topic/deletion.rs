@@ -7,8 +7,8 @@ use model::TopicName;
 use terminal::context::{Context, delete_command};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
-use terminal::prompt::{is_interactive, prompt};
 use terminal::text::{counted, escaped};
+use user_input::prompt::{is_interactive, prompt};
 
 #[derive(Debug, Args)]
 pub(crate) struct DeleteArgs {

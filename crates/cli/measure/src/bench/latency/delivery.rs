@@ -7,9 +7,9 @@ use reqwest::Response;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
+use traffic::histogram::LatencyHistogram;
 
 use crate::bench::replicas::WAIT_TIMEOUT;
-use crate::bench::report::LatencyHistogram;
 
 /// A task that follows a topic over server-sent events.
 #[derive(Debug)]

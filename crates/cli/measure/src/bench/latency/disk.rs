@@ -5,9 +5,9 @@ use std::thread::{JoinHandle, spawn};
 use std::time::Duration;
 
 use terminal::exit::{Failure, Outcome};
+use traffic::histogram::LatencyHistogram;
 
 use crate::bench::machine::SmallWrites;
-use crate::bench::report::LatencyHistogram;
 
 /// Interval between writes, long enough to add little disk load.
 const EVERY: Duration = Duration::from_millis(10);

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use terminal::exit::{FailureContext as _, Outcome};
 use tokio::task::JoinHandle;
+use traffic::bench::connection::Connection;
 
 use super::schedule::Schedule;
-use crate::bench::connection::Connection;
 use crate::bench::http;
 use crate::bench::local::RECORD_BYTES;
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use terminal::exit::Outcome;
 use tokio::time::Instant;
+use traffic::bench::connection::{Connection, request};
+use traffic::histogram::LatencyHistogram;
+use traffic::progress::count_bar;
 
 use super::RATE_MIN;
 use super::schedule::Schedule;
-use crate::bench::connection::{Connection, request};
-use crate::bench::count_bar;
 use crate::bench::local::RECORD_BYTES;
-use crate::bench::report::LatencyHistogram;
 
 #[derive(Debug)]
 pub(super) struct Publisher {

@@ -10,6 +10,8 @@ use std::time::Duration;
 use hark_client::Backoff;
 use hark_client::consumer::Selection;
 use http_api::RecordAnswer;
+use pubsub_records::printer::contents;
+use pubsub_records::sealing::OpenResult;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use tokio::sync::watch;
@@ -19,8 +21,6 @@ use super::JobSlots;
 use super::failed_topic::{Cause, FailedTopic};
 use super::process::Process;
 use super::queue::JobEnd;
-use crate::sealing::OpenResult;
-use crate::subscribe::printer::contents;
 
 const PAUSE_FIRST: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(60);

@@ -16,6 +16,7 @@ use http_api::{
 };
 use model::TopicName;
 use model::limits::BATCH_BYTES_MAX;
+use pubsub_records::printer::contents;
 use reqwest::StatusCode;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
@@ -24,7 +25,6 @@ use tokio::time::sleep;
 
 use super::command::{Phase, place};
 use super::queue::JobEnd;
-use crate::subscribe::printer::contents;
 
 const HEADER_PREFIX: &str = "hark-failed-";
 const ID_HEADER: &str = "hark-id";

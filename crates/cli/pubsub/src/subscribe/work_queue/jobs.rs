@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use hark_client::{CallError, Lease, Verdict, Worker};
 use http_api::LeasedRecordAnswer;
+use pubsub_records::printer::contents;
+use pubsub_records::sealing::OpenResult;
 use sorted::SortedMap;
 use terminal::exit::{FailureContext as _, Outcome};
 use terminal::output::note;
@@ -18,9 +20,7 @@ use tokio::time::timeout;
 
 use super::stderr::StderrTail;
 use super::{Source, note_lost, while_leased};
-use crate::sealing::OpenResult;
 use crate::subscribe::exec::{Invocation, KILL_AFTER, Phase, SIGNAL_BASE, check_started, place};
-use crate::subscribe::printer::contents;
 use crate::subscribe::{ANSWER_TIMEOUT, DRAIN_TIMEOUT, StopEvents, StopReason};
 
 /// `EX_DATAERR` of `sysexits.h`: the input is invalid, so a retry is pointless.

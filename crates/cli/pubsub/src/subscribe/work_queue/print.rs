@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use hark_client::{Lease, Verdict};
+use hark_client::Lease;
 use model::limits::POLL_RECORDS_DEFAULT;
+use pubsub_records::requests;
 use terminal::exit::Outcome;
 use terminal::output::note;
 use terminal::stop::HURRY;
@@ -81,8 +82,7 @@ impl QueuePrinter {
 
     async fn acknowledge(&mut self) -> Outcome {
         let (printed, _) = self.leases.split_at(self.printed);
-        let results = self.source.worker.answer(printed, &Verdict::Ack).await?;
-        let lost: Vec<_> = results.into_iter().filter_map(Result::err).collect();
+        let lost = requests::acknowledge(&self.source.worker, printed).await?;
         if let Some(why) = lost.first() {
             note_lost(&counted(lost.len() as u64, "printed message"), why);
         }

@@ -1,0 +1,58 @@
+//! The allocators of the process: mimalloc for Rust, and the C library's `malloc` for SQLite and zstd.
+//!
+//! mimalloc must not replace `malloc` (its feature `override`): a preloaded library that allocates before mimalloc has
+//! started, as libfaketime does, would crash the program.
+
+use std::env;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+use memory::{LimitSource, MemoryLimit};
+use system::os::NATIVE;
+
+/// Publishing a small message makes dozens of small allocations across threads. The allocator has its own crate because
+/// `hark` and `serve` are not optimised.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+const ARENA_MAX: &str = "MALLOC_ARENA_MAX";
+/// Prevents an exec loop when the dynamic linker removes [`ARENA_MAX`], as it does for a program with file
+/// capabilities.
+const RESTARTED: &str = "_HARK_RESTARTED";
+/// With at least this much memory, the process is not restarted to limit glibc's `malloc` arenas.
+const AMPLE_BYTES: u64 = 4 << 30;
+
+/// Sets whether new memory may use transparent huge pages. They pin 2 MiB each, so a node begins without them.
+pub fn allow_huge_pages(is_allowed: bool) {
+    NATIVE.allow_huge_pages(is_allowed);
+}
+
+/// Restarts the process with a single `malloc` arena if its memory is limited. Returns if that is unnecessary or fails.
+///
+/// glibc gives each thread an arena, which maps 64 MiB and keeps freed memory. Without `unsafe`, only the environment can
+/// change that, and glibc reads it at startup. The process keeps its id and descriptors. Call this before reading any input.
+pub fn limit_malloc_arenas() {
+    let is_decided = [ARENA_MAX, RESTARTED].map(|name| env::var_os(name).is_some());
+    if !cfg!(target_env = "gnu") || is_decided.contains(&true) {
+        return;
+    }
+    let limit = MemoryLimit::now();
+    if limit.bytes >= AMPLE_BYTES && limit.source != LimitSource::AddressSpace {
+        return;
+    }
+    let mut arguments = env::args_os();
+    let (Ok(program), Some(name)) = (env::current_exe(), arguments.next()) else {
+        return;
+    };
+    // Under `ld.so hark` the executable is the dynamic linker, whose arguments cannot be recovered.
+    if program
+        .file_name()
+        .is_none_or(|file| file.as_encoded_bytes().starts_with(b"ld-"))
+    {
+        return;
+    }
+    let mut restart = Command::new(program);
+    restart.arg0(name).args(arguments);
+    // If exec fails, continue with the default number of arenas.
+    let _ = restart.env(ARENA_MAX, "1").env(RESTARTED, "1").exec();
+}

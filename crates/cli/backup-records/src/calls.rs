@@ -1,0 +1,91 @@
+//! Sends the calls of a backup or a restore, and repeats them while the cluster fails over.
+
+use std::time::Duration;
+
+use archive::{ClusterSummary, Request, Response};
+use futures_util::future::BoxFuture;
+use hark_client::{Backoff, CallError, Client};
+use model::ErrorCode;
+use terminal::exit::{Failure, Outcome};
+use wire::Batch;
+
+/// Covers a failover and the restart of a node.
+const RETRY_FOR: Duration = Duration::from_secs(60);
+/// Allows for a node that waits for a commit or a repair, or reveals many topics.
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// Added to the timeout for each user or rule to restore. That call cannot be split or always be retried, because the
+/// first users may lock this client out.
+const TIMEOUT_PER_COMMAND: Duration = Duration::from_millis(20);
+
+/// The size after which a call ends.
+const CALL_BYTES: usize = 2 << 20;
+
+/// Sends a call, and returns its response.
+pub fn call<'a>(
+    client: &'a Client,
+    request: &'a Request,
+) -> BoxFuture<'a, Result<Response, CallError>> {
+    Box::pin(async move { send(client, to_http(request), Backoff::lasting(RETRY_FOR)).await })
+}
+
+/// Makes the first call, which fails quickly if no server answers, or if `has_secrets` and the connection is not safe.
+pub async fn describe_cluster(client: &Client, has_secrets: bool) -> Outcome<ClusterSummary> {
+    let request = to_http(&Request::DescribeCluster);
+    let request = if has_secrets {
+        request.secret()
+    } else {
+        request
+    };
+    match send(client, request, Backoff::brief()).await {
+        Ok(Response::Cluster(summary)) => {
+            client.discover_servers().await;
+            Ok(summary)
+        }
+        Ok(_) => Err(unexpected()),
+        Err(error) if error.code() == Some(ErrorCode::NotFound) => Err(Failure::refused(
+            "the server's release has no backups; upgrade all nodes first",
+        )),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub fn unexpected() -> Failure {
+    Failure::failed("the server sent an unexpected response")
+}
+
+/// Splits batches into the parts for one call each.
+pub fn parts(batches: Vec<Batch>) -> Vec<Vec<Batch>> {
+    let mut parts = Vec::<Vec<Batch>>::new();
+    let mut bytes = 0;
+    for batch in batches {
+        bytes += batch.bytes().len();
+        match parts.last_mut().filter(|_| bytes <= CALL_BYTES) {
+            Some(part) => part.push(batch),
+            None => {
+                bytes = batch.bytes().len();
+                parts.push(vec![batch]);
+            }
+        }
+    }
+    parts
+}
+
+fn to_http(request: &Request) -> hark_client::Request {
+    let commands = match request {
+        Request::Finish { access, .. } => access.users.len() + access.rules.len(),
+        _ => 0,
+    };
+    let post = hark_client::Request::post(&["admin", "backup"])
+        .harmless()
+        .with_timeout(TIMEOUT + TIMEOUT_PER_COMMAND * u32::try_from(commands).unwrap_or(u32::MAX));
+    post.body("application/octet-stream", archive::encode(request))
+}
+
+async fn send(
+    client: &Client,
+    request: hark_client::Request,
+    backoff: Backoff,
+) -> Result<Response, CallError> {
+    let body = client.call_bytes_with(&request, backoff).await?;
+    archive::decode(&body).map_err(|error| CallError::InvalidResponse(error.to_string()))
+}

@@ -1,0 +1,32 @@
+//! The work of `hark backup`, `restore` and `export` for each batch or record. The commands are in `backup` and
+//! `serve`, which are not optimised.
+//!
+//! [`log`] copies a partition into a [`directory`] through [`calls`], and [`check`] verifies the files before a
+//! restore. [`export`] reads the data directory of a stopped node.
+
+pub mod calls;
+pub mod check;
+pub mod directory;
+pub mod export;
+pub mod log;
+pub mod meter;
+
+use std::sync::Arc;
+
+use seglog::Sealer;
+
+/// The size at which a file ends.
+pub const FILE_BYTES: usize = 8 << 20;
+
+/// The keys that encrypt a backup.
+pub type Keys = Option<Arc<Sealer>>;
+
+pub fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    model::Entropy::fill(&system::OsEntropy, &mut bytes);
+    bytes
+}
+
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,390 @@
+//! Copies one partition or origin log, from where an earlier run has left it.
+
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::contents::{Log, SavedTopic};
+use archive::{BatchPage, Chunk, CopiedLog, LogCut, Read, Request, Response};
+use futures_util::future::LocalBoxFuture;
+use hark_client::{CallError, Client};
+use model::{
+    ErrorCode, Mode, OFFSETS_PER_EPOCH, Offset, PartitionId, PartitionIndex, Timestamp, TopicName,
+};
+use sorted::SortedMap;
+use terminal::exit::{Failure, FailureContext as _};
+use terminal::output::note;
+use tokio::sync::Semaphore;
+use wire::{Batch, BatchHeader};
+
+use crate::FILE_BYTES;
+use crate::calls::{call, unexpected};
+use crate::directory::Directory;
+use crate::meter::Meter;
+
+/// The age at which a compacted log is copied again. Compaction keeps tombstones for at least a week, and a backup that
+/// missed one would bring the deleted key back.
+const COMPACTED_AGE_MAX: Duration = Duration::from_secs(3 * 24 * 3600);
+
+/// The offsets that derive from the time begin above this one, which no partition reaches by counting.
+const RESTART_OFFSET_MIN: u64 = 1 << 40;
+
+/// The state that the copies of all logs in a run share.
+#[derive(Debug)]
+pub struct LogCopier {
+    pub client: Client,
+    pub directory: Directory,
+    pub meter: Meter,
+    /// The logs of the last finished run.
+    pub earlier: SortedMap<PartitionId, CopiedLog>,
+    /// The logs that have new files since that run.
+    pub changed: RefCell<SortedMap<PartitionId, CopiedLog>>,
+    pub logs_at_once: Semaphore,
+    /// True if compaction has made the run copy records beyond its cut, which may be a part of a transaction.
+    pub is_past_cut: Cell<bool>,
+}
+
+/// The reason why the copy of a topic ends early.
+#[derive(Debug)]
+pub enum CopyError {
+    Deleted,
+    Failed(Failure),
+}
+
+/// The transactions that a run includes.
+#[derive(Debug)]
+pub struct Cut(pub SortedMap<PartitionId, LogCut>);
+
+/// A log as the cluster has described it.
+#[derive(Debug)]
+pub struct LogPlan {
+    topic: TopicName,
+    id: PartitionId,
+    log: Log,
+    at: Timestamp,
+    is_compacted: bool,
+    /// The ends of all origin logs of a gossip link; `None` in leader mode.
+    ends: Option<Arc<[Offset]>>,
+    cut: Option<LogCut>,
+}
+
+/// The copy of one log.
+struct LogCopy {
+    log: CopiedLog,
+    pending: PendingBatches,
+    /// The offset up to which the log is in files.
+    written: Offset,
+    /// True once a batch was left out for its transaction. The next run continues there, and replaces the later files.
+    is_provisional: bool,
+}
+
+/// The batches that are not in a file yet.
+#[derive(Default)]
+struct PendingBatches {
+    batches: Vec<Batch>,
+    bytes: usize,
+}
+
+pub fn plans(topic: &SavedTopic, at: Timestamp, cut: Option<&Cut>) -> Vec<LogPlan> {
+    let mut plans = Vec::new();
+    for link in &topic.links {
+        let ends = (link.mode == Mode::Gossip).then(|| link.logs.iter().map(|it| it.end).collect());
+        let id = |index| PartitionId {
+            topic: link.id,
+            index: PartitionIndex(index),
+        };
+        plans.extend((0..).map(id).zip(&link.logs).map(|(id, log)| LogPlan {
+            topic: topic.name.clone(),
+            id,
+            log: log.clone(),
+            at,
+            is_compacted: topic.is_compacted,
+            ends: ends.clone(),
+            cut: cut.filter(|_| ends.is_none()).map(|it| it.of(id)),
+        }));
+    }
+    plans
+}
+
+impl LogCopier {
+    /// Returns the files of the log, and its extent in them.
+    pub fn copy_log(
+        &self,
+        plan: LogPlan,
+    ) -> LocalBoxFuture<'_, Result<(CopiedLog, Log), CopyError>> {
+        Box::pin(self.copy(plan))
+    }
+
+    async fn copy(&self, plan: LogPlan) -> Result<(CopiedLog, Log), CopyError> {
+        let _turn = self
+            .logs_at_once
+            .acquire()
+            .await
+            .while_doing("copy a log")?;
+        let earlier = self.earlier_copy(&plan).await?;
+        let mut copying = LogCopy::after(earlier.unwrap_or_else(|| plan.nothing_copied()));
+        let mut start = plan.log.start;
+        let mut end = plan.log.end;
+        let mut next = copying.written.max(start);
+        let mut superseding = Offset::ZERO;
+        while next < end {
+            let (mut page, superseding_end) = self.read(&plan, next).await?;
+            let overlaps = |it: &Batch| {
+                it.header().base_offset < next.min(copying.pending.end().unwrap_or(copying.written))
+            };
+            if page.batches.first().is_some_and(overlaps) {
+                // Compaction has joined batches that the backup has in part.
+                (copying, next) = (LogCopy::after(plan.nothing_copied()), start);
+                continue;
+            }
+            if page.next <= next {
+                break;
+            }
+            if page.is_damaged {
+                let topic = &plan.topic;
+                let index = plan.id.index;
+                let to = page.next;
+                note(&format!(
+                    "hark: warning: no replica can read offsets {next} to {to} of '{topic}', partition {index}; the backup lacks them"
+                ));
+            }
+            // The record that has replaced a compacted one may lie beyond the planned end, and beyond the cut.
+            if plan.is_compacted && records_in(&page.batches) < page.next.since(next) {
+                superseding = superseding.max(superseding_end.unwrap_or_default());
+                end = end.max(superseding_end.unwrap_or(page.end));
+            }
+            if page.start > next {
+                start = page.start;
+            }
+            page.batches.retain(|it| it.header().base_offset < end);
+            let is_excluded = |it: &BatchHeader| {
+                it.base_offset >= superseding
+                    && plan.cut.as_ref().is_some_and(|cut| cut.excludes(it))
+            };
+            let read_until = page.batches.last().map(Batch::next_offset);
+            self.add(&mut copying, page.batches, is_excluded).await?;
+            next = page.next.min(end).max(read_until.unwrap_or_default());
+            if copying.pending.bytes >= FILE_BYTES {
+                self.write(&mut copying, next).await?;
+            }
+        }
+        self.write(&mut copying, next).await?;
+        if plan
+            .cut
+            .as_ref()
+            .is_some_and(|it| superseding > it.stable_end())
+        {
+            self.is_past_cut.set(true);
+        }
+        copying.log.chunks.retain(|it| it.end > start);
+        let end = next.max(start);
+        let holders = Vec::new();
+        Ok((
+            copying.log,
+            Log {
+                start,
+                end,
+                holders,
+            },
+        ))
+    }
+
+    async fn add(
+        &self,
+        copying: &mut LogCopy,
+        batches: Vec<Batch>,
+        is_excluded: impl Fn(&BatchHeader) -> bool,
+    ) -> Result<(), CopyError> {
+        for batch in batches {
+            let header = batch.header();
+            if !is_excluded(&header) {
+                copying.pending.bytes += header.size;
+                copying.pending.batches.push(batch);
+            } else if !copying.is_provisional {
+                self.write(copying, header.base_offset).await?;
+                copying.is_provisional = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns what earlier runs have copied, unless it must be copied again. Fails if the cluster has lost some of it.
+    async fn earlier_copy(&self, plan: &LogPlan) -> Result<Option<CopiedLog>, CopyError> {
+        let changed = self.changed.borrow().get(&plan.id).cloned();
+        let Some(mut earlier) = changed.or_else(|| self.earlier.get(&plan.id).cloned()) else {
+            return Ok(None);
+        };
+        earlier.chunks.retain(|it| it.end <= earlier.next);
+        if !self.is_continued(plan, &earlier).await? {
+            return Err(CopyError::Failed(Failure::refused(format!(
+                "the cluster has lost records of partition {} that only the backup still has; restore them, use another \
+                 directory, or drop them with --full",
+                plan.id.index
+            ))));
+        }
+        // The nodes that have the end of an origin log may be away.
+        let is_whole = plan.log.end >= earlier.next;
+        if is_whole && plan.is_compacted && plan.at > earlier.since.after(COMPACTED_AGE_MAX) {
+            return Ok(None);
+        }
+        let needed = earlier.chunks.iter().filter(|it| it.end > plan.log.start);
+        let files = Vec::from_iter(needed.map(|it| it.file));
+        let has_files = files.is_empty()
+            || self
+                .directory
+                .run(move |it| Ok(files.iter().all(|file| it.has(file))))
+                .await?;
+        Ok(has_files.then_some(earlier))
+    }
+
+    /// Returns false if the log has another history than the one that was copied.
+    async fn is_continued(&self, plan: &LogPlan, earlier: &CopiedLog) -> Result<bool, CopyError> {
+        let Some((base, checksum)) = earlier.last.filter(|_| !earlier.chunks.is_empty()) else {
+            return Ok(true);
+        };
+        let start = plan.log.start.get();
+        let is_origin_log = plan.ends.is_some();
+        if plan.log.end < earlier.next {
+            // The offsets of an origin log are never reused, so the backup keeps its end until the nodes return.
+            return Ok(is_origin_log);
+        }
+        if base < plan.log.start {
+            // A partition that has lost its only replica restarts at an offset that derives from the time.
+            let has_restarted =
+                start >= RESTART_OFFSET_MIN && start.is_multiple_of(OFFSETS_PER_EPOCH);
+            return Ok(is_origin_log || !has_restarted || plan.log.start <= earlier.next);
+        }
+        let (page, _) = self.read(plan, base).await?;
+        let there = page
+            .batches
+            .first()
+            .filter(|it| it.header().base_offset == base);
+        let is_removed =
+            page.start > base || page.is_damaged || plan.is_compacted && page.next > base;
+        // A batch that two origin logs have is read in only one of them, which may change.
+        Ok(there.is_some_and(|it| checksum_of(it) == checksum) || is_removed || is_origin_log)
+    }
+
+    /// Returns a page, and its [`superseding_end`](Response::BatchesPastOpen).
+    async fn read(
+        &self,
+        plan: &LogPlan,
+        from: Offset,
+    ) -> Result<(BatchPage, Option<Offset>), CopyError> {
+        let ends = plan.ends.as_deref().unwrap_or_default().to_vec();
+        let read = Read {
+            log: plan.id,
+            from,
+            holders: plan.log.holders.clone(),
+            ends,
+        };
+        let request = match plan.cut {
+            Some(_) => Request::ReadPastOpen(read),
+            None => Request::Read(read),
+        };
+        match call(&self.client, &request).await? {
+            Response::Batches(page) => Ok((page, None)),
+            Response::BatchesPastOpen {
+                page,
+                superseding_end,
+            } => Ok((page, superseding_end)),
+            _ => Err(unexpected().into()),
+        }
+    }
+
+    /// Adds a file with the pending batches, after which the log continues at `next`.
+    async fn write(&self, copying: &mut LogCopy, next: Offset) -> Result<(), CopyError> {
+        let copied = &mut copying.log;
+        let pending = std::mem::take(&mut copying.pending);
+        copying.written = next;
+        if !copying.is_provisional {
+            let last = pending
+                .batches
+                .last()
+                .map(|it| (it.header().base_offset, checksum_of(it)));
+            (copied.next, copied.last) = (next, last.or(copied.last));
+        }
+        let Some(end) = pending.end() else {
+            return Ok(());
+        };
+        let records = records_in(&pending.batches);
+        let file = self
+            .directory
+            .run(move |it| it.add(&pending.batches))
+            .await?;
+        copied.chunks.push(Chunk { file, end, records });
+        self.changed.borrow_mut().insert(copied.id, copied.clone());
+        self.meter.add_bytes(file.bytes);
+        Ok(())
+    }
+}
+
+impl Cut {
+    /// A log that is newer than the cut has none of its transactions.
+    fn of(&self, log: PartitionId) -> LogCut {
+        let start = Offset::ZERO;
+        let end = Offset::ZERO;
+        let open = Vec::new();
+        self.0.get(&log).cloned().unwrap_or(LogCut {
+            log,
+            start,
+            end,
+            open,
+        })
+    }
+}
+
+impl From<Failure> for CopyError {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+impl From<CallError> for CopyError {
+    fn from(error: CallError) -> Self {
+        match error.code() {
+            Some(ErrorCode::UnknownTopic) => Self::Deleted,
+            _ => Self::Failed(error.into()),
+        }
+    }
+}
+
+impl LogPlan {
+    const fn nothing_copied(&self) -> CopiedLog {
+        CopiedLog {
+            id: self.id,
+            since: self.at,
+            next: Offset::ZERO,
+            last: None,
+            chunks: Vec::new(),
+        }
+    }
+}
+
+impl LogCopy {
+    fn after(log: CopiedLog) -> Self {
+        Self {
+            written: log.next,
+            log,
+            pending: PendingBatches::default(),
+            is_provisional: false,
+        }
+    }
+}
+
+impl PendingBatches {
+    fn end(&self) -> Option<Offset> {
+        Some(self.batches.last()?.next_offset())
+    }
+}
+
+fn records_in(batches: &[Batch]) -> u64 {
+    batches
+        .iter()
+        .map(|it| u64::from(it.header().record_count))
+        .sum()
+}
+
+fn checksum_of(batch: &Batch) -> u32 {
+    crc32c::crc32c(batch.bytes())
+}

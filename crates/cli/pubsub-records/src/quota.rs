@@ -1,0 +1,66 @@
+//! The `--count` limit, shared by all topics.
+
+use std::cell::Cell;
+use std::pin::pin;
+
+use tokio::sync::Notify;
+
+/// The remaining number of messages. The quota is used up when it reaches zero or the command aborts.
+#[derive(Debug)]
+pub struct Quota {
+    left: Cell<Option<u64>>,
+    is_given_up: Cell<bool>,
+    ended: Notify,
+}
+
+impl Quota {
+    pub const fn new(count: Option<u64>) -> Self {
+        Self {
+            left: Cell::new(count),
+            is_given_up: Cell::new(false),
+            ended: Notify::const_new(),
+        }
+    }
+
+    /// Returns the number of messages still expected, or `None` if there is no count or it is reached.
+    pub fn left(&self) -> Option<u64> {
+        self.left.get().filter(|left| *left > 0)
+    }
+
+    pub fn is_reached(&self) -> bool {
+        self.left.get() == Some(0)
+    }
+
+    pub fn is_given_up(&self) -> bool {
+        self.is_given_up.get()
+    }
+
+    pub fn is_used_up(&self) -> bool {
+        self.is_reached() || self.is_given_up.get()
+    }
+
+    pub fn count_one(&self) {
+        self.left.update(|it| it.map(|left| left.saturating_sub(1)));
+        if self.is_used_up() {
+            self.ended.notify_waiters();
+        }
+    }
+
+    pub fn give_up(&self) {
+        self.is_given_up.set(true);
+        self.ended.notify_waiters();
+    }
+
+    /// Awaits a future. Returns `None` if the quota is used up first.
+    pub async fn unless_used_up<T>(&self, waiting: impl Future<Output = T>) -> Option<T> {
+        let ended = pin!(self.ended.notified());
+        if self.is_used_up() {
+            return None;
+        }
+        tokio::select! {
+            biased;
+            () = ended => None,
+            came = waiting => Some(came),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Reads files that users edit: settings, fleet files and maps of nodes.
+//!
+//! Such a file may contain secrets, or be a secret's file named by mistake. So errors give a position, and never quote
+//! the line.
+
+use std::fmt;
+use std::path::Path;
+
+use redact::SecretRegistry;
+use serde::de::DeserializeOwned;
+use toml::{Table, Value};
+
+/// A larger file was probably named by mistake: a map of a thousand nodes has 50 KB.
+const BYTES_MAX: usize = 1 << 20;
+
+/// Reads a file in any common encoding, and parses its text. The caller adds the name of the file to an error.
+pub fn read<T, E: fmt::Display>(
+    path: &Path,
+    parse: impl FnOnce(&str) -> Result<T, E>,
+) -> Result<T, String> {
+    let text = files::text::read(path, BYTES_MAX).map_err(described)?;
+    parse(&text).map_err(described)
+}
+
+pub fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
+    read(path, parse_json)
+}
+
+/// Parses JSON that may have comments and trailing commas.
+pub fn parse_json<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    http_api::read_json(plain_json(text)?.as_bytes())
+}
+
+/// Replaces comments and trailing commas with spaces. Everything else keeps its line and column.
+pub fn plain_json(text: &str) -> Result<String, String> {
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let mut plain = text.clone().into_bytes();
+    let stripped = json_strip_comments::strip_slice(&mut plain);
+    let mut line = 1;
+    let mut last_changed_line = 1;
+    for (byte, written) in plain.iter_mut().zip(text.bytes()) {
+        if written == b'\n' {
+            // The library also blanks the line ends in a block comment.
+            *byte = written;
+            line += 1;
+        } else if *byte != written {
+            last_changed_line = line;
+        }
+    }
+    match stripped {
+        Ok(()) => String::from_utf8(plain).map_err(described),
+        Err(_) => Err(format!(
+            "a comment begins with // or /*, not with a single / as at line {last_changed_line}"
+        )),
+    }
+}
+
+/// Parses TOML into `T` and into a table, and registers the passwords in it for redaction.
+pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<(T, Table), String> {
+    let table: Table = toml::from_str(text).map_err(|error| located(&error, text, false))?;
+    let mut registry = SecretRegistry::default();
+    for (key, value) in strings(&table) {
+        registry.add(key, value);
+    }
+    redact::register(registry);
+    let parsed = toml::from_str(text).map_err(|error| located(&error, text, true))?;
+    Ok((parsed, table))
+}
+
+/// Returns all strings in a table and below it, each with its own key.
+pub fn strings(table: &Table) -> Vec<(&str, &str)> {
+    let mut found = Vec::new();
+    let mut pending = Vec::from_iter(table);
+    while let Some((key, value)) = pending.pop() {
+        match value {
+            Value::String(text) => found.push((key.as_str(), text.as_str())),
+            Value::Array(items) => pending.extend(items.iter().map(|item| (key, item))),
+            Value::Table(table) => pending.extend(table),
+            _ => {}
+        }
+    }
+    found
+}
+
+/// Formats an error with its position. In valid TOML, the text before `=` is a key, and is named too.
+fn located(error: &toml::de::Error, text: &str, is_toml: bool) -> String {
+    let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {
+        return error.message().to_owned();
+    };
+    let line = before.rsplit('\n').next().unwrap_or_default();
+    let number = before.split('\n').count();
+    let column = line.chars().count() + 1;
+    let key = line.split_once('=').filter(|_| is_toml);
+    let key = key
+        .map(|(key, _)| format!(" ({})", key.trim()))
+        .unwrap_or_default();
+    format!("line {number}, column {column}{key}: {}", error.message())
+}
+
+fn described(error: impl fmt::Display) -> String {
+    without_value(http_api::plain_words(
+        error.to_string().trim_end().to_owned(),
+    ))
+}
+
+/// Removes the value from serde's `invalid type: string "VALUE", expected …`.
+fn without_value(message: String) -> String {
+    let shortened = message
+        .split_once("invalid type: ")
+        .and_then(|(before, rest)| {
+            let (found, expected) = rest.rsplit_once(", expected ")?;
+            let kind = found.split(['"', '`']).next()?.trim_end();
+            Some(format!("{before}invalid type: {kind}, expected {expected}"))
+        });
+    shortened.unwrap_or(message)
+}

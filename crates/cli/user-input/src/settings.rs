@@ -1,0 +1,44 @@
+//! The settings of a command that connects to a node.
+
+use hark_client::Client;
+use hark_client::url::UrlText;
+use terminal::advice;
+use terminal::context::{Context, block_on};
+use terminal::exit::Outcome;
+use terminal::output::{Format, Out};
+
+use crate::access::AccessOptions;
+
+#[derive(Debug, Default)]
+pub struct Settings {
+    pub server: UrlText,
+    /// Set only if `--server` was on the command line. Dangerous commands use this, so that they never hit a default
+    /// from the environment or settings file.
+    pub server_on_command_line: Option<UrlText>,
+    /// The keys in `[serve]` of the settings file. Commands that start nodes without that file warn about them.
+    pub serve_keys: Vec<String>,
+    pub access: AccessOptions,
+    pub format: Format,
+}
+
+impl Settings {
+    /// Creates a client for the servers. May prompt for a password.
+    pub fn client(&self) -> Outcome<Client> {
+        Ok(Client::with_access(&self.server, self.access.resolve()?)?)
+    }
+
+    pub fn context(&self) -> Outcome<Context> {
+        Ok(Context {
+            client: self.client()?,
+            out: Out::new(self.format)?,
+            program: advice::program().to_owned(),
+        })
+    }
+}
+
+pub fn with_client<F: Future<Output = Outcome>>(
+    settings: &Settings,
+    command: impl FnOnce(Context) -> F,
+) -> Outcome {
+    block_on(Box::pin(command(settings.context()?)))
+}

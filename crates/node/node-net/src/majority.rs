@@ -1,0 +1,47 @@
+//! Decides whether a majority of the Raft voters is reachable. Without one, the catalog cannot change.
+
+use control::Status;
+use model::NodeId;
+use sorted::SortedSet;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Majority {
+    pub silent: Vec<NodeId>,
+    pub answers: bool,
+}
+
+impl Majority {
+    /// Evaluates the voters in `status`. `is_led` says that this node hears from a controller; without one there is no
+    /// majority, whatever `is_silent` says.
+    pub fn of(status: &Status, is_led: bool, is_silent: impl Fn(NodeId) -> bool) -> Self {
+        let voters: SortedSet<NodeId> = status.voters.iter().map(|voter| voter.node()).collect();
+        let all = voters.len();
+        let silent: Vec<NodeId> = voters.into_iter().filter(|id| is_silent(*id)).collect();
+        // If this node is the controller, the voters' Raft acknowledgements already prove a majority.
+        let decides = status.controller.is_some() && status.controller == status.me;
+        Self {
+            answers: decides || all == 0 || (is_led && 2 * silent.len() < all),
+            silent,
+        }
+    }
+}
+
+/// Describes an edge node that reaches too few hubs, which is no fault.
+pub const AWAY: &str = "this edge node is away from its cluster. It serves gossip topics, and sends their messages when it is connected again";
+
+/// Describes a lost majority: the silent voters, the operations that still work, and how to recover.
+pub fn lost(silent: &[NodeId]) -> String {
+    let down = match silent {
+        [] => "this node hears too few of them, or its own disk hangs".to_owned(),
+        [one] => format!("node {one} is down"),
+        [others @ .., last] => {
+            let others: Vec<String> = others.iter().map(ToString::to_string).collect();
+            format!("nodes {} and {last} are down", others.join(", "))
+        }
+    };
+    format!(
+        "no majority of the voters answers: {down}. Nodes that run still serve readers. They take messages for \
+         partitions of which all in-sync copies are up, and for gossip topics. If the others are lost \
+         permanently, see `hark node recover`. Topics and nodes cannot be changed until a majority answers"
+    )
+}

@@ -1,0 +1,121 @@
+//! Calls between an edge node and a hub. They use no relay, and the edge node opens every connection.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use model::{Clock as _, Instant, NodeId, Timestamp};
+use peer::{CallError, SentFlag, Service};
+use tasks::join_all;
+
+use super::Links;
+
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// Added to that timeout, because a ping may need a new connection.
+const PING_ROUND_TRIPS: u32 = 8;
+
+/// The state of the connection between this node and an edge node or, on an edge node, a hub.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Presence {
+    pub is_connected: bool,
+    /// The time at which `is_connected` last changed.
+    pub since: Instant,
+    /// That time on the wall clock.
+    pub since_wall: Timestamp,
+}
+
+impl Links {
+    pub fn is_edge(&self) -> bool {
+        self.0.state.is_edge()
+    }
+
+    /// Returns whether this node or `other` is an edge node.
+    pub(crate) fn is_edge_link(&self, other: NodeId) -> bool {
+        // A hub that restarts as an edge node connects before the catalog says what it is.
+        self.is_edge() || self.is_connected(other) || self.0.state.view().is_edge(other)
+    }
+
+    pub fn is_connected(&self, other: NodeId) -> bool {
+        self.0.peers.callback(other).is_some_and(|it| it.is_open)
+    }
+
+    /// Returns `None` until the first connection has been opened or has failed.
+    pub(crate) fn presence(&self, other: NodeId) -> Option<Presence> {
+        let callback = self.0.peers.callback(other)?;
+        let clock = self.0.clock;
+        let ago = callback.since.elapsed();
+        let since_start = clock.now().since(Instant::ZERO).saturating_sub(ago);
+        Some(Presence {
+            is_connected: callback.is_open,
+            since: Instant::ZERO.after(since_start),
+            since_wall: clock.wall().before(ago),
+        })
+    }
+
+    /// Connects this edge node to a hub, and serves the hub's calls. Returns why the connection ended.
+    pub fn serve_callbacks<'a>(
+        &'a self,
+        hub: NodeId,
+        address: &'a str,
+        on_open: &'a (dyn Fn() + Sync),
+    ) -> BoxFuture<'a, Result<String, CallError>> {
+        Box::pin(async move {
+            let served = self.0.peers.serve_callbacks(hub, address, on_open).await;
+            // The other connections have probably died with this one, and would delay the next calls to the hub.
+            self.0.peers.disconnect(address);
+            self.0.outdated.note(hub, served.as_ref().err());
+            served.inspect_err(|error| self.note_rejection(hub, error))
+        })
+    }
+
+    /// Closes the connections to the hubs that ignore a ping. When one connection ends, the uplink is probably down.
+    pub async fn check_other_hubs(&self) {
+        let check = async |hub: NodeId| {
+            let timeout =
+                PING_TIMEOUT + self.round_trip(hub).unwrap_or_default() * PING_ROUND_TRIPS;
+            let is_silent = self
+                .call(hub, Service::Ping, Bytes::new(), timeout)
+                .await
+                .is_err();
+            // A ping is easily delayed on a full link.
+            if is_silent && !self.link_speed(hub).is_slow() {
+                self.0.peers.close_callback(hub);
+            }
+        };
+        let catalog = self.catalog();
+        let hubs = catalog
+            .hubs()
+            .map(|hub| hub.id)
+            .filter(|hub| self.is_connected(*hub));
+        join_all(hubs.map(check)).await;
+    }
+
+    pub(super) async fn call_over_edge_link(
+        &self,
+        to: NodeId,
+        service: Service,
+        body: Bytes,
+        deadline: Duration,
+    ) -> Result<Bytes, CallError> {
+        if !self.is_edge() {
+            return self.0.peers.call_back(to, service, body, deadline).await;
+        }
+        let unreachable = |reason: &str| CallError::Unreachable {
+            address: format!("node {to}"),
+            reason: reason.to_owned(),
+        };
+        if self.0.state.view().is_edge(to) {
+            return Err(unreachable("edge nodes do not connect to each other"));
+        }
+        if self.presence(to).is_some_and(|it| !it.is_connected) {
+            return Err(unreachable("this edge node is not connected to it"));
+        }
+        let on = (service.lane(), service);
+        let dispatch = SentFlag::default();
+        let response = self.call_directly(to, on, body, deadline, &dispatch).await;
+        if let Err(CallError::Unreachable { .. } | CallError::Lost { .. }) = response {
+            self.0.peers.close_callback(to);
+        }
+        response
+    }
+}

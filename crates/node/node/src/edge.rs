@@ -1,0 +1,99 @@
+//! Keeps an edge node connected to every hub. The hubs call it over these connections, so it needs no open port.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::{Entropy as _, NodeId, Rng};
+use node_net::transport::Links;
+use sorted::{SortedMap, SortedSet};
+use system::OsEntropy;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep};
+
+use crate::join::Join;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval at which the configured peers are asked who they are, while a hub is not connected.
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+
+pub(crate) async fn connect_to_hubs(join: Arc<Join>) {
+    tokio::join!(follow_hub_list(&join), look_for_hubs(&join));
+}
+
+async fn follow_hub_list(join: &Join) {
+    let (mut tasks, mut running) = (JoinSet::new(), SortedMap::<NodeId, AbortHandle>::new());
+    loop {
+        let hubs = known_hubs(join);
+        for (_, task) in running.extract_if(.., |hub, _| !hubs.contains(hub)) {
+            task.abort();
+        }
+        for hub in hubs {
+            let start = || tasks.spawn(keep_connected(join.links.clone(), hub));
+            running.entry(hub).or_insert_with(start);
+        }
+        while tasks.try_join_next().is_some() {}
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// The address at which a hub has registered may be a private one, or may have changed while this node was away.
+async fn look_for_hubs(join: &Join) {
+    loop {
+        sleep(PROBE_INTERVAL).await;
+        if known_hubs(join)
+            .into_iter()
+            .any(|hub| !join.links.is_connected(hub))
+        {
+            join.probe_peers().await;
+        }
+    }
+}
+
+/// Returns the hubs in the catalog, and those that have answered a probe: the catalog arrives through one of them.
+fn known_hubs(join: &Join) -> SortedSet<NodeId> {
+    if join.control.identity().member.is_none() {
+        return SortedSet::new();
+    }
+    let catalog = join.control.view();
+    let mut hubs = join.links.book().hinted_nodes();
+    hubs.retain(|id| catalog.node(*id).is_none() && !catalog.is_removed(*id));
+    hubs.extend(catalog.hubs().map(|hub| hub.id));
+    // The catalog lists this node as a hub until its first registration as an edge node.
+    hubs.retain(|id| Some(*id) != join.control.identity().node());
+    hubs
+}
+
+async fn keep_connected(links: Links, hub: NodeId) {
+    let (mut delay, mut jitter) = (RETRY_DELAY_MIN, Rng::new(OsEntropy.u64()));
+    // The address that worked last comes first, and stays known when the address book drops its hint.
+    let (mut last_address, mut is_reported) = (None::<String>, false);
+    loop {
+        let mut addresses = links.known_addresses(hub);
+        addresses.retain(|address| last_address.as_ref() != Some(address));
+        addresses.splice(..0, last_address.clone());
+        let mut failure = "its address is not known".to_owned();
+        for address in addresses {
+            let began = Instant::now();
+            let on_open = || tracing::info!("connected to node {hub} at {address}");
+            match links.serve_callbacks(hub, &address, &on_open).await {
+                Ok(reason) => {
+                    if began.elapsed() > RETRY_DELAY_MAX {
+                        delay = RETRY_DELAY_MIN;
+                    }
+                    links.check_other_hubs().await;
+                    (last_address, failure, is_reported) = (Some(address), reason, false);
+                    break;
+                }
+                Err(error) => failure = error.to_string(),
+            }
+        }
+        if !std::mem::replace(&mut is_reported, true) {
+            tracing::info!(reason = failure, "not connected to node {hub}; retrying");
+        }
+        // With jitter, so that many edge nodes do not return to a restarted hub at once.
+        sleep(delay.mul_f64(0.5 + jitter.fraction() / 2.0)).await;
+        delay = (delay * 2).min(RETRY_DELAY_MAX);
+    }
+}

@@ -1,0 +1,469 @@
+//! Cluster entry: a node founds a cluster, joins one, or registers again with the cluster that it belongs to.
+
+mod checks;
+mod client;
+mod formation;
+pub(crate) mod id_offer;
+pub(crate) mod messages;
+mod search;
+pub(crate) mod service;
+mod sources;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use catalog::{Catalog, Node, Refusal};
+use control::{Control, ControlError, JoinSettings};
+use model::{ClusterId, NodeId};
+use node_net::join_progress::{JoinProgress, ProbeRound};
+use node_net::transport::Links;
+use peer::Target;
+use serde::Serialize;
+use sorted::SortedSet;
+use system::SystemClock;
+use tokio::time::Instant;
+
+use self::checks::{Duplicate, check_accepted, ignored_refusals, missed_recovery};
+use self::client::{JoinClient, ProbeError, probe};
+use self::formation::FormationRules;
+use self::id_offer::IdRequest;
+use self::messages::{Candidate, ProbeRequest, ProbeResponse, Stage};
+pub(crate) use self::search::SharedFormation;
+use self::search::{Search, SearchOutcome};
+use self::sources::PeerSources;
+use crate::error::{Result, StartError};
+use crate::plan::ClusterPlan;
+use crate::ports::NodeAddresses;
+use crate::{PeerAddress, discovery, encryption};
+
+/// Interval at which a restarted member announces its address to peers until it is registered.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which a running node probes its peers while any node is fenced.
+const FENCED_PROBE_INTERVAL: Duration = Duration::from_secs(3);
+/// Maximum time for which a restarted node that reaches a majority keeps readers waiting. A reachable majority may
+/// still be unable to commit, for example on full disks.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for asking a peer for its claim (its id, boot and incarnation).
+pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum JoinOutcome {
+    Founded,
+    Joined,
+    /// The node was already a member before this boot.
+    Resumed,
+}
+
+/// Registers this boot of the node with its cluster.
+#[derive(Debug)]
+pub(crate) struct Join {
+    pub control: Control,
+    pub links: Links,
+    /// `None` if the node was already a member when it started.
+    pub formation: Option<Arc<SharedFormation>>,
+    pub progress: JoinProgress,
+    pub sources: PeerSources,
+    introduction: JoinSettings,
+    /// The node's name in the peers file, if the cluster may choose its id.
+    name: Option<String>,
+    /// The only id for which the node's certificate is valid.
+    certified_id: Option<NodeId>,
+    address: PeerAddress,
+    /// The time at which a majority of the voters first responded during this boot.
+    majority_since: OnceLock<Instant>,
+    on_wait: fn(&str),
+}
+
+impl Join {
+    pub(crate) fn new(
+        plan: &ClusterPlan,
+        own: &NodeAddresses,
+        control: &Control,
+        links: &Links,
+        clock: SystemClock,
+        on_wait: fn(&str),
+    ) -> Self {
+        let discovery = |service| discovery::Client::new(service, &own.addresses);
+        let sources = PeerSources {
+            list: plan.peers.clone(),
+            discovery: plan.discovery.clone().map(discovery),
+        };
+        let rules = FormationRules {
+            bootstrap: plan.bootstrap,
+            is_edge: plan.is_edge,
+            may_stand_alone: sources.may_stand_alone(),
+        };
+        let mut join = Self {
+            control: control.clone(),
+            links: links.clone(),
+            formation: None,
+            progress: JoinProgress::default(),
+            sources,
+            introduction: JoinSettings {
+                id: plan.wanted,
+                site: plan.site,
+                addresses: own.addresses.clone(),
+                rack: plan.rack.clone(),
+            },
+            name: (plan.entry.as_ref())
+                .filter(|_| plan.is_id_tentative)
+                .map(|entry| entry.name.clone()),
+            certified_id: None,
+            address: own.peer.clone(),
+            majority_since: OnceLock::new(),
+            on_wait,
+        };
+        if control.identity().member.is_none() {
+            let formation = SharedFormation::new(join.request(), rules, Arc::new(clock));
+            join.formation = Some(Arc::new(formation));
+        }
+        join
+    }
+
+    pub(crate) fn with_certified_id(self, certified_id: Option<NodeId>) -> Self {
+        Self {
+            certified_id,
+            ..self
+        }
+    }
+
+    /// Returns true if the node is new, and needs an answer from other nodes before it can serve.
+    pub(crate) fn seeks_first_peers(&self) -> bool {
+        let has_sources = !self.sources.list.is_empty() || self.sources.discovery.is_some();
+        self.formation.is_some() && has_sources
+    }
+
+    /// Waits, without a timeout, until this boot is registered and appears in the local catalog. Fails if the cluster
+    /// rejects the node.
+    pub(crate) async fn run(&self) -> Result<JoinOutcome> {
+        let entry = match &self.formation {
+            Some(formation) => self.search(Arc::clone(formation)).await?,
+            None => self.resume().await?,
+        };
+        self.wait_for_catalog().await?;
+        self.progress.set_registered();
+        Ok(entry)
+    }
+
+    /// Returns a function that describes what the node is waiting for, for clients that connect before it has a
+    /// cluster.
+    pub(crate) fn waits_for(&self) -> impl Fn() -> String + Clone + use<> {
+        let formation = self.formation.clone();
+        move || match &formation {
+            Some(formation) => formation.waits_for(),
+            None => "its cluster".to_owned(),
+        }
+    }
+
+    async fn resume(&self) -> Result<JoinOutcome> {
+        let mut reported = String::new();
+        if self.control.view().nodes().count() <= 1 {
+            self.wait_for_duplicates(&mut reported).await?;
+        }
+        let mut announcing = std::pin::pin!(self.announce());
+        loop {
+            let registered = tokio::select! {
+                registered = self.control.register(&self.introduction) => registered,
+                failure = &mut announcing => return Err(failure),
+            };
+            match registered {
+                Ok(_) => return Ok(JoinOutcome::Resumed),
+                Err(ControlError::Unavailable(why)) => self.report_waiting(&why, &mut reported),
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Waits until no other process uses a copy of this data directory. A single voter must check this itself, because
+    /// it would approve its own registration at once.
+    async fn wait_for_duplicates(&self, reported: &mut String) -> Result {
+        let mut known = self.probe_round(SortedSet::new()).await?;
+        while self.progress.has_duplicate() {
+            self.report_waiting("both would agree with themselves", reported);
+            tokio::time::sleep(ANNOUNCE_INTERVAL).await;
+            known = self.probe_round(known).await?;
+        }
+        Ok(())
+    }
+
+    async fn search(&self, formation: Arc<SharedFormation>) -> Result<JoinOutcome> {
+        let registration = self.control.registration(&self.introduction).await?;
+        let client = JoinClient {
+            peers: self.links.peers().clone(),
+            id_request: self
+                .name
+                .clone()
+                .map(|it| IdRequest::new(it, &registration)),
+            certified_id: self.certified_id,
+            registration,
+        };
+        let search = Search::new(formation, Arc::new(client), self.sources.clone());
+        match search.run(self.on_wait).await? {
+            SearchOutcome::Founder => self.found().await,
+            SearchOutcome::Joined(outcome) => {
+                let joined = self.control.joined(&outcome).await;
+                Ok(joined.map(|()| JoinOutcome::Joined)?)
+            }
+        }
+    }
+
+    fn request(&self) -> ProbeRequest {
+        let identity = self.control.identity();
+        ProbeRequest {
+            who: Candidate {
+                wanted: identity.node().or(self.introduction.id),
+                storage: identity.storage,
+            },
+            address: self.address.clone(),
+        }
+    }
+
+    async fn found(&self) -> Result<JoinOutcome> {
+        let peers = self.configured_peers();
+        encryption::check_founder(&self.control, self.links.peers(), peers).await?;
+        let mut reported = String::new();
+        let mut founded = self.control.found(&self.introduction).await;
+        while let Err(ControlError::Unavailable(why)) = founded {
+            self.report_waiting(&why, &mut reported);
+            founded = self.control.register(&self.introduction).await;
+        }
+        founded?;
+        if let Some(member) = self.control.identity().member {
+            tracing::info!(cluster = %member.cluster, "founded a cluster");
+        }
+        Ok(JoinOutcome::Founded)
+    }
+
+    /// Logs a failed registration attempt, and calls `on_wait` if the blocking condition has changed.
+    fn report_waiting(&self, why: &str, reported: &mut String) {
+        let me = self.control.identity().node();
+        let voters = self.control.status().voters;
+        let waits_for = me.and_then(|me| self.progress.waits_for(me, &voters));
+        let waits_for = waits_for.unwrap_or_else(|| "the cluster".to_owned());
+        // Being away is normal for an edge node.
+        if !self.links.is_edge() || reported.is_empty() {
+            tracing::warn!(waits_for, why, "not registered yet");
+        }
+        if *reported != waits_for {
+            (self.on_wait)(&waits_for);
+            *reported = waits_for;
+        }
+    }
+
+    /// Waits until the local catalog contains this boot. If that takes long, also probes the peers: a node that was
+    /// removed just after joining gets no catalog updates, and learns of its removal only from their rejections.
+    async fn wait_for_catalog(&self) -> Result {
+        let (mine, boot) = (self.control.identity().node(), self.control.boot());
+        let mut views = self.control.watch();
+        let seen = views.wait_for(|catalog| {
+            let node = mine.and_then(|id| catalog.node(id));
+            node.is_some_and(|node| node.boot == boot)
+        });
+        let probing = async {
+            // An edge node gets the catalog only after it has found the hubs, and connected to them.
+            if !self.control.is_edge() {
+                tokio::time::sleep(ANNOUNCE_INTERVAL).await;
+            }
+            self.announce().await
+        };
+        tokio::select! {
+            // Ignore errors: the wait fails only if Raft has shut down, which the next call to Raft reports.
+            _ = seen => Ok(()),
+            failure = probing => Err(failure),
+        }
+    }
+
+    /// Repeatedly announces this node's address and learns those of its peers. Returns only if the node is rejected.
+    async fn announce(&self) -> StartError {
+        let mut reported = SortedSet::new();
+        loop {
+            reported = match self.probe_round(reported).await {
+                Ok(reported) => reported,
+                Err(failure) => return failure,
+            };
+            tokio::time::sleep(ANNOUNCE_INTERVAL).await;
+        }
+    }
+
+    /// Probes all known addresses and those in `reported` once. Returns the addresses that the members report.
+    async fn probe_round(
+        &self,
+        reported: SortedSet<PeerAddress>,
+    ) -> Result<SortedSet<PeerAddress>> {
+        let configured_peers = self.configured_peers().await;
+        let responses = self
+            .probe_all(configured_peers.iter().cloned().chain(reported))
+            .await;
+        let mut readable_with = None;
+        if let Some(member) = self.control.identity().member {
+            let ignored = ignored_refusals(&self.control, &self.links, &responses);
+            let each = responses
+                .iter()
+                .filter(|(_, address)| !ignored.contains(&address.to_string()));
+            let each =
+                each.map(|(response, address)| (response, configured_peers.contains(address)));
+            check_accepted(member.cluster, each)?;
+            readable_with = self.record_round(member.cluster, &responses).await?;
+        }
+        let round = responses.into_iter();
+        let known = round
+            .flat_map(|(response, address)| self.record_response(response, address))
+            .collect();
+        // Must follow `record_response`, which records the current addresses of the members.
+        if let Some(members) = readable_with {
+            self.admit_readers(members).await;
+        }
+        Ok(known)
+    }
+
+    /// Lets clients read before this boot is registered, unless the local catalog may still accept revoked logins.
+    /// Registration brings the catalog up to date.
+    async fn admit_readers(&self, members: SortedSet<NodeId>) {
+        if self.progress.is_readable() {
+            return;
+        }
+        let voters = self.control.status().voters;
+        let me = self.control.identity().node();
+        if self.control.view().has_users()
+            && me.is_some_and(|me| self.progress.has_majority(me, &voters))
+        {
+            if self.majority_since.get_or_init(Instant::now).elapsed() < CATCH_UP_TIMEOUT {
+                return;
+            }
+            tracing::warn!(
+                timeout_s = CATCH_UP_TIMEOUT.as_secs(),
+                "could not catch up with the cluster in time; serving readers with the users and rules from before this start"
+            );
+        }
+        if self.control.has_missed_first_user(members).await {
+            tracing::info!(
+                "the cluster got its first user while this node was down; clients wait until it has caught up"
+            );
+        } else {
+            self.progress.set_member();
+        }
+    }
+
+    async fn probe_all(
+        &self,
+        more: impl Iterator<Item = PeerAddress>,
+    ) -> Vec<(Result<ProbeResponse, ProbeError>, PeerAddress)> {
+        let request = self.request();
+        let mut addresses = self.links.book().everywhere(&self.control.view());
+        addresses.extend(more);
+        addresses.remove(&self.address);
+        let probes = addresses.into_iter().map(|address| {
+            let response = probe(self.links.peers(), &address, &request);
+            async move { (response.await, address) }
+        });
+        tasks::join_all(probes).await
+    }
+
+    /// Keeps announcing this node's address while any node is fenced. If both nodes have changed addresses, the fenced
+    /// one cannot otherwise find this one, whose vote it may need to register.
+    pub(crate) async fn announce_to_fenced(&self) {
+        let mut catalogs = self.control.watch();
+        let is_any_down = |catalog: &Arc<Catalog>| catalog.hubs().any(|node| node.fenced);
+        while catalogs.wait_for(is_any_down).await.is_ok() {
+            self.probe_peers().await;
+            tokio::time::sleep(FENCED_PROBE_INTERVAL).await;
+        }
+    }
+
+    /// Probes the hubs and the configured peers once, and records the addresses at which members respond.
+    pub(crate) async fn probe_peers(&self) {
+        let configured_peers = self.configured_peers().await;
+        for (response, address) in self.probe_all(configured_peers.into_iter()).await {
+            self.record_response(response, address);
+        }
+    }
+
+    /// Records a round of responses, none of which rejected this node. Returns the members that responded if local data
+    /// may be served: the local catalog lists this node, and no other process has the same data directory.
+    ///
+    /// Fails if such a process exists and is the registered one.
+    async fn record_round(
+        &self,
+        mine: ClusterId,
+        responses: &[(Result<ProbeResponse, ProbeError>, PeerAddress)],
+    ) -> Result<Option<SortedSet<NodeId>>> {
+        let (identity, catalog) = (self.control.identity(), self.control.view());
+        let known = identity.node().and_then(|id| catalog.node(id));
+        let known = known.filter(|known| known.storage == identity.storage);
+        let missed = responses
+            .iter()
+            .find_map(|(response, _)| missed_recovery(response));
+        let mut round = ProbeRound {
+            missed_recovery: missed.map(|rejection| rejection.reason.clone()),
+            ..ProbeRound::default()
+        };
+        for (response, address) in responses {
+            let Some(ProbeResponse { who, .. }) = member_of(mine, response) else {
+                continue;
+            };
+            round.members.extend(who.wanted);
+            if who.storage != identity.storage {
+                continue;
+            }
+            match self.duplicate_at(address, known.map(Arc::as_ref)).await {
+                Duplicate::Myself => {}
+                Duplicate::Waiting => round.duplicate = Some(address.clone()),
+                Duplicate::Registered(id) => {
+                    let there = address.to_string();
+                    return Err(Refusal::AlreadyRunning(id, there).into());
+                }
+            }
+        }
+        let may_be_read =
+            identity.confirmed.is_some() && known.is_some() && round.duplicate.is_none();
+        let members = may_be_read.then(|| round.members.clone());
+        self.progress.set_round(round);
+        Ok(members)
+    }
+
+    /// Identifies the process at `address`, which reported this node's storage id.
+    async fn duplicate_at(&self, address: &PeerAddress, known: Option<&Node>) -> Duplicate {
+        let there = Target::anybody(address.to_string());
+        match self.links.peers().who(&there, CLAIM_TIMEOUT).await {
+            Ok(claim) => Duplicate::of(&claim, self.control.boot(), known),
+            // The process responded a moment ago. Until it is identified, assume that it is a duplicate.
+            Err(_) => Duplicate::Waiting,
+        }
+    }
+
+    async fn configured_peers(&self) -> SortedSet<PeerAddress> {
+        let entries = self.sources.lookup().await;
+        let listed = entries.into_iter().filter_map(|entry| entry.addresses.ok());
+        listed.flatten().collect()
+    }
+
+    /// If the response is from a member of this cluster, records its address and returns the addresses that it knows.
+    fn record_response(
+        &self,
+        response: Result<ProbeResponse, ProbeError>,
+        address: PeerAddress,
+    ) -> Vec<PeerAddress> {
+        let mine = self.control.identity().member;
+        let Ok(ProbeResponse { who, stage, known }) = response else {
+            return Vec::new();
+        };
+        if mine.is_none_or(|mine| stage != Stage::Member(mine.cluster)) {
+            return Vec::new();
+        }
+        if let Some(id) = who.wanted {
+            self.links
+                .book()
+                .add_hint(id, address, &self.control.view());
+        }
+        known
+    }
+}
+
+fn member_of(
+    mine: ClusterId,
+    response: &Result<ProbeResponse, ProbeError>,
+) -> Option<&ProbeResponse> {
+    let response = response.as_ref().ok();
+    response.filter(|response| response.stage == Stage::Member(mine))
+}

@@ -1,0 +1,47 @@
+//! Starts and runs a node from a [`NodePlan`]. The crate prints nothing: it logs, and returns a [`StartError`].
+//!
+//! [`Node::start`] lists the parts in the order in which they start: `ports`, `storage`, `transport`, Raft, `join`,
+//! `membership`, the broker with its view of the `cluster`, and the doors.
+//!
+//! This crate is not optimised. Code that runs for each connection or message belongs in [`node_net`].
+//!
+//! The entry points are not generic and return boxed futures, so that callers do not compile the node's code again.
+
+mod access;
+pub mod discovery;
+mod edge;
+mod encryption;
+mod error;
+mod extra_ports;
+#[cfg(test)]
+mod fixtures;
+mod identity;
+mod join;
+mod kafka;
+pub mod listen;
+mod membership;
+mod node;
+mod notices;
+mod open_files;
+mod plan;
+mod port_plan;
+mod ports;
+pub mod preflight;
+pub mod storage;
+#[cfg(feature = "testing")]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+
+pub use error::StartError;
+pub use extra_ports::PortProtocol;
+use http_api::PeerAddress;
+pub use join::JoinOutcome;
+pub use kafka::KafkaListener;
+pub use listen::{ListenAddress, local_url};
+pub use node::{Event, Node};
+pub use node_net::majority;
+pub use plan::{
+    AccessPlan, BindSource, ClusterPlan, FAILURE_TIMEOUT_DEFAULT, NodePlan, PeersEntry,
+};
+pub use ports::NodeAddresses;
