@@ -3,7 +3,7 @@
 
 #![no_main]
 
-use door_http::testing::read_head;
+use door_http_admin::testing::read_head;
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
 

@@ -6,7 +6,7 @@
 #![no_main]
 
 use bytes::Bytes;
-use door_kafka::decode_request;
+use door_kafka_admin::APIS;
 use hark_fuzz::begin_with;
 use libfuzzer_sys::fuzz_target;
 
@@ -17,9 +17,9 @@ begin_with!(|| {
         [&[0, key, 0, version, 0, 0, 0, 1, 0, 0, 0][..], &[fill; 200]].concat()
     };
     let frames = (0..128).flat_map(requests).map(frame);
-    frames.filter(|it| door_kafka::is_served(it)).collect()
+    frames.filter(|it| APIS.is_served(it)).collect()
 });
 
 fuzz_target!(|input: &[u8]| {
-    decode_request(&Bytes::copy_from_slice(input));
+    APIS.decodes(&Bytes::copy_from_slice(input));
 });

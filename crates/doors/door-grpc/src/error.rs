@@ -53,7 +53,7 @@ impl Status {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct GrpcError {
+pub struct GrpcError {
     pub(crate) status: Status,
     refusal: Refusal,
 }
@@ -68,7 +68,7 @@ impl GrpcError {
         Self { status, ..self }
     }
 
-    pub(crate) fn request(message: impl ToString) -> Self {
+    pub fn request(message: impl ToString) -> Self {
         Self::new(ErrorCode::InvalidRequest, message)
     }
 

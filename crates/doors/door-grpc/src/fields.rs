@@ -8,11 +8,11 @@ use model::{ErrorCode, Mode, NodeId, PartitionIndex, TopicName};
 
 use crate::error::GrpcError;
 
-pub(crate) fn non_empty(text: &str) -> Option<&str> {
+pub fn non_empty(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-pub(crate) fn topic_name(text: &str) -> Result<TopicName, GrpcError> {
+pub fn topic_name(text: &str) -> Result<TopicName, GrpcError> {
     text.parse()
         .map_err(|error| GrpcError::new(ErrorCode::InvalidTopicName, error))
 }
@@ -23,11 +23,11 @@ pub(crate) fn start(door: &Door, text: &str, default: Start) -> Result<Start, Gr
     Ok(non_empty(text).map_or(Ok(default), parse)?)
 }
 
-pub(crate) fn label(topic: Option<&TopicName>) -> String {
+pub fn label(topic: Option<&TopicName>) -> String {
     topic.map(TopicName::to_string).unwrap_or_default()
 }
 
-pub(crate) fn headers(headers: Vec<model::Header>) -> Vec<Header> {
+pub fn headers(headers: Vec<model::Header>) -> Vec<Header> {
     let header = |it: model::Header| Header {
         name: String::from_utf8_lossy(&it.name).into_owned(),
         value: it.value,
@@ -36,7 +36,7 @@ pub(crate) fn headers(headers: Vec<model::Header>) -> Vec<Header> {
 }
 
 /// Validates an entry of `reset`. `was_set` says whether the request also sets it, and is `None` for an unknown field.
-pub(crate) fn check_reset(field: &str, was_set: Option<bool>) -> Result<(), GrpcError> {
+pub fn check_reset(field: &str, was_set: Option<bool>) -> Result<(), GrpcError> {
     Err(GrpcError::request(match was_set {
         Some(false) => return Ok(()),
         Some(true) => format!("'{field}' is given twice"),
@@ -45,27 +45,27 @@ pub(crate) fn check_reset(field: &str, was_set: Option<bool>) -> Result<(), Grpc
 }
 
 /// Narrows a field to `u16`, a type that protobuf lacks.
-pub(crate) fn narrow_to_u16(field: &str, number: Option<u32>) -> Result<Option<u16>, GrpcError> {
+pub fn narrow_to_u16(field: &str, number: Option<u32>) -> Result<Option<u16>, GrpcError> {
     let too_large = |_| GrpcError::request(format!("'{field}' is at most {}", u16::MAX));
     number.map(u16::try_from).transpose().map_err(too_large)
 }
 
-pub(crate) fn mode(text: &str) -> Result<Mode, GrpcError> {
+pub fn mode(text: &str) -> Result<Mode, GrpcError> {
     let mut modes = [Mode::Leader, Mode::Gossip].into_iter();
     let found = modes.find(|mode| mode.as_str() == text);
     found.ok_or_else(|| GrpcError::request("'mode' is 'leader' or 'gossip'"))
 }
 
-pub(crate) fn node(id: NodeId) -> u32 {
+pub fn node(id: NodeId) -> u32 {
     id.0.into()
 }
 
-pub(crate) fn nodes(ids: &[NodeId]) -> Vec<u32> {
+pub fn nodes(ids: &[NodeId]) -> Vec<u32> {
     ids.iter().copied().map(node).collect()
 }
 
 /// Returns the node names that are unique in the cluster.
-pub(crate) fn node_names(door: &Door) -> Vec<NodeName> {
+pub fn node_names(door: &Door) -> Vec<NodeName> {
     let names = door.client().node_names().unambiguous().into_iter();
     names
         .map(|(id, name)| NodeName { id: node(id), name })
@@ -87,7 +87,7 @@ pub(crate) fn preferred_node(
     }
 }
 
-pub(crate) fn assignment(held: &[(TopicName, Vec<PartitionIndex>)]) -> Vec<Assignment> {
+pub fn assignment(held: &[(TopicName, Vec<PartitionIndex>)]) -> Vec<Assignment> {
     let of_topic = |(topic, partitions): &(TopicName, Vec<PartitionIndex>)| Assignment {
         topic: topic.to_string(),
         partitions: partitions.iter().map(|index| index.0).collect(),

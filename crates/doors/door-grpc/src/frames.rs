@@ -86,7 +86,7 @@ fn append_after(to: &mut BytesMut, fields: &[u8], message: &impl Message) {
     let _ = message.encode(to);
 }
 
-pub(crate) fn encode(message: &impl Message) -> Bytes {
+pub fn encode(message: &impl Message) -> Bytes {
     encode_after(&[], message)
 }
 

@@ -15,12 +15,12 @@ use crate::error::{GrpcError, Status};
 use crate::frames::{self, PREFIX_BYTES};
 
 /// Maximum size of a request that is not a publish.
-pub(crate) const SMALL_BYTES_MAX: usize = 2 * CURSOR_TEXT_BYTES_MAX;
+pub const SMALL_BYTES_MAX: usize = 2 * CURSOR_TEXT_BYTES_MAX;
 const TRUNCATED: &str = "the request ended in the middle of a message";
 const NOT_GZIP: &str = "a message is marked as compressed: it must be gzip, and the call must say 'grpc-encoding: gzip'";
 
 #[derive(Debug)]
-pub(crate) struct Payload {
+pub struct Payload {
     body: Body,
     is_gzip: bool,
     /// True if the call has the metadata `hark-heartbeat: true`.
@@ -79,7 +79,7 @@ impl Payload {
     }
 
     /// Reads and decodes the single message of a unary or server-streaming call.
-    pub(crate) async fn one<M: Message + Default>(
+    pub async fn one<M: Message + Default>(
         self,
         budget: &Budget,
         limit: usize,

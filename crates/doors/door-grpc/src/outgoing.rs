@@ -29,7 +29,7 @@ pub(crate) type StreamingCall = BoxFuture<'static, Result<(), GrpcError>>;
 
 /// The sender of a streaming response. It buffers one message beyond the HTTP/2 window, and so applies backpressure.
 #[derive(Debug)]
-pub(crate) struct Outgoing {
+pub struct Outgoing {
     door: Door,
     frames: mpsc::Sender<Frame<Bytes>>,
 }

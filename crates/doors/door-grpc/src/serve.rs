@@ -14,27 +14,28 @@ use model::ErrorCode;
 
 use crate::call::{Deadline, check, is_grpc};
 use crate::error::{GrpcError, Status, status_of};
-use crate::frames::encode;
-use crate::incoming::{Payload, SMALL_BYTES_MAX};
+use crate::incoming::Payload;
 use crate::outgoing::{Outgoing, StreamingCall, refused, single, streamed};
-use crate::{
-    groups, health, leases, publish, queues, reflection, scheduled, status, subscribe, topics,
-    transactions, work,
-};
+use crate::{groups, health, leases, publish, reflection, subscribe, transactions, work};
 
-#[derive(Clone, Copy)]
-enum Method {
+/// Methods with their paths.
+pub type MethodTable = &'static [(&'static str, Method)];
+
+#[derive(Debug, Clone, Copy)]
+pub enum Method {
     Unary(fn(Door, Payload) -> BoxFuture<'static, Result<Bytes, GrpcError>>),
     Streaming(fn(Door, Payload, Outgoing) -> StreamingCall),
 }
 
 /// Wraps a function from one small request to one response.
+#[macro_export]
 macro_rules! unary {
     ($method:path) => {
-        Method::Unary(|door, payload| {
+        $crate::Method::Unary(|door, payload| {
             Box::pin(async move {
-                let (request, _memory) = payload.one(door.budget(), SMALL_BYTES_MAX).await?;
-                Ok(encode(&$method(&door, request).await?))
+                let (request, _memory) =
+                    payload.one(door.budget(), $crate::SMALL_BYTES_MAX).await?;
+                Ok($crate::encode(&$method(&door, request).await?))
             })
         })
     };
@@ -54,42 +55,25 @@ const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 const UNMATCHED: &str = "unmatched";
 
 #[rustfmt::skip]
-const METHODS: &[(&str, Method)] = &[
+static METHODS: MethodTable = &[
     ("/hark.v1.Hark/Publish", Method::Unary(|door, payload| Box::pin(publish::one(door, payload)))),
     ("/hark.v1.Hark/PublishStream", streaming!(publish::stream)),
     ("/hark.v1.Hark/Transact", Method::Unary(|door, payload| Box::pin(transactions::transact(door, payload)))),
-    ("/hark.v1.Hark/ListScheduled", unary!(scheduled::list)),
-    ("/hark.v1.Hark/CancelScheduled", unary!(scheduled::cancel)),
     ("/hark.v1.Hark/Subscribe", streaming!(subscribe::subscribe)),
     ("/hark.v1.Hark/Commit", unary!(groups::commit)),
     ("/hark.v1.Hark/Unsubscribe", unary!(groups::unsubscribe)),
     (TAKE, Method::Unary(|door, payload| Box::pin(leases::take(door, payload)))),
     ("/hark.v1.Hark/Answer", unary!(leases::answer)),
     ("/hark.v1.Hark/Work", streaming!(work::work)),
-    ("/hark.v1.Hark/CreateTopic", unary!(topics::create)),
-    ("/hark.v1.Hark/ListTopics", unary!(topics::list)),
-    ("/hark.v1.Hark/DescribeTopic", unary!(topics::describe)),
-    ("/hark.v1.Hark/ConfigureTopic", unary!(topics::configure)),
-    ("/hark.v1.Hark/SwitchMode", unary!(topics::switch_mode)),
-    ("/hark.v1.Hark/DeleteTopic", unary!(topics::delete)),
-    ("/hark.v1.Hark/ListGroups", unary!(groups::list)),
-    ("/hark.v1.Hark/DescribeGroup", unary!(groups::describe)),
-    ("/hark.v1.Hark/ResetGroup", unary!(groups::reset)),
-    ("/hark.v1.Hark/DeleteGroup", unary!(groups::delete)),
-    ("/hark.v1.Hark/CreateQueue", unary!(queues::create)),
-    ("/hark.v1.Hark/ConfigureQueue", unary!(queues::configure)),
-    ("/hark.v1.Hark/ListQueueMessages", unary!(queues::messages)),
-    ("/hark.v1.Hark/Redrive", unary!(queues::redrive)),
-    ("/hark.v1.Hark/DiscardFailed", unary!(queues::discard)),
-    ("/hark.v1.Hark/Status", unary!(status::status)),
     (HEALTH_CHECK, unary!(health::check)),
     ("/grpc.health.v1.Health/Watch", streaming!(health::watch)),
     ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", streaming!(reflection::serve)),
     ("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", streaming!(reflection::serve)),
 ];
 
-/// Returns a handler that serves gRPC calls, and passes all other requests to `others`.
-pub fn handler(door: Door, others: Arc<dyn Handler>) -> Arc<dyn Handler> {
+/// Returns a handler that serves gRPC calls, and passes all other requests to `others`. `admin` adds the methods
+/// for administration.
+pub fn handler(door: Door, admin: MethodTable, others: Arc<dyn Handler>) -> Arc<dyn Handler> {
     let calls = door.register_counter(
         "grpc_calls",
         "Calls of gRPC that have ended",
@@ -97,6 +81,7 @@ pub fn handler(door: Door, others: Arc<dyn Handler>) -> Arc<dyn Handler> {
     );
     Arc::new(Methods {
         door,
+        admin,
         calls,
         others,
     })
@@ -104,6 +89,7 @@ pub fn handler(door: Door, others: Arc<dyn Handler>) -> Arc<dyn Handler> {
 
 struct Methods {
     door: Door,
+    admin: MethodTable,
     calls: Arc<RequestCounter>,
     others: Arc<dyn Handler>,
 }
@@ -119,6 +105,7 @@ impl Handler for Methods {
         }
         let found = METHODS
             .iter()
+            .chain(self.admin)
             .find(|(path, _)| *path == request.uri().path());
         if found.is_none() && !is_grpc(request.headers()) {
             return self.others.handle(request, from);
@@ -214,9 +201,12 @@ mod tests {
             let methods = names.filter_map(|it| it.strip_prefix(file.service)?.strip_prefix('.'));
             methods.map(|method| format!("/{}/{method}", file.service))
         });
+        let admin = door_grpc_admin::METHODS.iter().map(|(path, _)| path);
         let served = METHODS
             .iter()
-            .map(|(path, _)| path.replace("v1alpha", "v1"));
+            .map(|(path, _)| path)
+            .chain(admin)
+            .map(|path| path.replace("v1alpha", "v1"));
         assert_eq!(
             SortedSet::from_iter(described),
             SortedSet::from_iter(served)

@@ -273,7 +273,7 @@ fn start_of(response: &SubscribeResponse) -> Option<String> {
     )
 }
 
-pub(crate) fn record(topic: String, delivered: Delivered) -> Record {
+pub fn record(topic: String, delivered: Delivered) -> Record {
     let record = delivered.record;
 
     Record {

@@ -19,14 +19,14 @@ use crate::input::{Query, Topic, coding, media_type, topic_name};
 use crate::publish::{AcksName, accepted};
 use crate::reply::{self, Reply};
 
-pub(crate) const OCTETS: &str = "application/octet-stream";
+pub const OCTETS: &str = "application/octet-stream";
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct ProducerQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ProducerQuery {
     /// The topic that the producer will publish to.
-    #[cfg_attr(test, schemars(transform = http_api::schema::topic_name))]
+    #[cfg_attr(feature = "schema", schemars(transform = http_api::schema::topic_name))]
     topic: Option<String>,
 }
 
@@ -49,13 +49,13 @@ pub(crate) async fn producers(door: Door, Query(query): Query<ProducerQuery>) ->
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct BatchQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct BatchQuery {
     /// The target partition.
     partition: u32,
     /// The expected topic id, so that a retry cannot reach a recreated topic of the same name. If it is set, a missing
     /// topic is not created.
-    #[cfg_attr(test, schemars(transform = http_api::schema::topic_id))]
+    #[cfg_attr(feature = "schema", schemars(transform = http_api::schema::topic_id))]
     topic_id: Option<String>,
     #[serde(default)]
     acks: AcksName,

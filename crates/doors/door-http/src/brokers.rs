@@ -27,7 +27,7 @@ impl fmt::Debug for BrokerMapListener {
     }
 }
 
-pub(crate) async fn receive(door: Door, _: NoQuery, Json(map, _memory): Json<BrokerMap>) -> Reply {
+pub async fn receive(door: Door, _: NoQuery, Json(map, _memory): Json<BrokerMap>) -> Reply {
     door.client()
         .check(Operation::ClusterAction, Resource::Cluster)?;
     if let Some(BrokerMapListener(listener)) = &door.options().on_broker_map {

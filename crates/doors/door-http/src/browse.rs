@@ -21,8 +21,8 @@ use crate::reply::{self, Reply};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct BrowseQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct BrowseQuery {
     /// `newest` starts at the end of the topic and goes back, and `oldest` does the reverse. Partitions are merged by
     /// timestamp, and each keeps its offset order.
     order: Option<Order>,
@@ -35,7 +35,7 @@ pub(crate) struct BrowseQuery {
     /// The `head` of an earlier response. Returns the newest of the records that were appended after it.
     since: Option<String>,
     /// With `since`: the maximum time to wait for a new record. Values above 300000 count as 300000.
-    #[cfg_attr(test, schemars(transform = http_api::schema::poll_timeout))]
+    #[cfg_attr(feature = "schema", schemars(transform = http_api::schema::poll_timeout))]
     timeout_ms: Option<u64>,
     /// The partitions to read, separated by commas. Defaults to all.
     #[serde(default, deserialize_with = "list_text_or_null::<Partitions, _>")]
@@ -45,21 +45,21 @@ pub(crate) struct BrowseQuery {
     /// The parts to search, separated by commas: `key`, `headers` and `message`. Defaults to all.
     search_in: Option<String>,
     /// The maximum number of records. Values above 1000 count as 1000.
-    #[cfg_attr(test, schemars(range(min = 1), extend("default" = BROWSE_RECORDS_DEFAULT)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1), extend("default" = BROWSE_RECORDS_DEFAULT)))]
     max: Option<usize>,
     /// The maximum bytes of each message, key and header value. Text is cut at a character boundary.
     truncate: Option<usize>,
     /// If false, a node that does not store this gossip topic does not subscribe to it, and returns no records.
-    #[cfg_attr(test, schemars(extend("default" = true)))]
+    #[cfg_attr(feature = "schema", schemars(extend("default" = true)))]
     subscribe: Option<bool>,
 }
 
 /// The direction of paging.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[cfg_attr(test, schemars(inline, extend("default" = "newest")))]
-#[cfg_attr(test, schemars(transform = http_api::schema::plain_enum))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, extend("default" = "newest")))]
+#[cfg_attr(feature = "schema", schemars(transform = http_api::schema::plain_enum))]
 enum Order {
     /// Newest first.
     Newest,

@@ -9,11 +9,11 @@ use axum::http::{Extensions, StatusCode};
 
 use crate::ServerOptions;
 use crate::error::HttpError;
-use crate::metrics::GroupMetricsCache;
+use crate::route::RouteTable;
 
 /// The protocol-neutral door of one client, plus the HTTP-specific state. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct Door {
+pub struct Door {
     common: ::door::Door,
     http: Arc<HttpState>,
 }
@@ -21,18 +21,17 @@ pub(crate) struct Door {
 #[derive(Debug)]
 struct HttpState {
     options: ServerOptions,
-    group_metrics: GroupMetricsCache,
+    routes: RouteTable,
     requests: Arc<::door::RequestCounter>,
 }
 
 impl Door {
-    pub(crate) fn new(common: ::door::Door, options: ServerOptions) -> Self {
-        let group_metrics = GroupMetricsCache::default();
+    pub(crate) fn new(common: ::door::Door, routes: RouteTable, options: ServerOptions) -> Self {
         let requests =
             common.register_counter("http_requests", "Requests answered", ["route", "status"]);
         let http = Arc::new(HttpState {
             options,
-            group_metrics,
+            routes,
             requests,
         });
         Self { common, http }
@@ -48,7 +47,7 @@ impl Door {
         door.ok_or_else(|| HttpError::internal("the request has no caller"))
     }
 
-    pub(crate) fn options(&self) -> &ServerOptions {
+    pub fn options(&self) -> &ServerOptions {
         &self.http.options
     }
 
@@ -56,8 +55,8 @@ impl Door {
         self.http.requests.add(route, status.as_u16());
     }
 
-    pub(crate) fn group_metrics(&self) -> &GroupMetricsCache {
-        &self.http.group_metrics
+    pub(crate) fn routes(&self) -> RouteTable {
+        self.http.routes
     }
 }
 

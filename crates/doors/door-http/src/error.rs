@@ -14,7 +14,7 @@ pub(crate) const TOKEN_CHALLENGE: &str = r#"Bearer realm="hark""#;
 
 /// A refusal with its HTTP status and JSON body. Boxed, because the future of every waiting handler reserves its size.
 #[derive(Debug)]
-pub(crate) struct HttpError(Box<ErrorParts>);
+pub struct HttpError(Box<ErrorParts>);
 
 #[derive(Debug)]
 struct ErrorParts {
@@ -30,15 +30,15 @@ struct ErrorParts {
 pub(crate) struct ErrorDetail(pub(crate) Arc<ErrorBody>);
 
 impl HttpError {
-    pub(crate) fn new(code: ErrorCode, message: impl ToString) -> Self {
+    pub fn new(code: ErrorCode, message: impl ToString) -> Self {
         Refusal::new(code, message).into()
     }
 
-    pub(crate) fn invalid_query(message: impl ToString) -> Self {
+    pub fn invalid_query(message: impl ToString) -> Self {
         Self::new(ErrorCode::InvalidQuery, message)
     }
 
-    pub(crate) fn invalid_request(message: impl ToString) -> Self {
+    pub fn invalid_request(message: impl ToString) -> Self {
         Self::new(ErrorCode::InvalidRequest, message)
     }
 
@@ -52,7 +52,7 @@ impl HttpError {
         self
     }
 
-    pub(crate) fn code(&self) -> ErrorCode {
+    pub fn code(&self) -> ErrorCode {
         self.0.code
     }
 
@@ -60,13 +60,13 @@ impl HttpError {
         self.0.status
     }
 
-    pub(crate) fn with_status(mut self, status: StatusCode) -> Self {
+    pub fn with_status(mut self, status: StatusCode) -> Self {
         self.0.status = status;
         self
     }
 
     /// Creates the error of a node whose current boot the controller has not registered yet.
-    pub(crate) fn not_registered(waits_for: &str) -> Self {
+    pub fn not_registered(waits_for: &str) -> Self {
         let message = format!("not ready: waiting for {waits_for}");
         Self::new(ErrorCode::NotRegistered, message)
     }
@@ -76,7 +76,7 @@ impl HttpError {
     }
 
     /// Rewrites the message, and redacts the result.
-    pub(crate) fn with_message(mut self, change: impl FnOnce(&str) -> String) -> Self {
+    pub fn with_message(mut self, change: impl FnOnce(&str) -> String) -> Self {
         self.0.body.message = redact::without_secrets(&change(&self.0.body.message)).into_owned();
         self
     }

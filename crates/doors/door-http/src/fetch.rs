@@ -21,8 +21,8 @@ const OCTETS: &str = "application/octet-stream";
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct FetchQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct FetchQuery {
     /// The cursor of an earlier response, to continue after it.
     cursor: Option<String>,
     /// The start position: `earliest`, `latest`, an offset, an age (`30m`, `1h`, `7d`), a date (midnight UTC), an RFC
@@ -33,7 +33,7 @@ pub(crate) struct FetchQuery {
     #[serde(default, deserialize_with = "list_text_or_null::<Partitions, _>")]
     partition: Option<String>,
     /// The maximum time to wait for a record. Values above 300000 count as 300000.
-    #[cfg_attr(test, schemars(transform = http_api::schema::poll_timeout))]
+    #[cfg_attr(feature = "schema", schemars(transform = http_api::schema::poll_timeout))]
     timeout_ms: Option<u64>,
 }
 

@@ -11,8 +11,8 @@ use crate::poll::{Order, multi_topic, partitions, read_options, start};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct FollowQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct FollowQuery {
     /// The cursor of an earlier response, to continue after it.
     pub(crate) cursor: Option<String>,
     /// The start position: `earliest`, `latest`, an offset, an age (`30m`, `1h`, `7d`), a date (midnight UTC), an RFC

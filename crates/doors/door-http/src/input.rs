@@ -7,15 +7,15 @@ mod params;
 mod query;
 mod reader;
 
-pub(crate) use compat::FirstReleaseClient;
-pub(crate) use content::{check_transfer, coding, media_type};
+pub use compat::FirstReleaseClient;
+pub(crate) use content::check_transfer;
+pub use content::{coding, media_type};
+pub use json::Json;
 #[cfg(feature = "testing")]
 pub(crate) use json::parse_json;
-pub(crate) use json::{Json, json_refusal, json_text, refuse_list};
-pub(crate) use params::{Params, refuse_body};
-#[cfg(feature = "testing")]
-pub(crate) use query::read_query;
-pub(crate) use query::{
-    NoQuery, Param, Query, Topic, Topics, check_path, check_query, parse_from, topic_name,
-};
+pub(crate) use json::{json_refusal, json_text, refuse_list};
+pub(crate) use params::Params;
+pub use params::refuse_body;
+pub use query::{NoQuery, Param, Query, Topic, parse_from, read_query, topic_name};
+pub(crate) use query::{Topics, check_path, check_query};
 pub(crate) use reader::Reader;

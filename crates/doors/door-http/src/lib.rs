@@ -3,51 +3,40 @@
 //! It translates between HTTP requests and the broker's API, and makes no decisions of its own.
 //!
 //! Start at [`handler`] and the route table in `route.rs`; each family of routes has its own file. The JSON types are
-//! in [`http_api`].
+//! in [`http_api`]. `door-http-admin` has the routes for administration and monitoring.
 
-mod access;
-mod admin;
-mod backup;
-mod batches;
-mod brokers;
-mod browse;
+pub mod batches;
+pub mod brokers;
+pub mod browse;
 mod console;
-mod convert;
+pub mod convert;
 mod cors;
 mod discovery;
-mod door;
-mod error;
+pub mod door;
+pub mod error;
 mod event_source;
-mod fetch;
-mod follow;
+pub mod fetch;
+pub mod follow;
 mod groups;
-mod history;
 mod hosts;
-mod input;
+pub mod index;
+pub mod input;
+pub mod last;
 mod leases;
-mod lists;
+pub mod lists;
 mod log_in;
-mod metrics;
-mod mqtt;
-mod nodes;
-#[cfg(test)]
-mod openapi;
 mod origin;
 mod paced;
-mod poll;
-mod progress;
-mod publish;
-mod queues;
+pub mod poll;
+pub mod publish;
 mod record_text;
-mod reply;
-mod route;
-mod scheduled;
+pub mod reply;
+pub mod route;
+pub mod scheduled;
 mod serve;
 mod short_requests;
-mod stats;
-mod status;
 mod stream;
-mod subscriptions;
+pub mod subscriptions;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod transactions;

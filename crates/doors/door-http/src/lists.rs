@@ -1,5 +1,8 @@
 //! The routes that list topics and groups, with filters and pages.
+//!
+//! Lists can be long, so this optimised crate also builds their handlers for the paths under `/admin`.
 
+use axum::routing::{MethodRouter, get};
 use broker::{GroupFilter, ListOf, NameFilter, TopicFilter};
 use http_api::{ModeName, TopicNamesAnswer, TopicsAnswer};
 use model::limits::LIST_ENTRIES_MAX;
@@ -13,27 +16,27 @@ use crate::reply::{self, Reply};
 
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct NamesQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct NamesQuery {
     /// Text that the name must contain, ignoring case.
     contains: Option<String>,
     /// The name after which the page starts: the `next` of the previous page.
     after: Option<String>,
     /// The maximum number of topics. Unlimited by default.
-    #[cfg_attr(test, schemars(range(min = 1, max = LIST_ENTRIES_MAX)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = LIST_ENTRIES_MAX)))]
     max: Option<usize>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct TopicsQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct TopicsQuery {
     /// Text that the name must contain, ignoring case.
     contains: Option<String>,
     /// The name after which the page starts: the `next` of the previous page.
     after: Option<String>,
     /// The maximum number of topics. Unlimited by default.
-    #[cfg_attr(test, schemars(range(min = 1, max = LIST_ENTRIES_MAX)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = LIST_ENTRIES_MAX)))]
     max: Option<usize>,
     mode: Option<ModeName>,
     /// True to list only topics with an under-replicated or unavailable partition.
@@ -42,17 +45,17 @@ pub(crate) struct TopicsQuery {
 
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct GroupsQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct GroupsQuery {
     /// Text that the name must contain, ignoring case.
     contains: Option<String>,
     /// The name after which the page starts: the `next` of the previous page.
     after: Option<String>,
     /// The maximum number of groups. Unlimited by default. Up to 100, groups have `oldest_unread` and `diagnosis`.
-    #[cfg_attr(test, schemars(range(min = 1, max = LIST_ENTRIES_MAX)))]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = LIST_ENTRIES_MAX)))]
     max: Option<usize>,
     /// Lists only groups with a commit or an assigned partition in this topic.
-    #[cfg_attr(test, schemars(transform = http_api::schema::topic_name))]
+    #[cfg_attr(feature = "schema", schemars(transform = http_api::schema::topic_name))]
     topic: Option<String>,
     /// True to list only queues that have failed messages.
     failed: Option<bool>,
@@ -62,8 +65,8 @@ pub(crate) struct GroupsQuery {
 /// The order of the groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[cfg_attr(test, schemars(inline, transform = http_api::schema::plain_enum))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = http_api::schema::plain_enum))]
 enum GroupOrder {
     /// By name (default).
     Name,
@@ -71,7 +74,15 @@ enum GroupOrder {
     Lag,
 }
 
-pub(crate) async fn topics(door: Door, Query(query): Query<TopicsQuery>) -> Reply {
+pub fn topics_handler() -> MethodRouter {
+    get(topics)
+}
+
+pub fn groups_handler() -> MethodRouter {
+    get(groups)
+}
+
+async fn topics(door: Door, Query(query): Query<TopicsQuery>) -> Reply {
     let _memory = match query.max {
         None => door.client().reserve_list(ListOf::Topics).await,
         Some(_) => None,
@@ -107,7 +118,7 @@ pub(crate) async fn topic_names(door: Door, Query(query): Query<NamesQuery>) -> 
     })
 }
 
-pub(crate) async fn groups(door: Door, Query(query): Query<GroupsQuery>) -> Reply {
+async fn groups(door: Door, Query(query): Query<GroupsQuery>) -> Reply {
     let is_page =
         query.max.is_some() && query.failed != Some(true) && query.sort != Some(GroupOrder::Lag);
     let _memory = door

@@ -23,13 +23,13 @@ use crate::reply::{self, Reply};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct PollQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct PollQuery {
     /// The topic to read, or several names and patterns separated by commas. In a pattern, `*` stands for any
     /// characters. After `!`, a name or pattern is excluded from the patterns. Required, unless a JSON body has a list `topics` instead.
-    #[cfg_attr(test, schemars(transform = http_api::schema::topic_selection))]
+    #[cfg_attr(feature = "schema", schemars(transform = http_api::schema::topic_selection))]
     topic: Option<String>,
-    #[cfg_attr(test, schemars(skip))]
+    #[cfg_attr(feature = "schema", schemars(skip))]
     topics: Option<TopicTexts>,
     /// The cursor of an earlier response, to continue after it.
     cursor: Option<String>,
@@ -42,23 +42,23 @@ pub(crate) struct PollQuery {
     partition: Option<String>,
     /// The maximum number of records. Values above 10000 count as 10000. At least 1, unless `topic_ids` is true and there
     /// is no group.
-    #[cfg_attr(test, schemars(transform = http_api::schema::poll_records))]
+    #[cfg_attr(feature = "schema", schemars(transform = http_api::schema::poll_records))]
     max: Option<usize>,
     /// The maximum time to wait for a record. Values above 300000 count as 300000.
-    #[cfg_attr(test, schemars(transform = http_api::schema::poll_timeout))]
+    #[cfg_attr(feature = "schema", schemars(transform = http_api::schema::poll_timeout))]
     timeout_ms: Option<u64>,
     /// The consumer group to read in.
     group: Option<String>,
     /// The consumer name. Required with `group`.
     consumer: Option<String>,
     /// The time without a poll after which the consumer is removed from the group.
-    #[cfg_attr(test, schemars(transform = http_api::schema::session))]
+    #[cfg_attr(feature = "schema", schemars(transform = http_api::schema::session))]
     session_timeout_ms: Option<u64>,
     /// True to commit the records as they are returned, for at-most-once delivery.
-    #[cfg_attr(test, schemars(extend("default" = false)))]
+    #[cfg_attr(feature = "schema", schemars(extend("default" = false)))]
     auto_commit: Option<bool>,
     /// In a group: if false, `cursor` only sets the read position and commits nothing.
-    #[cfg_attr(test, schemars(extend("default" = true)))]
+    #[cfg_attr(feature = "schema", schemars(extend("default" = true)))]
     commit: Option<bool>,
     /// In a group: a cursor to read after, instead of the committed offsets. It lets a member read ahead while `cursor`
     /// commits only the finished records. A reassigned partition stays in the response's cursor until the member has
@@ -70,16 +70,16 @@ pub(crate) struct PollQuery {
     /// and delays the newest records by 250 ms to wait for earlier ones.
     order: Option<Order>,
     /// With several topics or a pattern: true to get the id of each topic that is read.
-    #[cfg_attr(test, schemars(extend("default" = false)))]
+    #[cfg_attr(feature = "schema", schemars(extend("default" = false)))]
     topic_ids: Option<bool>,
 }
 
 /// The order of records from several partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[cfg_attr(test, schemars(inline, extend("default" = "partition")))]
-#[cfg_attr(test, schemars(transform = http_api::schema::plain_enum))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, extend("default" = "partition")))]
+#[cfg_attr(feature = "schema", schemars(transform = http_api::schema::plain_enum))]
 pub(crate) enum Order {
     /// Partition by partition, each in offset order.
     Partition,

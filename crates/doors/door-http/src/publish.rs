@@ -41,9 +41,9 @@ const NDJSON: [&str; 4] = [
 /// The `acks` parameter: `0`, `1` or `local`, `all`, or `copies=N`.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
 #[serde(try_from = "String")]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[cfg_attr(test, schemars(inline, with = "String"))]
-#[cfg_attr(test, schemars(transform = http_api::schema::acks))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, with = "String"))]
+#[cfg_attr(feature = "schema", schemars(transform = http_api::schema::acks))]
 pub(crate) struct AcksName(Acks);
 
 impl TryFrom<String> for AcksName {
@@ -95,8 +95,8 @@ impl Placement {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct PublishQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct PublishQuery {
     #[serde(default)]
     acks: AcksName,
 }
@@ -118,8 +118,8 @@ pub(crate) async fn publish(
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct RecordsQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct RecordsQuery {
     /// The key of a raw message. Not allowed with NDJSON.
     key: Option<String>,
     /// The target partition. For NDJSON, the default for lines that name none.

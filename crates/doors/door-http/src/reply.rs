@@ -11,13 +11,13 @@ use serde::Serialize;
 
 use crate::error::HttpError;
 
-pub(crate) type Reply = Result<Response, HttpError>;
+pub type Reply = Result<Response, HttpError>;
 
-pub(crate) fn ok(body: &impl Serialize) -> Reply {
+pub fn ok(body: &impl Serialize) -> Reply {
     Ok(json(StatusCode::OK, body))
 }
 
-pub(crate) fn created(body: &impl Serialize) -> Reply {
+pub fn created(body: &impl Serialize) -> Reply {
     Ok(json(StatusCode::CREATED, body))
 }
 
@@ -49,11 +49,7 @@ pub(crate) fn head(content_type: &'static str) -> Response {
     plain(StatusCode::OK, content_type, Body::from_stream(unknown))
 }
 
-pub(crate) fn plain(
-    status: StatusCode,
-    content_type: &'static str,
-    bytes: impl Into<Body>,
-) -> Response {
+pub fn plain(status: StatusCode, content_type: &'static str, bytes: impl Into<Body>) -> Response {
     let mut response = Response::new(bytes.into());
     *response.status_mut() = status;
     let headers = response.headers_mut();

@@ -14,8 +14,8 @@ use crate::reply::{self, Reply};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct ScheduledQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ScheduledQuery {
     /// The maximum number of messages, from 1 to 1,000. Defaults to 100.
     max: Option<usize>,
     /// The `next` of the previous page.
@@ -45,8 +45,8 @@ fn answer(it: &ScheduledMessage) -> ScheduledMessageAnswer<'_> {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct CancelQuery {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct CancelQuery {
     /// The message id, if the path has `-` in its place. Needed for ids such as `..`, which clients and proxies
     /// normalize in a path.
     id: Option<String>,

@@ -24,6 +24,7 @@ use crate::door::Door;
 use crate::error::HttpError;
 use crate::event_source::{accepts_only_events, as_retry_event};
 use crate::hosts::Hosts;
+use crate::route::RouteTable;
 use crate::ws::mqtt;
 use crate::{BrokerMapListener, HostName, Origin, console, log_in, route};
 
@@ -69,11 +70,11 @@ impl Default for ServerOptions {
     }
 }
 
-pub fn handler(door: door::Door, options: ServerOptions) -> Arc<dyn Handler> {
+pub fn handler(door: door::Door, routes: RouteTable, options: ServerOptions) -> Arc<dyn Handler> {
     Arc::new(Routes {
         hosts: Hosts::new(&options.hosts),
-        router: TowerToHyperService::new(route::router(&options.origins)),
-        door: Door::new(door, options),
+        router: TowerToHyperService::new(routes.router(&options.origins)),
+        door: Door::new(door, routes, options),
     })
 }
 
@@ -88,7 +89,7 @@ struct Routes {
 impl Handler for Routes {
     fn handle(&self, request: Request, from: &Arc<Connection>) -> BoxFuture<'static, Response> {
         let (mut parts, body) = request.into_parts();
-        let label = route::label(parts.uri.path());
+        let label = self.door.routes().label(parts.uri.path());
         from.activity.set_protocol("http");
         // TLS needs no host check: the browser has already matched the name against the certificate.
         let hosts = Some(&self.hosts).filter(|_| !from.is_encrypted);

@@ -44,6 +44,6 @@ pub(crate) async fn change(
     })
 }
 
-pub(crate) fn names(topics: Vec<TopicName>) -> Vec<String> {
+pub fn names(topics: Vec<TopicName>) -> Vec<String> {
     topics.iter().map(TopicName::to_string).collect()
 }

@@ -14,7 +14,7 @@ use crate::input::{
 };
 use crate::publish::{Chunk, LineBuffer, PublishQuery, RecordsQuery};
 use crate::ws::Decoder;
-use crate::{access, admin, batches, browse, convert, fetch, follow, log_in, nodes, poll, route};
+use crate::{batches, browse, convert, fetch, follow, last, log_in, poll, route};
 
 /// Parses a JSON body. Returns `None` if it is rejected.
 pub fn read_body<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
@@ -48,7 +48,8 @@ pub fn read_messages(
     body: &[u8],
     piece_bytes: usize,
 ) -> (Vec<Publish>, Option<ErrorBody>) {
-    let (mut buffer, mut chunk) = (LineBuffer::default(), Chunk::new(1));
+    let mut buffer = LineBuffer::default();
+    let mut chunk = Chunk::new(1);
     let mut extend = |block: &Bytes| chunk.extend(block, topic, Default::default());
     let read = body.chunks(piece_bytes.max(1)).try_for_each(|piece| {
         buffer.push(piece);
@@ -66,7 +67,8 @@ pub fn read_messages(
 
 /// Decodes WebSocket input in chunks of this size. Returns each message's debug text, up to the first error.
 pub fn read_frames(bytes: &[u8], piece_bytes: usize) -> Vec<String> {
-    let (mut decoder, mut input) = (Decoder::new(1 << 20), BytesMut::new());
+    let mut decoder = Decoder::new(1 << 20);
+    let mut input = BytesMut::new();
     let mut messages = Vec::new();
     for piece in bytes.chunks(piece_bytes.max(1)) {
         input.extend_from_slice(piece);
@@ -85,8 +87,13 @@ pub fn read_frames(bytes: &[u8], piece_bytes: usize) -> Vec<String> {
 }
 
 /// Parses a request head with every route's query type, and returns the debug text of each valid result. Returns `None`
-/// if the head is not valid HTTP or fails the checks before routing.
-pub fn read_head(uri: &[u8], headers: &[(&[u8], &[u8])]) -> Option<Vec<String>> {
+/// if the head is not valid HTTP or fails the checks before routing. `admin_parameters` parses the queries of
+/// the routes for administration.
+pub fn read_head(
+    uri: &[u8],
+    headers: &[(&[u8], &[u8])],
+    admin_parameters: fn(&Uri) -> Vec<String>,
+) -> Option<Vec<String>> {
     let mut request = Request::new(());
     *request.uri_mut() = Uri::from_maybe_shared(Bytes::copy_from_slice(uri)).ok()?;
     for (name, value) in headers {
@@ -99,7 +106,14 @@ pub fn read_head(uri: &[u8], headers: &[(&[u8], &[u8])]) -> Option<Vec<String>> 
     let hosts = Hosts::new(&["node-3.example".parse().ok()?, "*.test".parse().ok()?]);
     let allowed = ["https://app.example".parse().ok()?];
     route::check(&parts, Some(&hosts), &allowed).ok()?;
-    Some([of_headers(&parts.headers), parameters(&parts.uri)].concat())
+    Some(
+        [
+            of_headers(&parts.headers),
+            parameters(&parts.uri),
+            admin_parameters(&parts.uri),
+        ]
+        .concat(),
+    )
 }
 
 fn of_headers(headers: &HeaderMap) -> Vec<String> {
@@ -119,12 +133,7 @@ fn parameters(uri: &Uri) -> Vec<String> {
         shown(read_query::<batches::BatchQuery>(uri)),
         shown(read_query::<fetch::FetchQuery>(uri)),
         shown(read_query::<follow::FollowQuery>(uri)),
-        shown(read_query::<admin::CreateQuery>(uri)),
-        shown(read_query::<admin::LastQuery>(uri)),
-        shown(read_query::<nodes::LossQuery>(uri)),
-        shown(read_query::<access::DeleteUserQuery>(uri)),
-        shown(read_query::<access::TokenQuery>(uri)),
-        shown(read_query::<http_api::Acl>(uri)),
+        shown(read_query::<last::LastQuery>(uri)),
         shown(read_query::<NoQuery>(uri)),
     ];
     let read = read.into_iter().flatten();
@@ -148,6 +157,7 @@ fn polls(read: impl Fn() -> Result<poll::PollQuery, HttpError>) -> Vec<String> {
         .collect()
 }
 
-fn shown(read: Result<impl std::fmt::Debug, HttpError>) -> Option<String> {
+/// Returns the debug text of a valid result.
+pub fn shown(read: Result<impl std::fmt::Debug, HttpError>) -> Option<String> {
     read.ok().map(|read| format!("{read:?}"))
 }

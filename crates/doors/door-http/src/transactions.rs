@@ -1,15 +1,9 @@
-//! The routes that run, list and abort transactions.
+//! The route that runs a transaction.
 
-use broker::{
-    TransactInput, TransactMessage, TransactionDescription, TransactionPhase, TransactionalId,
-};
-use door::{RequestedMessage, millis};
-use http_api::{
-    AbortTransaction, PublishRequest, TransactAck, TransactAnswer, TransactCommit, TransactRequest,
-    TransactionAnswer, TransactionPartition, TransactionsAnswer,
-};
-use model::{PartitionIndex, Timestamp};
-use wire::transaction::Outcome;
+use broker::{TransactInput, TransactMessage};
+use door::RequestedMessage;
+use http_api::{PublishRequest, TransactAck, TransactAnswer, TransactCommit, TransactRequest};
+use model::PartitionIndex;
 
 use crate::convert::{cursor, receipt, request_record};
 use crate::door::Door;
@@ -28,7 +22,8 @@ pub(crate) async fn transact(
         .into_iter()
         .map(message)
         .collect::<Result<_, _>>()?;
-    let (id, input) = (request.id, input(request.commit, request.ack)?);
+    let id = request.id;
+    let input = input(request.commit, request.ack)?;
     let transacted = door.transact(id.clone(), messages, input).await?;
     let receipts = transacted.receipts.iter();
     reply::ok(&TransactAnswer {
@@ -36,33 +31,6 @@ pub(crate) async fn transact(
         receipts: receipts.map(|(topic, it)| receipt(topic, it)).collect(),
         duplicate: transacted.is_repeat,
     })
-}
-
-/// `GET /admin/transactions`
-pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
-    let (list, now) = (door.client().transactions().await?, door.client().now());
-    reply::ok(&TransactionsAnswer {
-        transactions: list
-            .transactions
-            .into_iter()
-            .map(|it| answer(it, now))
-            .collect(),
-        incomplete: list.is_incomplete,
-    })
-}
-
-/// `POST /admin/transactions/abort`
-pub(crate) async fn abort(
-    door: Door,
-    _: NoQuery,
-    Json(request, _memory): Json<AbortTransaction>,
-) -> Reply {
-    let id = request
-        .id
-        .parse::<TransactionalId>()
-        .map_err(HttpError::invalid_request)?;
-    door.client().abort_transaction(id).await?;
-    reply::ok(&request)
 }
 
 fn message(request: PublishRequest) -> Result<RequestedMessage, HttpError> {
@@ -97,27 +65,4 @@ fn input(
             ack.map(|TransactAck { group, leases }| TransactInput::Ack { group, leases })
         }
     })
-}
-
-fn answer(transaction: TransactionDescription, now: Timestamp) -> TransactionAnswer {
-    let partitions = transaction
-        .partitions
-        .iter()
-        .map(|(topic, index)| TransactionPartition {
-            topic: topic.to_string(),
-            partition: index.0,
-        });
-    let state = match transaction.phase {
-        TransactionPhase::Ending(Outcome::Commit) => "committing",
-        TransactionPhase::Ending(Outcome::Abort) => "aborting",
-        _ => "open",
-    };
-    TransactionAnswer {
-        id: transaction.id.to_string(),
-        state: state.to_owned(),
-        age_ms: millis(transaction.age(now)),
-        timeout_ms: millis(transaction.timeout),
-        partitions: partitions.collect(),
-        groups: transaction.groups,
-    }
 }

@@ -1,12 +1,8 @@
-//! The table of the APIs that the door serves, which is also what it advertises. Each API has a file.
+//! The table of the APIs that producers and consumers use. Each API has a file.
 
 // The cluster.
 pub(crate) mod api_versions;
-mod describe_cluster;
-mod describe_topic_partitions;
-mod elect_leaders;
-mod list_partition_reassignments;
-mod metadata;
+pub mod metadata;
 
 // Producing.
 mod init_producer_id;
@@ -15,10 +11,7 @@ mod produce;
 // Transactions.
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
-mod describe_producers;
-mod describe_transactions;
 mod end_txn;
-mod list_transactions;
 mod txn_offset_commit;
 
 // Fetching.
@@ -27,47 +20,21 @@ mod list_offsets;
 mod offset_for_leader_epoch;
 
 // Groups.
-mod consumer_group_describe;
 mod consumer_group_heartbeat;
-mod delete_groups;
-mod describe_groups;
 mod find_coordinator;
 mod heartbeat;
 mod join_group;
 mod leave_group;
-mod list_groups;
 mod offset_commit;
-mod offset_delete;
 mod offset_fetch;
 mod sync_group;
 
 // Share groups.
-mod alter_share_group_offsets;
-mod delete_share_group_offsets;
-mod describe_share_group_offsets;
 mod share_acknowledge;
 mod share_fetch;
-mod share_group_describe;
 mod share_group_heartbeat;
 
-// Topics and settings.
-mod alter_configs;
-mod create_partitions;
-mod create_topics;
-mod delete_records;
-mod delete_topics;
-mod describe_configs;
-pub(crate) mod describe_log_dirs;
-mod incremental_alter_configs;
-mod list_config_resources;
-
-// Logins and rights.
-mod alter_user_scram_credentials;
-mod create_acls;
-mod delete_acls;
-mod describe_acls;
-mod describe_client_quotas;
-mod describe_user_scram_credentials;
+// Logins.
 mod sasl_authenticate;
 mod sasl_handshake;
 
@@ -78,12 +45,12 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, ready};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::SegmentedBuf;
+use listener::Budget;
 
 pub(crate) use self::sasl_authenticate::start_raw_sasl;
 use crate::KafkaDoor;
 use crate::codec::{self, Frame, Prefix};
 use crate::error::Close;
-use crate::limits::REQUEST_FIELDS_MAX;
 use crate::session::Session;
 
 /// The requests and responses that the table names.
@@ -96,58 +63,68 @@ mod messages {
 }
 
 /// A decoded request, which starts when it is first polled.
-pub(crate) type Job = BoxFuture<'static, Outcome>;
+pub type Job = BoxFuture<'static, Outcome>;
 /// The encoded response, if the request has one.
-pub(crate) type Outcome = Result<Option<SegmentedBuf>, Close>;
+pub type Outcome = Result<Option<SegmentedBuf>, Close>;
 
-struct Api {
-    key: i16,
-    name: &'static str,
-    versions: RangeInclusive<i16>,
-    start: for<'a> fn(Arrival<'a>) -> BoxFuture<'a, Result<Job, Close>>,
-    decodes: fn(&Bytes, i16) -> bool,
+/// The APIs that a door serves and advertises.
+#[derive(Debug, Clone, Copy)]
+pub struct ApiTable {
+    admin: &'static [Api],
 }
 
-struct Arrival<'a> {
-    kafka: &'a KafkaDoor,
-    session: &'a Arc<Session>,
-    prefix: Prefix,
-    frame: Frame,
+/// A row of the table, which [`served!`](crate::served) builds.
+#[derive(Debug)]
+pub struct Api {
+    pub key: i16,
+    pub name: &'static str,
+    pub versions: RangeInclusive<i16>,
+    pub start: for<'a> fn(EncodedRequest<'a>) -> BoxFuture<'a, Result<Job, Close>>,
+    pub decodes: fn(&Bytes, i16) -> bool,
+}
+
+/// A request that its session has admitted, before it is decoded.
+#[derive(Debug)]
+pub struct EncodedRequest<'a> {
+    pub budget: &'a Budget,
+    pub session: &'a Arc<Session>,
+    pub prefix: Prefix,
+    pub frame: Frame,
 }
 
 /// The result of a handler, which returns either its response or `Result<Option<Response>, Close>`.
-struct Reply<R>(Result<Option<R>, Close>);
+#[derive(Debug)]
+pub struct Reply<R>(pub Result<Option<R>, Close>);
 
+/// Builds rows of the table. It finds `ApiKey`, the requests and the responses in the caller's module `messages`.
+#[macro_export]
 macro_rules! served {
     ($($key:ident $versions:expr => $module:ident($request:ident) -> $response:ident,)*) => {
-        &[$(Api {
-            key: ApiKey::$key as i16,
+        &[$($crate::apis::Api {
+            key: messages::ApiKey::$key as i16,
             name: stringify!($key),
             versions: $versions,
-            start: |Arrival { kafka, session, prefix, mut frame }| Box::pin(async move {
-                let decoded = frame.decode::<messages::$request>(stringify!($key), prefix.version, kafka.door.budget()).await?;
+            start: |$crate::apis::EncodedRequest { budget, session, prefix, mut frame }| Box::pin(async move {
+                let decoded = frame.decode::<messages::$request>(stringify!($key), prefix.version, budget).await?;
                 let cx = session.context(prefix.version, decoded.header.client_id.as_deref().unwrap_or_default());
-                let (request, memory) = (decoded.request, frame.memory);
-                let job: Job = Box::pin(async move {
-                    let reply = Reply::<messages::$response>::from($module::handle(&cx, request).await);
+                let request = decoded.request;
+                let memory = frame.memory;
+                let job: $crate::apis::Job = Box::pin(async move {
+                    let reply = $crate::apis::Reply::<messages::$response>::from($module::handle(&cx, request).await);
                     drop(memory);
-                    reply.0?.map(|it| codec::encode(&it, prefix.version, prefix.correlation_id)).transpose()
+                    reply.0?.map(|it| $crate::codec::encode(&it, prefix.version, prefix.correlation_id)).transpose()
                 });
                 Ok(job)
             }),
-            decodes: |frame, version| codec::decode::<messages::$request>(frame, version, REQUEST_FIELDS_MAX).is_ok(),
+            decodes: |frame, version| $crate::codec::decode::<messages::$request>(frame, version, $crate::limits::REQUEST_FIELDS_MAX).is_ok(),
         },)*]
     };
 }
 
-const SERVED: &[Api] = served! {
+static DATA_APIS: &[Api] = served! {
     // The cluster.
     ApiVersions 0..=4 => api_versions(ApiVersionsRequest) -> ApiVersionsResponse,
     Metadata 0..=13 => metadata(MetadataRequest) -> MetadataResponse,
-    DescribeCluster 0..=2 => describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse,
-    DescribeTopicPartitions 0..=0 => describe_topic_partitions(DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse,
-    ElectLeaders 0..=2 => elect_leaders(ElectLeadersRequest) -> ElectLeadersResponse,
-    ListPartitionReassignments 0..=0 => list_partition_reassignments(ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse,
 
     // Producing.
     Produce 0..=12 => produce(AnyProduceRequest) -> AnyProduceResponse,
@@ -158,9 +135,6 @@ const SERVED: &[Api] = served! {
     AddOffsetsToTxn 0..=4 => add_offsets_to_txn(AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse,
     TxnOffsetCommit 0..=5 => txn_offset_commit(TxnOffsetCommitRequest) -> TxnOffsetCommitResponse,
     EndTxn 0..=5 => end_txn(EndTxnRequest) -> EndTxnResponse,
-    ListTransactions 0..=2 => list_transactions(ListTransactionsRequest) -> ListTransactionsResponse,
-    DescribeTransactions 0..=0 => describe_transactions(DescribeTransactionsRequest) -> DescribeTransactionsResponse,
-    DescribeProducers 0..=0 => describe_producers(DescribeProducersRequest) -> DescribeProducersResponse,
 
     // Fetching.
     Fetch 4..=17 => fetch(FetchRequest) -> FetchResponseWithBatches,
@@ -175,42 +149,16 @@ const SERVED: &[Api] = served! {
     LeaveGroup 0..=5 => leave_group(LeaveGroupRequest) -> LeaveGroupResponse,
     OffsetCommit 2..=9 => offset_commit(OffsetCommitRequest) -> OffsetCommitResponse,
     OffsetFetch 1..=9 => offset_fetch(OffsetFetchRequest) -> OffsetFetchResponse,
-    OffsetDelete 0..=0 => offset_delete(OffsetDeleteRequest) -> OffsetDeleteResponse,
-    DescribeGroups 0..=6 => describe_groups(DescribeGroupsRequest) -> DescribeGroupsResponse,
-    ListGroups 0..=5 => list_groups(ListGroupsRequest) -> ListGroupsResponse,
-    DeleteGroups 0..=2 => delete_groups(DeleteGroupsRequest) -> DeleteGroupsResponse,
     ConsumerGroupHeartbeat 0..=1 => consumer_group_heartbeat(ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse,
-    ConsumerGroupDescribe 0..=1 => consumer_group_describe(ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse,
 
     // Share groups.
     ShareGroupHeartbeat 1..=1 => share_group_heartbeat(ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse,
-    ShareGroupDescribe 1..=1 => share_group_describe(ShareGroupDescribeRequest) -> ShareGroupDescribeResponse,
     ShareFetch 1..=2 => share_fetch(AnyShareFetchRequest) -> AnyShareFetchResponse,
     ShareAcknowledge 1..=2 => share_acknowledge(AnyShareAcknowledgeRequest) -> AnyShareAcknowledgeResponse,
-    DescribeShareGroupOffsets 0..=1 => describe_share_group_offsets(AnyShareOffsetsRequest) -> AnyShareOffsetsResponse,
-    AlterShareGroupOffsets 0..=0 => alter_share_group_offsets(AlterShareGroupOffsetsRequest) -> AlterShareGroupOffsetsResponse,
-    DeleteShareGroupOffsets 0..=0 => delete_share_group_offsets(DeleteShareGroupOffsetsRequest) -> DeleteShareGroupOffsetsResponse,
 
-    // Topics and settings.
-    AlterConfigs 0..=2 => alter_configs(AlterConfigsRequest) -> AlterConfigsResponse,
-    CreatePartitions 0..=3 => create_partitions(CreatePartitionsRequest) -> CreatePartitionsResponse,
-    CreateTopics 2..=7 => create_topics(CreateTopicsRequest) -> CreateTopicsResponse,
-    DeleteRecords 0..=2 => delete_records(DeleteRecordsRequest) -> DeleteRecordsResponse,
-    DeleteTopics 1..=6 => delete_topics(DeleteTopicsRequest) -> DeleteTopicsResponse,
-    DescribeConfigs 1..=4 => describe_configs(DescribeConfigsRequest) -> DescribeConfigsResponse,
-    DescribeLogDirs 1..=4 => describe_log_dirs(DescribeLogDirsRequest) -> DescribeLogDirsResponse,
-    IncrementalAlterConfigs 0..=1 => incremental_alter_configs(IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse,
-    ListConfigResources 1..=1 => list_config_resources(ListConfigResourcesRequest) -> ListConfigResourcesResponse,
-
-    // Logins and rights.
+    // Logins.
     SaslHandshake 0..=1 => sasl_handshake(SaslHandshakeRequest) -> SaslHandshakeResponse,
     SaslAuthenticate 0..=2 => sasl_authenticate(SaslAuthenticateRequest) -> SaslAuthenticateResponse,
-    DescribeAcls 1..=3 => describe_acls(DescribeAclsRequest) -> DescribeAclsResponse,
-    CreateAcls 1..=3 => create_acls(CreateAclsRequest) -> CreateAclsResponse,
-    DeleteAcls 1..=3 => delete_acls(DeleteAclsRequest) -> DeleteAclsResponse,
-    DescribeClientQuotas 0..=1 => describe_client_quotas(DescribeClientQuotasRequest) -> DescribeClientQuotasResponse,
-    DescribeUserScramCredentials 0..=0 => describe_user_scram_credentials(DescribeUserScramCredentialsRequest) -> DescribeUserScramCredentialsResponse,
-    AlterUserScramCredentials 0..=0 => alter_user_scram_credentials(AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse,
 };
 
 /// Returns true if requests of this API may run at the same time as each other.
@@ -226,7 +174,7 @@ pub(crate) async fn start(
     frame: Frame,
 ) -> Result<Job, Close> {
     let Prefix { key, version, .. } = prefix;
-    let Some(api) = find(prefix) else {
+    let Some(api) = kafka.apis.find(prefix) else {
         if key != ApiKey::ApiVersions as i16 {
             return Err(Close::Unsupported { key, version });
         }
@@ -235,32 +183,44 @@ pub(crate) async fn start(
     };
     kafka.requests.add(api.name, version.unsigned_abs());
     session.admit(key).await?;
-    let arrival = Arrival {
-        kafka,
+    let request = EncodedRequest {
+        budget: kafka.door.budget(),
         session,
         prefix,
         frame,
     };
-    let job = (api.start)(arrival).await?;
+    let job = (api.start)(request).await?;
     Ok(session.while_logged_in(key, job))
 }
 
-/// Returns true if a frame names an API and version that the door serves. For the fuzz target.
-pub fn is_served(frame: &[u8]) -> bool {
-    Prefix::parse(frame).is_ok_and(|prefix| find(prefix).is_some())
-}
+impl ApiTable {
+    /// Returns the APIs of this crate together with those for administration.
+    pub const fn with_admin(admin: &'static [Api]) -> Self {
+        Self { admin }
+    }
 
-/// Returns true if a frame holds a valid request. For the fuzz target.
-pub fn decode_request(frame: &Bytes) -> bool {
-    let Ok(prefix) = Prefix::parse(frame) else {
-        return false;
-    };
-    find(prefix).is_some_and(|api| (api.decodes)(frame, prefix.version))
-}
+    /// Returns true if a frame names an API and version in the table.
+    pub fn is_served(self, frame: &[u8]) -> bool {
+        Prefix::parse(frame).is_ok_and(|prefix| self.find(prefix).is_some())
+    }
 
-fn find(prefix: Prefix) -> Option<&'static Api> {
-    let api = SERVED.iter().find(|api| api.key == prefix.key)?;
-    api.versions.contains(&prefix.version).then_some(api)
+    /// Returns true if a frame holds a valid request. For the fuzz target.
+    pub fn decodes(self, frame: &Bytes) -> bool {
+        let Ok(prefix) = Prefix::parse(frame) else {
+            return false;
+        };
+        self.find(prefix)
+            .is_some_and(|api| (api.decodes)(frame, prefix.version))
+    }
+
+    fn find(self, prefix: Prefix) -> Option<&'static Api> {
+        let api = self.all().find(|api| api.key == prefix.key)?;
+        api.versions.contains(&prefix.version).then_some(api)
+    }
+
+    fn all(self) -> impl Iterator<Item = &'static Api> {
+        DATA_APIS.iter().chain(self.admin)
+    }
 }
 
 impl<R> From<R> for Reply<R> {

@@ -23,14 +23,14 @@ use crate::Port;
 use crate::session::Context;
 
 #[derive(Debug, Clone)]
-pub(crate) struct Broker {
-    pub(crate) id: NodeId,
+pub struct Broker {
+    pub id: NodeId,
     /// The node that clients are sent to instead, because it has the same address. Usually `id`.
-    pub(crate) listed_as: NodeId,
-    pub(crate) host: StrBytes,
-    pub(crate) port: i32,
-    pub(crate) rack: Option<StrBytes>,
-    pub(crate) is_fenced: bool,
+    pub listed_as: NodeId,
+    pub host: StrBytes,
+    pub port: i32,
+    pub rack: Option<StrBytes>,
+    pub is_fenced: bool,
 }
 
 /// The host names in a node's settings.
@@ -80,7 +80,7 @@ impl OwnHost {
 }
 
 /// Returns the nodes that have the Kafka door, ordered by id. Always includes this node.
-pub(crate) fn brokers(cx: &Context) -> Result<Vec<Broker>, Denied> {
+pub fn brokers(cx: &Context) -> Result<Vec<Broker>, Denied> {
     let (client, used) = (cx.client(), &cx.session.used_address);
     let nodes = client.node_routes()?.nodes;
     let listeners = match cx.session.port {
@@ -134,7 +134,7 @@ pub(crate) fn live(brokers: &[Broker], id: NodeId) -> Option<&Broker> {
 }
 
 /// Returns the id under which clients know this node.
-pub(crate) fn own_id(cx: &Context, brokers: &[Broker]) -> NodeId {
+pub fn own_id(cx: &Context, brokers: &[Broker]) -> NodeId {
     let me = cx.client().node();
     let own = brokers.iter().find(|it| it.id == me);
     own.map_or(me, |it| it.listed_as)

@@ -32,22 +32,23 @@ const WITH_BINARY_FIELDS: [ApiKey; 5] = [
 
 /// The bytes of one request after its length, with their reservation.
 #[derive(Debug)]
-pub(crate) struct Frame {
+pub struct Frame {
     pub(crate) bytes: Bytes,
-    pub(crate) memory: Reservation,
+    pub memory: Reservation,
 }
 
 /// The first fields of a request header, which are the same in all versions.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Prefix {
+pub struct Prefix {
     pub(crate) key: i16,
-    pub(crate) version: i16,
-    pub(crate) correlation_id: i32,
+    pub version: i16,
+    pub correlation_id: i32,
 }
 
-pub(crate) struct Decoded<R> {
-    pub(crate) header: RequestHeader,
-    pub(crate) request: R,
+#[derive(Debug)]
+pub struct Decoded<R> {
+    pub header: RequestHeader,
+    pub request: R,
     fields: usize,
 }
 
@@ -66,7 +67,7 @@ impl Prefix {
 
 impl Frame {
     /// Decodes the request, and grows the reservation to cover the result.
-    pub(crate) async fn decode<R: Decodable + HeaderVersion>(
+    pub async fn decode<R: Decodable + HeaderVersion>(
         &mut self,
         api: &'static str,
         version: i16,
@@ -90,7 +91,7 @@ impl Frame {
 }
 
 /// Decodes a header and a request. Like Kafka, ignores bytes after the request.
-pub(crate) fn decode<R: Decodable + HeaderVersion>(
+pub fn decode<R: Decodable + HeaderVersion>(
     frame: &Bytes,
     version: i16,
     fields_max: usize,
@@ -114,7 +115,7 @@ pub(crate) fn decode<R: Decodable + HeaderVersion>(
 }
 
 /// Encodes a response with its length and header.
-pub(crate) fn encode<R: Encodable + HeaderVersion>(
+pub fn encode<R: Encodable + HeaderVersion>(
     response: &R,
     version: i16,
     correlation_id: i32,

@@ -17,7 +17,7 @@ use crate::error::KafkaError;
 const PATTERN_BYTES_MAX: usize = 64 * 1024;
 
 /// Parses the name of a user topic.
-pub(crate) fn topic_name(name: &str) -> Result<TopicName, KafkaError> {
+pub fn topic_name(name: &str) -> Result<TopicName, KafkaError> {
     let invalid = |why: String| KafkaError::new(ResponseError::InvalidTopicException, why);
     match name.parse::<TopicName>() {
         Ok(name) if name.is_internal() => Err(invalid(
@@ -28,7 +28,7 @@ pub(crate) fn topic_name(name: &str) -> Result<TopicName, KafkaError> {
 }
 
 /// Compiles a client's regular expression, which must match a whole name.
-pub(crate) fn whole_name_pattern(pattern: &str) -> Result<Regex, KafkaError> {
+pub fn whole_name_pattern(pattern: &str) -> Result<Regex, KafkaError> {
     let compile = |pattern: &str| {
         RegexBuilder::new(pattern)
             .size_limit(PATTERN_BYTES_MAX)
@@ -66,29 +66,29 @@ pub(crate) const fn isolation(level: i8) -> Isolation {
     }
 }
 
-pub(crate) fn kafka_name(name: &TopicName) -> messages::TopicName {
+pub fn kafka_name(name: &TopicName) -> messages::TopicName {
     messages::TopicName(name.as_str().to_owned().into())
 }
 
-pub(crate) const fn topic_id(id: Uuid) -> TopicId {
+pub const fn topic_id(id: Uuid) -> TopicId {
     TopicId::from_bytes(id.into_bytes())
 }
 
-pub(crate) const fn uuid(id: TopicId) -> Uuid {
+pub const fn uuid(id: TopicId) -> Uuid {
     Uuid::from_bytes(*id.as_bytes())
 }
 
-pub(crate) fn broker_id(node: NodeId) -> BrokerId {
+pub fn broker_id(node: NodeId) -> BrokerId {
     BrokerId(node.0.into())
 }
 
 /// Writes a cluster id as Kafka does, in 22 characters of Base64.
-pub(crate) fn cluster_id(id: ClusterId) -> StrBytes {
+pub fn cluster_id(id: ClusterId) -> StrBytes {
     URL_SAFE_NO_PAD.encode(id.as_bytes()).into()
 }
 
 /// Returns the operations that the client may perform on a resource, with one bit for each (KIP-430).
-pub(crate) fn authorized_operations(client: &Client, resource: Resource<'_>) -> i32 {
+pub fn authorized_operations(client: &Client, resource: Resource<'_>) -> i32 {
     let codes = client
         .allowed(resource)
         .into_iter()
@@ -96,7 +96,7 @@ pub(crate) fn authorized_operations(client: &Client, resource: Resource<'_>) -> 
     codes.fold(0, |bits, code| bits | 1 << code)
 }
 
-pub(crate) const fn scram_mechanism_code(mechanism: ScramMechanism) -> i8 {
+pub const fn scram_mechanism_code(mechanism: ScramMechanism) -> i8 {
     match mechanism {
         ScramMechanism::Sha256 => 1,
         ScramMechanism::Sha512 => 2,
@@ -104,7 +104,7 @@ pub(crate) const fn scram_mechanism_code(mechanism: ScramMechanism) -> i8 {
 }
 
 /// Returns Kafka's code of an operation. `Admin` stands for several operations and has none.
-pub(crate) const fn operation_code(operation: Operation) -> Option<i8> {
+pub const fn operation_code(operation: Operation) -> Option<i8> {
     Some(match operation {
         Operation::Admin => return None,
         Operation::All => 2,

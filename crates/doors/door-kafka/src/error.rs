@@ -12,14 +12,14 @@ use thiserror::Error;
 
 /// The error of a request, or of one of its topics, partitions or groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct KafkaError {
-    pub(crate) code: ResponseError,
-    pub(crate) message: StrBytes,
+pub struct KafkaError {
+    pub code: ResponseError,
+    pub message: StrBytes,
 }
 
 /// The reason for closing a connection. The protocol has no response for a request that cannot be decoded.
 #[derive(Debug, Error)]
-pub(crate) enum Close {
+pub enum Close {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
@@ -61,7 +61,7 @@ pub(crate) enum Close {
 
 impl KafkaError {
     /// Creates an error. Redacts and truncates `message` like a [`Refusal`].
-    pub(crate) fn new(code: ResponseError, message: impl ToString) -> Self {
+    pub fn new(code: ResponseError, message: impl ToString) -> Self {
         let refusal = Refusal::new(ErrorCode::InvalidRequest, message);
         Self {
             code,
@@ -74,7 +74,7 @@ impl KafkaError {
     }
 
     /// Replaces the code of a missing right, which refers to a topic by default.
-    pub(crate) fn denied_as(self, code: ResponseError) -> Self {
+    pub fn denied_as(self, code: ResponseError) -> Self {
         match self.code {
             ResponseError::TopicAuthorizationFailed => Self { code, ..self },
             _ => self,
@@ -111,7 +111,7 @@ from_broker_errors!(
 );
 
 /// Returns the code for a partition that cannot be read. Java's consumer treats `LEADER_NOT_AVAILABLE` as fatal there.
-pub(crate) fn read_error(error: &FetchError) -> ResponseError {
+pub fn read_error(error: &FetchError) -> ResponseError {
     match response_error(error.code()) {
         ResponseError::LeaderNotAvailable => ResponseError::NotLeaderOrFollower,
         code => code,
@@ -180,4 +180,16 @@ const fn response_error(code: ErrorCode) -> ResponseError {
         | UnsupportedTransferCoding
         | WebsocketRequired => Kafka::InvalidRequest,
     }
+}
+
+/// Returns the error code and message of a response row.
+pub fn status<T>(result: &Result<T, KafkaError>) -> (i16, Option<StrBytes>) {
+    match result {
+        Ok(_) => (0, None),
+        Err(error) => (error.code.code(), Some(error.message.clone())),
+    }
+}
+
+pub fn invalid_request(why: impl ToString) -> KafkaError {
+    KafkaError::new(ResponseError::InvalidRequest, why)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Kafka's `connections.max.idle.ms`. Clients close their idle connections shortly before it.
-pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Produce requests of one connection that run at the same time.
 pub(crate) const REQUESTS_IN_FLIGHT_MAX: u32 = 32;
 /// The size of a request from a client that still has to log in.
@@ -11,9 +11,9 @@ pub(crate) const REQUEST_BYTES_BEFORE_LOGIN_MAX: usize = 64 * 1024;
 /// The size of a SASL message. The longest name and password take less than half of it.
 pub(crate) const SASL_MESSAGE_BYTES_MAX: usize = 4096;
 /// The ACLs that the filters of one `DeleteAcls` request may match in all, as in Kafka.
-pub(crate) const ACLS_DELETED_MAX: usize = 10_000;
+pub const ACLS_DELETED_MAX: usize = 10_000;
 /// The number of fields in a request: enough to fetch 50,000 partitions.
-pub(crate) const REQUEST_FIELDS_MAX: usize = 500_000;
+pub const REQUEST_FIELDS_MAX: usize = 500_000;
 /// A longer client id is truncated where the node remembers it.
 pub(crate) const CLIENT_ID_CHARS_MAX: usize = 128;
 /// The partitions of a share session.
@@ -21,4 +21,4 @@ pub(crate) const SHARE_PARTITIONS_MAX: usize = 50_000;
 /// The unacknowledged records of a share session. At this number its fetches return none.
 pub(crate) const SHARE_LEASES_MAX: usize = 20_000;
 /// The assigned partitions that one `ShareGroupDescribe` response lists. Every member has all partitions of its topics.
-pub(crate) const SHARE_PARTITIONS_DESCRIBED_MAX: u32 = 1_000_000;
+pub const SHARE_PARTITIONS_DESCRIBED_MAX: u32 = 1_000_000;

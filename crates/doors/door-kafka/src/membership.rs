@@ -20,11 +20,11 @@ use crate::error::KafkaError;
 use crate::session::Context;
 
 /// Requests about different groups of one batch that run at the same time.
-pub(crate) const GROUPS_IN_FLIGHT_MAX: usize = 16;
+pub const GROUPS_IN_FLIGHT_MAX: usize = 16;
 /// Stands for an id that no member can have, so that the coordinator still decides which error applies.
 const NO_SUCH_ID: &str = "\0";
 
-pub(crate) fn group_name(id: &GroupId) -> Result<GroupName, ResponseError> {
+pub fn group_name(id: &GroupId) -> Result<GroupName, ResponseError> {
     id.parse().map_err(|_| ResponseError::InvalidGroupId)
 }
 
@@ -54,14 +54,14 @@ pub(crate) fn fence(
 }
 
 /// Removes repeated names, each of which could otherwise add a large entry to a response.
-pub(crate) fn distinct<T>(mut all: Vec<T>, name: fn(&T) -> &GroupId) -> Vec<T> {
+pub fn distinct<T>(mut all: Vec<T>, name: fn(&T) -> &GroupId) -> Vec<T> {
     let mut seen = HashSet::new();
     all.retain(|it| seen.insert(name(it).clone()));
     all
 }
 
 /// Collects partitions, except those whose name or number no partition can have.
-pub(crate) fn partition_set<'a, P: Iterator<Item = i32>>(
+pub fn partition_set<'a, P: Iterator<Item = i32>>(
     topics: impl Iterator<Item = (&'a str, P)>,
 ) -> PartitionSet {
     let mut set = PartitionSet::default();
@@ -74,12 +74,12 @@ pub(crate) fn partition_set<'a, P: Iterator<Item = i32>>(
     set
 }
 
-pub(crate) fn partition_index(index: i32) -> Option<PartitionIndex> {
+pub fn partition_index(index: i32) -> Option<PartitionIndex> {
     u32::try_from(index).ok().map(PartitionIndex)
 }
 
 /// Returns a partition's error code in the outcome of a commit or deletion.
-pub(crate) fn partition_code(
+pub fn partition_code(
     failures: &PartitionMap<OffsetError>,
     topic: Option<&TopicName>,
     index: i32,
@@ -143,7 +143,7 @@ pub(crate) async fn unless_closing<T>(
     finished.map_err(|_| ResponseError::NotCoordinator)
 }
 
-pub(crate) fn classic_code(error: ClassicError) -> ResponseError {
+pub fn classic_code(error: ClassicError) -> ResponseError {
     match error {
         ClassicError::Failed(error) => group_code(&error),
         ClassicError::Refused(error) => refusal_code(&error),
@@ -151,7 +151,7 @@ pub(crate) fn classic_code(error: ClassicError) -> ResponseError {
 }
 
 /// Every outage is `COORDINATOR_NOT_AVAILABLE`, because clients retry few other errors of these APIs.
-pub(crate) const fn group_code(error: &GroupError) -> ResponseError {
+pub const fn group_code(error: &GroupError) -> ResponseError {
     match error.code() {
         ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized => {
             ResponseError::GroupAuthorizationFailed
@@ -187,13 +187,13 @@ pub(crate) const fn refusal_code(error: &Error) -> ResponseError {
     }
 }
 
-pub(crate) fn assignment_bytes(assignment: Assignment) -> Bytes {
+pub fn assignment_bytes(assignment: Assignment) -> Bytes {
     match assignment {
         Assignment::Opaque(bytes) => bytes,
         Assignment::None | Assignment::Partitions(_) => Bytes::new(),
     }
 }
 
-pub(crate) fn text(text: &str) -> StrBytes {
+pub fn text(text: &str) -> StrBytes {
     text.to_owned().into()
 }

@@ -7,7 +7,7 @@ use door::{Door, RequestCounter};
 use listener::{Connection, LimitError, Service, Stream};
 use tokio::io::AsyncWriteExt as _;
 
-use crate::{OwnHost, connection};
+use crate::{ApiTable, OwnHost, connection};
 
 /// The time for which a refused client may keep its connection.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -16,6 +16,7 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct KafkaDoor {
     pub(crate) door: Door,
+    pub(crate) apis: ApiTable,
     pub(crate) own_host: Arc<OwnHost>,
     pub(crate) requests: Arc<RequestCounter>,
 }
@@ -36,11 +37,12 @@ pub struct KafkaService {
 }
 
 impl KafkaDoor {
-    pub fn new(door: Door) -> Self {
+    pub fn new(door: Door, apis: ApiTable) -> Self {
         let help = "Requests of the Kafka protocol that have arrived";
         let requests = door.register_counter("kafka_requests", help, ["api", "version"]);
         Self {
             door,
+            apis,
             own_host: Arc::default(),
             requests,
         }

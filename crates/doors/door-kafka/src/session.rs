@@ -23,12 +23,13 @@ use crate::nearby::Referrals;
 use crate::redirects::Redirects;
 use crate::share::session::ShareSession;
 use crate::transactional::KnownSerials;
-use crate::{KafkaService, Port};
+use crate::{ApiTable, KafkaService, Port};
 
 #[derive(Debug)]
-pub(crate) struct Session {
+pub struct Session {
     pub(crate) connection: Connection,
     pub(crate) port: Port,
+    pub(crate) apis: ApiTable,
     pub(crate) used_address: UsedAddress,
     pub(crate) redirects: Redirects,
     pub(crate) referrals: Referrals,
@@ -51,10 +52,10 @@ struct Identity {
 }
 
 #[derive(Debug)]
-pub(crate) struct Context {
-    pub(crate) version: i16,
+pub struct Context {
+    pub version: i16,
     /// The node, with the client's rights.
-    pub(crate) door: Door,
+    pub door: Door,
     pub(crate) session: Arc<Session>,
 }
 
@@ -74,6 +75,7 @@ impl Session {
         Arc::new(Self {
             connection,
             port: service.port,
+            apis: service.kafka.apis,
             used_address,
             redirects: Redirects::default(),
             referrals: Referrals::default(),
@@ -101,7 +103,7 @@ impl Session {
         }
     }
 
-    pub(crate) fn context(self: &Arc<Self>, version: i16, client_id: &str) -> Context {
+    pub fn context(self: &Arc<Self>, version: i16, client_id: &str) -> Context {
         let mut identity = self.identity.lock();
         if identity.client_id != *client_id {
             let printable = client_id.chars().filter(|it| !it.is_control());
@@ -120,7 +122,7 @@ impl Session {
 }
 
 impl Context {
-    pub(crate) fn client(&self) -> &Client {
+    pub fn client(&self) -> &Client {
         self.door.client()
     }
 }

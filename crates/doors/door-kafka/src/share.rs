@@ -6,7 +6,7 @@
 
 mod call;
 pub(crate) mod exchange;
-pub(crate) mod messages;
+pub mod messages;
 pub(crate) mod records;
 pub(crate) mod session;
 
@@ -18,14 +18,14 @@ use crate::error::KafkaError;
 use crate::membership::group_code;
 
 /// The type and the protocol type of a share group.
-pub(crate) const GROUP_TYPE: &str = "share";
+pub const GROUP_TYPE: &str = "share";
 
-pub(crate) const fn group_state(has_members: bool) -> &'static str {
+pub const fn group_state(has_members: bool) -> &'static str {
     if has_members { "Stable" } else { "Empty" }
 }
 
 /// Converts the error of a request to a share group's coordinator.
-pub(crate) fn group_error(error: GroupError) -> KafkaError {
+pub fn group_error(error: GroupError) -> KafkaError {
     let code = match error.code() {
         ErrorCode::WrongGroupKind => ResponseError::GroupIdNotFound,
         ErrorCode::UnknownTopic => ResponseError::UnknownTopicOrPartition,

@@ -39,7 +39,7 @@ impl KnownSerials {
     }
 }
 
-pub(crate) fn transactional_id(id: &str) -> Result<TransactionalId, ResponseError> {
+pub fn transactional_id(id: &str) -> Result<TransactionalId, ResponseError> {
     id.parse().map_err(|_| ResponseError::InvalidRequest)
 }
 
@@ -61,10 +61,7 @@ pub(crate) const fn producer(id: i64, epoch: i16) -> Producer {
 }
 
 /// Returns the code of a coordinator's error. Versions before `PRODUCER_FENCED` get `INVALID_PRODUCER_EPOCH`.
-pub(crate) const fn transaction_code(
-    error: &TransactionError,
-    knows_fenced: bool,
-) -> ResponseError {
+pub const fn transaction_code(error: &TransactionError, knows_fenced: bool) -> ResponseError {
     match error {
         TransactionError::Refused(refusal) => match refusal {
             Error::Fenced if knows_fenced => ResponseError::ProducerFenced,

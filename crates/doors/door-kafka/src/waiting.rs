@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
-use crate::apis::{api_versions, is_served};
+use crate::apis::{ApiTable, api_versions};
 use crate::codec::{Prefix, decode, encode};
 
 /// Connections are short, so that silent clients cannot occupy all slots.
@@ -24,19 +24,27 @@ const LIFETIME: Duration = Duration::from_secs(2);
 const FIELDS_MAX: usize = 1024;
 
 /// Answers ApiVersions and Metadata, and closes the connection at any other request.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct WaitingService {
+    apis: ApiTable,
     closed: SetOnce<()>,
 }
 
 impl WaitingService {
+    pub fn new(apis: ApiTable) -> Self {
+        Self {
+            apis,
+            closed: SetOnce::new(),
+        }
+    }
+
     /// Ends all connections, so that their clients reconnect to the real door.
     pub fn close(&self) {
         let _ = self.closed.set(());
     }
 
     async fn answer(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
-        let requests = async { while exchange(stream).await.is_some() {} };
+        let requests = async { while exchange(self.apis, stream).await.is_some() {} };
         tokio::select! {
             _ = self.closed.wait() => {}
             _ = timeout(LIFETIME, requests) => {}
@@ -55,26 +63,29 @@ impl Service for WaitingService {
 }
 
 /// Answers one request. Returns `None` if the connection must end.
-async fn exchange(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Option<()> {
+async fn exchange(
+    apis: ApiTable,
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+) -> Option<()> {
     let length = usize::try_from(stream.read_i32().await.ok()?).ok();
     let mut frame = vec![0; length.filter(|length| *length <= UNCOUNTED_BYTES)?];
     stream.read_exact(&mut frame).await.ok()?;
-    let mut response = respond(&frame.into())?;
+    let mut response = respond(apis, &frame.into())?;
     stream.write_all_buf(&mut response).await.ok()?;
     stream.flush().await.ok()
 }
 
-fn respond(frame: &Bytes) -> Option<SegmentedBuf> {
+fn respond(apis: ApiTable, frame: &Bytes) -> Option<SegmentedBuf> {
     let Prefix {
         key,
         version,
         correlation_id,
     } = Prefix::parse(frame).ok()?;
-    let encoded = match (ApiKey::try_from(key).ok()?, is_served(frame)) {
+    let encoded = match (ApiKey::try_from(key).ok()?, apis.is_served(frame)) {
         (ApiKey::ApiVersions, false) => encode(&api_versions::unsupported(), 0, correlation_id),
         (ApiKey::ApiVersions, true) => {
             let request = decode(frame, version, FIELDS_MAX).ok()?.request;
-            let response = api_versions::respond(version, request, true);
+            let response = api_versions::respond(apis, version, request, true);
             encode(&response, version, correlation_id)
         }
         (ApiKey::Metadata, true) => {
@@ -104,7 +115,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn connections_end_as_soon_as_the_waiting_service_closes() {
-        let (service, (mut stream, _client)) = (WaitingService::default(), tokio::io::duplex(64));
+        let service = WaitingService::new(ApiTable::with_admin(&[]));
+        let (mut stream, _client) = tokio::io::duplex(64);
         let (began, opens_after) = (Instant::now(), LIFETIME / 4);
         let open = async {
             sleep(opens_after).await;

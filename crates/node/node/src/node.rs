@@ -364,9 +364,13 @@ fn client_ports(
     };
     ClientPorts {
         main,
-        handler: door_grpc::handler(door.clone(), door_http::handler(door.clone(), options)),
+        handler: door_grpc::handler(
+            door.clone(),
+            door_grpc_admin::METHODS,
+            door_http::handler(door.clone(), door_http_admin::ROUTES, options),
+        ),
         mqtt,
-        kafka: KafkaDoor::new(door.clone()).with_own_host(own_host(plan)),
+        kafka: KafkaDoor::new(door.clone(), door_kafka_admin::APIS).with_own_host(own_host(plan)),
     }
 }
 

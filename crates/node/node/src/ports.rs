@@ -90,7 +90,7 @@ impl HttpPort {
         let http = door_http::waiting_handler(origins, plan.serves_console, waits_for.clone());
         let handler = door_grpc::waiting_handler(waits_for, http);
         // An HTTP or MQTT connection serves one request, so only Kafka clients could stay when the real doors take over.
-        let waiting = Arc::new(WaitingService::default());
+        let waiting = Arc::new(WaitingService::new(door_kafka_admin::APIS));
         let answer_on = |port| {
             let (tls, handler) = (plan.access.tls.clone(), Arc::clone(&handler));
             let mqtt = Arc::new(door_mqtt::WaitingService);

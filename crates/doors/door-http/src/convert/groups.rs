@@ -30,7 +30,7 @@ pub(crate) fn groups_answer(
     }
 }
 
-pub(crate) fn group_answer(report: GroupReport) -> GroupAnswer {
+pub fn group_answer(report: GroupReport) -> GroupAnswer {
     let positions = |all: &[GroupCommit]| {
         let all = all.iter();
         all.map(|it| position(it, report.oldest_unread_at(it)))

@@ -1,36 +1,8 @@
 //! Conversions for queues.
 
-use std::borrow::Cow;
-use std::time::Duration;
-
-use broker::{Delivered, GroupDescription, QueueMessage, QueueSettings, QueueSettingsChange};
+use broker::{GroupDescription, QueueSettings};
 use door::millis;
-use http_api::{
-    QueueAnswer, QueueConfigAnswer, QueueConfigRequest, QueueMessageAnswer, QueueTotalsAnswer,
-    record_answer,
-};
-
-use crate::error::HttpError;
-use crate::input::topic_name;
-
-pub(crate) fn settings_change(
-    request: QueueConfigRequest,
-) -> Result<QueueSettingsChange, HttpError> {
-    let duration = |change: Option<Option<u64>>| change.map(|it| it.map(Duration::from_millis));
-    let failed_topic = request
-        .failed_topic
-        .map(|it| it.as_deref().map(topic_name).transpose());
-    Ok(QueueSettingsChange {
-        lease: duration(request.lease_ms),
-        max_attempts: request.max_attempts,
-        retry: duration(request.retry_ms),
-        retry_max: duration(request.retry_max_ms),
-        key_order: request.key_order,
-        failed_topic: failed_topic.transpose()?,
-        paused: request.paused,
-        max_open: request.max_open,
-    })
-}
+use http_api::{QueueAnswer, QueueConfigAnswer, QueueTotalsAnswer};
 
 pub(super) fn queue_answer(group: &GroupDescription) -> Option<Box<QueueAnswer>> {
     let queue = group.queue.as_ref()?;
@@ -53,25 +25,6 @@ pub(super) fn queue_answer(group: &GroupDescription) -> Option<Box<QueueAnswer>>
             lost: queue.totals.lost,
         },
     }))
-}
-
-pub(crate) fn queue_message(
-    message: QueueMessage,
-    record: Option<&Delivered>,
-    truncated: bool,
-) -> QueueMessageAnswer<'_> {
-    QueueMessageAnswer {
-        partition: message.partition.0,
-        offset: message.offset.get(),
-        state: Cow::Borrowed(message.state.as_str()),
-        attempts: message.attempts,
-        consumer: message.consumer,
-        reason: message.reason,
-        remaining_ms: message.remaining.map(millis),
-        in_failed_topic: message.is_in_failed_topic,
-        record: record.map(record_answer),
-        truncated,
-    }
 }
 
 fn config_answer(settings: &QueueSettings) -> QueueConfigAnswer {

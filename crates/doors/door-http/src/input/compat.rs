@@ -10,7 +10,7 @@ use http_api::TopicAnswer;
 /// True if a request looks like one from the first release's `hark` command. That command sends no user agent, and
 /// fails on topic settings that it does not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FirstReleaseClient(bool);
+pub struct FirstReleaseClient(bool);
 
 impl FirstReleaseClient {
     pub(crate) fn new(headers: &HeaderMap) -> Self {
@@ -19,7 +19,7 @@ impl FirstReleaseClient {
     }
 
     /// Hides a default `min_isr` from the old command. An explicit value stays: only a newer command can set one.
-    pub(crate) fn shown(self, mut answer: TopicAnswer) -> TopicAnswer {
+    pub fn shown(self, mut answer: TopicAnswer) -> TopicAnswer {
         if self.0 && answer.config.min_isr.is_none() {
             answer.effective.min_isr = None;
         }

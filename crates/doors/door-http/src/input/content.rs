@@ -7,7 +7,7 @@ use model::ErrorCode;
 use crate::error::HttpError;
 
 /// Returns the content type in lower case, without parameters.
-pub(crate) fn media_type(headers: &HeaderMap) -> Option<String> {
+pub fn media_type(headers: &HeaderMap) -> Option<String> {
     let value = headers.get(header::CONTENT_TYPE)?;
     // A value that is not ASCII must count as an unknown type, not as a missing one.
     let text = value.to_str().unwrap_or("unreadable");
@@ -30,7 +30,7 @@ pub(crate) fn check_transfer(headers: &HeaderMap) -> Result<(), HttpError> {
     }
 }
 
-pub(crate) fn coding(headers: &HeaderMap) -> Result<ContentCoding, HttpError> {
+pub fn coding(headers: &HeaderMap) -> Result<ContentCoding, HttpError> {
     let codings = listed(headers, &header::CONTENT_ENCODING);
     let codings: Vec<String> = codings.filter(|coding| coding != "identity").collect();
     match codings.iter().map(String::as_str).collect::<Vec<_>>()[..] {

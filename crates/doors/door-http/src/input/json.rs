@@ -22,7 +22,7 @@ const CURL_DEFAULT: &str = "application/x-www-form-urlencoded";
 /// A missing content type and the default of `curl -d` count as JSON. A cross-site HTML form can send that type too,
 /// but the origin check rejects it.
 #[derive(Debug)]
-pub(crate) struct Json<T>(pub(crate) T, pub(crate) Reservation);
+pub struct Json<T>(pub T, pub Reservation);
 
 impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
     type Rejection = HttpError;

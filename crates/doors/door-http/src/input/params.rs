@@ -35,7 +35,7 @@ impl<T: DeserializeOwned> FromRequest<()> for Params<T> {
 }
 
 /// Rejects a body other than nothing or `{}`, for a request whose parameters are in the query.
-pub(crate) async fn refuse_body(door: &Door, request: Request) -> Result<(), HttpError> {
+pub async fn refuse_body(door: &Door, request: Request) -> Result<(), HttpError> {
     let coding = coding(request.headers())?;
     let limit = door.limits().body_bytes_max;
     let (body, _memory) =

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use crate::error::HttpError;
 
 #[derive(Debug)]
-pub(crate) struct Query<T>(pub(crate) T);
+pub struct Query<T>(pub T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
     type Rejection = HttpError;
@@ -22,7 +22,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
     }
 }
 
-pub(crate) fn read_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, HttpError> {
+pub fn read_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, HttpError> {
     let parsed = axum::extract::Query::<T>::try_from_uri(uri);
     parsed.map(|query| query.0).map_err(query_refusal)
 }
@@ -34,7 +34,7 @@ fn query_refusal(rejection: QueryRejection) -> HttpError {
 }
 
 #[derive(Debug)]
-pub(crate) struct Topic(pub(crate) TopicName);
+pub struct Topic(pub TopicName);
 
 impl<S: Send + Sync> FromRequestParts<S> for Topic {
     type Rejection = HttpError;
@@ -60,7 +60,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Topics {
 
 /// The route's only path parameter, percent-decoded.
 #[derive(Debug)]
-pub(crate) struct Param(pub(crate) String);
+pub struct Param(pub String);
 
 impl<S: Send + Sync> FromRequestParts<S> for Param {
     type Rejection = HttpError;
@@ -77,7 +77,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Param {
     }
 }
 
-pub(crate) fn topic_name(text: &str) -> Result<TopicName, HttpError> {
+pub fn topic_name(text: &str) -> Result<TopicName, HttpError> {
     text.parse().map_err(|error: model::TopicNameError| {
         HttpError::new(ErrorCode::InvalidTopicName, error.to_string())
     })
@@ -116,7 +116,7 @@ fn unescaped(text: &[u8]) -> Vec<u8> {
 
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct NoQuery {}
+pub struct NoQuery {}
 
 impl FromRequestParts<()> for NoQuery {
     type Rejection = HttpError;
@@ -126,7 +126,7 @@ impl FromRequestParts<()> for NoQuery {
     }
 }
 
-pub(crate) fn parse_from(text: &str, now: Timestamp) -> Result<Start, HttpError> {
+pub fn parse_from(text: &str, now: Timestamp) -> Result<Start, HttpError> {
     Ok(door::parse_start("from", text, now)?)
 }
 

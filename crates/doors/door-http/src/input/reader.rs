@@ -12,7 +12,7 @@ use model::TopicName;
 use crate::cors::is_by_link;
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::route::{label, not_allowed};
+use crate::route::RouteTable;
 
 /// The connection and method of a read request. Copied, because a borrowed head would pin hyper's read buffer.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl Reader {
 
     /// Fails with this message if the request may come from a link or an image.
     pub(crate) fn refuse_link(&self, why: &str) -> Result<(), HttpError> {
-        let refusal = |route| Err(not_allowed(&self.method, route, why));
+        let refusal = |route| Err(RouteTable::DATA.not_allowed(&self.method, route, why));
         self.link_to.map_or(Ok(()), refusal)
     }
 
@@ -70,7 +70,8 @@ impl FromRequestParts<()> for Reader {
         Ok(Self {
             connection: parts.extensions.remove().ok_or_else(missing)?,
             method: parts.method.clone(),
-            link_to: is_by_link(&parts.method, &parts.headers).then(|| label(parts.uri.path())),
+            link_to: is_by_link(&parts.method, &parts.headers)
+                .then(|| RouteTable::DATA.label(parts.uri.path())),
         })
     }
 }

@@ -68,7 +68,7 @@ async fn start(setup: Setup) -> Node {
     let connections = Listener::new(setup.limits, None);
     broker.list_connections_with(door::ListenerConnections(connections.clone()));
     let door = door::Door::new("hark".to_owned(), address, client, connections.clone());
-    let handler = door_http::handler(door.clone(), setup.options);
+    let handler = door_http::handler(door.clone(), door_http_admin::ROUTES, setup.options);
     let service = HttpService::new(handler, ConnectionReuse::KeepAlive);
 
     let server = tokio::spawn(door.serve(listener, service.clone(), stop));

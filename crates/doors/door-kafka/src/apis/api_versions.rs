@@ -13,7 +13,7 @@ use kafka_protocol::messages::api_versions_response::{
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Api, SERVED};
+use super::{Api, ApiTable, DATA_APIS};
 use crate::session::Context;
 
 /// The libraries that do not add a record's index to the base offset -1.
@@ -32,6 +32,7 @@ pub(super) fn handle(cx: &Context, request: ApiVersionsRequest) -> Ready<ApiVers
             .store(true, Ordering::Relaxed);
     }
     ready(respond(
+        cx.session.apis,
         cx.version,
         request,
         cx.client().supports_reconciling(),
@@ -39,6 +40,7 @@ pub(super) fn handle(cx: &Context, request: ApiVersionsRequest) -> Ready<ApiVers
 }
 
 pub(crate) fn respond(
+    served: ApiTable,
     version: i16,
     request: ApiVersionsRequest,
     is_upgraded: bool,
@@ -54,8 +56,8 @@ pub(crate) fn respond(
     // Its language bindings name the library in either field.
     let shows_all = is_upgraded || software.iter().any(|text| text.contains("rdkafka"));
     let is_shown = |api: &&Api| shows_all || api.key != ApiKey::ConsumerGroupHeartbeat as i16;
-    let mut apis = Vec::<ApiVersion>::with_capacity(SERVED.len());
-    for api in SERVED.iter().filter(is_shown) {
+    let mut apis = Vec::<ApiVersion>::new();
+    for api in served.all().filter(is_shown) {
         let by_key = apis.partition_point(|it| it.api_key < api.key);
         apis.insert(by_key, advertised(api));
     }
@@ -83,7 +85,7 @@ pub(crate) fn respond(
 
 /// Returns the response to a newer version, from which the client learns the version to use instead (KIP-511).
 pub(crate) fn unsupported() -> ApiVersionsResponse {
-    let own = SERVED
+    let own = DATA_APIS
         .iter()
         .filter(|api| api.key == ApiKey::ApiVersions as i16);
     ApiVersionsResponse::default()

@@ -26,7 +26,7 @@ use crate::session::Context;
 const FIRST_VERSION_WITH_IDS: i16 = 12;
 
 /// A topic's route, or its row with an error.
-pub(super) type Found = Result<TopicRoute, MetadataResponseTopic>;
+pub type Found = Result<TopicRoute, MetadataResponseTopic>;
 
 pub(super) async fn handle(
     cx: &Context,
@@ -71,11 +71,7 @@ pub(super) async fn handle(
 }
 
 /// Looks up each distinct topic once. As in Kafka, an id takes precedence over a name.
-pub(super) async fn find(
-    cx: &Context,
-    topics: Vec<MetadataRequestTopic>,
-    may_create: bool,
-) -> Vec<Found> {
+pub async fn find(cx: &Context, topics: Vec<MetadataRequestTopic>, may_create: bool) -> Vec<Found> {
     let (mut found, mut names, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
     for MetadataRequestTopic { name, topic_id, .. } in topics {
         let name = name.filter(|_| topic_id.is_nil());
@@ -130,10 +126,7 @@ fn topic_row(route: &TopicRoute, brokers: &[Broker]) -> MetadataResponseTopic {
         .with_partitions(partitions.collect())
 }
 
-pub(super) fn partition_row(
-    route: &PartitionRoute,
-    brokers: &[Broker],
-) -> MetadataResponsePartition {
+pub fn partition_row(route: &PartitionRoute, brokers: &[Broker]) -> MetadataResponsePartition {
     let ids = |nodes: &[NodeId]| nodes.iter().copied().map(broker_id).collect();
     let offline = route
         .replicas

@@ -10,8 +10,8 @@ use kafka_protocol::messages::share_acknowledge_response::{
 };
 
 use super::share_fetch::share_partition;
-use crate::admin::status;
 use crate::convert::uuid;
+use crate::error::status;
 use crate::session::Context;
 use crate::share::exchange::{Exchange, Row, exchange};
 use crate::share::messages::{AnyShareAcknowledgeRequest, AnyShareAcknowledgeResponse};

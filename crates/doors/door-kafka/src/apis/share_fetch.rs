@@ -16,8 +16,8 @@ use kafka_protocol::messages::share_fetch_response::{
 use model::PartitionIndex;
 use uuid::Uuid;
 
-use crate::admin::status;
 use crate::convert::{topic_id, uuid};
+use crate::error::status;
 use crate::session::Context;
 use crate::share::exchange::{Exchange, FetchOptions, Row, exchange};
 use crate::share::messages::{AnyShareFetchRequest, AnyShareFetchResponse};

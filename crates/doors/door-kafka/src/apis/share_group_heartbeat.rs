@@ -12,9 +12,8 @@ use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, Topic
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use model::limits::{GROUP_NAME_BYTES_MAX, GROUP_TOPICS_PER_MEMBER_MAX};
 
-use crate::admin::invalid_request;
 use crate::convert::uuid;
-use crate::error::KafkaError;
+use crate::error::{KafkaError, invalid_request};
 use crate::membership::{at_coordinator, client_host, readable_topics, text};
 use crate::session::Context;
 use crate::share::group_error;

@@ -20,8 +20,7 @@ use super::group_error;
 use super::session::{
     Ack, AckKind, AckRange, SharePartition, ShareSession, check_ranges, not_held, partitions_of,
 };
-use crate::admin::invalid_request;
-use crate::error::KafkaError;
+use crate::error::{KafkaError, invalid_request};
 use crate::session::{Context, Session};
 
 const OPENING_EPOCH: i32 = 0;

@@ -31,12 +31,14 @@ pub(crate) struct AnyShareAcknowledgeResponse {
     pub(crate) lock_timeout_ms: i32,
 }
 
-pub(crate) struct AnyShareOffsetsRequest(pub(crate) DescribeShareGroupOffsetsRequest);
+#[derive(Debug)]
+pub struct AnyShareOffsetsRequest(pub DescribeShareGroupOffsetsRequest);
 
-pub(crate) struct AnyShareOffsetsResponse {
-    pub(crate) response: DescribeShareGroupOffsetsResponse,
+#[derive(Debug)]
+pub struct AnyShareOffsetsResponse {
+    pub response: DescribeShareGroupOffsetsResponse,
     /// One for each partition of the response, in order.
-    pub(crate) lags: Vec<i64>,
+    pub lags: Vec<i64>,
 }
 
 impl Decodable for AnyShareFetchRequest {

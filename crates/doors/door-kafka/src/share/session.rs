@@ -11,8 +11,7 @@ use queue::DenseMap;
 use sorted::SortedSet;
 use tokio::time::Instant;
 
-use crate::admin::invalid_request;
-use crate::error::KafkaError;
+use crate::error::{KafkaError, invalid_request};
 use crate::limits::{SHARE_LEASES_MAX, SHARE_PARTITIONS_MAX};
 
 /// The approximate memory of a partition or a lease in a session.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use door_kafka_admin::APIS;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, MetadataResponse};
 use model::Rng;
@@ -156,14 +157,14 @@ fn shortest_request(header: Vec<u8>) -> Bytes {
     let others = std::iter::repeat_with(|| [(); 128].map(|()| u8::from(random.chance(25))));
     let bodies = zeros.chain(others).take(100_000);
     let mut frames = bodies.map(|body| Bytes::from([&header[..], &body].concat()));
-    frames.find(door_kafka::decode_request).unwrap()
+    frames.find(|frame| APIS.decodes(frame)).unwrap()
 }
 
 proptest! {
     #[test]
     fn a_truncated_request_never_decodes(count in 0..20_usize, version in 0..=13_i16, cut in any::<prop::sample::Index>()) {
         let frame = encode(version, 1, &named(&vec!["t"; count]));
-        prop_assert!(door_kafka::decode_request(&frame));
-        prop_assert!(!door_kafka::decode_request(&frame.slice(..cut.index(frame.len()))));
+        prop_assert!(APIS.decodes(&frame));
+        prop_assert!(!APIS.decodes(&frame.slice(..cut.index(frame.len()))));
     }
 }

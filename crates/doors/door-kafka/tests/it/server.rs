@@ -79,7 +79,7 @@ impl Server {
         let client = broker.client(setup.login);
         let listener = Listener::new(setup.limits, setup.tls);
         let door = Door::new("hark".to_owned(), address, client, listener);
-        let service = KafkaDoor::new(door.clone()).service(Port::Extra(0));
+        let service = KafkaDoor::new(door.clone(), door_kafka_admin::APIS).service(Port::Extra(0));
         tokio::spawn(door.clone().serve(port, service.clone(), pending()));
         Self {
             address,

@@ -1,0 +1,48 @@
+//! Conversions for the settings and messages of queues.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use broker::{Delivered, QueueMessage, QueueSettingsChange};
+use door::millis;
+use door_http::error::HttpError;
+use door_http::input::topic_name;
+use http_api::{QueueConfigRequest, QueueMessageAnswer, record_answer};
+
+pub(crate) fn settings_change(
+    request: QueueConfigRequest,
+) -> Result<QueueSettingsChange, HttpError> {
+    let duration = |change: Option<Option<u64>>| change.map(|it| it.map(Duration::from_millis));
+    let failed_topic = request
+        .failed_topic
+        .map(|it| it.as_deref().map(topic_name).transpose());
+    Ok(QueueSettingsChange {
+        lease: duration(request.lease_ms),
+        max_attempts: request.max_attempts,
+        retry: duration(request.retry_ms),
+        retry_max: duration(request.retry_max_ms),
+        key_order: request.key_order,
+        failed_topic: failed_topic.transpose()?,
+        paused: request.paused,
+        max_open: request.max_open,
+    })
+}
+
+pub(crate) fn queue_message(
+    message: QueueMessage,
+    record: Option<&Delivered>,
+    truncated: bool,
+) -> QueueMessageAnswer<'_> {
+    QueueMessageAnswer {
+        partition: message.partition.0,
+        offset: message.offset.get(),
+        state: Cow::Borrowed(message.state.as_str()),
+        attempts: message.attempts,
+        consumer: message.consumer,
+        reason: message.reason,
+        remaining_ms: message.remaining.map(millis),
+        in_failed_topic: message.is_in_failed_topic,
+        record: record.map(record_answer),
+        truncated,
+    }
+}

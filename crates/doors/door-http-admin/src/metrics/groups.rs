@@ -1,0 +1,169 @@
+//! The lag and the members of consumer groups. A node exports only the groups that it coordinates, so each appears once.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::time::Duration;
+
+use broker::{GroupDescription, Monitor};
+use model::Timestamp;
+use parking_lot::Mutex;
+use sorted::SortedMap;
+use tokio::time::timeout;
+
+use super::SERIES_MAX;
+use super::page::Page;
+use super::queues::QueueSnapshot;
+
+/// Timeout for fetching end offsets from other nodes. After a timeout, consumer groups keep their previous values,
+/// and queues have no backlog.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The metrics of this node's consumer groups and queues, as of the last refresh.
+#[derive(Debug, Default)]
+pub(crate) struct GroupMetricsCache {
+    lags: Mutex<LagSnapshot>,
+    queues: Mutex<QueueSnapshot>,
+    /// Concurrent requests share one refresh, because it describes all groups.
+    refreshing: tokio::sync::Mutex<()>,
+}
+
+/// The lag of each consumer group in each partition.
+#[derive(Debug, Default)]
+struct LagSnapshot {
+    rows: Vec<Row>,
+    left_out: usize,
+    /// The number of members of each group, largest first.
+    members: Vec<(String, usize)>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Row {
+    group: String,
+    topic: String,
+    partition: String,
+    lag: u64,
+}
+
+impl GroupMetricsCache {
+    pub(super) async fn refresh(&self, monitor: &Monitor) {
+        let Ok(_refreshing) = self.refreshing.try_lock() else {
+            return drop(self.refreshing.lock().await);
+        };
+        let Ok(mut groups) = timeout(REFRESH_TIMEOUT, monitor.local_groups()).await else {
+            *self.queues.lock() = QueueSnapshot::of(monitor.local_groups_without_lags(), false);
+            return;
+        };
+        let queues = groups.extract_if(.., |it| it.queue.is_some()).collect();
+        *self.queues.lock() = QueueSnapshot::of(queues, true);
+        *self.lags.lock() = LagSnapshot::of(&groups);
+    }
+
+    pub(super) fn write(&self, page: &mut Page, now: Timestamp) {
+        self.lags.lock().write(page);
+        self.queues.lock().write(page, now);
+    }
+}
+
+impl LagSnapshot {
+    fn write(&self, page: &mut Page) {
+        let help =
+            "Messages that a group has not finished, of the groups that this node coordinates";
+        page.gauge("group_lag", help);
+        for row in &self.rows {
+            let group = &row.group;
+            let topic = &row.topic;
+            let index = &row.partition;
+            page.labelled(
+                &[("group", group), ("topic", topic), ("partition", index)],
+                row.lag,
+            );
+        }
+        let help = "Partitions of groups that have no hark_group_lag because there are too many";
+        page.gauge("group_lags_left_out", help).value(self.left_out);
+        let help = "Members of a group, of the groups that this node coordinates";
+        page.gauge("group_members", help);
+        for (group, count) in &self.members {
+            page.labelled(&[("group", group)], count);
+        }
+    }
+
+    fn of(groups: &[GroupDescription]) -> Self {
+        // Sum the lags: after a mode switch, a group can lag on the same partition index of the old and new topic.
+        let mut lags: SortedMap<_, u64> = SortedMap::new();
+        for group in groups {
+            for position in group.commits.iter().chain(&group.uncommitted) {
+                if let Some(lag) = position.lag {
+                    let key = (&*group.name, &position.topic, position.partition);
+                    *lags.entry(key).or_default() += lag;
+                }
+            }
+        }
+        let left_out = lags.len().saturating_sub(SERIES_MAX);
+        // Nonzero lags first, so that a group with thousands of idle partitions cannot crowd them out.
+        let (behind, idle): (Vec<_>, Vec<_>) = lags.into_iter().partition(|(_, lag)| *lag > 0);
+        let rows = behind.into_iter().chain(idle).take(SERIES_MAX);
+        let rows = rows.map(|((group, topic, partition), lag)| Row {
+            group: group.to_owned(),
+            topic: topic.to_string(),
+            partition: partition.to_string(),
+            lag,
+        });
+        let sizes = groups.iter().enumerate();
+        let mut sizes =
+            BinaryHeap::from_iter(sizes.map(|(at, it)| (it.members.len(), Reverse(at))));
+        let largest = std::iter::from_fn(|| sizes.pop()).take(SERIES_MAX);
+        let members = largest.filter_map(|(size, at)| Some((groups.get(at.0)?.name.clone(), size)));
+        Self {
+            rows: rows.collect(),
+            left_out,
+            members: members.collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker::GroupCommit;
+    use model::{Offset, PartitionIndex};
+
+    use super::*;
+
+    fn group(name: &str, lags: impl Iterator<Item = (u32, u64)>) -> GroupDescription {
+        let commits = lags.map(|(partition, lag)| GroupCommit {
+            is_held: false,
+            topic: "t".parse().unwrap(),
+            partition: PartitionIndex(partition),
+            offset: Offset::ZERO,
+            end: None,
+            lag: Some(lag),
+            reason: None,
+        });
+        GroupDescription {
+            name: name.to_owned(),
+            state: "empty",
+            generation: 0,
+            members: Vec::new(),
+            commits: commits.collect(),
+            uncommitted: Vec::new(),
+            committed: None,
+            queue: None,
+        }
+    }
+
+    #[test]
+    fn lagging_groups_come_first_and_each_partition_is_listed_once() {
+        let many = u32::try_from(SERIES_MAX).unwrap();
+        let snapshot = LagSnapshot::of(&[
+            group("a", (0..many).map(|partition| (partition, 0))),
+            group("b", [(0, 3), (0, 4), (1, 0)].into_iter()),
+        ]);
+        let first = Row {
+            group: "b".to_owned(),
+            topic: "t".to_owned(),
+            partition: "0".to_owned(),
+            lag: 7,
+        };
+        assert_eq!(snapshot.rows.first(), Some(&first));
+        assert_eq!((snapshot.rows.len(), snapshot.left_out), (SERIES_MAX, 2));
+    }
+}

@@ -1,0 +1,54 @@
+//! The routes that list, drain, activate, replace and remove nodes.
+
+use broker::{NodeChange, NodeState, NodeSyntax};
+use door_http::door::Door;
+use door_http::input::{NoQuery, Param, Query};
+use door_http::reply::{self, Reply};
+use serde::Deserialize;
+
+use crate::convert::cluster_answer;
+
+/// The operator's consent to lose partitions that have no replica on another node.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct LossQuery {
+    /// True to accept the loss of records that only this node holds.
+    #[serde(default)]
+    lose_partitions: bool,
+}
+
+pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
+    reply::ok(&cluster_answer(&door.client().describe_cluster()?))
+}
+
+pub(crate) async fn drain(door: Door, Param(id): Param, _: NoQuery) -> Reply {
+    change(&door, &id, NodeChange::State(NodeState::Draining)).await
+}
+
+pub(crate) async fn activate(door: Door, Param(id): Param, _: NoQuery) -> Reply {
+    change(&door, &id, NodeChange::State(NodeState::Active)).await
+}
+
+/// `POST /admin/nodes/{node}/replace`: declares the node's disk lost, so that a node with a new disk may use its id.
+pub(crate) async fn replace(
+    door: Door,
+    Param(id): Param,
+    Query(LossQuery { lose_partitions }): Query<LossQuery>,
+) -> Reply {
+    change(&door, &id, NodeChange::ForgetDisk { lose_partitions }).await
+}
+
+pub(crate) async fn remove(
+    door: Door,
+    Param(id): Param,
+    Query(LossQuery { lose_partitions }): Query<LossQuery>,
+) -> Reply {
+    change(&door, &id, NodeChange::Remove { lose_partitions }).await
+}
+
+async fn change(door: &Door, id: &str, change: NodeChange) -> Reply {
+    let id = door.client().resolve_node(id, NodeSyntax::Strict)?;
+    let cluster = door.client().change_node(id, change).await?;
+    reply::ok(&cluster_answer(&cluster))
+}

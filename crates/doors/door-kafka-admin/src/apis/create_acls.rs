@@ -1,0 +1,27 @@
+//! CreateAcls, versions 1 to 3.
+//!
+//! Unlike Kafka, refuses a host other than `*`, a principal that is not a `User`, and a rule that could never apply.
+
+use broker::{Operation, Resource};
+use door_kafka::error::status;
+use door_kafka::session::Context;
+use kafka_protocol::messages::create_acls_response::AclCreationResult;
+use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
+
+use crate::acl::{self, Changes};
+
+pub(super) async fn handle(cx: &Context, request: CreateAclsRequest) -> CreateAclsResponse {
+    let allowed = cx.client().check(Operation::Alter, Resource::Cluster);
+    let allowed = allowed.map_err(acl::access_error);
+    let mut changes = Changes::default();
+    let mut results = Vec::new();
+    for creation in &request.creations {
+        let (code, message) = status(&match allowed.clone().and_then(|()| acl::rule(creation)) {
+            Ok(rule) => changes.make(cx.client().add_rule(&rule)).await,
+            Err(error) => Err(error),
+        });
+        let result = AclCreationResult::default().with_error_code(code);
+        results.push(result.with_error_message(message));
+    }
+    CreateAclsResponse::default().with_results(results)
+}

@@ -1,0 +1,61 @@
+//! CreatePartitions, versions 0 to 3.
+//!
+//! - A gossip topic cannot grow: it has one partition for each node.
+//! - The response follows once this node has the partitions, whatever the request's timeout.
+
+use broker::ChangeMode;
+use door_kafka::error::{KafkaError, status};
+use door_kafka::session::Context;
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
+
+use crate::assignment;
+use crate::items::{Sequence, distinct, existing_name, intent};
+
+pub(super) async fn handle(
+    cx: &Context,
+    request: CreatePartitionsRequest,
+) -> CreatePartitionsResponse {
+    let intent = intent(request.validate_only);
+    let mut sequence = Sequence::default();
+    let mut rows = Vec::new();
+    for (topic, unique) in distinct(request.topics, |topic| topic.name.clone()) {
+        let outcome = match unique {
+            Ok(()) => sequence.run(grow(cx, &topic, intent)).await,
+            repeated => repeated,
+        };
+        let mut row = CreatePartitionsTopicResult::default().with_name(topic.name);
+        (row.error_code, row.error_message) = status(&outcome);
+        rows.push(row);
+    }
+    CreatePartitionsResponse::default().with_results(rows)
+}
+
+async fn grow(
+    cx: &Context,
+    topic: &CreatePartitionsTopic,
+    intent: ChangeMode,
+) -> Result<(), KafkaError> {
+    let name = existing_name(&topic.name)?;
+    let count = u32::try_from(topic.count).unwrap_or(0);
+    let client = cx.client();
+    let mut replicas = Vec::new();
+    if let Some(rows) = topic.assignments.as_ref().filter(|it| !it.is_empty()) {
+        // As in Kafka, the other errors take precedence.
+        client
+            .add_partitions(&name, count, &[], ChangeMode::Validate)
+            .await?;
+        let present = client.route(&name)?.partitions;
+        if present.len() + rows.len() != count as usize {
+            return Err(assignment::invalid(
+                "each added partition needs exactly one assignment",
+            ));
+        }
+        let factor = present.first().map_or(0, |it| it.replicas.len());
+        replicas = assignment::parse(cx, rows.iter().map(|row| &row.broker_ids), factor)?;
+    }
+    Ok(client
+        .add_partitions(&name, count, &replicas, intent)
+        .await?)
+}

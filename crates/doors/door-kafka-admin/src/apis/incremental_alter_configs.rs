@@ -1,0 +1,36 @@
+//! IncrementalAlterConfigs, versions 0 and 1.
+//!
+//! - The settings of brokers are read-only.
+
+use door_kafka::error::status;
+use door_kafka::session::Context;
+use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
+use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
+use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+
+use crate::configs::alter::{Alteration, Unnamed, alter_all};
+use crate::items::intent;
+
+pub(super) async fn handle(
+    cx: &Context,
+    request: IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
+    let change = |it: AlterableConfig| (it.name, it.config_operation, it.value);
+    let alterations = request.resources.into_iter().map(|resource| Alteration {
+        kind: resource.resource_type,
+        name: resource.resource_name,
+        changes: resource.configs.into_iter().map(change).collect(),
+    });
+    let alterations = alterations.collect();
+    let intent = intent(request.validate_only);
+    let outcomes = alter_all(cx, alterations, Unnamed::Keep, intent).await;
+    let rows = outcomes.into_iter().map(|(alteration, outcome)| {
+        let (code, message) = status(&outcome);
+        AlterConfigsResourceResponse::default()
+            .with_resource_type(alteration.kind)
+            .with_resource_name(alteration.name)
+            .with_error_code(code)
+            .with_error_message(message)
+    });
+    IncrementalAlterConfigsResponse::default().with_responses(rows.collect())
+}

@@ -1,0 +1,73 @@
+//! The common parts of requests that administer many topics at once.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::hash::Hash;
+
+use broker::{ChangeMode, TopicError};
+use door_kafka::convert::topic_name;
+use door_kafka::error::{KafkaError, invalid_request};
+use kafka_protocol::ResponseError;
+use model::TopicName;
+
+/// Runs the items of a request in turn. Once the cluster is unavailable, the remaining items fail at once, because each
+/// would wait for the same timeout.
+#[derive(Debug, Default)]
+pub(crate) struct Sequence {
+    outage: Option<KafkaError>,
+}
+
+impl Sequence {
+    pub(crate) async fn run<T>(
+        &mut self,
+        item: impl Future<Output = Result<T, KafkaError>>,
+    ) -> Result<T, KafkaError> {
+        if let Some(outage) = &self.outage {
+            return Err(outage.clone());
+        }
+        item.await.inspect_err(|error| {
+            if error.code == ResponseError::LeaderNotAvailable {
+                self.outage = Some(error.clone());
+            }
+        })
+    }
+}
+
+/// Keeps the first item of each key, in order. As in Kafka, an item whose key is repeated comes with an error.
+pub(crate) fn distinct<T, K: Hash + Eq>(
+    items: Vec<T>,
+    key: impl Fn(&T) -> K,
+) -> Vec<(T, Result<(), KafkaError>)> {
+    let repeated = invalid_request("the request names this more than once");
+    let mut kept = Vec::new();
+    let mut places = HashMap::new();
+    for item in items {
+        match places.entry(key(&item)) {
+            Entry::Vacant(place) => {
+                place.insert(kept.len());
+                kept.push((item, Ok(())));
+            }
+            Entry::Occupied(place) => {
+                if let Some((_, unique)) = kept.get_mut(*place.get()) {
+                    *unique = Err(repeated.clone());
+                }
+            }
+        }
+    }
+    kept
+}
+
+/// Parses the name of a topic that must exist. Kafka reports an invalid name as unknown there.
+pub(crate) fn existing_name(name: &str) -> Result<TopicName, KafkaError> {
+    match name.parse::<TopicName>() {
+        Ok(_) => topic_name(name),
+        Err(_) => Err(TopicError::Unknown(name.into()).into()),
+    }
+}
+
+pub(crate) const fn intent(validate_only: bool) -> ChangeMode {
+    match validate_only {
+        true => ChangeMode::Validate,
+        false => ChangeMode::Apply,
+    }
+}
