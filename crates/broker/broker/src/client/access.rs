@@ -18,6 +18,7 @@ const MANAGE: Right<'static> = Right::To(Alter, Cluster);
 
 impl<'a> Client {
     /// Adds a user. Once a user exists, clients without a login have only the rights of `anonymous`.
+    #[inline]
     pub fn add_user(&'a self, name: &'a str, settings: UserChanges) -> Change<'a, UserDescription> {
         let granted = self.authorize_change(MANAGE);
         call(granted, |(services, permit)| async move {
@@ -30,6 +31,7 @@ impl<'a> Client {
     }
 
     /// Changes a user. Users may change their own password, if they are logged in with it.
+    #[inline]
     pub fn change_user(
         &'a self,
         name: &'a str,
@@ -54,6 +56,7 @@ impl<'a> Client {
     }
 
     /// Sets or deletes a user's keys for one SCRAM mechanism. Refuses to add the first user.
+    #[inline]
     pub fn change_scram(&'a self, name: &'a str, change: &'a ScramChange) -> Change<'a, ()> {
         let granted = self.authorize_change(MANAGE);
         call(granted, move |(services, permit)| async move {
@@ -71,6 +74,7 @@ impl<'a> Client {
     }
 
     /// Removes a user with its tokens and rules. Removing the last user turns logins off again.
+    #[inline]
     pub fn delete_user(&'a self, name: &'a str, may_be_last: bool) -> Change<'a, ()> {
         let granted = self.authorize_change(MANAGE);
         call(granted, |(services, permit)| async move {
@@ -85,6 +89,7 @@ impl<'a> Client {
 
     /// Creates a token, which has the rights of its user. Users may create their own with a password, or with a certificate
     /// that outlives the token.
+    #[inline]
     pub fn add_token(
         &'a self,
         user: &'a str,
@@ -107,6 +112,7 @@ impl<'a> Client {
     }
 
     /// Revokes a token with immediate effect. Users may revoke their own tokens.
+    #[inline]
     pub fn revoke_token(&'a self, user: &'a str, name: &'a str) -> Change<'a, ()> {
         let granted = self.authorize_change(self.right_to_manage(user));
         call(granted, |(services, permit)| async move {
@@ -117,6 +123,7 @@ impl<'a> Client {
     }
 
     /// Adds a rule. Idempotent. Returns warnings if the rule will not have its obvious effect.
+    #[inline]
     pub fn add_rule(&'a self, rule: &'a AclEntry) -> Change<'a, Vec<&'static str>> {
         let granted = self.authorize_change(MANAGE);
         call(granted, |(services, permit)| async move {
@@ -126,6 +133,7 @@ impl<'a> Client {
         })
     }
 
+    #[inline]
     pub fn remove_rule(&'a self, rule: &'a AclEntry) -> Change<'a, ()> {
         let granted = self.authorize_change(MANAGE);
         call(granted, |(services, permit)| async move {

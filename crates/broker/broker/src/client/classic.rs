@@ -198,6 +198,7 @@ impl Client {
     }
 
     /// Deletes a group's commits in topics that no member subscribes to. Returns the partitions that failed.
+    #[inline]
     pub fn delete_offsets(
         &self,
         group: GroupName,
@@ -220,6 +221,7 @@ impl Client {
     }
 
     /// Describes a group with every member's subscription and assignment as a classic member would have them.
+    #[inline]
     pub fn classic_group(&self, group: GroupName) -> ClassicCall<'_, Description> {
         let granted = self.authorize(Describe, Group(group.as_str()));
         call(granted, |services| async move {

@@ -28,6 +28,7 @@ impl Client {
     }
 
     /// Changes a node of the cluster. Returns a [`Monitor`], so that the caller can report the result.
+    #[inline]
     pub fn change_node(&self, id: NodeId, change: NodeChange) -> Call<'_, Monitor, NodeError> {
         let granted = self.authorize_change(Right::To(Alter, Cluster));
         call(granted, |(services, permit)| async move {
@@ -55,6 +56,7 @@ impl Monitor {
     }
 
     /// Collects the counters and links of all nodes that respond within half a second.
+    #[inline]
     pub fn cluster_stats(&self) -> BoxFuture<'_, ClusterStats> {
         Box::pin(self.0.admin.cluster_stats())
     }

@@ -13,6 +13,7 @@ use super::{Call, Client, call};
 
 impl<'a> Client {
     /// Creates a topic. No node ever sees a compacted topic as plain, or without its properties.
+    #[inline]
     pub fn define_topic(
         &'a self,
         definition: TopicDefinition,
@@ -35,6 +36,7 @@ impl<'a> Client {
     }
 
     /// Changes a topic's configuration. A change of its mode also needs the right to alter the topic.
+    #[inline]
     pub fn update_configuration(
         &'a self,
         name: &'a TopicName,
@@ -65,6 +67,7 @@ impl<'a> Client {
 
     /// Grows a topic to `count` partitions in place. Unlike [`Self::repartition`], this keeps all offsets, and does not
     /// preserve the order of keys. `assignment` is as in [`TopicDefinition`], for the added partitions.
+    #[inline]
     pub fn add_partitions(
         &'a self,
         name: &'a TopicName,
@@ -81,6 +84,7 @@ impl<'a> Client {
     }
 
     /// Deletes a topic, unless its name has passed to a topic with another [`TopicRoute::id`](crate::TopicRoute::id).
+    #[inline]
     pub fn delete_topic_with_id(
         &'a self,
         name: &'a TopicName,
@@ -94,6 +98,7 @@ impl<'a> Client {
 
     /// Deletes each partition's records before an offset, or with `None` all of them. Returns the new start offsets, in
     /// the order of `partitions`.
+    #[inline]
     pub fn trim(
         &'a self,
         name: &'a TopicName,

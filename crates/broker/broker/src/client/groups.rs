@@ -88,6 +88,7 @@ impl Client {
     }
 
     /// Resets an empty group's offsets in one topic to `start`.
+    #[inline]
     pub fn reset_group(
         &self,
         name: &str,
@@ -97,6 +98,7 @@ impl Client {
         self.reset_group_with(GroupReset::new(name, topic, start.clone()))
     }
 
+    #[inline]
     pub fn reset_group_with(&self, reset: GroupReset) -> GroupCall<'_, GroupDescription> {
         let (visible, name) = (
             self.check(Describe, Topic(&reset.topic)),
@@ -109,6 +111,7 @@ impl Client {
         })
     }
 
+    #[inline]
     pub fn delete_group(&self, name: &str) -> GroupCall<'_, ()> {
         let group = name.to_owned();
         Box::pin(async move {

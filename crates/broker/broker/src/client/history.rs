@@ -10,6 +10,7 @@ use super::{Call, Client, call};
 
 impl Client {
     /// Returns the end of the latest complete step, and the samples that the nodes have of the last 15 minutes.
+    #[inline]
     pub fn history<'a>(
         &'a self,
         subject: &'a Subject,
@@ -28,6 +29,7 @@ impl Client {
     }
 
     /// Returns each node's busiest connections. Only a caller who may manage users sees the names of other users.
+    #[inline]
     pub fn connections(&self) -> Call<'_, Vec<(NodeId, Vec<ClientConnection>)>, Denied> {
         call(self.authorize(Describe, Cluster), |services| async {
             let mut all = services.admin.cluster_connections().await;

@@ -38,6 +38,7 @@ impl Client {
         call(granted, |services| services.queues.answer(answer))
     }
 
+    #[inline]
     pub fn create_queue(&self, new: NewQueue) -> QueueCall<'_, GroupDescription> {
         Box::pin(async move {
             let services = self.authorize_confirmed(Alter, Group(&new.name)).await?;
@@ -50,6 +51,7 @@ impl Client {
         })
     }
 
+    #[inline]
     pub fn configure_queue(
         &self,
         name: &str,
@@ -71,6 +73,7 @@ impl Client {
     }
 
     /// Lists open and failed messages with their contents, which needs the right to read the queue's topic.
+    #[inline]
     pub fn queue_messages(&self, query: MessageQuery) -> QueueCall<'_, MessagePage> {
         let granted = self.authorize(Describe, Group(&query.group));
         call(granted, |services| async move {
@@ -81,12 +84,14 @@ impl Client {
     }
 
     /// Delivers up to `max` failed messages again, to this queue only.
+    #[inline]
     pub fn redrive(&self, name: &str, max: Option<u64>) -> QueueCall<'_, Redriven> {
         let (group, max) = (name.to_owned(), max.unwrap_or(u64::MAX));
         self.clear_failed(QueueRequest::Redrive { group, max })
     }
 
     /// Gives up all failed messages. Their records, and their copies in the failed topic, are not deleted.
+    #[inline]
     pub fn discard_failed(&self, name: &str) -> QueueCall<'_, Redriven> {
         self.clear_failed(QueueRequest::Discard {
             group: name.to_owned(),
@@ -94,6 +99,7 @@ impl Client {
     }
 
     /// Redrives or discards the messages at these positions of the queue's topic. Skips those that are leased or not open.
+    #[inline]
     pub fn dispose(
         &self,
         name: &str,
@@ -116,6 +122,7 @@ impl Client {
     }
 
     /// Gives up the messages that are neither leased nor failed, while the workers continue.
+    #[inline]
     pub fn purge_queue(&self, name: &str) -> QueueCall<'_, GroupDescription> {
         let group = name.to_owned();
         Box::pin(async move {

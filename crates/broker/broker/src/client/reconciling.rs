@@ -71,6 +71,7 @@ impl Client {
     }
 
     /// Describes a group with reconciling members, without the topics that the caller may not describe.
+    #[inline]
     pub fn group_targets(&self, group: GroupName) -> ReconcilingCall<'_, GroupTargets> {
         let granted = self.authorize(Describe, Group(group.as_str()));
         call(granted, |services| async move {
@@ -99,6 +100,7 @@ impl Client {
     }
 
     /// Returns the settings that a group has for its reconciling members.
+    #[inline]
     pub fn group_timings(&self, group: GroupName) -> ReconcilingCall<'_, Vec<(Timing, Duration)>> {
         let granted = self.authorize(DescribeConfigs, Group(group.as_str()));
         call(granted, |services| {
@@ -107,6 +109,7 @@ impl Client {
     }
 
     /// Stores settings of a group, which need not exist, and deletes those given as `None`.
+    #[inline]
     pub fn set_group_timings(
         &self,
         group: GroupName,

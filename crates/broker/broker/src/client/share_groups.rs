@@ -101,6 +101,7 @@ impl Client {
     }
 
     /// Returns the share groups that this node coordinates.
+    #[inline]
     pub fn local_share_groups(&self) -> ShareCall<'_, Vec<ShareGroupSummary>> {
         call(self.authorize_login(), |services| async {
             let mut groups = services.groups.local_share_groups().await?;
@@ -109,6 +110,7 @@ impl Client {
         })
     }
 
+    #[inline]
     pub fn share_group(&self, group: &str) -> ShareCall<'_, ShareGroupDescription> {
         let (granted, group) = (self.authorize(Describe, Group(group)), group.to_owned());
         call(granted, |services| async {
@@ -127,6 +129,7 @@ impl Client {
         })
     }
 
+    #[inline]
     pub fn share_progress(&self, group: &str) -> ShareCall<'_, Vec<ShareProgress>> {
         let (granted, group) = (self.authorize(Describe, Group(group)), group.to_owned());
         call(granted, |services| async {
@@ -141,6 +144,7 @@ impl Client {
     }
 
     /// Moves a share group without members in some partitions of a topic, and gives up its open messages there.
+    #[inline]
     pub fn share_seek(
         &self,
         group: &str,
@@ -160,6 +164,7 @@ impl Client {
     }
 
     /// Deletes the progress of a share group without members in a topic. Returns false if it has none.
+    #[inline]
     pub fn share_forget(&self, group: &str, topic: TopicName) -> ShareCall<'_, bool> {
         let group = group.to_owned();
         call(self.check(Read, Topic(&topic)), |()| async {
@@ -176,6 +181,7 @@ impl Client {
     }
 
     /// Returns the settings of a share group, or the defaults if there is none of this name.
+    #[inline]
     pub fn share_settings(&self, group: &str) -> ShareCall<'_, ShareSettings> {
         let (granted, group) = (
             self.authorize(DescribeConfigs, Group(group)),
@@ -204,6 +210,7 @@ impl Client {
 
     /// Changes the settings of a share group, which need not exist. Members may later subscribe to any topic, so choosing a
     /// failed topic needs the right to read all.
+    #[inline]
     pub fn configure_share_group(
         &self,
         group: &str,

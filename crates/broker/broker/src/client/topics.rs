@@ -18,6 +18,7 @@ use crate::services::Services;
 type TopicCall<'a> = Call<'a, TopicDescription, TopicError>;
 
 impl<'a> Client {
+    #[inline]
     pub fn create_topic(&'a self, topic: NewTopic) -> TopicCall<'a> {
         Box::pin(async move {
             let name = topic.name.clone();
@@ -49,6 +50,7 @@ impl<'a> Client {
 
     /// Reports how far each node is with a topic, and how far its latest change of mode or partitions has come. Waits
     /// about half a second for other nodes, and never subscribes a node.
+    #[inline]
     pub fn topic_progress(&'a self, name: &'a TopicName) -> Call<'a, TopicProgress, TopicError> {
         let granted = self.authorize(Describe, Topic(name));
         let is_visible = |group: &str| self.may(Describe, Group(group));
@@ -58,6 +60,7 @@ impl<'a> Client {
     }
 
     /// Applies several changes in sequence, not atomically.
+    #[inline]
     pub fn reconfigure(&'a self, name: &'a TopicName, changes: Reconfiguration) -> TopicCall<'a> {
         let alters = changes.partitions.is_some() || changes.copies.copies.is_some();
         let has_settings = changes.deletes_consumed.is_some()
@@ -101,6 +104,7 @@ impl<'a> Client {
         })
     }
 
+    #[inline]
     pub fn configure_topic(&'a self, name: &'a TopicName, changes: TopicChanges) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
         call(granted, |(services, permit)| {
@@ -109,6 +113,7 @@ impl<'a> Client {
     }
 
     /// Changes the replication factor or the minimum ISR size. The latter moves no data, and counts as a setting.
+    #[inline]
     pub fn configure_copies(
         &'a self,
         name: &'a TopicName,
@@ -122,6 +127,7 @@ impl<'a> Client {
     }
 
     /// Turns compaction on or off. A compacted topic keeps only the newest record of each key.
+    #[inline]
     pub fn set_compaction(&'a self, name: &'a TopicName, is_on: bool) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
         call(granted, |(services, permit)| async move {
@@ -133,6 +139,7 @@ impl<'a> Client {
     }
 
     /// Returns the ways in which a change would delete stored records, without making it.
+    #[inline]
     pub fn preview(
         &'a self,
         name: &'a TopicName,
@@ -149,6 +156,7 @@ impl<'a> Client {
     }
 
     /// Deletes all records of a topic. Its settings, offsets and groups stay.
+    #[inline]
     pub fn empty_topic(&'a self, name: &'a TopicName) -> Call<'a, Emptied, FetchError> {
         Box::pin(async move {
             let services = self.authorize_confirmed(Delete, Topic(name)).await?;
@@ -157,6 +165,7 @@ impl<'a> Client {
     }
 
     /// Changes the mode of a live topic. `partitions` defaults to the count that Kafka clients see.
+    #[inline]
     pub fn switch_mode(
         &'a self,
         name: &'a TopicName,
@@ -170,6 +179,7 @@ impl<'a> Client {
         })
     }
 
+    #[inline]
     pub fn repartition(&'a self, name: &'a TopicName, partitions: u32) -> TopicCall<'a> {
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
         call(granted, |(services, permit)| {
@@ -204,6 +214,7 @@ impl<'a> Client {
     }
 
     /// Deletes a partition's records before an offset, and returns the partition's new state.
+    #[inline]
     pub fn delete_records(
         &'a self,
         name: &'a TopicName,
@@ -216,6 +227,7 @@ impl<'a> Client {
         })
     }
 
+    #[inline]
     pub fn delete_topic(&'a self, name: &'a TopicName) -> Call<'a, (), TopicError> {
         let granted = self.authorize_change(Right::To(Delete, Topic(name)));
         call(granted, |(services, permit)| {

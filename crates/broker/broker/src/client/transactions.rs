@@ -76,6 +76,7 @@ impl Client {
     }
 
     /// Aborts an id's open transaction, as its timeout would.
+    #[inline]
     pub fn abort_transaction(&self, id: TransactionalId) -> TransactionCall<'_, ()> {
         Box::pin(async {
             match self.call_for_producer(Request::Abort(id)).await {
@@ -187,6 +188,7 @@ impl Client {
     }
 
     /// Returns `None` for an unknown id.
+    #[inline]
     pub fn transaction<'a>(
         &'a self,
         id: &'a TransactionalId,
@@ -201,6 +203,7 @@ impl Client {
     }
 
     /// Returns the recent producers of each partition of a topic.
+    #[inline]
     pub fn active_producers<'a>(
         &'a self,
         name: &'a TopicName,
@@ -236,6 +239,7 @@ impl Client {
     }
 
     /// Returns the ids that this node coordinates, the caller may describe, and `is_wanted` selects.
+    #[inline]
     pub fn local_transactional_ids<'a>(
         &'a self,
         is_wanted: impl Fn(&TransactionalId, &IdState) -> bool + Send + Sync + 'a,

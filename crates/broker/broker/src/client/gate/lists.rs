@@ -43,6 +43,7 @@ impl Client {
     }
 
     /// Returns the nodes' samples of the latest step, for the topics that had traffic.
+    #[inline]
     pub fn topic_samples(&self) -> Call<'_, Vec<(TopicName, Sample)>, Denied> {
         Box::pin(async {
             self.has_all_rights()?;
@@ -106,6 +107,7 @@ impl Client {
     }
 
     /// Returns the groups that this node coordinates.
+    #[inline]
     pub fn local_groups(&self) -> Call<'_, Vec<groups::Summary>, GroupError> {
         Box::pin(async {
             let mut groups = self.services.groups.local_summaries().await?;

@@ -40,6 +40,7 @@ impl Client {
 
     /// Ends a session without its will, and closes its connection. Returns false if a node that may have the connection or a
     /// copy of the session did not confirm that.
+    #[inline]
     pub fn delete_mqtt_session(&self, client: &str) -> Call<'_, bool, MqttError> {
         let client = ClientId::from(client);
         Box::pin(async move {

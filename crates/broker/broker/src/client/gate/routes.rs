@@ -43,6 +43,7 @@ impl Client {
     }
 
     /// Transfers partitions to their preferred leaders where those are in sync, and returns the topic's route afterwards.
+    #[inline]
     pub fn elect_preferred_leaders<'a>(
         &'a self,
         name: &'a TopicName,
