@@ -43,7 +43,7 @@ async fn a_stream_runs_no_more_futures_than_its_limit() {
         (futures().run_unordered(2), [&2, &1, &5, &4], 7),
     ] {
         let started = Instant::now();
-        assert_eq!(outputs.collect::<Vec<_>>().await, expected);
+        assert_eq!(outputs.collect::<Vec<&u64>>().await, expected);
         assert_eq!(started.elapsed().as_secs(), seconds);
     }
 }

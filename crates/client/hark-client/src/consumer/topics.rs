@@ -217,7 +217,7 @@ mod tests {
 
     fn parse(ids: &[(&str, u8)], cursor: &str) -> Topics {
         let ids = ids.iter().map(|(name, it)| (*name, id(*it).to_string()));
-        let ids = SortedMap::from_iter(ids);
+        let ids = serde_json::Value::from_iter(ids);
         let answer = serde_json::json!({"records": [], "cursor": cursor, "topic_ids": ids, "assignment": {"a": [0]}});
         let answer = serde_json::from_value(answer).unwrap();
         Topics::parse(&Selection::Several("*".to_owned()), &answer).unwrap()

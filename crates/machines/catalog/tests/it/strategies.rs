@@ -249,7 +249,7 @@ fn of_closing() -> impl Strategy<Value = Command> {
 fn of_configuration() -> impl Strategy<Value = Command> {
     let places = || vec(vec(node(), 1..3), 0..3);
     let factor = || weighted(0.3, 0..4u16);
-    let properties = btree_map("[ab]{0,2}", "[0-9]?", 0..3);
+    let properties = btree_map("[ab]{0,2}", "[0-9]?", 0..3).prop_map(sorted::SortedMap::from_iter);
     let definition = (
         topic(),
         places(),

@@ -147,7 +147,10 @@ impl Scene {
         let now = &self.facts.voters;
         assert!(self.has_majority(now), "{now:?} have no majority");
         assert!(self.has_majority(next), "{now:?} to {next:?}");
-        assert!((now ^ next).len() <= 2, "{now:?} to {next:?} at once");
+        assert!(
+            now.symmetric_difference(next).count() <= 2,
+            "{now:?} to {next:?} at once"
+        );
         let known = now | &self.facts.learners;
         assert!(next.is_subset(&known), "{next:?} are not of {known:?}");
         assert!(next.len() % 2 == 1 && next.len() <= 5, "{next:?}");
