@@ -27,7 +27,7 @@ pub(crate) fn evict(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Lists the regular files under `dir`. Ignores errors, because the servers delete files meanwhile.
+/// Lists the regular files under `dir`. Ignores errors, because the servers delete files concurrently.
 pub(crate) fn files(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in dir.read_dir().into_iter().flatten().flatten() {

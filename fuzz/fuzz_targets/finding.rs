@@ -47,7 +47,7 @@ begin_with!(|| {
         answer.encode(),
         encode_join(registration),
         encode_joined(&Ok(Ok(Outcome::Done))),
-        encode_joined(&Err(JoinFailure::NotNow("nobody leads".to_owned()))),
+        encode_joined(&Err(JoinFailure::NotNow("no leader".to_owned()))),
     ];
     valid.map(Vec::from).into()
 });

@@ -94,7 +94,7 @@ begin_with!(|| {
         (
             2,
             of(
-                Assigner::Nobody,
+                Assigner::None,
                 vec![member("a", by_client, Assignment::None)],
             )
             .value(),

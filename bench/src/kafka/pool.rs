@@ -4,7 +4,7 @@
 //! producer would therefore measure Kafka's round trip instead of its throughput.
 //!
 //! A producer has at most one batch in flight for each partition. With idempotence, librdkafka holds back a second
-//! one, and its broker thread spins meanwhile, which would take a core from the servers.
+//! one, and its broker thread spins while it waits, which would take a core from the servers.
 
 use std::time::Instant;
 

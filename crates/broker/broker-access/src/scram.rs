@@ -52,7 +52,7 @@ impl Access {
             let is_new = is_set && catalog.user(name).is_none();
             let changed = self.change_account(name, is_new, permit, |it| apply(change, it));
             match changed.await {
-                // The user was added or deleted meanwhile.
+                // The user was added or deleted concurrently.
                 Err(AccessError::UserExists { .. } | AccessError::UnknownUser { .. }) if is_set => {
                     catalog = self.catalog_to_change(permit).await?;
                 }

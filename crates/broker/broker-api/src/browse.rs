@@ -8,7 +8,7 @@ use wire::cursor::BrowseCursor;
 
 use super::{Gap, ReadAllowance, ReadMode, Search, Unavailable};
 
-/// A request for one page of a topic, or for the records after a head.
+/// A request for one page of a topic, or for the records published since an earlier page.
 #[derive(Debug, Clone)]
 pub struct Browse {
     pub topic: TopicName,

@@ -14,14 +14,14 @@ use crate::error::COPY_SOURCES_MAX;
 pub const FAILURE_PREFIX: &str = "hark-failed-";
 const QUEUE_HEADER: &[u8] = b"hark-failed-queue";
 
-/// The queue that a copy in a failed topic names, and that queue's topic.
+/// The queue and topic from which a message was copied to a failed (dead-letter) topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CopySource {
     pub queue: String,
     pub topic: TopicName,
 }
 
-/// The sources of those records of a publish that have the form of a queue's copies. Usually empty.
+/// The sources that the dead-letter copies in a publish name. Usually empty.
 ///
 /// Holds at most one more than `COPY_SOURCES_MAX`, so that an excess can be detected.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

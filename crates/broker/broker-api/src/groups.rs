@@ -116,7 +116,7 @@ pub struct GroupDescription {
     pub queue: Option<Box<QueueDescription>>,
 }
 
-/// A request to move a group without members, or a queue without workers, in one topic.
+/// A request to reset the offsets of a group or queue in one topic. It must have no members or workers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupReset {
     pub group: String,

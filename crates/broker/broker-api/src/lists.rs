@@ -106,7 +106,7 @@ pub fn name_matcher(text: Option<&str>) -> impl Fn(&str) -> bool + use<> {
     move |name| text.as_ref().is_none_or(|text| fold(name).contains(text))
 }
 
-/// A list whose memory grows with the cluster.
+/// The kind of a list response whose size grows with the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ListOf {
     Topics,

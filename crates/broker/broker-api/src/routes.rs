@@ -2,7 +2,7 @@
 
 use model::{ClusterId, LeaderEpoch, Mode, NodeId, PartitionIndex, TopicId, TopicName};
 
-/// The nodes that such clients may use.
+/// The nodes available to clients that send requests directly to leaders.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeRoutes {
     pub cluster: Option<ClusterId>,

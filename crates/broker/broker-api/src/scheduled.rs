@@ -36,7 +36,7 @@ pub struct ScheduleReceipt {
     pub duplicate: bool,
 }
 
-/// A message that waits for its time.
+/// A stored message that waits for its delivery time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScheduledMessage {
     pub id: String,

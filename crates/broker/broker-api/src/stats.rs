@@ -42,7 +42,7 @@ pub const HISTORY_STEP: Duration = Duration::from_secs(5);
 /// The length of a history: 15 minutes.
 pub const HISTORY_STEPS: usize = 180;
 
-/// The thing whose recent figures a node remembers.
+/// The cluster, topic or group for which a node keeps a history of metrics.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     Cluster,
@@ -50,7 +50,7 @@ pub enum Subject {
     Group(String),
 }
 
-/// The figures of one step of a history.
+/// The metrics of one sampling interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sample {
     /// The end of the step.

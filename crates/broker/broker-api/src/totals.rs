@@ -23,7 +23,7 @@ pub struct Totals {
     pub bytes: u64,
 }
 
-/// The numbers of records that emptying a topic has found.
+/// The numbers of records that were deleted and kept when a topic was emptied.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Emptied {
     pub deleted: u64,

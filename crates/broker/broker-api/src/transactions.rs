@@ -10,7 +10,7 @@ use wire::Cursor;
 
 use crate::Receipt;
 
-/// The records of transactions that a read returns.
+/// The isolation level, which selects the transactional records that a read returns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Isolation {
     /// Only committed ones. The read ends before the oldest open transaction.
@@ -20,7 +20,7 @@ pub enum Isolation {
     Uncommitted,
 }
 
-/// The two ends of a log that has had a transaction.
+/// The high watermark and last stable offset of a log that has had a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Watermarks {
     /// The last stable offset.
@@ -70,7 +70,7 @@ pub struct ActiveProducer {
     pub open_since: Option<Offset>,
 }
 
-/// A request that publishes messages and finishes its input, all or nothing.
+/// A request that atomically publishes messages and commits or acknowledges its input.
 #[derive(Debug, Clone)]
 pub struct Transact {
     /// A repeat with this id gets the first receipts, and changes nothing.

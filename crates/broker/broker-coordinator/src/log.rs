@@ -36,7 +36,7 @@ pub struct Chunk {
     pub bytes: u64,
 }
 
-/// The state that a whole log describes.
+/// The state that results from replaying a whole log.
 #[derive(Debug)]
 pub struct Replayed<S> {
     pub state: S,

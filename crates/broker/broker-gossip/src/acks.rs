@@ -65,7 +65,7 @@ impl Gossip {
         let (mut confirmed, mut failed) = (SortedSet::new(), SortedSet::new());
         let (mut asked, mut pending) = (SortedSet::new(), FuturesUnordered::new());
         loop {
-            // Chosen again in each round, because nodes go down or fall sick meanwhile.
+            // Chosen again in each round, because nodes may fail or become unhealthy during the wait.
             let mut others = self.nodes_to_await(&topic, disks);
             others.retain(|node| !confirmed.contains(node));
             others.order_by_key(|node| failed.contains(node));

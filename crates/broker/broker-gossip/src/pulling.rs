@@ -34,7 +34,7 @@ impl Gossip {
         };
         let pulled = match self.open_log(&topic, id.index).await {
             Ok(log) => self
-                .pull_or_detour(node, &topic, &log)
+                .pull_with_fallback(node, &topic, &log)
                 .await
                 .map(|()| log.synced_end()),
             Err(error) => Err(error.to_string()),
@@ -46,7 +46,7 @@ impl Gossip {
     }
 
     /// Pulls once. A node behind a slow uplink withholds records that it sends to another node, which then has them.
-    async fn pull_or_detour(
+    async fn pull_with_fallback(
         &self,
         source: NodeId,
         topic: &GossipTopic,
@@ -63,7 +63,7 @@ impl Gossip {
             let mut other = self.other_ahead(source, topic, log).await;
             if other.is_none() {
                 sleep(WITHHELD_RETRY_INTERVAL).await;
-                // If the transfer has ended meanwhile, the source would send the same records again.
+                // If the transfer has ended during the sleep, the source would send the same records again.
                 other = self.other_ahead(source, topic, log).await;
             }
             if let Some(other) = other {
@@ -163,7 +163,7 @@ impl Gossip {
         }
     }
 
-    /// Waits while a log is being pushed over a slow link. Returns true if it has grown meanwhile.
+    /// Waits while a log is being pushed over a slow link. Returns true if it has grown during the wait.
     async fn arrives_by_push(&self, log: &Replica) -> bool {
         let before = log.synced_end();
         let is_pushed = || self.slow_pushes.lock().get(&log.id) > Some(&self.node.now());

@@ -36,7 +36,7 @@ struct ConsumerState {
     subscribed_early: SortedMap<TopicName, Arc<()>>,
 }
 
-/// Beyond its limit, the table forgets the half that has been silent for longest.
+/// The recent activity of consumers. When the table is full, it evicts the least recently active half.
 #[derive(Debug)]
 pub struct ConsumerActivity {
     groups: Mutex<SortedMap<String, SortedMap<String, Box<ConsumerState>>>>,

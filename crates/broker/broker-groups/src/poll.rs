@@ -203,7 +203,8 @@ impl Groups {
         Ok(None)
     }
 
-    /// Reads the partitions that the member may read now. Returns `None` if those or its assignment changed meanwhile.
+    /// Reads the partitions that the member may read now. Returns `None` if those or its assignment changed during the
+    /// read.
     async fn read_as_member(
         &self,
         attempt: &PollAttempt<'_>,

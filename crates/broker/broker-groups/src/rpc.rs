@@ -83,7 +83,7 @@ impl RpcRequest for Request {
 impl RpcHandler for Groups {
     type Request = Request;
 
-    /// Boxes each arm by itself, because a waiting poll would otherwise take the memory of the largest.
+    /// Boxes each arm separately, because a waiting poll would otherwise take the memory of the largest.
     fn handle<'a>(
         self: &'a Arc<Self>,
         _: NodeId,

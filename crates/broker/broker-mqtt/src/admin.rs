@@ -30,7 +30,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// The same on a node without a majority, which rarely gets a reply.
 const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A session as it was last stored. A connected client may be further.
+/// A session as it was last stored. A connected client may have advanced since.
 #[derive(Debug, Clone)]
 pub struct MqttSession {
     pub summary: SessionSummary,
@@ -45,7 +45,7 @@ pub struct MqttSession {
     pub lags: Vec<(TopicName, Option<u64>)>,
 }
 
-/// The figures of one node.
+/// The MQTT metrics of one node.
 #[derive(Debug, Clone, Copy)]
 pub struct MqttStats {
     pub connections: usize,

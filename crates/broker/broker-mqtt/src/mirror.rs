@@ -255,7 +255,7 @@ impl Mqtt {
             reply => {
                 if let Some(handle) = handle {
                     handle.is_uploaded.store(true, SeqCst);
-                    // The cluster may have published the will of the client's previous connection meanwhile.
+                    // The cluster may have published the will of the client's previous connection before this upload.
                     if handle.began_alone && has_will {
                         handle.evict(Eviction::Outdated);
                     }

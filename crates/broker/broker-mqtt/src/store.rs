@@ -44,7 +44,7 @@ struct Pending<'a> {
 }
 
 impl Mqtt {
-    /// Returns an outcome for each message. Fails if one may have been stored, or may be stored later.
+    /// Returns an outcome for each message. Fails if the outcome of any append is unknown.
     pub(crate) async fn store(
         &self,
         publisher: &Publisher,

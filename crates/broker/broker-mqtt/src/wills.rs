@@ -19,7 +19,7 @@ use crate::route::RETRY_INTERVAL;
 use crate::store::Publisher;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The time for which a restarted node waits for its cluster, to learn which of its clients have moved meanwhile.
+/// The time for which a restarted node waits for its cluster, to learn which of its clients moved while it was down.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Mqtt {

@@ -15,7 +15,7 @@
 //! | `id_windows` | each partition that has had message ids: the offset from which a restart rebuilds them |
 //! | `replicated_ends` | each origin log of this node: the offset up to which another node has had it |
 //! | `edge_reports` | each edge node that this hub has seen: when, and how many messages it had not sent |
-//! | `continuity` | the node: how its last boot ended, and when it last doubted its directory |
+//! | `continuity` | the node: how its last boot ended, and when it last suspected that its directory was outdated |
 //! | `lifetime` | the node: its [run time and downtime](crate::ages) |
 //! | `ages` | each non-empty partition of a user topic: its [age marks](SavedAges) |
 //!

@@ -60,8 +60,8 @@ impl PublishService {
         })
     }
 
-    /// Waits for the leader's response. If this node has become the leader meanwhile, appends the batch locally, where
-    /// it is deduplicated if the old leader had replicated it.
+    /// Waits for the leader's response. If this node has become the leader during the wait, appends the batch locally,
+    /// where it is deduplicated if the old leader had replicated it.
     pub(super) async fn forwarded_outcome(
         &self,
         topic: &Topic,

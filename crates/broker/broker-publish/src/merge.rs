@@ -227,7 +227,7 @@ impl Lanes {
         due: &mut oneshot::Receiver<MergedBatch>,
     ) -> Option<MergedBatch> {
         let mut lanes = self.0.lock();
-        // If the batch was not sent meanwhile, it is still the lane's next one.
+        // If the batch has not been sent yet, it is still the lane's next one.
         due.try_recv().ok().or_else(|| {
             lanes.get_mut(&key)?.send_next();
             due.try_recv().ok()

@@ -99,7 +99,7 @@ impl PublishService {
             let found = match link.as_gossip() {
                 Some(link) => match self.receipt_in_logs(&link, &batch) {
                     None if is_recent => {
-                        // A log that arrives meanwhile is not asked, so look again.
+                        // The call does not cover a log that arrives while it runs, so check the local logs again.
                         let asked = self.ask_origins(&link, succession, &batch).await;
                         asked.map(|found| found.or_else(|| self.receipt_in_logs(&link, &batch)))
                     }

@@ -4,7 +4,7 @@
 //! ones and record each partition's final offset in the catalog. The successor's partitions start there. Publishers switch
 //! to the successor at once; consumers switch automatically when they reach the predecessor's end.
 //!
-//! The controller acts for nodes that are `absent`, and the messages that those accept meanwhile are `late`.
+//! The controller acts for nodes that are `absent`, and the messages that those nodes accept while absent are `late`.
 
 mod absent;
 mod late;

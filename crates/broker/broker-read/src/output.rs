@@ -15,7 +15,7 @@ use model::{Offset, PartitionIndex, Timestamp};
 use super::scan::{Scan, Span};
 use crate::FetchSize;
 
-/// The ways in which the read loop treats its outputs differently.
+/// The options of the read loop that depend on the kind of output.
 #[derive(Debug)]
 pub struct Policy {
     /// A cached batch that is still compressed must be read on the blocking pool.

@@ -202,7 +202,7 @@ impl RpcRequest for Request {
 impl RpcHandler for ReadService {
     type Request = Request;
 
-    /// Boxes each arm by itself, because a waiting fetch would otherwise take the memory of the largest.
+    /// Boxes each arm separately, because a waiting fetch would otherwise take the memory of the largest.
     fn handle<'a>(
         self: &'a Arc<Self>,
         _: NodeId,

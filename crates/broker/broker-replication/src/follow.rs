@@ -202,7 +202,7 @@ impl Replication {
                 committed.push((copy, part.committed));
             }
             let is_commit = part.next == NextStep::Batches(Vec::new());
-            // The leader waits for a report of the new start, even if this node has deleted the records by itself.
+            // The leader waits for a report of the new start, even if this node has already deleted the records.
             if !is_commit || Some(&part.start) > reported_starts.get(&place) {
                 brought.changed.insert(place);
             }

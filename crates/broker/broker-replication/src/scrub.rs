@@ -89,7 +89,7 @@ impl Replication {
                     let part = parts.into_iter().find(|it| it.offsets.contains(&from));
                     (part.map_or(end, |it| it.offsets.end), 0)
                 }
-                // The log was deleted or truncated meanwhile, or the node is stopping.
+                // The log was deleted or truncated during the scrub, or the node is stopping.
                 Ok(Err(ReadError::NoPartition | ReadError::OutOfRange { .. })) | Err(_) => return,
             };
             next = after.max(from.saturating_add(1));

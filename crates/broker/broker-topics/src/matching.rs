@@ -19,7 +19,7 @@ const APPLY_WAIT: Duration = Duration::from_millis(200);
 /// The clock difference between nodes up to which a new topic is never taken for an old one.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(30);
 
-/// Returns whether the caller may read a topic now.
+/// A callback that returns whether the caller may read a topic now.
 pub type MayRead<'a> = &'a (dyn Fn(&TopicName) -> bool + Sync);
 
 /// The current topics of a [`TopicSet`] that the caller may read.
@@ -78,7 +78,7 @@ impl Topics {
         }
     }
 
-    /// Returns true if the topic certainly existed at `origin`. A topic in doubt counts as new, so that it is read from
+    /// Returns true if the topic certainly existed at `origin`. Any other topic counts as new, so that it is read from
     /// its first record and nothing is skipped.
     pub fn existed_at(&self, topic: &Arc<Topic>, origin: Origin) -> bool {
         let first = self.oldest_of(topic);

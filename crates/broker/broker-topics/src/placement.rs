@@ -157,7 +157,7 @@ impl Topics {
         self.assign_without(topic, &SortedSet::new())
     }
 
-    /// Returns the assigned replicas of a gossip topic, followed by the nodes that stand in for lost ones.
+    /// Returns the assigned replicas of a gossip topic, followed by the substitutes for lost ones.
     pub fn replicas_and_substitutes(&self, topic: &Topic) -> Vec<NodeId> {
         let (mut nodes, lost) = (
             self.assigned_replicas(topic),

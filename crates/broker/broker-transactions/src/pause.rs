@@ -1,7 +1,7 @@
 //! Pauses the commits of a cluster, so that a backup finds each transaction either in all its participants or in none.
 //!
-//! A pause exists only in the memory of the coordinators' nodes, and ends by itself. Its holder learns afterwards whether it
-//! lasted.
+//! A pause exists only in the memory of the coordinators' nodes, and expires automatically. Its holder learns
+//! afterwards whether it lasted.
 
 use std::time::Duration;
 
@@ -49,7 +49,8 @@ impl Transactions {
         is_paused
     }
 
-    /// Returns true if the pause has lasted on all nodes. The caller checks that no coordinator has moved meanwhile.
+    /// Returns true if the pause has lasted on all nodes. The caller checks that no coordinator has moved during the
+    /// pause.
     pub async fn resume_commits(&self, catalog: &Catalog, id: u64) -> bool {
         self.set_paused(catalog, id, false).await
     }

@@ -279,7 +279,7 @@ fn timed_out() -> TransactError {
     )
 }
 
-/// Replaces the errors that would leave the client in doubt, or tell it to give up, although a repeat is safe.
+/// Replaces the errors that would report an unknown outcome or a fatal failure, although a retry is safe.
 fn as_aborted(error: TransactError) -> TransactError {
     use model::ErrorCode::{OutOfOrderSequence, OutcomeUnknown, ProducerFenced};
     match error.code() {

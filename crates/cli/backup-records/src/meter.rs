@@ -49,7 +49,7 @@ impl Meter {
         self.bytes_done.get()
     }
 
-    /// Runs `work`, and reports meanwhile.
+    /// Runs `work`, and reports the progress while it runs.
     pub async fn during<T>(&self, work: impl Future<Output = T>) -> T {
         tokio::select! {
             done = work => done,

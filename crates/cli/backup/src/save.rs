@@ -190,7 +190,7 @@ fn earlier_runs(
 }
 
 impl Run {
-    /// Copies the cluster. Saves the progress meanwhile, and if the run fails.
+    /// Copies the cluster. Saves the progress periodically, and if the run fails.
     async fn until_interrupted(&self, cluster: ClusterSummary) -> Outcome<Manifest> {
         let mut signal = StopSignal::new()?;
         self.save_progress()?;

@@ -39,7 +39,7 @@ pub fn run(command: &KeyCommand, format: Format) -> Outcome {
             let advice = format!(
                 "For publishers:  hark pub TOPIC --seal {public}\n\
                  For readers:     hark sub TOPIC --open {secret}\n\n\
-                 Keep a copy of {secret}: without it nobody can read the messages."
+                 Keep a copy of {secret}: without it the messages cannot be read."
             );
             print_key(&mut out, file, &key, &advice)
         }

@@ -60,7 +60,7 @@ impl From<AcksName> for Acks {
     }
 }
 
-/// Where and when a publisher wants a message stored.
+/// The destination and delivery time that a publisher requests for a message.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Placement {
     pub(crate) partition: Option<PartitionIndex>,

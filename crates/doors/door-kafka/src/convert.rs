@@ -35,7 +35,7 @@ pub fn whole_name_pattern(pattern: &str) -> Result<Regex, KafkaError> {
             .build()
     };
     let pattern = expand_quotes(pattern);
-    // By itself first: unbalanced parentheses could pair up with those around it.
+    // Compile the bare pattern first: unbalanced parentheses could pair up with those of the wrapper.
     let compiled = compile(&pattern).and_then(|_| compile(&format!("^(?:{pattern})$")));
     compiled.map_err(|error| KafkaError::new(ResponseError::InvalidRegularExpression, error))
 }

@@ -23,7 +23,8 @@ use crate::codec::{Prefix, decode, encode};
 const LIFETIME: Duration = Duration::from_secs(2);
 const FIELDS_MAX: usize = 1024;
 
-/// Answers ApiVersions and Metadata, and closes the connection at any other request.
+/// The door of a node that has not joined a cluster yet. It answers ApiVersions and Metadata, and closes the connection
+/// at any other request.
 #[derive(Debug)]
 pub struct WaitingService {
     apis: ApiTable,

@@ -326,7 +326,7 @@ impl Subscription {
         })
     }
 
-    /// Works like [`fill`](Self::fill). Returns `None` if the subscription must poll by itself.
+    /// Works like [`fill`](Self::fill). Returns `None` if the subscription must poll without the feed.
     fn fill_from_feed(
         &mut self,
         until: Instant,

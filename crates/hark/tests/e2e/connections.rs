@@ -9,7 +9,7 @@ use crate::{DEADLINE, until};
 
 const SLOW_CLIENTS: u64 = 10_000;
 
-/// Slowloris: 10,000 clients never finish their request headers. The node serves other clients meanwhile, and closes
+/// Slowloris: 10,000 clients never finish their request headers. The node keeps serving other clients, and closes
 /// all 10,000 connections after the header timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_slow_clients_time_out_and_block_nobody() {

@@ -59,7 +59,7 @@ fn forge_gossip(cluster: &str, to: [&Node; 2]) -> Gossip {
 }
 
 #[test]
-fn gossip_of_a_later_incarnation_stops_no_node() {
+fn a_node_keeps_running_when_forged_gossip_says_it_was_replaced() {
     let directory = test_support::memory_dir().unwrap();
     let data = directory.path().join("d0");
     let first = Node::start(&data, "--id 0 --peer-address 127.0.0.1:0");

@@ -144,7 +144,7 @@ pub struct LogCut {
     pub open: Vec<(ProducerId, Offset)>,
 }
 
-/// Reads the batches of a log from the one that contains `from`.
+/// A request for the batches of a log, starting with the one that contains `from`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Read {
     pub log: PartitionId,
@@ -168,7 +168,7 @@ pub struct BatchPage {
     pub is_damaged: bool,
 }
 
-/// Appends batches at their own offsets to a topic that is being restored. Those that it has are skipped.
+/// A request to append batches at their original offsets to a topic that is being restored. Duplicates are skipped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Append {
     pub log: PartitionId,

@@ -38,7 +38,7 @@ impl Format for Archive {
 type Reader<'a> = wire::codec::Reader<'a, Archive>;
 type Writer = wire::codec::Writer<Archive>;
 
-/// A whole call or file.
+/// A request, response or file that is encoded with a format version.
 pub trait Versioned: Sized {
     fn encode(&self) -> Vec<u8>;
     fn decode(bytes: &Bytes) -> Result<Self, DecodeError>;

@@ -61,7 +61,7 @@ pub enum Refusal {
     SiteFull(Site),
     #[error("there is no node {0}; list them with `hark node list`")]
     UnknownNode(NodeId),
-    #[error("the state has changed meanwhile; look again")]
+    #[error("the state was changed concurrently; check it and repeat the request")]
     Stale,
     /// The node is the only in-sync replica of partitions of users' topics.
     #[error(

@@ -97,7 +97,7 @@ impl Group {
             name,
             state: State::Empty { since: now },
             generation: 0,
-            assigner: Assigner::Nobody,
+            assigner: Assigner::None,
             protocol_type: Arc::from(""),
             protocol: None,
             leader: None,

@@ -120,7 +120,7 @@ pub struct ReconcilingMember {
     pub target: Arc<[PartitionId]>,
 }
 
-/// The part of a member's state on which the targets depend.
+/// The part of a member's state on which the target assignment depends.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicSelection {
     pub names: SortedSet<TopicName>,

@@ -123,7 +123,7 @@ pub struct Membership {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assigner {
     /// The leader's assignment is still pending.
-    Nobody,
+    None,
     Leader,
     Coordinator,
     /// The coordinator, for a group with reconciling members. Remains while the group is empty.

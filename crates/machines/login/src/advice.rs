@@ -77,7 +77,7 @@ fn about_operation(rule: &AclEntry) -> Option<&'static str> {
     use Pattern::{Cluster, Group, Topic};
     Some(match (rule.effect, rule.operation, &rule.resource) {
         (Effect::Allow, Alter | Admin | All, Cluster) => {
-            "this includes changing users and rules, and so gaining every other right; a rule on the cluster by itself allows no reading or writing"
+            "this includes changing users and rules, and so gaining every other right; a rule on the cluster alone allows no reading or writing"
         }
         (Effect::Allow, AlterConfigs, Cluster | Group(_)) => {
             "only topics have settings; elsewhere 'alter-configs' allows no more than 'describe'"

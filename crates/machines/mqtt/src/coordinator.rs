@@ -173,7 +173,7 @@ impl Coordinator {
 
     fn on_will_published(&mut self, client: &ClientId, connection: ConnectionId) {
         self.publishing.remove(client);
-        // Also restarts the timer of a session that was replaced meanwhile.
+        // Also restarts the timer of a session that was replaced while its will was being published.
         self.change_header(client, |header| {
             header
                 .will

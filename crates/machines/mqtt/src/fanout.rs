@@ -54,7 +54,7 @@ pub struct Chunk<'a> {
     pub later: Vec<TopicId>,
 }
 
-/// The effects of a chunk.
+/// The result of dispatching a chunk to the subscribers: the tasks to wake, and the follow-up work.
 #[derive(Debug, Default)]
 pub struct Dispatched {
     pub wakers: Vec<Waker>,

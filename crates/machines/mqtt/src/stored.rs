@@ -11,7 +11,7 @@ use wire::Cursor;
 
 use crate::{Filter, Grant, Message, MessageId, PacketId, Position, Qos, Subscription};
 
-/// One run of a node.
+/// Identifies one run of a node's process, which owns the connections that it accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Owner {
     pub node: NodeId,
@@ -77,7 +77,7 @@ pub struct Progress {
     pub replays: Vec<Replay>,
 }
 
-/// A publish towards the client that is not complete.
+/// A publish to the client that is not fully acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InFlight {
     pub id: PacketId,
@@ -92,7 +92,8 @@ pub enum Stage {
     Released,
 }
 
-/// A client's QoS 2 message that may be stored. If it is, it has this id and lies after `from`.
+/// A client's QoS 2 publish whose outcome is not known. If the message was stored, it has this id and lies after
+/// `from`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Intent {
     pub packet: PacketId,

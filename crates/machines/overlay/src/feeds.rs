@@ -224,7 +224,7 @@ impl Feeds {
                     self.outputs.push_back(Output::Refused { by, topic });
                 }
                 Some(PushReply::Has(end)) if *end != from => {
-                    // An end that has grown meanwhile stays, unless the peer has lost records.
+                    // An end that has grown during the push stays, unless the peer has lost records.
                     ends.theirs = if *end < from {
                         *end
                     } else {

@@ -29,7 +29,7 @@
 //! leaves. One write is in flight at a time, and the next one carries all changes since. [`Loader`] replays the writes.
 //!
 //! **Time.** All deadlines are monotonic. A restored queue starts each lease again in full, because its worker could not
-//! extend it meanwhile. A retry delay continues: the host [subtracts](Record::aged) the age of its record.
+//! extend it during the failover. A retry delay continues: the host [subtracts](Record::aged) the age of its record.
 
 #![no_std]
 

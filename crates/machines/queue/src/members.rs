@@ -115,7 +115,7 @@ impl Members {
         let next = self.next_epoch();
         let tracked = self.all.get_mut(id).ok_or(MemberError::Unknown)?;
         let member = &mut tracked.member;
-        // Another heartbeat may have changed the subscription meanwhile.
+        // Another heartbeat may have changed the subscription concurrently.
         assignment.retain(|it| member.topics.contains(&it.name));
         awaited.retain(|it| member.topics.contains(it));
         tracked.awaited = awaited;

@@ -3,8 +3,8 @@
 //! A record leaves its origin only after the local sync. So the directory that the last boot wrote holds every offset that
 //! anyone has seen, even after a crash. Offsets must jump only if the directory may be an older one.
 //!
-//! A boot that doubts its directory starts a new *epoch*, which the node writes into all later batches. A log whose last
-//! batch has that epoch was checked since, however many restarts ago.
+//! A boot that suspects an outdated directory starts a new *epoch*, which the node writes into all later batches. A log
+//! whose last batch has that epoch was checked since, however many restarts ago.
 
 use core::fmt;
 
@@ -24,13 +24,14 @@ pub enum Directory {
     Outdated,
 }
 
-/// The latest boots at which a node doubted its directory. It is stored in that directory.
+/// The latest boots at which a node suspected that its directory was outdated. It is stored in that directory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Continuity {
     pub outdated: Option<Doubt>,
     pub unconfirmed: Option<Doubt>,
 }
 
+/// A boot at which the data directory may have been outdated, and the epoch that it started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Doubt {
     pub at: Timestamp,
@@ -80,13 +81,13 @@ impl Continuity {
 
     /// Returns the epoch for new batches.
     pub fn epoch(&self) -> LeaderEpoch {
-        let doubts = self.outdated.iter().chain(&self.unconfirmed);
-        doubts.map(|it| it.epoch).fold(FIRST_ORIGIN_EPOCH, Ord::max)
+        let boots = self.outdated.iter().chain(&self.unconfirmed);
+        boots.map(|it| it.epoch).fold(FIRST_ORIGIN_EPOCH, Ord::max)
     }
 
     /// Checks that no offset after the local end of a log was ever used.
     pub fn check(&self, log: &OwnLog) -> Result<(), JumpCause> {
-        let applies = |doubt: Doubt| log.created <= doubt.at && log.last_epoch < Some(doubt.epoch);
+        let applies = |boot: Doubt| log.created <= boot.at && log.last_epoch < Some(boot.epoch);
         match log.replicas {
             Replicas::SomeAhead => Err(JumpCause::ReplicaAhead),
             _ if self.outdated.is_some_and(applies) => Err(JumpCause::OutdatedDirectory),

@@ -95,7 +95,7 @@ pub struct End {
     pub protocol: EndProtocol,
 }
 
-/// The means by which a delayed request is kept from ending a later transaction.
+/// The fencing method that keeps a delayed request from ending a later transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EndProtocol {
     /// The epoch stays. The request is valid only for the transaction whose serial the sender has learned.

@@ -18,8 +18,8 @@
 //! **Transactions do not overlap.** The next one begins only when all participants have the previous marker. Each has a
 //! [`Serial`](wire::transaction::Serial), by which a participant recognises a delayed marker.
 //!
-//! **Durability.** Replies and markers wait for [`Input::Persisted`]. The state in memory is ahead of the log meanwhile, so
-//! after a failed write the host must drop the coordinator, and replay the log with a [`CoordinatorLoader`].
+//! **Durability.** Replies and markers wait for [`Input::Persisted`]. Until then the state in memory is ahead of the
+//! log, so after a failed write the host must drop the coordinator, and replay the log with a [`CoordinatorLoader`].
 
 #![no_std]
 

@@ -67,7 +67,7 @@ pub struct SingleRequest {
     pub receipts: Vec<u8>,
 }
 
-/// A place where a transaction has data, with the producer id under which it is stored there.
+/// A log, group or queue in a transaction, with the producer id under which it stores the transaction's data.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Participant {
     pub target: Target,

@@ -17,7 +17,7 @@ use seglog::Sealer;
 use crate::storage::Engine;
 use crate::{KafkaListener, ListenAddress, PeerAddress, discovery};
 
-/// The silence that never counts as a failure with the timeouts' base values. It is also the minimum.
+/// The default and minimum of `--failure-timeout`: the time for which a node may be silent without counting as failed.
 pub const FAILURE_TIMEOUT_DEFAULT: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]

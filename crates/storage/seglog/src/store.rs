@@ -25,8 +25,8 @@ pub type AppendDone = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
 /// - If one append fails, all queued appends of all partitions fail too, and their callbacks return before another
 ///   append is accepted. So a caller can safely roll back its next offset inside `done`.
 /// - A failed write or sync poisons the store: all further appends fail, but reads still work.
-/// - On a full disk, appends fail with [`AppendError::Full`] and reads still work. The store recovers by itself once
-///   there is space. Metadata changes are accepted for as long as they fit, because deletions release space.
+/// - On a full disk, appends fail with [`AppendError::Full`] and reads still work. The store recovers automatically
+///   once there is space. Metadata changes are accepted for as long as they fit, because deletions release space.
 pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
     /// Creates these partitions durably. For an existing partition, only updates the settings.
     fn create_partitions(

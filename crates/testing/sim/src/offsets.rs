@@ -5,7 +5,7 @@
 //! |---|---|
 //! | O1 | no offset names two records |
 //! | O2 | a partition's start never changes once it is known |
-//! | O3 | offsets are dense, unless a disk was in doubt since the last append, or a change had to do without the node |
+//! | O3 | offsets are dense, unless a disk was suspect since the last append, or a change had to do without the node |
 
 #![expect(
     clippy::expect_used,

@@ -19,7 +19,8 @@ use wire::Batch;
 
 use self::appends::AppendQueue;
 
-/// The real time after which a blocked call continues. The clock stands still meanwhile, so no timer can end the test.
+/// The real time after which a blocked call continues. The clock stands still while it blocks, so no timer can end the
+/// test.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]

@@ -18,7 +18,7 @@ pub enum BackupError {
     Schedule(#[from] ScheduleError),
     #[error("only an administrator may back up or restore a cluster")]
     NotAdministrator,
-    #[error("the topic is not being restored; it was deleted or completed meanwhile")]
+    #[error("the topic is not being restored; it was deleted, or its restore has finished")]
     NotRestoring,
     /// The text is the decoder's, or names the rule that the call breaks.
     #[error("the call is invalid: {0}")]

@@ -92,7 +92,7 @@ impl Gossip {
         until: Deadline,
     ) -> bool {
         match self.is_edge {
-            // The parent sends the records by itself.
+            // The parent pushes the records without a request.
             true => self
                 .until_stored(topic.partition_id(index), end, until)
                 .await

@@ -1,4 +1,4 @@
-//! Makes a topic with retention by consumption wait for a group of classic members that has not committed yet.
+//! Keeps retention by consumption from deleting records before a group of classic members has first committed.
 //!
 //! A *hold* is a commit at the start of a partition. Classic members do not see it, so they still choose where they begin.
 

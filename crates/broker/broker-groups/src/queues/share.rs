@@ -204,7 +204,7 @@ impl QueueService {
         let host = self
             .add_queue(coordinator, name, settings, Some(owned))
             .await?;
-        // A client may have taken the name meanwhile.
+        // A client may have taken the name concurrently.
         if host.owner().as_deref() != Some(main.name.as_str()) {
             return Err(QueueError::NotStored.into());
         }

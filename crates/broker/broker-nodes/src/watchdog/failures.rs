@@ -49,7 +49,7 @@ impl Watchdog {
         let has_grace = !self.node.cluster.failure_grace().is_zero();
         match self.failure(node, PING_TIMEOUT).await {
             None => {}
-            // In a task, because the caller has other nodes to watch meanwhile.
+            // In a task, because the caller must keep watching the other nodes.
             Some(Failure::Silent) if has_grace => {
                 let is_new = self.stalled.lock().insert(node);
                 if is_new {

@@ -1,5 +1,5 @@
-//! The table `continuity`: how the last boot ended, and when the node last doubted its directory. The first boot of a release
-//! that knows the table creates it.
+//! The table `continuity`: how the last boot ended, and when the node last suspected that its directory was outdated.
+//! The first boot of a release that knows the table creates it.
 
 use model::{LeaderEpoch, Timestamp};
 use replica::continuity::{Continuity, Directory, Doubt};
@@ -71,7 +71,7 @@ impl Metadata {
         }
         let query = "SELECT outdated_ms, outdated_epoch, unconfirmed_ms, unconfirmed_epoch, machine FROM continuity";
         let mut rows: Vec<_> = self.select(query, [], |row| {
-            let (outdated, unconfirmed) = (doubt(row, 0)?, doubt(row, 2)?);
+            let (outdated, unconfirmed) = (suspect_boot(row, 0)?, suspect_boot(row, 2)?);
             Ok((
                 Continuity {
                     outdated,
@@ -84,7 +84,7 @@ impl Metadata {
     }
 }
 
-fn doubt(row: &Row<'_>, column: usize) -> rusqlite::Result<Option<Doubt>> {
+fn suspect_boot(row: &Row<'_>, column: usize) -> rusqlite::Result<Option<Doubt>> {
     let at = row
         .get::<_, Option<i64>>(column)?
         .and_then(Timestamp::from_millis);

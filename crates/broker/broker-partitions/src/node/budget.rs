@@ -117,7 +117,8 @@ impl Budget {
     /// Reserves memory for building a list. One that exceeds the budget is built alone.
     pub async fn reserve_list(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let permit = take(&self.lists, bytes, self.list_bytes).await;
-        // Further lists queue for the permit meanwhile. Otherwise they would all be ready to run, ahead of other requests.
+        // Further lists queue for the permit during the yield. Otherwise they would all be ready to run, ahead of other
+        // requests.
         tokio::task::yield_now().await;
         permit
     }

@@ -66,7 +66,7 @@ impl Drop for WaitingReader<'_> {
     }
 }
 
-/// A topic's traffic on this node since it was last taken.
+/// A topic's traffic on this node since the counters were last collected.
 #[derive(Debug, Default)]
 pub struct TopicCounts {
     pub(crate) name: OnceLock<TopicName>,

@@ -41,7 +41,7 @@ impl Headroom {
 
     /// Measures the disk. May block.
     pub fn measure(&self, store: &dyn Store) -> Option<DiskSpace> {
-        // In this order, a batch that moves meanwhile is counted twice rather than never.
+        // In this order, a batch that moves between the two reads is counted twice rather than never.
         let (settled, unflushed) = (self.settled.load(SeqCst), store.unflushed_bytes());
         let space = store.space()?;
         let headroom = headroom_of(space);

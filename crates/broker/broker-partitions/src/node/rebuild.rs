@@ -31,7 +31,7 @@ pub enum Room {
     None,
 }
 
-/// A limit on the bytes per second of all its callers together.
+/// A rate limit in bytes per second, shared by all callers.
 #[derive(Debug)]
 pub struct Pacer {
     bytes_per_second: u64,

@@ -27,7 +27,7 @@ pub struct SessionSignal {
     pub wake: Notify,
 }
 
-/// A follower's replica that has all records.
+/// A follower's replica that is caught up, so that fetches skip it.
 #[derive(Debug)]
 pub struct Sleeper {
     pub session: Arc<SessionSignal>,
@@ -40,7 +40,7 @@ pub struct Sleeper {
     pub leader_start: Offset,
 }
 
-/// The partitions that are no longer settled.
+/// The partitions whose in-sync sets need a check again.
 #[derive(Debug, Default)]
 pub struct UnsettledPartitions(Mutex<SortedSet<PartitionId>>);
 

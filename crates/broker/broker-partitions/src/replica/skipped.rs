@@ -9,7 +9,7 @@ use wire::{Batch, EpochStart};
 
 use crate::log_reader::batch_at;
 
-/// One range per epoch.
+/// The offsets that an origin log has skipped, as one range per epoch.
 #[derive(Debug, Default)]
 pub struct SkippedOffsets(Mutex<Box<[Range<Offset>]>>);
 

@@ -1,6 +1,6 @@
 //! A cache of a partition's newest batches, for readers and followers that tail it.
 //!
-//! When thousands of readers wait for the same record, the first one decodes it and the rest share the result. Nothing
+//! The first reader of a record decodes it, and all other waiting readers share the result. Nothing
 //! is cached for an unreplicated partition without waiting readers. All partitions together hold at most
 //! [`TAIL_CACHE_BYTES_MAX`].
 

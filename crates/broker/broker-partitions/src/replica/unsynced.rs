@@ -35,7 +35,7 @@ pub(super) struct Unsynced {
     sent_end: Offset,
 }
 
-/// The replicas of a node whose epochs may be spent.
+/// The replicas of a node that may need a new leader epoch, because they may have lost a batch that a follower has.
 #[derive(Debug, Default)]
 pub struct SpentEpochs {
     replicas: Mutex<Vec<Weak<Replica>>>,

@@ -22,7 +22,7 @@ pub(crate) struct HiddenOffsets {
     pub(crate) saved: SavedCount,
 }
 
-/// The number of hidden offsets that the blocks in `hark.db` have from an offset on.
+/// The number of hidden offsets at or after a given offset, according to the blocks in `hark.db`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SavedCount {
     pub from: Offset,

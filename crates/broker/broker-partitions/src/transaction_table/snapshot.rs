@@ -143,12 +143,12 @@ pub fn replay(
     let snapshot = snapshot.filter(|it| (bounds.start..=bounds.end).contains(&it.settled));
     let mut table = snapshot.unwrap_or_else(|| TransactionTable::empty_until(bounds.start));
     table.forget_before(bounds.start);
-    let mut doubtful = SortedSet::new();
+    let mut uncertain = SortedSet::new();
     for batch in LogReader::new(store, id, table.settled..bounds.end, Visibility::Stored) {
         match batch {
             Ok(batch) => {
                 if let Some(marker) =
-                    Marker::read(&batch).filter(|it| doubtful.remove(&it.producer))
+                    Marker::read(&batch).filter(|it| uncertain.remove(&it.producer))
                 {
                     table.abort_unknown(marker);
                 }
@@ -158,7 +158,7 @@ pub fn replay(
             Err(ReadError::Damaged { at, .. }) if is_beyond_repair => {
                 // The markers that are known must take effect first, to keep the ranges in order.
                 table.settle(at);
-                doubtful.extend(table.open.keys().copied());
+                uncertain.extend(table.open.keys().copied());
             }
             Err(ReadError::Damaged { at, .. }) => {
                 let stable_end = table.held_from().map_or(at, |first| first.min(at));

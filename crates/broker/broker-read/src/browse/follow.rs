@@ -72,7 +72,7 @@ impl ReadService {
             surveys.insert(topic.id, survey);
         }
         if generations.last().is_none_or(|it| it.topic != current.id) {
-            // The topic was superseded and closed meanwhile.
+            // The topic was superseded and closed during the read.
             generations.push(updated(current, None, []));
         }
         (head(current, generations), surveys)

@@ -37,7 +37,7 @@ pub struct Round {
     ends: Instant,
 }
 
-/// The topics that looked ready but gave nothing. They are left out for a while, so that the read does not spin.
+/// The topics that looked ready but returned no records. They are left out for a while, so that the read does not spin.
 #[derive(Debug, Default)]
 pub struct Backoff {
     paused: SortedSet<TopicId>,

@@ -13,7 +13,8 @@ use sorted::SortedSet;
 use super::interim_leaders::InterimLeaders;
 use crate::{PROPOSAL_TIMEOUT, Replication};
 
-/// The interval between checks. A node must be slow in two of them, so it has this long to step aside by itself.
+/// The interval between checks. A node must be slow in two of them, so it has this long to give up its leaderships
+/// voluntarily.
 const CHECK_INTERVAL: Duration = Duration::from_millis(750);
 
 /// The nodes that should have stepped aside at the last check.

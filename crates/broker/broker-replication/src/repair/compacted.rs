@@ -1,5 +1,5 @@
-//! Repairs a compacted log. Each replica compacts by itself, so another one's batches do not fit the damaged bytes, and
-//! the whole part of the log is written again.
+//! Repairs a compacted log. Each replica compacts independently, so another one's batches do not fit the damaged bytes,
+//! and the whole part of the log is written again.
 
 use std::ops::Range;
 use std::sync::Arc;

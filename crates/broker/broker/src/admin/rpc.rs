@@ -175,7 +175,7 @@ pub(super) async fn delete_records(
     remote.request_leader(of, request, read).await?
 }
 
-/// A node that does not respond trims its replicas by itself, a moment later.
+/// A node that does not respond still trims its replicas a moment later, in the background.
 pub(super) async fn trim_emptied(remote: &Remote, node: NodeId, revision: u64, topic: TopicId) {
     let _ = remote
         .request(

@@ -24,7 +24,7 @@ async fn standalone_dir(names: &[&str]) -> TempDir {
     node.into_dir().await
 }
 
-/// Makes the directory look like one from a release without clusters.
+/// Converts the directory to the layout of a release without clusters.
 fn forget_cluster(dir: &TempDir) {
     std::fs::remove_file(dir.path().join("alone.catalog")).unwrap();
     let database = rusqlite::Connection::open(dir.path().join("hark.db")).unwrap();

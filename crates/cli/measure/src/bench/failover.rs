@@ -135,7 +135,7 @@ impl Waits {
                 session.report.millis(&name, millis, beside);
             }
         }
-        let name = format!("leader {how}: messages refused meanwhile");
+        let name = format!("leader {how}: messages refused during the failover");
         session.report.count(&name, u64::from(self.refused));
     }
 }

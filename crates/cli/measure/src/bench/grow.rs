@@ -81,8 +81,13 @@ pub(super) async fn run(session: &mut Session, args: &GrowArgs) -> Outcome {
     let report = &mut session.report;
     report.millis(&what, millis(started), &beside);
     let (times, beside) = (&writes.times, format!("of {}", writes.times.count()));
-    report.quantiles("a publish meanwhile", times, &[P50, P99, MAX], &beside);
-    report.count("messages refused meanwhile", writes.refused);
+    report.quantiles(
+        "a publish during the change",
+        times,
+        &[P50, P99, MAX],
+        &beside,
+    );
+    report.count("messages refused during the change", writes.refused);
     Ok(())
 }
 

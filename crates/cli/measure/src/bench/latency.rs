@@ -186,7 +186,10 @@ fn report_latencies(
 ) {
     for (quantile, name) in [P50, P99, P999, MAX] {
         let (time, sync) = (times.quantile_ms(quantile), syncs.quantile_ms(quantile));
-        let beside = format!("{:.2} x a 4 KiB sync meanwhile ({sync:.3} ms)", time / sync);
+        let beside = format!(
+            "{:.2} x a concurrent 4 KiB sync ({sync:.3} ms)",
+            time / sync
+        );
         report.millis(&format!("{what}, {name}"), time, &beside);
     }
 }

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn the_acknowledgement_file_lists_lines_after_a_gap_only_at_the_end() {
+    fn lines_acknowledged_out_of_order_reach_the_ack_file_when_the_run_finishes() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("acks");
         let mut progress = Progress::new(Some(&path)).unwrap();

@@ -102,7 +102,7 @@ impl Member {
         Ok(StopReason::Complete)
     }
 
-    /// Sends a poll. If the worker finishes its messages meanwhile, commits them at once.
+    /// Sends a poll. If the worker finishes its messages during the poll, commits them at once.
     async fn ask(&mut self, request: &Request) -> Result<PollAnswer<'static>, CallError> {
         let client = self.reader.context.client.clone();
         let mut answer = pin!(client.ask(request));

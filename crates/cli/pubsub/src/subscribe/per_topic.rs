@@ -241,7 +241,7 @@ pub(super) fn check_count(topics: usize) -> Outcome {
 }
 
 /// Returns the topics that other members may not have discovered yet. They are read from the beginning, so that this
-/// member's `--from` does not make the group skip their first messages.
+/// member's `--from` does not cause the group to skip their first messages.
 async fn young_topics(
     subscription: &Subscription,
     topics: &SortedSet<TopicName>,

@@ -68,8 +68,8 @@ pub(super) async fn run(
 }
 
 impl Source {
-    /// Reaches a server and discovers the others, so that the first leases do not run meanwhile. Warns if the topic is
-    /// missing.
+    /// Reaches a server and discovers the others, so that discovery does not use up the first leases' time. Warns if
+    /// the topic is missing.
     async fn connect(&mut self) -> Outcome {
         let reader = &mut self.reader;
         let request = Request::get(&["admin", "topics", reader.topic.as_str()]);
@@ -175,7 +175,8 @@ impl Source {
     }
 }
 
-/// Awaits `work`, and extends the leases meanwhile. If they are lost, reports that with `on_lost` and keeps waiting.
+/// Awaits `work`, and extends the leases while it runs. If they are lost, reports that with `on_lost` and keeps
+/// waiting.
 async fn while_leased<T>(
     worker: &Worker,
     leases: &[Lease],

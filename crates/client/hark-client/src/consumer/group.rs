@@ -138,7 +138,8 @@ impl GroupConsumer {
 
     /// Marks all received messages as processed, and waits until they are committed. Fails with
     /// [`Rebalanced`](crate::ErrorCode::Rebalanced) or [`NotAMember`](crate::ErrorCode::NotAMember) if the group has
-    /// given them to another member. The consumer then rejoins by itself. Messages of a deleted topic need no commit.
+    /// given them to another member. The consumer then rejoins automatically. Messages of a deleted topic need no
+    /// commit.
     pub async fn commit(&mut self) -> Result<(), Error> {
         self.mark_processed();
         self.driver.commit_with_retries().await

@@ -41,7 +41,7 @@ fn a_queued_frame_counts_its_memory_overhead() {
     assert!(count * size_of::<Item>() <= limits::PEER_ANSWER_BYTES_QUEUED_MAX);
 }
 
-/// Starts a writer whose peer reads nothing by itself.
+/// Starts a writer whose peer reads only when the test does.
 fn connect() -> (Outbox, Writer, DuplexStream) {
     let ((outbox, receiver), (near, far)) = (Outbox::new(), tokio::io::duplex(64 * 1024));
     let writer = receiver.spawn(near, Activity::new(Arc::default()), Duration::from_secs(10));

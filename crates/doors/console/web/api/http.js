@@ -9,8 +9,8 @@ export const NODE_URL = new URL("..", location.href).href.replace(/\/\/[^/]*@/, 
 /** The `authorization` header of all calls. @type {Store<string | null>} */
 export const authorization = new Store(/** @type {string | null} */ (null));
 
-/** Counts the failures that call the connection or the login into doubt. */
-export const doubts = new Store(0);
+/** Counts the failures that suggest a lost connection or an expired login. */
+export const sessionFailures = new Store(0);
 
 export class ApiError extends Error {
 	/** @param {string} message @param {number} status 0 if the node did not respond. @param {string} code */
@@ -59,7 +59,7 @@ export function request(call, signal, login = authorization.value) {
 /** Like `errorOf`, but has the session checked if the error may concern it. @type {typeof errorOf} */
 export function refusalOf(response, body) {
 	const error = errorOf(response, body);
-	if (error.status === 0 || error.status === 401) doubts.set(doubts.value + 1);
+	if (error.status === 0 || error.status === 401) sessionFailures.set(sessionFailures.value + 1);
 	return error;
 }
 

@@ -6,7 +6,7 @@
 
 import { toBase64, utf8 } from "../text/bytes.js";
 import { addToken, listUsers, revokeToken, whoami } from "./calls/access.js";
-import { ApiError, NODE_URL, authorization, doubts, send } from "./http.js";
+import { ApiError, NODE_URL, authorization, send, sessionFailures } from "./http.js";
 import { Store } from "./store.js";
 
 /**
@@ -53,7 +53,7 @@ export function startSession() {
 	const stored = JSON.parse(storage()?.getItem(STORAGE_KEY) ?? "null");
 	if (stored) adopt(stored.login, stored.name);
 	joinTabs();
-	doubts.subscribe(check);
+	sessionFailures.subscribe(check);
 	document.addEventListener("visibilitychange", check);
 	setInterval(check, HEARTBEAT_MS);
 	void check();

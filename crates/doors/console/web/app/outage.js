@@ -21,7 +21,7 @@ export function Outage() {
 			"bad",
 			sentence(outage.reason),
 			identity && `The page shows the state at ${clockTime(outage.since)}. `,
-			"It continues by itself when the node is back.",
+			"It continues automatically when the node is back.",
 			others.length > 0 && " Other nodes:",
 			others.map((server) => [" ", h("a", { href: hrefOn(server) }, plain(server))]),
 		),

@@ -1,7 +1,7 @@
 //! ShareGroupHeartbeat, version 1.
 //!
 //! - Every member gets every partition of its topics.
-//! - A member needs the right to read its topics, because its heartbeat makes the group begin them.
+//! - A member needs the right to read its topics, because its heartbeat starts the group's consumption of them.
 //! - After a failover of the coordinator, members get `UNKNOWN_MEMBER_ID` and join again. They keep their records.
 
 use broker::{

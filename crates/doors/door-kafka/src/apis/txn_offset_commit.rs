@@ -1,4 +1,4 @@
-//! TxnOffsetCommit, versions 0 to 5. Version 5 adds the group to the transaction by itself (KIP-890).
+//! TxnOffsetCommit, versions 0 to 5. Version 5 adds the group to the transaction implicitly (KIP-890).
 //!
 //! A negative offset other than -2 is ignored. If the coordinator assigned the partitions, an offset in another member's
 //! partition gets `ILLEGAL_GENERATION`, so that the producer aborts.

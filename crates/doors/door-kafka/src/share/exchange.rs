@@ -308,7 +308,7 @@ async fn run(
     Ok(())
 }
 
-/// Fetches without waiting if too many readers wait already, or if the node shuts down meanwhile.
+/// Fetches without waiting if too many readers wait already, or if the node shuts down during the wait.
 async fn fetch_or_wait(
     cx: &Context,
     session: &ShareSession,

@@ -18,7 +18,7 @@ const POSITION_BYTES: usize = 32;
 /// A door's form of streamed items. Must be a `static`, because its address identifies it.
 #[derive(Debug)]
 pub struct Encoding {
-    /// False if the door sends the cursor by itself.
+    /// False if the door sends the cursor separately.
     pub has_cursors: bool,
     /// Appends an item, with the cursor after it if one is due.
     pub write: fn(&mut Vec<u8>, &Delivery, Option<String>),

@@ -1,8 +1,9 @@
 //! One read for all subscribers that follow the end of a topic on this node.
 //!
 //! A feed reads whenever a subscriber has had all of its [chunks](super::chunk), so the fastest one sets the pace. A subscriber
-//! that falls behind the oldest chunk reads by itself until it has caught up. So do all of them after anything unusual, such as an
-//! error, an unavailable partition or a change of mode. The right to read is checked for each subscriber.
+//! that falls behind the oldest chunk reads independently until it has caught up. So do all of them after anything
+//! unusual, such as an error, an unavailable partition or a change of mode. The right to read is checked for each
+//! subscriber.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -52,10 +53,10 @@ pub(super) struct Subscriber {
 pub(super) enum Next {
     /// [`Subscriber::take_encoded`] has items.
     Encoded,
-    /// Items that the subscriber encodes by itself. May be empty.
+    /// Items that the subscriber must still encode. May be empty.
     Page(Page),
     Timeout,
-    /// The subscriber must read by itself.
+    /// The subscriber must read without the feed.
     Alone,
 }
 

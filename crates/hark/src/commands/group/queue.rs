@@ -153,7 +153,7 @@ pub(super) async fn redrive(name: &str, mut max: Option<u64>, context: &mut Cont
             }
         })?;
         count += step.count;
-        // Messages that fail again meanwhile do not raise the goal, or the command might never end.
+        // Messages that fail again during the command do not raise the goal, or the command might never end.
         let goal = max.unwrap_or(u64::MAX).min(count + step.remaining);
         max = Some(goal);
         if count >= goal || step.count == 0 {

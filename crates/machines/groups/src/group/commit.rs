@@ -46,7 +46,7 @@ impl Group {
         self.write_commits(cx, token, records, GroupReply::Committed(results));
     }
 
-    /// Stores initial offsets for partitions without a persisted or in-flight commit. This makes the group's starting
+    /// Stores initial offsets for partitions without a persisted or in-flight commit. This keeps the group's starting
     /// point independent of which member reads first, and when.
     pub(crate) fn begin(
         &mut self,

@@ -189,7 +189,7 @@ impl Group {
         self.state = State::Empty { since: cx.now };
         self.leader = None;
         if self.assigner != Assigner::Reconciler {
-            self.assigner = Assigner::Nobody;
+            self.assigner = Assigner::None;
         }
         self.wake_at(cx.now.after(retention(cx)));
         self.store(cx, Vec::new());
@@ -223,7 +223,7 @@ impl Group {
         let deadline = cx.now.after(self.rebalance_timeout());
         self.state = State::Completing { deadline };
         self.wake_at(deadline);
-        self.assigner = Assigner::Nobody;
+        self.assigner = Assigner::None;
         let here = |id: &MemberId| self.members.get(id).is_some_and(Member::is_joining);
         if !self.leader.as_ref().is_some_and(here) {
             self.leader = self

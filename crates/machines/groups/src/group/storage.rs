@@ -51,7 +51,7 @@ impl Group {
         }
         self.state = match membership.assigner {
             _ if self.members.is_empty() => State::Empty { since: cx.now },
-            Assigner::Nobody => State::Completing {
+            Assigner::None => State::Completing {
                 deadline: cx.now.after(self.rebalance_timeout()),
             },
             Assigner::Leader | Assigner::Coordinator | Assigner::Reconciler => State::Stable,
@@ -88,8 +88,8 @@ impl Group {
             .chain(self.staged_records())
     }
 
-    /// Persists the membership. `replies`, and the replies to joins and syncs that arrive meanwhile, wait for the
-    /// write.
+    /// Persists the membership. `replies`, and the replies to joins and syncs that arrive before it is stored, wait for
+    /// the write.
     pub(super) fn store(&mut self, cx: &mut Context<'_>, replies: Vec<Reply>) -> WriteId {
         let membership = Membership {
             generation: self.generation,

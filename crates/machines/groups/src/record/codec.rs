@@ -116,7 +116,7 @@ fn versioned<T: Coded<RecordFormat>>(value: &[u8]) -> Result<T, DecodeError> {
 coded! { RecordFormat:
     struct Commit { offset, leader_epoch, metadata }
     struct Membership { generation, assigner, protocol_type, protocol, leader, members }
-    enum Assigner { 0 => Nobody, 1 => Leader, 2 => Coordinator, 3 => Reconciler }
+    enum Assigner { 0 => None, 1 => Leader, 2 => Coordinator, 3 => Reconciler }
     struct ReconcilingMember {
         instance, client, host, rack, session_timeout, rebalance_timeout, selection, epoch, previous_epoch, is_away, held,
         target,

@@ -21,7 +21,7 @@ enum Op {
         client: usize,
         loses_reply: bool,
     },
-    /// A reconciling client stops reading the partitions that it was told to give up.
+    /// A reconciling client stops reading the partitions that the coordinator has revoked.
     Revoke {
         client: usize,
     },

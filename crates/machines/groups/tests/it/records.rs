@@ -96,7 +96,7 @@ fn member() -> impl Strategy<Value = StoredMember> {
 
 fn membership() -> impl Strategy<Value = Membership> {
     let assigner = prop::sample::select(vec![
-        Assigner::Nobody,
+        Assigner::None,
         Assigner::Leader,
         Assigner::Coordinator,
         Assigner::Reconciler,

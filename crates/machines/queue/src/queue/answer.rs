@@ -143,7 +143,7 @@ impl Queue {
         }
     }
 
-    /// Makes a message ready after `delay`. It keeps its key meanwhile.
+    /// Makes a message ready after `delay`. It keeps its key during the delay.
     fn end_lease(
         &mut self,
         number: MessageNumber,

@@ -79,7 +79,7 @@ impl Log {
         let Some(snapshot) = self.snapshot(last, save) else {
             return StepOutcome::Idle;
         };
-        // A group that failed meanwhile may be on disk, and extend a segment that retention has removed since.
+        // A group that failed concurrently may be on disk, and extend a segment that retention has removed since.
         if self.poison.is_set() {
             return StepOutcome::Idle;
         }

@@ -93,7 +93,7 @@ pub(super) struct Queue {
     /// The error with which new changes are currently rejected.
     refusal: Option<AppendError>,
     /// The number of threads that are running the `done` callbacks of failed changes. New changes are rejected
-    /// meanwhile.
+    /// while it is above zero.
     refusing: usize,
     stops: u64,
 }

@@ -50,7 +50,7 @@ impl QueueService {
             .map(drop)
     }
 
-    /// Makes a group begin a topic afresh. Returns false if it has not begun it.
+    /// Discards a group's progress in a topic. Returns false if the group has not started reading it.
     pub(crate) async fn forget(
         &self,
         coordinator: &Coordinator,

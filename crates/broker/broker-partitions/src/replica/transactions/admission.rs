@@ -22,7 +22,7 @@ pub struct Permit {
     pub starts_epoch: bool,
 }
 
-/// A question to the coordinator that is in flight.
+/// A pending request to the coordinator to admit a transaction's first batch to a log.
 #[derive(Debug)]
 pub struct AdmissionTicket {
     replica: Arc<Replica>,

@@ -15,7 +15,7 @@ use crate::replica::Replica;
 
 const PIN_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Keeps the outcomes of all batches that are read after its creation.
+/// A guard that retains the transaction outcomes of all batches that are read after its creation.
 #[derive(Debug)]
 #[must_use]
 pub struct OutcomePin {
@@ -23,7 +23,8 @@ pub struct OutcomePin {
 }
 
 impl Replica {
-    /// Call it before reading batches, and drop the pin after filtering them. Do not await a repair meanwhile.
+    /// Call it before reading batches, and drop the pin after filtering them. Do not await a repair while holding the
+    /// pin.
     #[inline]
     pub fn pin_outcomes(&self) -> OutcomePin {
         let _clone = self

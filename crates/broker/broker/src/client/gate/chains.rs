@@ -1,4 +1,4 @@
-//! Reads of many chains at once. Each topic is authorized by itself, and fails by itself.
+//! Reads of many chains at once. Each topic is authorized separately, and fails separately.
 
 use std::sync::Arc;
 

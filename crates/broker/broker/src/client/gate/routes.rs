@@ -71,7 +71,7 @@ impl Client {
     pub fn route_by_id(&self, id: TopicId) -> Result<Option<TopicRoute>, TopicError> {
         let chain = self.services.topics.chain_by_id(id);
         let route = chain.map(|it| self.route(&it.current().name)).transpose()?;
-        // The name may have passed to another topic meanwhile.
+        // The name may have passed to another topic between the two lookups.
         Ok(route.filter(|it| it.id == id))
     }
 

@@ -18,7 +18,7 @@ use crate::fixtures::{
 };
 use crate::node::{Engine, Node};
 
-/// Publishes each record by itself, all at once. Checks that each receipt names its own record.
+/// Publishes each record in its own request, all concurrently. Checks that each receipt names its own record.
 async fn publish_at_once(broker: &Broker, name: &TopicName, records: &[Record]) -> Vec<Receipt> {
     let publish = |it: &Record| broker.submit(Publish::new(name, vec![it.clone()]));
     let receipts = join_all(records.iter().map(publish)).await.concat();

@@ -176,7 +176,8 @@ impl FailedTopic {
             let own = of.headers.0.iter();
             let own = own.filter(|(name, _)| !name.starts_with(HEADER_PREFIX) && name != ID_HEADER);
             record.headers = Headers(own.cloned().collect());
-            // Under its own name, the id would make the topic refuse a second failure of this message.
+            // With the original id header, the failed topic would reject a second failure of this message as a
+            // duplicate.
             let named = |wanted: &str| of.headers.0.iter().find(|(name, _)| name == wanted);
             if let Some((_, id)) = named(ID_HEADER).or_else(|| named(FAILED_ID_HEADER)) {
                 let header = (FAILED_ID_HEADER.to_owned(), id.clone());

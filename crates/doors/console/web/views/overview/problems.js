@@ -138,7 +138,7 @@ function ofStorage({ nodes, reason }) {
 		slow.length > 0 && {
 			tone: "bad",
 			text: `${subject(slow, "has", "have")} a disk that hangs or is very slow`,
-			advice: "Check the volume of the data directory. The node resumes by itself once its writes keep up",
+			advice: "Check the volume of the data directory. The node resumes automatically once its writes keep up",
 			link: toNode(slow),
 		},
 		filling.length > 0 && {

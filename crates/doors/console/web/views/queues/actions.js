@@ -63,7 +63,7 @@ export function chosenActions(name, chosen, clear) {
 		/** @param {Api.Redriven} response */
 		function onDone({ count: done }) {
 			clear();
-			const rest = done < chosen.length ? `; ${count(chosen.length - done)} had been leased or finished meanwhile` : "";
+			const rest = done < chosen.length ? `; ${count(chosen.length - done)} had already been leased or finished` : "";
 			toast(rest ? "warn" : "good", `${past} ${counted(done, "message")}${rest}`);
 		}
 		const action = { verb: `${verb} messages`, call, onDone, isDangerous: verb === "Discard" };

@@ -112,7 +112,7 @@ impl Reference {
         leases
     }
 
-    /// Starts a lease that is stored. Returns false if it has ended meanwhile.
+    /// Starts a lease that is stored. Returns false if it has already ended.
     pub(super) fn start(&mut self, lease: Lease, now: Instant) -> bool {
         let job = self.live(lease);
         job.map(|it| it.deadline = Some(now.after(it.period)))

@@ -1,7 +1,7 @@
 //! Simulates transactions. Producers of both protocol versions and single requests write to one topic, and commit, abort
 //! or abandon their transactions. Some of their requests arrive a second time, much later. A group copies the topic into another one.
 //!
-//! In some seeds the first topic gains a partition meanwhile.
+//! In some seeds the first topic gains a partition during the run.
 
 mod ledger;
 mod producers;
