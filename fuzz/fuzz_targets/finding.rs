@@ -9,7 +9,7 @@
 #[path = "../../crates/node/node/src/join/messages.rs"]
 mod messages;
 
-use catalog::{Addresses, Outcome, Registration};
+use catalog::{Addresses, CommandOutcome, Registration};
 use control::JoinFailure;
 use hark_fuzz::{begin_with, in_proportion};
 use http_api::PeerAddress;
@@ -46,7 +46,7 @@ begin_with!(|| {
         ProbeRequest { who, address }.encode(),
         answer.encode(),
         encode_join(registration),
-        encode_joined(&Ok(Ok(Outcome::Done))),
+        encode_joined(&Ok(Ok(CommandOutcome::Done))),
         encode_joined(&Err(JoinFailure::NotNow("no leader".to_owned()))),
     ];
     valid.map(Vec::from).into()

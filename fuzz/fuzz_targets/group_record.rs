@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groups::{
-    Assigner, Assignment, CallId, Commit, Coordinator, CoordinatorLoader, GroupName, HeldPartition,
-    Input, Join, MemberSubscription, Membership, Options, Output, ReconcilingMember, Request,
-    StateRecord, StoredMember,
+    Assignment, AssignmentSource, CallId, Commit, Coordinator, CoordinatorLoader, GroupName,
+    HeldPartition, Input, JoinRequest, MemberSubscription, Membership, Options, Output,
+    ReconcilingMember, Request, StateRecord, StoredMember,
 };
 use hark_fuzz::{begin_with, in_proportion};
 use libfuzzer_sys::fuzz_target;
@@ -81,12 +81,16 @@ begin_with!(|| {
         (1, commit.value()),
         (
             2,
-            of(Assigner::Coordinator, vec![member("a", by_server, share)]).value(),
+            of(
+                AssignmentSource::Coordinator,
+                vec![member("a", by_server, share)],
+            )
+            .value(),
         ),
         (
             2,
             of(
-                Assigner::Leader,
+                AssignmentSource::Leader,
                 vec![member("a", by_client.clone(), opaque)],
             )
             .value(),
@@ -94,7 +98,7 @@ begin_with!(|| {
         (
             2,
             of(
-                Assigner::None,
+                AssignmentSource::None,
                 vec![member("a", by_client, Assignment::None)],
             )
             .value(),
@@ -203,8 +207,8 @@ fn carry_out(coordinator: &mut Coordinator, now: Instant) -> Vec<CallId> {
     answered
 }
 
-fn newcomer(group: GroupName, topic: TopicName) -> Join {
-    Join {
+fn newcomer(group: GroupName, topic: TopicName) -> JoinRequest {
+    JoinRequest {
         group,
         member: None,
         instance: None,

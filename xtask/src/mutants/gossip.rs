@@ -8,7 +8,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "emptied-node-begins-from-nothing",
         file: OWN_LOG,
-        find: "let Recovery { end, jump } = self.recover_own_log(topic, log).await;",
+        find: "let OwnLogComparison { end, jump } = self.recover_own_log(topic, log).await;",
         replace: "let (end, jump) = (log.synced_end(), None);",
         caught_by: &["G1", "G2", "G4", "G6"],
         why: "Riak kv679: a node that lost its disk assigns the same offsets twice",
@@ -64,8 +64,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "start-of-an-epoch-moves-readers-to-the-end",
         file: "broker/broker-read/src/scan.rs",
-        find: "_ if !Visibility::Published.includes(&header) => true,",
-        replace: "_ if !Visibility::Published.includes(&header) => { self.next = self.end; true }",
+        find: "_ if !BatchVisibility::Published.includes(&header) => true,",
+        replace: "_ if !BatchVisibility::Published.includes(&header) => { self.next = self.end; true }",
         caught_by: &["G7"],
         why: "a log without readable records is skipped",
     },

@@ -22,8 +22,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "pubcomp-precedes-its-save",
         file: "machines/mqtt/src/session/incoming.rs",
-        find: "saver.send_after_save(Outbound::PubComp { id, is_known });",
-        replace: "saver.note(Urgency::Now); saver.send(Outbound::PubComp { id, is_known });",
+        find: "saver.send_after_save(OutboundPacket::PubComp { id, is_known });",
+        replace: "saver.note(Urgency::Now); saver.send(OutboundPacket::PubComp { id, is_known });",
         caught_by: &["M1", "M5", "M9"],
         why: "after a crash the next message with that packet id counts as a repeat",
     },

@@ -25,8 +25,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "restart-forgets-a-suspect-boot",
         file: CONTINUITY,
-        find: "Directory::Current => {}",
-        replace: "Directory::Current => self = Self::default(),",
+        find: "DirectoryState::Current => {}",
+        replace: "DirectoryState::Current => self = Self::default(),",
         caught_by: &["O1"],
         why: "the log was not written in the boot that suspected its directory",
     },

@@ -19,7 +19,7 @@ pub struct FairPool {
 
 /// One holder's part of a [`FairPool`]. Released when dropped.
 #[derive(Debug)]
-pub struct Share {
+pub struct PoolShare {
     pool: Arc<FairPool>,
     bytes: usize,
 }
@@ -33,8 +33,8 @@ impl FairPool {
         })
     }
 
-    pub fn share(self: &Arc<Self>) -> Share {
-        Share {
+    pub fn share(self: &Arc<Self>) -> PoolShare {
+        PoolShare {
             pool: Arc::clone(self),
             bytes: 0,
         }
@@ -58,7 +58,7 @@ impl FairPool {
     }
 }
 
-impl Share {
+impl PoolShare {
     /// Records the holder's size. Never fails: a holder asks for [`Self::room`] before it grows.
     pub fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
@@ -93,7 +93,7 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for PoolShare {
     fn drop(&mut self) {
         self.set(0);
     }

@@ -12,10 +12,10 @@ mod users;
 use std::future::pending;
 use std::sync::Arc;
 
-use broker_api::error::{Denied, LoginError, PermissionError};
+use broker_api::error::{AccessDenied, LoginError, PermissionError};
 use broker_api::{LoginMode, LoginOptions};
 use broker_partitions::node::Node;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use catalog::Catalog;
 use login::{Operation, Resource, Rules};
 use parking_lot::RwLock;
@@ -31,9 +31,9 @@ pub use self::principal::Principal;
 const CONCURRENT_CHECKS_MAX: usize = 2;
 
 #[derive(Debug)]
-pub struct Access {
+pub struct AccessControl {
     node: Arc<Node>,
-    remote: Remote,
+    remote: RpcClient,
     /// A lazily built index of the access rules, with the catalog it was built from.
     rules: RwLock<(Arc<Catalog>, Arc<Rules>)>,
     /// The latest catalog that changed users or rules.
@@ -42,8 +42,8 @@ pub struct Access {
     checks: Arc<Semaphore>,
 }
 
-impl Access {
-    pub fn new(node: Arc<Node>, remote: Remote) -> Arc<Self> {
+impl AccessControl {
+    pub fn new(node: Arc<Node>, remote: RpcClient) -> Arc<Self> {
         Arc::new(Self {
             changes: watch::Sender::new(node.catalog()),
             rules: RwLock::default(),
@@ -60,7 +60,7 @@ impl Access {
         principal: &Principal,
         operation: Operation,
         resource: Resource<'_>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), AccessDenied> {
         if principal.is_owner() {
             return Ok(());
         }
@@ -74,7 +74,7 @@ impl Access {
         options: &LoginOptions,
         principal: &Principal,
         right: Right<'_>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), AccessDenied> {
         if self.has_all_rights(options, principal, catalog)? {
             return Ok(());
         }
@@ -93,7 +93,7 @@ impl Access {
         if rules.allow(user, operation, resource) {
             return Ok(());
         }
-        Err(Denied::lacking(user, operation, resource))
+        Err(AccessDenied::lacking(user, operation, resource))
     }
 
     /// Returns whether the principal bypasses the access rules. Fails if a login is required or is no longer valid.
@@ -102,7 +102,7 @@ impl Access {
         options: &LoginOptions,
         principal: &Principal,
         catalog: &Arc<Catalog>,
-    ) -> Result<bool, Denied> {
+    ) -> Result<bool, AccessDenied> {
         match &principal.0 {
             Identity::Owner => Ok(true),
             Identity::User(session) => Ok(session.is_admin(catalog, self.node.time())?),
@@ -129,8 +129,8 @@ impl Access {
     pub async fn until_denied(
         &self,
         principal: &Principal,
-        check: impl Fn() -> Result<(), Denied>,
-    ) -> Denied {
+        check: impl Fn() -> Result<(), AccessDenied>,
+    ) -> AccessDenied {
         let mut changes = self.changes.subscribe();
         loop {
             if let Err(denied) = check() {

@@ -16,7 +16,7 @@ use login::{
 use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Access;
+use super::AccessControl;
 use super::principal::{Identity, LoginMethod, Principal, Session, account_of};
 
 /// Maximum delay of a throttled login. Beyond it, the login fails with `too_many_logins`.
@@ -48,7 +48,7 @@ impl Logins {
     }
 }
 
-impl Access {
+impl AccessControl {
     /// Authenticates a client without waiting or hashing a password, if possible. Nearly every request takes this path.
     pub fn recognise(
         &self,

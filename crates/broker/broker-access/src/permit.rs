@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use broker_api::LoginOptions;
 use broker_api::environment::{ClusterError, ProposeError};
-use broker_api::error::Denied;
+use broker_api::error::AccessDenied;
 use broker_partitions::node::Node;
 use broker_remote::version::VERSION_OF_GUARDS;
-use catalog::{AuthorizationBasis, Catalog, Command, Outcome, Refusal};
+use catalog::{AuthorizationBasis, Catalog, Command, CommandOutcome, Refusal};
 use login::{Operation, Resource};
 use model::TopicName;
 
-use super::{Access, Principal};
+use super::{AccessControl, Principal};
 
 #[derive(Debug, Clone, Copy)]
 pub enum Right<'a> {
@@ -33,14 +33,14 @@ pub enum Permit<'a> {
 
 #[derive(Debug, Clone, Copy)]
 pub struct RequiredAccess<'a> {
-    pub access: &'a Access,
+    pub access: &'a AccessControl,
     pub options: &'a LoginOptions,
     pub principal: &'a Principal,
     pub right: Right<'a>,
 }
 
 impl Permit<'_> {
-    pub fn check(self) -> Result<(), Denied> {
+    pub fn check(self) -> Result<(), AccessDenied> {
         match self {
             Self::Node => Ok(()),
             Self::Client(claim) => claim.check(&claim.access.node.catalog()),
@@ -52,7 +52,7 @@ impl Permit<'_> {
         self,
         node: &Node,
         command: Command,
-    ) -> Result<Result<Outcome, ProposeError>, Denied> {
+    ) -> Result<Result<CommandOutcome, ProposeError>, AccessDenied> {
         match self {
             Self::Node => Ok(node.cluster.propose(command).await),
             Self::Client(claim) => Box::pin(claim.propose(command)).await,
@@ -61,7 +61,7 @@ impl Permit<'_> {
 
     /// Checks the right against an up-to-date catalog, for a change that is not a catalog command. Without a majority,
     /// only the owner and the clients of a cluster without users pass.
-    pub async fn confirm(self) -> Result<Result<(), ClusterError>, Denied> {
+    pub async fn confirm(self) -> Result<Result<(), ClusterError>, AccessDenied> {
         let Self::Client(claim) = self else {
             return Ok(Ok(()));
         };
@@ -77,13 +77,16 @@ impl Permit<'_> {
 }
 
 impl RequiredAccess<'_> {
-    fn check(self, catalog: &Arc<Catalog>) -> Result<(), Denied> {
+    fn check(self, catalog: &Arc<Catalog>) -> Result<(), AccessDenied> {
         self.access
             .check_in(catalog, self.options, self.principal, self.right)
     }
 
     /// Authorizes and proposes the command. Retries if the client's account or the rules changed in between.
-    async fn propose(self, command: Command) -> Result<Result<Outcome, ProposeError>, Denied> {
+    async fn propose(
+        self,
+        command: Command,
+    ) -> Result<Result<CommandOutcome, ProposeError>, AccessDenied> {
         let cluster = &self.access.node.cluster;
         let mut catalog = cluster.catalog();
         let mut needs_refresh = catalog.version() < VERSION_OF_GUARDS;
@@ -121,7 +124,7 @@ impl RequiredAccess<'_> {
     }
 
     /// Returns the part of the catalog that the result of [`check`](Self::check) depends on.
-    fn basis(self, catalog: &Arc<Catalog>) -> Result<AuthorizationBasis, Denied> {
+    fn basis(self, catalog: &Arc<Catalog>) -> Result<AuthorizationBasis, AccessDenied> {
         let has_all_rights = self
             .access
             .has_all_rights(self.options, self.principal, catalog)?;

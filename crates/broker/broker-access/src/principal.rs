@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::error::{Denied, LoginError, PermissionError};
+use broker_api::error::{AccessDenied, LoginError, PermissionError};
 use catalog::{Catalog, User};
 use login::{Account, Hash, PasswordKeys};
 use model::Timestamp;
@@ -51,7 +51,7 @@ impl Principal {
 
     /// Allows users to set their own password only if they logged in with a password. Otherwise a token or certificate
     /// could be turned into a permanent credential.
-    pub fn check_own_password(&self) -> Result<(), Denied> {
+    pub fn check_own_password(&self) -> Result<(), AccessDenied> {
         match self.session().map(|session| session.method) {
             Some(LoginMethod::Token(_)) => Err(PermissionError::PasswordByToken.into()),
             Some(LoginMethod::Certificate) => Err(PermissionError::PasswordByCertificate.into()),
@@ -60,7 +60,7 @@ impl Principal {
     }
 
     /// Checks that this login may create a token with this expiry for its own user.
-    pub fn check_own_token(&self, expires: Option<Timestamp>) -> Result<(), Denied> {
+    pub fn check_own_token(&self, expires: Option<Timestamp>) -> Result<(), AccessDenied> {
         let why = match self.session().map(|it| (it.method, it.expires)) {
             Some((LoginMethod::Token(_), _)) => PermissionError::TokenByToken,
             Some((_, Some(end))) if expires.is_none_or(|expires| expires > end) => {
@@ -68,7 +68,7 @@ impl Principal {
             }
             _ => return Ok(()),
         };
-        Err(Denied::Right(why))
+        Err(AccessDenied::Right(why))
     }
 
     /// Returns the time until the login expires, or `None` if it never does.

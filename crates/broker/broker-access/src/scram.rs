@@ -9,9 +9,9 @@ use login::{
 };
 
 use super::principal::account_of;
-use super::{Access, Permit};
+use super::{AccessControl, Permit};
 
-impl Access {
+impl AccessControl {
     pub async fn start_scram(
         &self,
         options: &LoginOptions,

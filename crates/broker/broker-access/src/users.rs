@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_api::environment::ProposeError;
-use broker_api::error::{AccessError, Denied, Limit, Outage};
+use broker_api::error::{AccessDenied, AccessError, LimitExceeded, Outage};
 use broker_api::{TokenDescription, UserChanges, UserDescription};
 use broker_partitions::blocking::unblock;
 use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_MQTT, VERSION_OF_USERS};
@@ -13,9 +13,9 @@ use model::Timestamp;
 use model::limits::TOKENS_PER_USER_MAX;
 
 use super::principal::account_of;
-use super::{Access, Permit};
+use super::{AccessControl, Permit};
 
-impl Access {
+impl AccessControl {
     pub fn users(&self) -> Vec<UserDescription> {
         let catalog = self.node.catalog();
         let users = catalog.users();
@@ -112,7 +112,7 @@ impl Access {
                 });
             }
             if tokens.len() >= TOKENS_PER_USER_MAX {
-                return Err(AccessError::Limit(Limit::Tokens));
+                return Err(AccessError::Limit(LimitExceeded::Tokens));
             }
             tokens.push(entry.clone());
             Ok(())
@@ -216,7 +216,7 @@ impl Access {
         &self,
         command: Command,
         permit: Permit<'_>,
-    ) -> Result<Result<(), ProposeError>, Denied> {
+    ) -> Result<Result<(), ProposeError>, AccessDenied> {
         if let Err(error) = permit.propose(&self.node, command).await? {
             return Ok(Err(error));
         }

@@ -6,17 +6,17 @@ use bytes::Bytes;
 use model::{Delivered, Header, PartitionIndex, Record, TopicId, TopicName};
 use wire::cursor::BrowseCursor;
 
-use super::{Gap, ReadAllowance, ReadMode, Search, Unavailable};
+use super::{Gap, PartitionOutage, ReadAllowance, ReadMode, SearchFilter};
 
 /// A request for one page of a topic, or for the records published since an earlier page.
 #[derive(Debug, Clone)]
-pub struct Browse {
+pub struct BrowseRequest {
     pub topic: TopicName,
     /// The start of a first page, or the `next` or `head` of an earlier response.
     pub cursor: BrowseCursor,
     /// `None` means all partitions.
     pub partitions: Option<Vec<PartitionIndex>>,
-    pub search: Option<Search>,
+    pub search: Option<SearchFilter>,
     /// 1 to `BROWSE_RECORDS_MAX`.
     pub max_records: usize,
     /// A soft limit on the response size. The first record is always returned.
@@ -29,7 +29,7 @@ pub struct Browse {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Browsed {
+pub struct BrowsePage {
     pub records: Vec<BrowsedRecord>,
     /// The cursor of the following page. It stays set while unavailable partitions may have more records.
     pub next: Option<BrowseCursor>,
@@ -42,7 +42,7 @@ pub struct Browsed {
     /// False if the read was passive, and this node does not store the gossip topic.
     pub is_stored: bool,
     pub gaps: Vec<Gap>,
-    pub unavailable: Vec<Unavailable>,
+    pub unavailable: Vec<PartitionOutage>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -46,7 +46,7 @@ pub enum TopicKey {
 
 /// A long-polling read of stored batches. Partitions are served in the order of the request.
 #[derive(Debug, Clone)]
-pub struct ChainRead {
+pub struct ChainReadRequest {
     pub topics: Vec<(TopicKey, Vec<ChainPosition>)>,
     /// The bytes to wait for, in all partitions together.
     pub min_bytes: usize,
@@ -70,7 +70,7 @@ pub struct ChainPosition {
 
 /// The result of reading at one [`ChainPosition`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChainPart {
+pub struct ChainReadResult {
     /// Unsigned batches of records; never control batches or duplicates. The first may begin before the position.
     pub batches: Vec<Batch>,
     /// The position for the next read. It may have advanced even if there are no batches.

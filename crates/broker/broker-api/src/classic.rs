@@ -8,7 +8,7 @@ use model::{LeaderEpoch, Offset, PartitionIndex, TopicName};
 use sorted::SortedMap;
 use thiserror::Error;
 
-use crate::error::{Denied, GroupError};
+use crate::error::{AccessDenied, GroupError};
 
 /// A value for each of some partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,8 +50,8 @@ pub enum OffsetError {
     Refused(groups::Error),
 }
 
-impl From<Denied> for ClassicError {
-    fn from(denied: Denied) -> Self {
+impl From<AccessDenied> for ClassicError {
+    fn from(denied: AccessDenied) -> Self {
         Self::Failed(denied.into())
     }
 }

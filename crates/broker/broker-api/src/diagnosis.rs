@@ -12,7 +12,7 @@ type PositionKey = (TopicName, PartitionIndex, Option<Offset>);
 pub struct GroupReport {
     pub group: GroupDescription,
     /// At most one finding per reason, most important first.
-    pub diagnosis: Vec<Finding>,
+    pub diagnosis: Vec<DiagnosticFinding>,
     /// The timestamp of the first record at or after each position that has lag.
     pub timestamps: SortedMap<PositionKey, Timestamp>,
     /// Counted before hidden topics are removed, which makes their readers look idle.
@@ -20,7 +20,7 @@ pub struct GroupReport {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
+pub struct DiagnosticFinding {
     /// A stable code, such as `no_members`.
     pub reason: &'static str,
     /// One sentence that names the consumer, partition or node.

@@ -8,5 +8,5 @@ pub use system::{OsEntropy, SystemClock};
 
 pub use self::cluster::{
     CallError, Cluster, ClusterError, ClusterOverview, LinkSpeed, Liveness, NodeOverview,
-    ProposeError, Role,
+    ProposeError, RaftRole,
 };

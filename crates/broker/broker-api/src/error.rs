@@ -30,14 +30,14 @@ mod trim;
 pub use self::access::AccessError;
 pub use self::backup::BackupError;
 pub use self::causes::{
-    InvalidGrowth, InvalidSetting, Limit, NotRegistered, StoreFailure, TopicRef,
+    InvalidGrowth, InvalidSetting, LimitExceeded, RegistrationBlocker, StoreFailure, TopicRef,
 };
 pub use self::denied::{
-    COPY_SOURCES_MAX, Denied, LoginError, MissingRight, OwnedResource, PermissionError,
+    AccessDenied, COPY_SOURCES_MAX, LoginError, MissingRight, OwnedResource, PermissionError,
     RequiredRight,
 };
 pub use self::mqtt::MqttError;
-pub use self::node::{Corruption, ForeignData, NodeError, NodeNameError, OpenError};
+pub use self::node::{Corruption, DatabaseMismatch, NodeError, NodeNameError, OpenError};
 pub use self::outage::Outage;
 pub use self::queue::QueueError;
 pub use self::schedule::ScheduleError;
@@ -49,17 +49,17 @@ pub const ID_BYTES_MAX: usize = 1024;
 
 macro_rules! from_shared_causes {
     ($($name:ident as $base:ident),*) => {$(
-        impl From<Denied> for $name {
-            fn from(denied: Denied) -> Self {
+        impl From<AccessDenied> for $name {
+            fn from(denied: AccessDenied) -> Self {
                 match denied {
-                    Denied::Login(why) => $base::NoLogin(why).into(),
-                    Denied::Right(why) => $base::Denied(why).into(),
+                    AccessDenied::Login(why) => $base::NoLogin(why).into(),
+                    AccessDenied::Right(why) => $base::Denied(why).into(),
                 }
             }
         }
 
-        impl From<NotRegistered> for $name {
-            fn from(why: NotRegistered) -> Self {
+        impl From<RegistrationBlocker> for $name {
+            fn from(why: RegistrationBlocker) -> Self {
                 $base::NotRegistered(why).into()
             }
         }
@@ -89,9 +89,9 @@ pub enum TopicError {
     #[error("{0}")]
     Setting(InvalidSetting),
     #[error("{0} (the limit is fixed)")]
-    TooMany(Limit),
+    TooMany(LimitExceeded),
     #[error("{0} (the limit is fixed)")]
-    TooManyTopics(Limit),
+    TooManyTopics(LimitExceeded),
     #[error(
         "no node can take new partitions: all are draining or down; `hark node list` shows which"
     )]
@@ -100,7 +100,7 @@ pub enum TopicError {
     #[error("{}", .0.with_advice())]
     Unavailable(Outage),
     #[error("{}", .0.with_advice())]
-    NotRegistered(NotRegistered),
+    NotRegistered(RegistrationBlocker),
     #[error(
         "the disk is full; free space, or shorten the retention of topics (--retention), and try again"
     )]
@@ -290,7 +290,7 @@ pub enum FetchError {
     #[error("{}", .0.with_advice())]
     Unavailable(Outage),
     #[error("{}", .0.with_advice())]
-    NotRegistered(NotRegistered),
+    NotRegistered(RegistrationBlocker),
     #[error("read failed: {0}")]
     Io(StoreFailure),
     #[error("{0}")]
@@ -330,7 +330,7 @@ pub enum GroupError {
     #[error("a session timeout must lie between {min} and {max} seconds; change session_timeout_ms (--session-timeout)", min = model::limits::SESSION_TIMEOUT_MIN.as_secs(), max = model::limits::SESSION_TIMEOUT_MAX.as_secs())]
     SessionTimeout,
     #[error("{0} (the limit is fixed)")]
-    Limit(Limit),
+    Limit(LimitExceeded),
     #[error("the group's coordinator does not answer: {}", .0.with_advice())]
     CoordinatorUnavailable(Outage),
     #[error("the commit is not on disk: {0}")]
@@ -372,7 +372,7 @@ impl From<StoreError> for TopicError {
         match error {
             StoreError::Full => Self::Full,
             StoreError::Stopped(why) => Self::Stopped(StoreFailure::reported(why)),
-            StoreError::TooMany(why) => Self::TooMany(Limit::Reported(why.into())),
+            StoreError::TooMany(why) => Self::TooMany(LimitExceeded::Reported(why.into())),
             other => Self::Stopped(StoreFailure::reported(other)),
         }
     }

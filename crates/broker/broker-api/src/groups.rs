@@ -5,11 +5,11 @@ use std::time::Duration;
 use model::{NodeId, Offset, PartitionIndex, Timestamp, TopicName};
 use wire::cursor::Cursor;
 
-use super::{Polled, QueueDescription, Start};
+use super::{PollResponse, QueueDescription, ReadStart};
 
 /// A request to join a group. Membership is static: a consumer that rejoins under the same name replaces its old self.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupSubscribe {
+pub struct GroupJoinRequest {
     pub group: String,
     /// The consumer's name, unique in the group.
     pub consumer: String,
@@ -26,7 +26,7 @@ pub struct Assignment {
 
 /// A poll by a group member. Joins the group first if necessary.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupPoll {
+pub struct GroupPollRequest {
     pub group: String,
     pub consumer: String,
     /// The topic to read. The member subscribes to it if necessary.
@@ -36,7 +36,7 @@ pub struct GroupPoll {
     pub done: Option<Cursor>,
     /// The start position for partitions without a commit. Any position but the earliest is committed immediately, so
     /// that "latest" is resolved once and not on every poll.
-    pub start: Start,
+    pub start: ReadStart,
     /// Commits the returned records before responding, which gives at-most-once delivery.
     pub auto_commit: bool,
     pub max_records: usize,
@@ -72,13 +72,13 @@ impl From<Option<Cursor>> for MemberOptions {
 /// The response to a group poll. The cursor covers only the member's partitions. While the group waits for more
 /// members, the assignment is empty with generation 0, and the client should poll again.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupPolled {
-    pub polled: Polled,
+pub struct GroupPollResponse {
+    pub polled: PollResponse,
     pub assignment: Assignment,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Commit {
+pub struct CursorCommit {
     pub group: String,
     /// The committing member. `None` is allowed only while the group has no members.
     pub consumer: Option<String>,
@@ -90,11 +90,11 @@ pub struct Commit {
 pub struct GroupList {
     pub groups: Vec<GroupDescription>,
     /// The coordinators whose groups are missing from the list.
-    pub silent: Vec<SilentCoordinator>,
+    pub silent: Vec<UnreachableCoordinator>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SilentCoordinator {
+pub struct UnreachableCoordinator {
     /// `None` if some groups currently have no coordinator.
     pub node: Option<NodeId>,
     pub reason: String,
@@ -121,7 +121,7 @@ pub struct GroupDescription {
 pub struct GroupReset {
     pub group: String,
     pub topic: TopicName,
-    pub start: Start,
+    pub start: ReadStart,
     /// `None` moves all partitions.
     pub partition: Option<PartitionIndex>,
     /// If true, nothing changes, and the description shows the result.
@@ -129,7 +129,7 @@ pub struct GroupReset {
 }
 
 impl GroupReset {
-    pub fn new(group: &str, topic: &TopicName, start: Start) -> Self {
+    pub fn new(group: &str, topic: &TopicName, start: ReadStart) -> Self {
         Self {
             group: group.to_owned(),
             topic: topic.clone(),

@@ -12,7 +12,7 @@ pub fn headroom_of(disk: DiskSpace) -> u64 {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Condition {
+pub enum StoreCondition {
     Ok,
     /// The store still serves reads.
     DiskFull,
@@ -24,7 +24,7 @@ pub enum Condition {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeHealth {
-    pub condition: Condition,
+    pub condition: StoreCondition,
     /// The usage of the data directory's file system, if known.
     pub disk: Option<DiskSpace>,
 }
@@ -60,11 +60,11 @@ impl NodeHealth {
     pub fn is_in_headroom(&self) -> bool {
         let has_some =
             |it: DiskSpace| (headroom_of(it) / 8..headroom_of(it) * 2).contains(&it.free_bytes);
-        self.condition == Condition::DiskFull && self.disk.is_some_and(has_some)
+        self.condition == StoreCondition::DiskFull && self.disk.is_some_and(has_some)
     }
 }
 
-impl From<&Health> for Condition {
+impl From<&Health> for StoreCondition {
     fn from(health: &Health) -> Self {
         match health {
             Health::Ok => Self::Ok,
@@ -74,7 +74,7 @@ impl From<&Health> for Condition {
     }
 }
 
-impl Condition {
+impl StoreCondition {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",

@@ -44,14 +44,14 @@ pub use wire::cursor::{FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, IdPrefix, O
 pub use wire::cursor::{MultiCursor, MultiCursorError};
 
 pub use self::access::*;
-pub use self::browse::{Browse, Browsed, BrowsedRecord, truncated_copy};
+pub use self::browse::{BrowsePage, BrowseRequest, BrowsedRecord, truncated_copy};
 pub use self::chain::*;
 pub use self::classic::*;
 pub use self::configuration::*;
-pub use self::diagnosis::{Finding, GroupReport};
+pub use self::diagnosis::{DiagnosticFinding, GroupReport};
 pub use self::failed_copies::{CopySource, FAILURE_PREFIX, FailedCopies, failure_fact};
 pub use self::groups::*;
-pub use self::health::{Condition, EdgeReport, NodeHealth, RepairStats, headroom_of};
+pub use self::health::{EdgeReport, NodeHealth, RepairStats, StoreCondition, headroom_of};
 pub use self::ids::{
     GENERATED_ID_PREFIX, ID_HEADER, ID_WINDOW, check_id, has_id, id_of, is_generated_id, is_id,
     set_id,
@@ -59,14 +59,14 @@ pub use self::ids::{
 pub use self::lists::*;
 pub use self::multi_topic::*;
 pub use self::node_set::NodeSet;
-pub use self::preview::Deletion;
+pub use self::preview::DeletionReason;
 pub use self::progress::*;
 pub use self::publish::*;
 pub use self::queues::*;
 pub use self::read::*;
 pub use self::routes::*;
 pub use self::scheduled::*;
-pub use self::search::{Search, SearchFields};
+pub use self::search::{SearchFields, SearchFilter};
 pub use self::settings::check_settings;
 pub use self::share::ReadAllowance;
 pub use self::share_groups::*;
@@ -74,7 +74,7 @@ pub use self::stats::*;
 pub use self::status::*;
 pub use self::timestamps::*;
 pub use self::topics::*;
-pub use self::totals::{Emptied, Predecessor, Totals};
+pub use self::totals::{EmptyTopicOutcome, Predecessor, TopicTotals};
 pub use self::transactions::*;
 
 #[derive(Debug, Clone)]

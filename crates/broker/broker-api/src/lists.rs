@@ -3,7 +3,7 @@
 use model::{Mode, TopicName};
 
 use super::search::fold;
-use super::{GroupReport, SilentCoordinator};
+use super::{GroupReport, UnreachableCoordinator};
 
 /// The part of a list to return, selected by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub struct ListPage<T> {
 pub struct GroupPage {
     pub page: ListPage<GroupReport>,
     /// The coordinators whose groups are missing from the page and from its total.
-    pub silent: Vec<SilentCoordinator>,
+    pub silent: Vec<UnreachableCoordinator>,
 }
 
 /// The state of a topic's worst partition, including those of its predecessors. Ordered from best to worst.
@@ -108,7 +108,7 @@ pub fn name_matcher(text: Option<&str>) -> impl Fn(&str) -> bool + use<> {
 
 /// The kind of a list response whose size grows with the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ListOf {
+pub enum ListKind {
     Topics,
     Groups,
     GroupNames,

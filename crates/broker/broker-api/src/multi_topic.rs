@@ -10,7 +10,8 @@ use thiserror::Error;
 use wire::TopicSelector;
 
 use super::{
-    Assignment, FOLLOWED_TOPICS_MAX, Gap, MultiCursor, Order, ReadAllowance, Start, Unavailable,
+    Assignment, FOLLOWED_TOPICS_MAX, Gap, MultiCursor, PartitionOutage, ReadAllowance, ReadOrder,
+    ReadStart,
 };
 
 /// Maximum patterns and exclusions in one request. Each may be compared with the name of every topic.
@@ -46,37 +47,37 @@ pub enum SelectionError {
 
 /// A long-polling read of several topics, without a group.
 #[derive(Debug, Clone)]
-pub struct MultiPoll {
+pub struct MultiPollRequest {
     pub topics: TopicSet,
-    pub start: MultiStart,
+    pub start: MultiReadStart,
     /// The limit for all topics together. With 0, the poll only resolves its start position.
     pub max_records: usize,
     /// A soft limit for all topics together.
     pub max_bytes: ReadAllowance,
     pub wait: Duration,
     /// The order within each topic.
-    pub order: Order,
+    pub order: ReadOrder,
     /// The node whose replicas to read.
     pub prefer: Option<NodeId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum MultiStart {
+pub enum MultiReadStart {
     /// The position in the topics that exist now. Later topics are read from their first record.
-    At(Start),
+    At(ReadStart),
     After(MultiCursor),
 }
 
-/// A poll of several topics by a group member. The fields mean the same as in [`GroupPoll`](super::GroupPoll) and
-/// [`MemberOptions`](super::MemberOptions).
+/// A poll of several topics by a group member. The fields mean the same as in
+/// [`GroupPollRequest`](super::GroupPollRequest) and [`MemberOptions`](super::MemberOptions).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MultiGroupPoll {
+pub struct MultiGroupPollRequest {
     pub group: String,
     pub consumer: String,
     pub topics: TopicSet,
     pub done: Option<MultiCursor>,
     pub after: Option<MultiCursor>,
-    pub start: Start,
+    pub start: ReadStart,
     pub auto_commit: bool,
     pub never_commits: bool,
     /// The limit for each topic.
@@ -97,11 +98,11 @@ pub struct MultiCommit {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MultiPolled {
+pub struct MultiPollResponse {
     /// The topics that had records or gaps, each at most once.
     pub topics: Vec<TopicRecords>,
     /// Sorted by topic and partition.
-    pub unavailable: Vec<(TopicName, Unavailable)>,
+    pub unavailable: Vec<(TopicName, PartitionOutage)>,
     pub cursor: MultiCursor,
     /// The id that is read under the name of each topic. Omits a topic whose start is unknown.
     pub ids: SortedMap<TopicName, TopicId>,
@@ -194,7 +195,7 @@ impl TopicSet {
     }
 }
 
-impl MultiPolled {
+impl MultiPollResponse {
     /// Returns the position before this response's records and gaps.
     pub fn rewound(&self) -> MultiCursor {
         let mut cursor = self.cursor.clone();

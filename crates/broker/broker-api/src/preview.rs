@@ -4,7 +4,7 @@ use crate::settings::effective;
 use crate::{Reconfiguration, TopicDescription, TopicSettings};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Deletion {
+pub enum DeletionReason {
     /// Messages that are older than the retention time.
     Expired,
     /// The oldest messages of the partitions that exceed the size limit.
@@ -17,7 +17,11 @@ pub enum Deletion {
 
 impl TopicDescription {
     /// Returns what a change would delete that the present settings keep. The partitions must have their extents.
-    pub fn deletions(&self, change: &Reconfiguration, defaults: &TopicSettings) -> Vec<Deletion> {
+    pub fn deletions(
+        &self,
+        change: &Reconfiguration,
+        defaults: &TopicSettings,
+    ) -> Vec<DeletionReason> {
         let extents = || self.all_partitions().map(|it| it.held);
         if extents().all(|it| it.is_some_and(|it| it.start == it.end)) {
             return Vec::new();
@@ -34,7 +38,7 @@ impl TopicDescription {
                 || before.retention_bytes != after.retention_bytes
                     && after.retention_bytes.as_ref().is_some_and(is_short);
             return Vec::from_iter(
-                (!self.deletes_consumed || is_sooner).then_some(Deletion::Consumed),
+                (!self.deletes_consumed || is_sooner).then_some(DeletionReason::Consumed),
             );
         }
         // Under the policy that is given up, neither limit has deleted an unfinished message.
@@ -48,9 +52,9 @@ impl TopicDescription {
                 && extents().any(|it| it.is_none_or(|it| it.bytes > *bytes))
         });
         let all = [
-            by_age.and(Some(Deletion::Expired)),
-            by_size.and(Some(Deletion::Excess)),
-            compacts.then_some(Deletion::Superseded),
+            by_age.and(Some(DeletionReason::Expired)),
+            by_size.and(Some(DeletionReason::Excess)),
+            compacts.then_some(DeletionReason::Superseded),
         ];
         all.into_iter().flatten().collect()
     }

@@ -95,7 +95,7 @@ impl Receipt {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Published {
+pub struct PublishOutcome {
     /// In the order of the records; empty with [`Acks::None`].
     pub receipts: Vec<Option<Receipt>>,
     /// The reason why some records have no receipt. It is [`PublishError::IdReused`] only if that applies to all of them.

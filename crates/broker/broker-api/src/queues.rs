@@ -4,21 +4,22 @@ use std::time::Duration;
 
 use model::{Offset, PartitionIndex, Record, Timestamp, TopicName};
 pub use queue::{
-    Disposal, Lease, LeaseError, Settings as QueueSettings, SettingsChange as QueueSettingsChange,
-    State as MessageState, StateCounts as QueueCounts, Totals as QueueTotals, Verdict,
+    Disposal, Lease, LeaseError, MessageState, Settings as QueueSettings,
+    SettingsChange as QueueSettingsChange, StateCounts as QueueCounts, Totals as QueueTotals,
+    Verdict,
 };
 
-use super::{Delivered, Gap, Start, Unavailable};
+use super::{Delivered, Gap, PartitionOutage, ReadStart};
 
 /// A worker's request for messages. The first take creates the queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Take {
+pub struct LeaseRequest {
     pub group: String,
     /// The worker's name, for operators. It need not be unique, and may be empty.
     pub consumer: String,
     pub topic: TopicName,
     /// The start position of a queue that has none yet.
-    pub start: Start,
+    pub start: ReadStart,
     /// Clamped to 1 to `TAKE_RECORDS_MAX`.
     pub max_records: usize,
     pub wait: Duration,
@@ -31,13 +32,13 @@ pub struct Take {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Taken {
+pub struct LeaseResponse {
     /// Empty if the wait timed out.
     pub records: Vec<LeasedRecord>,
     /// Records that were deleted before the queue delivered them. Each gap is reported to one worker.
     pub gaps: Vec<Gap>,
-    pub unavailable: Vec<Unavailable>,
-    /// One result for each of [`Take::acks`].
+    pub unavailable: Vec<PartitionOutage>,
+    /// One result for each of [`LeaseRequest::acks`].
     pub acks: Vec<LeaseResult>,
 }
 
@@ -65,7 +66,7 @@ pub type LeaseResult = Result<(), LeaseError>;
 pub struct NewQueue {
     pub name: String,
     /// The topic and the start position. `None` leaves them to the first take.
-    pub topic: Option<(TopicName, Start)>,
+    pub topic: Option<(TopicName, ReadStart)>,
     pub settings: QueueSettingsChange,
 }
 
@@ -137,7 +138,7 @@ pub struct QueueMessage {
 
 /// The outcome of a redrive, or of discarding failed messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Redriven {
+pub struct RedriveOutcome {
     pub count: u64,
     /// The failed messages that are left. One request stops at `max_open`, and after a few seconds.
     pub remaining: u64,
@@ -161,7 +162,7 @@ pub const fn lease_error_code(error: LeaseError) -> model::ErrorCode {
 /// Longer than any lease. A longer text is replaced before it is forwarded.
 const LEASE_BYTES_MAX: usize = 64;
 
-impl Take {
+impl LeaseRequest {
     /// Empties the acks that are too long to be leases, so that a waiting take holds little memory.
     pub fn shrink(&mut self) {
         free_oversized(&mut self.acks);

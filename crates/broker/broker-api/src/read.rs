@@ -15,7 +15,7 @@ use crate::error::FetchError;
 #[derive(Debug, Clone)]
 pub struct ReadRequest {
     pub topic: TopicName,
-    pub positions: Positions,
+    pub positions: ReadPositions,
     /// The maximum number of records to decode, 1 to `POLL_RECORDS_MAX`. Does not limit reads of stored batches.
     pub max_records: usize,
     /// The bytes of stored batches to wait for. A decoding read waits for one record instead.
@@ -23,13 +23,13 @@ pub struct ReadRequest {
     /// A soft limit on the response size. The first batch or record is always returned whole.
     pub max_bytes: ReadAllowance,
     pub wait: Duration,
-    pub order: Order,
-    /// True to let the first partition fill a poll in [`Order::Partition`]. Otherwise each gets a share. The first one is
-    /// chosen at random.
+    pub order: ReadOrder,
+    /// True to let the first partition fill a poll in [`ReadOrder::Partition`]. Otherwise each gets a share. The first
+    /// one is chosen at random.
     pub prefers_runs: bool,
     /// The node whose replicas to read, up to the high watermark known there. Other partitions are read from their
-    /// leaders. Only polls with [`Positions::Start`] are forwarded to another node, and they fall back to the leaders
-    /// if that node does not respond.
+    /// leaders. Only polls with [`ReadPositions::Start`] are forwarded to another node, and they fall back to the
+    /// leaders if that node does not respond.
     pub copy: Option<NodeId>,
     /// True if the reader has already received these records, so that they are not counted as delivered again.
     pub is_repeated: bool,
@@ -49,22 +49,22 @@ pub enum ReadMode {
 
 /// The partitions to read, and the start position in each.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Positions {
+pub enum ReadPositions {
     /// For readers that resume by cursor. The read waits for a topic that a publish would create, and follows the topic
     /// through changes of mode. Missing records are reported as gaps.
     Start {
-        start: Start,
+        start: ReadStart,
         /// `None` means all partitions.
         partitions: Option<Vec<PartitionIndex>>,
     },
-    /// For readers that track their own offsets. Each position yields one part of [`Batches`], in this order, including
-    /// control batches. Missing records are reported as an error of that part.
+    /// For readers that track their own offsets. Each position yields one part of [`BatchesResponse`], in this order,
+    /// including control batches. Missing records are reported as an error of that part.
     Exact(Vec<(PartitionIndex, Offset)>),
 }
 
 /// The order of records across partitions. The order within a partition is always preserved.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Order {
+pub enum ReadOrder {
     /// Partition by partition.
     #[default]
     Partition,
@@ -75,7 +75,7 @@ pub enum Order {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Start {
+pub enum ReadStart {
     /// The first retained record.
     Earliest,
     Latest,
@@ -86,7 +86,7 @@ pub enum Start {
     Cursor(Cursor),
 }
 
-impl Start {
+impl ReadStart {
     /// Returns the start position, unless it is a cursor.
     pub const fn position(&self) -> Option<StartAt> {
         Some(match self {
@@ -99,7 +99,7 @@ impl Start {
     }
 }
 
-impl From<StartAt> for Start {
+impl From<StartAt> for ReadStart {
     fn from(start: StartAt) -> Self {
         match start {
             StartAt::Earliest => Self::Earliest,
@@ -112,11 +112,11 @@ impl From<StartAt> for Start {
 
 /// A compact [`ReadRequest`] for decoded records. Nodes forward polls to each other in this form.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Poll {
+pub struct PollRequest {
     pub topic: TopicName,
     /// `None` means all partitions.
     pub partitions: Option<Vec<PartitionIndex>>,
-    pub start: Start,
+    pub start: ReadStart,
     /// 1 to `POLL_RECORDS_MAX`.
     pub max_records: usize,
     /// The maximum time to wait for the first record.
@@ -124,13 +124,13 @@ pub struct Poll {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Polled {
+pub struct PollResponse {
     /// Ordered within each partition. Empty if the wait timed out.
     pub records: Vec<Delivered>,
     /// Ranges of records that can no longer be read. Each gap is reported once.
     pub gaps: Vec<Gap>,
     /// Partitions that could not be read. Later polls return their records once they are available again.
-    pub unavailable: Vec<Unavailable>,
+    pub unavailable: Vec<PartitionOutage>,
     /// The start position for the next poll.
     pub cursor: Cursor,
 }
@@ -166,11 +166,11 @@ pub struct FetchedPartition {
 
 /// The response to a read of stored batches. Signatures are stripped.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Batches {
-    /// One for each partition that had batches, or for each of [`Positions::Exact`].
+pub struct BatchesResponse {
+    /// One for each partition that had batches, or for each of [`ReadPositions::Exact`].
     pub parts: Vec<PartitionBatches>,
     pub gaps: Vec<Gap>,
-    pub unavailable: Vec<Unavailable>,
+    pub unavailable: Vec<PartitionOutage>,
     pub cursor: Cursor,
 }
 
@@ -188,7 +188,7 @@ pub struct PartitionBatches {
 
 /// A partition that could not be read. Its records are missing only from this response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unavailable {
+pub struct PartitionOutage {
     pub partition: PartitionIndex,
     /// The partition's leader, if any.
     pub node: Option<NodeId>,
@@ -197,7 +197,7 @@ pub struct Unavailable {
 
 impl ReadRequest {
     /// Creates a read from the leaders, with the largest limits, that returns as soon as any record is available.
-    pub fn new(topic: TopicName, positions: Positions, wait: Duration) -> Self {
+    pub fn new(topic: TopicName, positions: ReadPositions, wait: Duration) -> Self {
         Self {
             topic,
             positions,
@@ -205,7 +205,7 @@ impl ReadRequest {
             min_bytes: 1,
             max_bytes: ReadAllowance::default(),
             wait,
-            order: Order::Partition,
+            order: ReadOrder::Partition,
             copy: None,
             is_repeated: false,
             prefers_runs: false,
@@ -215,32 +215,32 @@ impl ReadRequest {
     }
 }
 
-impl From<Poll> for ReadRequest {
-    fn from(poll: Poll) -> Self {
+impl From<PollRequest> for ReadRequest {
+    fn from(poll: PollRequest) -> Self {
         let (start, partitions) = (poll.start, poll.partitions);
         Self {
             max_records: poll.max_records,
             ..Self::new(
                 poll.topic,
-                Positions::Start { start, partitions },
+                ReadPositions::Start { start, partitions },
                 poll.wait,
             )
         }
     }
 }
 
-impl From<Start> for Positions {
-    fn from(start: Start) -> Self {
+impl From<ReadStart> for ReadPositions {
+    fn from(start: ReadStart) -> Self {
         let partitions = None;
         Self::Start { start, partitions }
     }
 }
 
-impl Positions {
+impl ReadPositions {
     pub const fn cursor(&self) -> Option<&Cursor> {
         match self {
             Self::Start {
-                start: Start::Cursor(cursor),
+                start: ReadStart::Cursor(cursor),
                 ..
             } => Some(cursor),
             _ => None,
@@ -249,12 +249,12 @@ impl Positions {
 
     pub fn rewind(&mut self) {
         if let Self::Start { start, .. } = self {
-            *start = Start::Earliest;
+            *start = ReadStart::Earliest;
         }
     }
 }
 
-impl Polled {
+impl PollResponse {
     /// Returns the position before the records and gaps of a group's response, in which each partition's records are adjacent.
     pub fn start(&self) -> Cursor {
         let mut rest = self.records.as_slice();
@@ -278,7 +278,7 @@ impl Polled {
     }
 }
 
-impl Batches {
+impl BatchesResponse {
     pub const fn before_topic() -> Self {
         Self {
             parts: Vec::new(),

@@ -7,7 +7,7 @@ use model::Record;
 const CHUNK_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Search {
+pub struct SearchFilter {
     /// Case-folded.
     text: String,
     fields: SearchFields,
@@ -30,7 +30,7 @@ impl SearchFields {
     };
 }
 
-impl Search {
+impl SearchFilter {
     pub fn new(text: &str, fields: SearchFields) -> Self {
         let text = fold(text);
         Self { text, fields }
@@ -100,7 +100,7 @@ mod tests {
             ("xnÄh", across_chunks.as_bytes(), true),
         ];
         for (text, bytes, expected) in cases {
-            let search = Search::new(text, SearchFields::ALL);
+            let search = SearchFilter::new(text, SearchFields::ALL);
             assert_eq!(search.is_in(bytes), expected, "{text}");
         }
     }

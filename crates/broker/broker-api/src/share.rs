@@ -23,9 +23,9 @@ struct Sizes {
 }
 
 #[derive(Debug)]
-pub struct ReadGuard(Arc<Sizes>);
+pub struct ReadAllowanceGuard(Arc<Sizes>);
 
-impl Drop for ReadGuard {
+impl Drop for ReadAllowanceGuard {
     fn drop(&mut self) {
         self.0.readers.fetch_sub(1, Ordering::Relaxed);
     }
@@ -59,9 +59,9 @@ impl ReadAllowance {
     }
 
     /// Registers a read in progress until the guard is dropped.
-    pub fn reading(&self) -> ReadGuard {
+    pub fn reading(&self) -> ReadAllowanceGuard {
         self.0.readers.fetch_add(1, Ordering::Relaxed);
-        ReadGuard(Arc::clone(&self.0))
+        ReadAllowanceGuard(Arc::clone(&self.0))
     }
 }
 
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn concurrent_reads_share_the_limit() {
         let share = ReadAllowance::default();
-        let readers: Vec<ReadGuard> = (0..8).map(|_| share.reading()).collect();
+        let readers: Vec<ReadAllowanceGuard> = (0..8).map(|_| share.reading()).collect();
         assert_eq!(share.bytes(), FETCH_BYTES_MAX / 2);
         drop(readers);
         assert_eq!(share.bytes(), FETCH_BYTES_MAX);

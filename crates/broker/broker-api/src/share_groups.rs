@@ -5,9 +5,9 @@ use std::time::Duration;
 use groups::GroupName;
 use model::{Offset, PartitionIndex, TopicId, TopicName};
 pub use queue::{
-    AssignedTopic, Gateway as ShareGateway, Heartbeat as ShareHeartbeat, Member as ShareMember,
-    MemberError as ShareMemberError, MemberIdentity as ShareMemberIdentity, ShareStart, Sharing,
-    SharingChange,
+    AssignedTopic, Heartbeat as ShareHeartbeat, Member as ShareMember,
+    MemberError as ShareMemberError, MemberIdentity as ShareMemberIdentity, ShareGateway,
+    ShareGroupConfig, ShareGroupConfigChange, ShareStart,
 };
 use sorted::SortedSet;
 
@@ -42,15 +42,15 @@ pub struct ShareFetchTopic {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ShareFetched {
+pub struct ShareFetchOutcome {
     /// One entry for each topic of the request; `None` if the group has no queue for it.
-    pub topics: Vec<Option<ShareFetchedTopic>>,
+    pub topics: Vec<Option<ShareTopicOutcome>>,
     /// The duration of the new leases, or else of the leases of the first topic.
     pub lease: Duration,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ShareFetchedTopic {
+pub struct ShareTopicOutcome {
     /// The leases whose answers had no effect.
     pub refused: SortedSet<Lease>,
     pub records: Vec<LeasedRecord>,
@@ -89,16 +89,16 @@ pub struct SharePosition {
 pub struct ShareSettings {
     /// The settings of the queue that has the group's name.
     pub queue: QueueSettings,
-    pub sharing: Sharing,
+    pub sharing: ShareGroupConfig,
 }
 
 impl Default for ShareSettings {
     fn default() -> Self {
         Self {
             queue: QueueSettings::of_share_group(),
-            sharing: Sharing {
+            sharing: ShareGroupConfig {
                 caps_failed: true,
-                ..Sharing::default()
+                ..ShareGroupConfig::default()
             },
         }
     }

@@ -23,12 +23,12 @@ pub struct NodeStats {
     pub connections: Option<u64>,
     pub partitions_led: usize,
     pub counters: Counters,
-    pub links: Vec<Link>,
+    pub links: Vec<PeerLinkStats>,
 }
 
 /// One node's view of another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Link {
+pub struct PeerLinkStats {
     pub node: NodeId,
     pub liveness: Liveness,
     /// `None` until measured.
@@ -44,7 +44,7 @@ pub const HISTORY_STEPS: usize = 180;
 
 /// The cluster, topic or group for which a node keeps a history of metrics.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Subject {
+pub enum MetricScope {
     Cluster,
     Topic(TopicName),
     Group(String),
@@ -52,14 +52,14 @@ pub enum Subject {
 
 /// The metrics of one sampling interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Sample {
+pub struct MetricSample {
     /// The end of the step.
     pub time: Timestamp,
-    pub figures: Figures,
+    pub figures: MetricValues,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Figures {
+pub enum MetricValues {
     /// The records of the step, and a node's disk usage in thousandths.
     Traffic {
         published: Traffic,

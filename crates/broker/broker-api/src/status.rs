@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::{ClusterId, Mode, NodeId, Timestamp, TopicName};
 
-use crate::Condition;
+use crate::StoreCondition;
 
 #[derive(Debug, Clone)]
 pub struct NodeStatus {
@@ -64,7 +64,7 @@ pub struct StoreStatus {
     /// `log` or `sqlite`.
     pub engine: &'static str,
     pub health: seglog::Health,
-    pub condition: Condition,
+    pub condition: StoreCondition,
 }
 
 /// Counts of the partitions of user topics in the whole cluster.

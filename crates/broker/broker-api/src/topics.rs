@@ -144,7 +144,7 @@ pub struct PartitionDescription {
     /// A human-readable note on replication problems or reassignments in progress.
     pub note: Option<String>,
     /// The leader's log bounds; `None` if a remote leader was not queried or did not respond.
-    pub held: Option<Extent>,
+    pub held: Option<PartitionExtent>,
     /// The reason why the query of the leader failed.
     pub silence: Option<String>,
     /// The number of offsets within the bounds that have no record.
@@ -159,7 +159,7 @@ impl PartitionDescription {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Extent {
+pub struct PartitionExtent {
     /// The first retained offset.
     pub start: Offset,
     /// One past the last durable record.

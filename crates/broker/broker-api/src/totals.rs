@@ -17,7 +17,7 @@ pub struct Predecessor {
 
 /// Sums over the partitions whose leaders responded.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Totals {
+pub struct TopicTotals {
     pub records: u64,
     /// The size on disk of one replica.
     pub bytes: u64,
@@ -25,20 +25,20 @@ pub struct Totals {
 
 /// The numbers of records that were deleted and kept when a topic was emptied.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Emptied {
+pub struct EmptyTopicOutcome {
     pub deleted: u64,
     /// The records from the oldest open transaction of each partition on.
     pub kept: u64,
 }
 
 impl Predecessor {
-    pub fn totals(&self) -> Totals {
+    pub fn totals(&self) -> TopicTotals {
         sum(self.partitions.iter())
     }
 }
 
 impl TopicDescription {
-    pub fn totals(&self) -> Totals {
+    pub fn totals(&self) -> TopicTotals {
         sum(self.all_partitions())
     }
 
@@ -54,8 +54,8 @@ impl TopicDescription {
     }
 }
 
-fn sum<'a>(partitions: impl Iterator<Item = &'a PartitionDescription>) -> Totals {
-    partitions.fold(Totals::default(), |sum, partition| Totals {
+fn sum<'a>(partitions: impl Iterator<Item = &'a PartitionDescription>) -> TopicTotals {
+    partitions.fold(TopicTotals::default(), |sum, partition| TopicTotals {
         records: sum.records.saturating_add(partition.records().unwrap_or(0)),
         bytes: sum
             .bytes

@@ -30,7 +30,7 @@ pub struct Watermarks {
 
 /// The transaction in which a client writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InTransaction {
+pub struct TransactionContext {
     pub id: TransactionalId,
     pub producer: Producer,
     /// True if the write adds its partition or group to the transaction (KIP-890). Otherwise the client must have done so.
@@ -72,7 +72,7 @@ pub struct ActiveProducer {
 
 /// A request that atomically publishes messages and commits or acknowledges its input.
 #[derive(Debug, Clone)]
-pub struct Transact {
+pub struct TransactRequest {
     /// A repeat with this id gets the first receipts, and changes nothing.
     pub id: String,
     pub messages: Vec<TransactMessage>,
@@ -100,7 +100,7 @@ pub enum TransactInput {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Transacted {
+pub struct TransactResponse {
     /// One for each message, in order.
     pub receipts: Vec<Receipt>,
     pub is_repeat: bool,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
 
-use broker_api::environment::Role;
+use broker_api::environment::RaftRole;
 use broker_partitions::blocking::unblock;
 use broker_partitions::revision::RevisionWatcher;
 use broker_remote::version::VERSION_OF_BACKUPS;
@@ -150,7 +150,7 @@ impl Backups {
     async fn is_confirmed(&self) -> bool {
         for _ in 0..ROUNDS {
             let nodes = self.node.cluster.overview().nodes.into_iter();
-            let voters = nodes.filter(|it| it.role == Role::Voter && it.id != self.node.id());
+            let voters = nodes.filter(|it| it.role == RaftRole::Voter && it.id != self.node.id());
             let mut answers =
                 FuturesUnordered::from_iter(voters.map(|it| self.is_current_at(it.id)));
             let mut is_decided = answers.is_empty();

@@ -3,7 +3,7 @@
 //! The client pauses commits, reads the groups, and asks for the cut, which ends the pause. It then reads past open
 //! transactions, and leaves out the batches that the cut excludes.
 
-use archive::{LogCut, Pause, Response};
+use archive::{CommitPause, LogCut, Response};
 use broker_api::error::{BackupError, FetchError, Outage, TopicError};
 use broker_partitions::topic::led_locally;
 use broker_remote::version::VERSION_OF_OUTCOMES;
@@ -27,10 +27,12 @@ impl Backups {
         };
         let id = u64::from_ne_bytes(self.node.random_bytes());
         let is_paused = self.transactions.pause_commits(&catalog, id).await;
-        Ok(Response::Paused(is_paused.then_some(Pause { id, epochs })))
+        Ok(Response::Paused(
+            is_paused.then_some(CommitPause { id, epochs }),
+        ))
     }
 
-    pub(crate) async fn cut(&self, pause: Pause) -> Result<Response, BackupError> {
+    pub(crate) async fn cut(&self, pause: CommitPause) -> Result<Response, BackupError> {
         let cuts = self.cut_all().await;
         let has_lasted = self
             .transactions

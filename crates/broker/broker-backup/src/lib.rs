@@ -26,7 +26,7 @@ use broker_groups::Groups;
 use broker_mqtt::Mqtt;
 use broker_partitions::node::Node;
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_replication::Replication;
 use broker_schedule::Scheduler;
 use broker_topics::Topics;
@@ -38,7 +38,7 @@ pub use self::copies::DataDirectory;
 #[derive(Debug)]
 pub struct Backups {
     pub node: Arc<Node>,
-    pub remote: Remote,
+    pub remote: RpcClient,
     pub topics: Arc<Topics>,
     pub replication: Arc<Replication>,
     pub groups: Arc<Groups>,

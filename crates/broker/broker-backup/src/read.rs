@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::contents::{Access, DelayedMessage, Log};
-use archive::{BatchPage, Read, Request, Response};
+use archive::contents::{DelayedMessage, SavedAccess, SavedLog};
+use archive::{BatchPage, ReadLogRequest, Request, Response};
 use broker_api::error::{BackupError, FetchError, Outage, TopicError};
 use broker_api::{Isolation, SCHEDULED_PAGE_MAX};
-use broker_partitions::log_reader::Visibility;
+use broker_partitions::log_reader::BatchVisibility;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::read_failed;
@@ -33,7 +33,7 @@ impl Backups {
     pub(crate) async fn read_access(&self) -> Result<Response, BackupError> {
         self.topics.refresh().await?;
         let catalog = self.node.catalog();
-        Ok(Response::Access(Access {
+        Ok(Response::Access(SavedAccess {
             users: catalog.users().map(|it| catalog::User::clone(it)).collect(),
             rules: catalog.acls().cloned().collect(),
         }))
@@ -103,7 +103,11 @@ impl Backups {
         })
     }
 
-    async fn measure_partitions(&self, topic: &Topic, logs: &mut [Log]) -> Result<(), BackupError> {
+    async fn measure_partitions(
+        &self,
+        topic: &Topic,
+        logs: &mut [SavedLog],
+    ) -> Result<(), BackupError> {
         let mut by_leader = SortedMap::<NodeId, Vec<PartitionIndex>>::new();
         for index in topic.indexes().take(logs.len()) {
             let leader = topic.partition(index).and_then(|it| it.agreed().leader);
@@ -155,7 +159,7 @@ impl Backups {
     }
 
     /// Combines the replicas of all nodes. Returns the nodes that did not answer although their logs may have grown.
-    async fn measure_origin_logs(&self, topic: &GossipTopic, logs: &mut [Log]) -> Vec<NodeId> {
+    async fn measure_origin_logs(&self, topic: &GossipTopic, logs: &mut [SavedLog]) -> Vec<NodeId> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
         let mut others = self.node.others();
         others.order_by_key(|node| catalog.is_edge(*node));
@@ -206,7 +210,10 @@ impl Backups {
     }
 
     /// Reads an origin log from the first holder that has the offset intact, or else from the one that skips the least.
-    pub(crate) async fn read_from_holders(&self, read: Read) -> Result<Response, BackupError> {
+    pub(crate) async fn read_from_holders(
+        &self,
+        read: ReadLogRequest,
+    ) -> Result<Response, BackupError> {
         let (mut best, mut failure) = (None::<(Offset, BatchPage)>, None);
         for node in &read.holders {
             match self.at_node(*node, Request::Read(read.clone())).await {
@@ -238,7 +245,7 @@ impl Backups {
 
     pub(crate) async fn read(
         &self,
-        read: Read,
+        read: ReadLogRequest,
         isolation: Isolation,
         memory: &mut ResponseMemory,
     ) -> Result<BatchPage, BackupError> {
@@ -273,7 +280,7 @@ impl Backups {
                     page.next = batches.last().map_or(end, Batch::next_offset);
                     // Below the last stable offset, every transaction that is not aborted is committed.
                     batches.retain(|it| {
-                        Visibility::Published.includes(&it.header())
+                        BatchVisibility::Published.includes(&it.header())
                             && !replica.is_aborted(&it.header())
                     });
                     page.batches = visible(&topic, &read, batches);
@@ -307,7 +314,7 @@ pub(crate) async fn until_committed(replica: &Replica, end: Offset) -> Result<()
 }
 
 /// Drops the duplicates that a group would skip.
-fn visible(topic: &Arc<Topic>, read: &Read, mut batches: Vec<Batch>) -> Vec<Batch> {
+fn visible(topic: &Arc<Topic>, read: &ReadLogRequest, mut batches: Vec<Batch>) -> Vec<Batch> {
     let ends = Vec::from_iter((0..).map(PartitionIndex).zip(read.ends.iter().copied()));
     batches.retain(|batch| {
         let at = (read.log.index, batch.header().base_offset);

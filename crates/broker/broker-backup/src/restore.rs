@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use archive::contents::{Access, DelayedMessage};
-use archive::{Append, Response};
+use archive::contents::{DelayedMessage, SavedAccess};
+use archive::{AppendLogRequest, Response};
 use broker_api::ScheduledMessage;
 use broker_api::environment::ProposeError;
 use broker_api::error::{BackupError, Outage, PublishError, TopicError};
@@ -24,7 +24,7 @@ const COMMANDS_AT_ONCE: usize = 32;
 
 impl Backups {
     /// Returns the log's committed end.
-    pub(crate) async fn append(&self, append: Append) -> Result<Offset, BackupError> {
+    pub(crate) async fn append(&self, append: AppendLogRequest) -> Result<Offset, BackupError> {
         self.node.registration.check().map_err(TopicError::from)?;
         let topic = self.hidden_topic(append.log.topic).await?;
         let replica = led_locally(&topic, append.log.index)?;
@@ -90,7 +90,7 @@ impl Backups {
     pub(crate) async fn finish(
         &self,
         topics: Vec<TopicId>,
-        access: Access,
+        access: SavedAccess,
     ) -> Result<Response, BackupError> {
         let catalog = self.node.catalog();
         let (mut new, mut kept) = (Vec::new(), Vec::new());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use archive::LogCut;
 use broker_api::error::{BackupError, FetchError};
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_remote::version::{VERSION_OF_BACKUPS, VERSION_OF_OUTCOMES};
 use broker_remote::{Reply, RpcError, RpcHandler, RpcRequest, unexpected_response};
 use bytes::Bytes;
@@ -46,7 +46,7 @@ pub enum Response {
     Cuts(Vec<((Offset, Offset), OpenTransactions)>),
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request { 151 => Forward(call), 152 => Bounds { topic, partitions }, 153 => IsCurrent, 194 => Cuts(logs) }
     enum Response { 151 => Forwarded(answer), 152 => Bounds(bounds), 153 => IsCurrent(is_current), 154 => Failed(error), 194 => Cuts(cuts) }
 }

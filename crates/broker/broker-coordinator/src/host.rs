@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_partitions::node::Node;
-use broker_partitions::revision::{Revision, RevisionWatcher};
+use broker_partitions::revision::{RevisionCounter, RevisionWatcher};
 use broker_replication::Replication;
 use broker_topics::Topics;
 use futures_util::future::BoxFuture;
@@ -45,20 +45,20 @@ pub trait Coordinator: Debug + Send + Sync + 'static {
 }
 
 /// A coordinator's background work. If it fails, the state in memory may be ahead of the log, which is replayed again.
-pub type Driver = BoxFuture<'static, Result<(), String>>;
+pub type CoordinatorTask = BoxFuture<'static, Result<(), String>>;
 
 /// The replay of a log, which yields its coordinator.
-pub type Loading<C> = BoxFuture<'static, Result<(Arc<C>, Driver), String>>;
+pub type LoadFuture<C> = BoxFuture<'static, Result<(Arc<C>, CoordinatorTask), String>>;
 
 /// A service with one coordinator for each log.
-pub trait Service<C>: Send + Sync + 'static {
-    /// Replays a log that has no write in flight, and [inserts](Host::insert) its coordinator.
-    fn load(self: Arc<Self>, log: StateLog) -> Loading<C>;
+pub trait CoordinatedService<C>: Send + Sync + 'static {
+    /// Replays a log that has no write in flight, and [inserts](CoordinatorHost::insert) its coordinator.
+    fn load(self: Arc<Self>, log: StateLog) -> LoadFuture<C>;
 }
 
 /// The reason why this node has no coordinator for a partition.
 #[derive(Debug)]
-pub enum Absence {
+pub enum NoCoordinatorReason {
     Stopping,
     NotLeader,
     StillLoading,
@@ -67,19 +67,19 @@ pub enum Absence {
 
 /// The running coordinators of one service.
 #[derive(Debug)]
-pub struct Host<C> {
+pub struct CoordinatorHost<C> {
     topic: &'static StateTopic,
     node: Arc<Node>,
     topics: Arc<Topics>,
     replication: Arc<Replication>,
     running: RwLock<SortedMap<PartitionIndex, Arc<C>>>,
     /// Advances whenever a coordinator starts, and at shutdown.
-    started: Revision,
+    started: RevisionCounter,
     /// Wakes [`Self::run`] for a new local log, which no change of the catalog announces.
     wanted: Notify,
 }
 
-impl<C: Coordinator> Host<C> {
+impl<C: Coordinator> CoordinatorHost<C> {
     pub fn new(
         topic: &'static StateTopic,
         node: Arc<Node>,
@@ -92,7 +92,7 @@ impl<C: Coordinator> Host<C> {
             topics,
             replication,
             running: RwLock::default(),
-            started: Revision::default(),
+            started: RevisionCounter::default(),
             wanted: Notify::new(),
         })
     }
@@ -115,7 +115,7 @@ impl<C: Coordinator> Host<C> {
         index: PartitionIndex,
         timeout: Duration,
         blocker: &(dyn Fn() -> Option<Outage> + Sync),
-    ) -> Result<Arc<C>, Absence> {
+    ) -> Result<Arc<C>, NoCoordinatorReason> {
         if let Some(coordinator) = self.get(index) {
             return Ok(coordinator);
         }
@@ -128,13 +128,13 @@ impl<C: Coordinator> Host<C> {
                 return Ok(coordinator);
             }
             if self.node.is_closed() {
-                return Err(Absence::Stopping);
+                return Err(NoCoordinatorReason::Stopping);
             }
             if !self.leads(index) {
-                return Err(Absence::NotLeader);
+                return Err(NoCoordinatorReason::NotLeader);
             }
             if let Some(why) = blocker() {
-                return Err(Absence::Blocked(why));
+                return Err(NoCoordinatorReason::Blocked(why));
             }
             self.wanted.notify_one();
             tokio::select! {
@@ -142,7 +142,7 @@ impl<C: Coordinator> Host<C> {
                 () = started.changed() => {}
                 // Leadership may have moved to another node.
                 Ok(()) = changes.changed() => {}
-                () = sleep_until(until) => return Err(Absence::StillLoading),
+                () = sleep_until(until) => return Err(NoCoordinatorReason::StillLoading),
             }
         }
     }
@@ -178,8 +178,12 @@ impl<C: Coordinator> Host<C> {
     }
 
     /// Runs one task for each log that this node is responsible for, until shutdown.
-    pub async fn run(self: &Arc<Self>, service: Arc<dyn Service<C>>, mut stopped: RevisionWatcher) {
-        let (mut applied, shutdown) = (self.topics.applied.watcher(), Revision::default());
+    pub async fn run(
+        self: &Arc<Self>,
+        service: Arc<dyn CoordinatedService<C>>,
+        mut stopped: RevisionWatcher,
+    ) {
+        let (mut applied, shutdown) = (self.topics.applied.watcher(), RevisionCounter::default());
         let (mut served, mut tasks) = (SortedSet::new(), JoinSet::new());
         loop {
             applied.mark_seen();
@@ -211,9 +215,9 @@ impl<C: Coordinator> Host<C> {
     /// Serves a log for as long as it is assigned to this node.
     async fn serve(
         &self,
-        service: &Arc<dyn Service<C>>,
+        service: &Arc<dyn CoordinatedService<C>>,
         index: PartitionIndex,
-        shutdown: &Revision,
+        shutdown: &RevisionCounter,
     ) {
         let topic = self.topic.name;
         let mut pause = Duration::ZERO;
@@ -250,10 +254,10 @@ impl<C: Coordinator> Host<C> {
     /// Loads a log once all its records are committed. Returns `None` if it is no longer assigned to this node.
     async fn load(
         &self,
-        service: &Arc<dyn Service<C>>,
+        service: &Arc<dyn CoordinatedService<C>>,
         index: PartitionIndex,
         pause: Duration,
-    ) -> Option<Result<(Arc<C>, Driver), String>> {
+    ) -> Option<Result<(Arc<C>, CoordinatorTask), String>> {
         if !pause.is_zero() {
             sleep(pause).await;
         }
@@ -269,7 +273,7 @@ impl<C: Coordinator> Host<C> {
     }
 
     /// Deposes a coordinator when its log gets another leader, and stops it at shutdown.
-    async fn end_in_time(&self, coordinator: &C, shutdown: &Revision) -> Infallible {
+    async fn end_in_time(&self, coordinator: &C, shutdown: &RevisionCounter) -> Infallible {
         let mut applied = self.topics.applied.watcher();
         let depose = async {
             while coordinator.is_current() {

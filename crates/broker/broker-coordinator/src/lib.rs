@@ -4,8 +4,8 @@
 //! key ─► partition of the state topic ─► its leader ─► coordinator: state in memory, changes in the log
 //! ```
 //!
-//! A [`StateTopic`] routes a key to a node. There, the [`Host`] has the service replay the partition's [`StateLog`] when
-//! the node becomes its leader, and ends the coordinator when the node is deposed.
+//! A [`StateTopic`] routes a key to a node. There, the [`CoordinatorHost`] has the service replay the partition's
+//! [`StateLog`] when the node becomes its leader, and ends the coordinator when the node is deposed.
 
 mod growth;
 mod host;
@@ -14,7 +14,10 @@ mod ordered;
 mod topic;
 
 pub use self::growth::LogGrowth;
-pub use self::host::{Absence, Coordinator, Driver, Host, LOCAL_PARTITION, Loading, Service};
-pub use self::log::{Chunk, PendingAppend, Replayed, StateLog, batches};
+pub use self::host::{
+    CoordinatedService, Coordinator, CoordinatorHost, CoordinatorTask, LOCAL_PARTITION, LoadFuture,
+    NoCoordinatorReason,
+};
+pub use self::log::{LogChunk, PendingAppend, ReplayedState, StateLog, batches};
 pub use self::ordered::{LogOwner, OrderedLog, PendingWrites};
-pub use self::topic::{Location, StateTopic};
+pub use self::topic::{CoordinatorLocation, StateTopic};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker_api::error::{PublishError, StoreFailure};
 use broker_partitions::blocking::unblock;
-use broker_partitions::log_reader::{LogReader, Visibility, unreadable};
+use broker_partitions::log_reader::{BatchVisibility, LogReader, unreadable};
 use broker_partitions::node::Node;
 use broker_partitions::replica::{AppendOutcome, Replica};
 use broker_replication::Replication;
@@ -29,7 +29,7 @@ pub struct StateLog {
 
 /// Consecutive records of a log.
 #[derive(Debug, Default)]
-pub struct Chunk {
+pub struct LogChunk {
     pub records: Vec<(Offset, Record)>,
     pub next: Offset,
     /// The stored size.
@@ -38,7 +38,7 @@ pub struct Chunk {
 
 /// The state that results from replaying a whole log.
 #[derive(Debug)]
-pub struct Replayed<S> {
+pub struct ReplayedState<S> {
     pub state: S,
     pub offsets: Range<Offset>,
     pub bytes: u64,
@@ -84,7 +84,7 @@ impl StateLog {
         self.id
     }
 
-    /// Returns the index under which the [host](crate::Host) knows this log.
+    /// Returns the index under which the [host](crate::CoordinatorHost) knows this log.
     pub const fn index(&self) -> PartitionIndex {
         match self.leader {
             Some(_) => self.id.index,
@@ -123,7 +123,7 @@ impl StateLog {
         &self,
         mut state: S,
         apply: fn(&mut S, Offset, Record) -> Result<(), String>,
-    ) -> Result<Replayed<S>, String> {
+    ) -> Result<ReplayedState<S>, String> {
         let bounds = self.node.store.bounds(self.id);
         let bounds = bounds.map_err(|error| error.to_string())?;
         let (mut next, mut bytes) = (bounds.start, 0);
@@ -138,7 +138,7 @@ impl StateLog {
             });
             state = applied.await.map_err(|error| error.to_string())??;
         }
-        Ok(Replayed {
+        Ok(ReplayedState {
             state,
             offsets: bounds.start..bounds.end,
             bytes,
@@ -146,15 +146,15 @@ impl StateLog {
     }
 
     /// Reads the first records of `offsets`. Skips damage that no other replica can repair.
-    pub async fn read_chunk(&self, offsets: Range<Offset>) -> Result<Chunk, ReadError> {
+    pub async fn read_chunk(&self, offsets: Range<Offset>) -> Result<LogChunk, ReadError> {
         let id = self.id;
-        let chunk = self.read(move |store| Chunk::read(store, id, offsets.clone()));
+        let chunk = self.read(move |store| LogChunk::read(store, id, offsets.clone()));
         match chunk.await {
             Err(ReadError::Damaged { at, resume_at }) => {
                 tracing::error!(%id, %at, %resume_at, "skipped damaged records in the log of a coordinator");
-                Ok(Chunk {
+                Ok(LogChunk {
                     next: resume_at,
-                    ..Chunk::default()
+                    ..LogChunk::default()
                 })
             }
             chunk => chunk,
@@ -213,7 +213,7 @@ impl StateLog {
     }
 }
 
-impl Chunk {
+impl LogChunk {
     /// Reads about a megabyte from the start of `offsets`. Blocks on the disk.
     pub fn read(
         store: &dyn Store,
@@ -221,7 +221,8 @@ impl Chunk {
         offsets: Range<Offset>,
     ) -> Result<Self, ReadError> {
         let (start, mut chunk) = (offsets.start, Self::default());
-        let mut batches = LogReader::new(store, log, offsets, Visibility::Published).limit_reads(1);
+        let mut batches =
+            LogReader::new(store, log, offsets, BatchVisibility::Published).limit_reads(1);
         for batch in batches.by_ref() {
             let batch = batch?;
             chunk.bytes += batch.bytes().len() as u64;

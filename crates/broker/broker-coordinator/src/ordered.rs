@@ -13,7 +13,7 @@ use model::{Offset, Record};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::{LogGrowth, PendingAppend, Replayed, StateLog, batches};
+use crate::{LogGrowth, PendingAppend, ReplayedState, StateLog, batches};
 
 #[derive(Debug)]
 pub struct OrderedLog {
@@ -54,7 +54,11 @@ enum Purpose {
 type Values<'a> = &'a mut dyn Iterator<Item = Vec<u8>>;
 
 impl OrderedLog {
-    pub fn new<S>(node: Arc<Node>, log: StateLog, replayed: &Replayed<S>) -> (Self, PendingWrites) {
+    pub fn new<S>(
+        node: Arc<Node>,
+        log: StateLog,
+        replayed: &ReplayedState<S>,
+    ) -> (Self, PendingWrites) {
         let (writes, pending) = mpsc::unbounded_channel();
         let this = Self {
             node,

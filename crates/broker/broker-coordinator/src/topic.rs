@@ -7,7 +7,7 @@ use broker_api::NewTopic;
 use broker_api::environment::ProposeError;
 use broker_api::error::{Outage, TopicError};
 use broker_partitions::node::Node;
-use broker_remote::{PartitionEpoch, Rejection, Remote};
+use broker_remote::{PartitionEpoch, Rejection, RpcClient};
 use broker_topics::Topics;
 use broker_topics::change::creation;
 use catalog::{Catalog, PartitionState, Refusal};
@@ -32,7 +32,7 @@ pub struct StateTopic {
 
 /// The address of a coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Location {
+pub struct CoordinatorLocation {
     pub node: NodeId,
     pub partition: PartitionEpoch,
     /// The revision of the catalog that names this leader.
@@ -69,13 +69,17 @@ impl StateTopic {
     }
 
     /// Returns the coordinator of `key`, if the topic exists and the key's partition has a leader.
-    pub fn locate(&self, catalog: &Catalog, key: &[u8]) -> Option<Location> {
+    pub fn locate(&self, catalog: &Catalog, key: &[u8]) -> Option<CoordinatorLocation> {
         self.locate_partition(catalog, self.partition_of(catalog, key)?)
     }
 
-    pub fn locate_partition(&self, catalog: &Catalog, index: PartitionIndex) -> Option<Location> {
+    pub fn locate_partition(
+        &self,
+        catalog: &Catalog,
+        index: PartitionIndex,
+    ) -> Option<CoordinatorLocation> {
         let state = self.state(catalog, index)?;
-        Some(Location {
+        Some(CoordinatorLocation {
             node: state.leader?,
             partition: PartitionEpoch {
                 index,
@@ -122,7 +126,7 @@ impl StateTopic {
     pub async fn ensure(
         &self,
         node: &Node,
-        remote: &Remote,
+        remote: &RpcClient,
         topics: &Topics,
         version: u8,
     ) -> Result<(), TopicError> {
@@ -144,7 +148,7 @@ impl StateTopic {
     pub async fn ensure_local_log(
         &self,
         node: &Node,
-        remote: &Remote,
+        remote: &RpcClient,
         version: u8,
     ) -> Result<(), TopicError> {
         let Some(log) = self.local_log.filter(|it| node.store.bounds(*it).is_err()) else {

@@ -1,7 +1,7 @@
 //! Gossip between edge nodes and hubs. An edge node takes no part in the broadcast tree.
 //!
 //! For each topic that it writes or stores, an edge node *attaches* to one hub, its *parent*. It feeds its own log to the
-//! parent, which spreads it among the hubs, and the parent feeds the other logs to it. The [`Feeds`] state machine
+//! parent, which spreads it among the hubs, and the parent feeds the other logs to it. The [`EdgeFeeds`] state machine
 //! decides what to send on both sides.
 
 mod attaching;
@@ -13,7 +13,7 @@ use std::sync::atomic::AtomicBool;
 use broker_api::EdgeReport;
 use broker_partitions::topic::GossipTopic;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
-use overlay::feeds::{Feeds, Input, Output};
+use overlay::feeds::{EdgeFeeds, Input, Output};
 use overlay::spread::{PushReply, PushedRange};
 use parking_lot::Mutex;
 use sorted::SortedMap;
@@ -21,11 +21,11 @@ use tokio::sync::Notify;
 
 use self::parents::Parents;
 use crate::Gossip;
-use crate::rpc::Attachment;
+use crate::rpc::EdgeAttachment;
 
 #[derive(Debug, Default)]
 pub(crate) struct Edges {
-    pub(crate) feeds: Mutex<Feeds>,
+    pub(crate) feeds: Mutex<EdgeFeeds>,
     /// Used on an edge node.
     parents: Mutex<Parents>,
     parents_changed: Notify,
@@ -110,14 +110,14 @@ impl Gossip {
     pub(crate) fn handle_attach(
         &self,
         edge: NodeId,
-        attachments: Vec<Attachment>,
+        attachments: Vec<EdgeAttachment>,
     ) -> Vec<Option<Offset>> {
         let origin = self
             .node
             .catalog()
             .node(edge)
             .map(|it| PartitionIndex(it.slot.0));
-        let attach = |Attachment { topic, heads }| {
+        let attach = |EdgeAttachment { topic, heads }| {
             let topic: GossipTopic = self
                 .topics
                 .gossip_by_id(topic)

@@ -16,14 +16,14 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// A range of the bytes of a log's first batch at or after `from`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fragment {
+pub struct BatchFragment {
     pub from: Offset,
     pub batch_bytes: u32,
     pub position: u32,
     pub bytes: Bytes,
 }
 
-impl Fragment {
+impl BatchFragment {
     /// Cuts the next fragment. The rest of the batch is divided evenly, so that the last one is not tiny.
     pub(crate) fn of(batch: &Batch, from: Offset, position: u32, bytes_max: usize) -> Self {
         let all = batch.bytes();
@@ -65,7 +65,12 @@ impl Reassembly {
         partial.map_or(0, Partial::position)
     }
 
-    pub(crate) fn add(&mut self, now: Instant, log: PartitionId, next: &Fragment) -> Reassembled {
+    pub(crate) fn add(
+        &mut self,
+        now: Instant,
+        log: PartitionId,
+        next: &BatchFragment,
+    ) -> Reassembled {
         let is_same = |it: &Partial| (it.from, it.batch_bytes) == (next.from, next.batch_bytes);
         let known = self.0.remove(&log).filter(is_same);
         let Some(mut partial) = known.or_else(|| self.begin(now, next)) else {
@@ -85,7 +90,7 @@ impl Reassembly {
         Batch::parse(partial.bytes.into()).map_or(Reassembled::SendWhole, Reassembled::Whole)
     }
 
-    fn begin(&mut self, now: Instant, first: &Fragment) -> Option<Partial> {
+    fn begin(&mut self, now: Instant, first: &BatchFragment) -> Option<Partial> {
         let needed = first.batch_bytes as usize;
         if !self.has_room(needed) {
             self.0.retain(|_, it| now.since(it.touched) < IDLE_MAX);
@@ -121,7 +126,7 @@ mod tests {
         let (batch, log) = (batch_of(1, 10_000), partition(1, 0));
         let mut receiver = Reassembly::default();
         let mut send = |from: u64, position: u32| {
-            let fragment = Fragment::of(&batch, offset(from), position, 4_000);
+            let fragment = BatchFragment::of(&batch, offset(from), position, 4_000);
             assert!((3_000..=4_000).contains(&fragment.bytes.len()) || position == 9_999);
             receiver.add(Instant::ZERO, log, &fragment)
         };
@@ -142,7 +147,7 @@ mod tests {
     fn partial_batches_have_a_budget() {
         let mut receiver = Reassembly::default();
         let mut begin = |seconds: u64, index: u32| {
-            let fragment = Fragment {
+            let fragment = BatchFragment {
                 from: Offset::ZERO,
                 batch_bytes: u32::try_from(FRAGMENTED_BYTES_MAX / 2).unwrap(),
                 position: 0,

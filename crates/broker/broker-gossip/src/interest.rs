@@ -37,7 +37,7 @@ const HANDOFF_MARKER_ID: TopicId = TopicId::from_bytes(*b"hark-_handed_on_");
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub struct Interests {
+pub struct SubscriptionTable {
     is_restored: AtomicBool,
     /// The latest announcement of each node, by origin log.
     announced: Mutex<SortedMap<PartitionIndex, Announcement>>,
@@ -58,7 +58,7 @@ struct Announcement {
     subscriptions: Subscriptions,
 }
 
-impl Interests {
+impl SubscriptionTable {
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::SeqCst)
     }

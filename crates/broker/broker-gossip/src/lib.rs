@@ -33,12 +33,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_api::environment::LinkSpeed;
-use broker_nodes::directory::Directory;
+use broker_nodes::directory::NodeDirectory;
 use broker_partitions::node::Node;
 use broker_partitions::replica::origin::GrownLogs;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::GossipTopic;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_topics::Topics;
 use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 use model::{Instant, NodeId, Offset, PartitionId, PartitionIndex};
@@ -53,7 +53,7 @@ use tokio::time::sleep;
 pub use self::acks::RequiredDisks;
 use self::edges::Edges;
 use self::fragments::Reassembly;
-use self::interest::Interests;
+use self::interest::SubscriptionTable;
 use self::pushing::LargeBatch;
 use self::signing::Signing;
 
@@ -71,9 +71,9 @@ const TIMINGS: Timings = Timings {
 #[derive(Debug)]
 pub struct Gossip {
     node: Arc<Node>,
-    remote: Remote,
+    remote: RpcClient,
     topics: Arc<Topics>,
-    directory: Arc<Directory>,
+    directory: Arc<NodeDirectory>,
     /// Unused on an edge node.
     machine: Mutex<Disseminator>,
     is_edge: bool,
@@ -96,7 +96,7 @@ pub struct Gossip {
     failed_forwards: Mutex<SortedMap<NodeId, Instant>>,
     /// True while this node may have scheduled messages that no other node has. A drain waits for their transfer.
     pub holds_scheduled: AtomicBool,
-    pub interests: Interests,
+    pub interests: SubscriptionTable,
     signing: Signing,
     /// Notified when `__progress` has grown.
     pub progress_changed: Arc<Notify>,
@@ -116,9 +116,9 @@ struct MembershipInputs {
 impl Gossip {
     pub fn new(
         node: Arc<Node>,
-        remote: Remote,
+        remote: RpcClient,
         topics: Arc<Topics>,
-        directory: Arc<Directory>,
+        directory: Arc<NodeDirectory>,
         data: &Path,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -135,7 +135,7 @@ impl Gossip {
             only_old_peers_until: AtomicU64::new(0),
             failed_forwards: Mutex::default(),
             holds_scheduled: AtomicBool::new(false),
-            interests: Interests::default(),
+            interests: SubscriptionTable::default(),
             signing: Signing::new(data),
             progress_changed: Arc::default(),
             node,

@@ -9,7 +9,7 @@ use broker_partitions::replica::Replica;
 use broker_partitions::topic::GossipTopic;
 use futures_util::future::BoxFuture;
 use model::{NodeId, Offset, PartitionIndex, Timestamp};
-use replica::continuity::{JumpCause, OwnLog, Replicas};
+use replica::continuity::{JumpCause, OwnLogState, ReplicaComparison};
 use tasks::join_all;
 use tokio::time::{sleep, timeout};
 
@@ -23,7 +23,7 @@ const CREATION_LEAD_MAX: Duration = Duration::from_secs(2);
 
 /// The result of comparing this node's origin log with its replicas.
 #[derive(Debug, Clone, Copy)]
-pub struct Recovery {
+pub struct OwnLogComparison {
     /// The highest end offset on any node that answered.
     pub end: Offset,
     /// Set if offsets after `end` may have been used.
@@ -65,7 +65,7 @@ impl Gossip {
         topic: &GossipTopic,
         log: &Arc<Replica>,
     ) -> Result<(), PublishError> {
-        let Recovery { end, jump } = self.recover_own_log(topic, log).await;
+        let OwnLogComparison { end, jump } = self.recover_own_log(topic, log).await;
         log.write_in_epoch(self.node.registration.continuity.epoch());
         let first = self.node.catalog().first_offset(log.id);
         let is_unplaced = first.is_none() && end == Offset::ZERO;
@@ -105,31 +105,31 @@ impl Gossip {
         &'a self,
         topic: &'a GossipTopic,
         log: &'a Arc<Replica>,
-    ) -> BoxFuture<'a, Recovery> {
+    ) -> BoxFuture<'a, OwnLogComparison> {
         Box::pin(async move {
             let hubs = self.node.other_hubs();
             let answers = join_all(hubs.iter().map(|node| self.end_at(*node, topic, log))).await;
             let storing = self.storing_nodes(topic);
-            let (mut replicas, mut furthest) = (Replicas::NoneAhead, None);
+            let (mut replicas, mut furthest) = (ReplicaComparison::NoneAhead, None);
             for (node, answer) in hubs.into_iter().zip(answers) {
                 match answer {
                     Some(end) => furthest = furthest.max(end.map(|end| (end, node))),
-                    None if storing.contains(&node) => replicas = Replicas::SomeSilent,
+                    None if storing.contains(&node) => replicas = ReplicaComparison::SomeSilent,
                     None => {}
                 }
             }
             if let Some((end, node)) = furthest {
-                replicas = Replicas::SomeAhead;
+                replicas = ReplicaComparison::SomeAhead;
                 self.pull_back(topic, log, node, end).await;
             }
             let reading = Arc::clone(log);
             let tip = self.node.try_on_disk(move |store| reading.tip(store)).await;
-            let own = OwnLog {
+            let own = OwnLogState {
                 created: self.earliest_write(topic),
                 last_epoch: tip.ok().and_then(|it| it.epoch),
                 replicas,
             };
-            Recovery {
+            OwnLogComparison {
                 end: furthest
                     .map_or(Offset::ZERO, |(end, _)| end)
                     .max(log.synced_end()),

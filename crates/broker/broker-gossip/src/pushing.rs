@@ -10,7 +10,7 @@ use overlay::spread::{PushReply, PushedRange};
 
 use self::builder::{PushBuilder, PushPart};
 use super::Gossip;
-use crate::fragments::Fragment;
+use crate::fragments::BatchFragment;
 use crate::rpc::{self, FragmentReply, PushedBatches};
 
 /// A batch that goes to a node in fragments.
@@ -135,7 +135,7 @@ impl Gossip {
         speed: LinkSpeed,
     ) -> Result<PushReply, String> {
         let batch = part.batches.pop().ok_or("there is no batch")?;
-        let fragment = Fragment::of(&batch, large.from, large.position, speed.send_bytes);
+        let fragment = BatchFragment::of(&batch, large.from, large.position, speed.send_bytes);
         let revision = self.revision_of([part.log.topic].into_iter());
         match rpc::push_fragment(&self.remote, node, revision, part.clone(), fragment).await? {
             FragmentReply::End(end) => Ok(self.on_end(node, part.log, end)),

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::error::{FetchError, Limit, Outage, TopicError};
+use broker_api::error::{FetchError, LimitExceeded, Outage, TopicError};
 use broker_api::{FetchedPartition, deadline};
-use broker_nodes::directory::Profile;
+use broker_nodes::directory::NodeProfile;
 use broker_nodes::directory::rpc::PROFILE_TIMEOUT;
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_remote::message::{batches_size, fetched_size};
 use broker_remote::{
-    Rejection, Remote, Reply, RpcHandler, RpcRequest, unexpected, unexpected_response,
+    Rejection, Reply, RpcClient, RpcHandler, RpcRequest, unexpected, unexpected_response,
 };
 use broker_topics::log_extent::LogExtent;
 use futures_util::future::BoxFuture;
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use wire::Batch;
 
 use crate::Gossip;
-use crate::fragments::Fragment;
+use crate::fragments::BatchFragment;
 use crate::serving::cut_if_oversized;
 
 /// The timeout of calls that wait for the other node's disk.
@@ -67,7 +67,7 @@ pub enum Request {
     },
     /// Makes the receiver the parent of the calling edge node for these topics.
     Attach {
-        topics: Vec<Attachment>,
+        topics: Vec<EdgeAttachment>,
     },
     /// Reports how many messages the calling edge node has not sent.
     ReportUnsent {
@@ -76,7 +76,7 @@ pub enum Request {
     /// Pushes a fragment of a log's next batch. `part` has no batches.
     PushFragment {
         part: PushedBatches,
-        fragment: Fragment,
+        fragment: BatchFragment,
     },
     /// Pulls like `Pull`, but gets the fragment at `position` if the next batch exceeds `max_bytes`.
     PullFragment {
@@ -91,7 +91,7 @@ pub enum Request {
 #[derive(Debug)]
 pub(crate) struct Pulled {
     pub(crate) part: FetchedPartition,
-    pub(crate) fragment: Option<Fragment>,
+    pub(crate) fragment: Option<BatchFragment>,
 }
 
 /// The answer to a pushed fragment.
@@ -104,7 +104,7 @@ pub(crate) enum FragmentReply {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Attachment {
+pub struct EdgeAttachment {
     pub topic: TopicId,
     /// The end offsets of all the edge node's logs, or `None` if it wants no records.
     pub heads: Option<OriginEnds>,
@@ -121,11 +121,11 @@ pub enum Response {
     NewerHeads(OriginEnds),
     Logs(Vec<LogExtent>),
     /// The receiver's profile after the change, or the limit that prevented it.
-    Profile(Result<Profile, Limit>),
+    Profile(Result<NodeProfile, LimitExceeded>),
     /// The position of the next fragment, or `None` if the batch must be sent whole.
     NextFragment(Option<u32>),
     /// The bounds of a log, without batches, and a fragment of its next batch.
-    Fragment(FetchedPartition, Fragment),
+    Fragment(FetchedPartition, BatchFragment),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -138,7 +138,7 @@ pub struct PushedBatches {
     pub batches: Vec<Batch>,
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request {
         16 => Push { parts },
         17 => AnnounceHeads { topic, heads, is_all },
@@ -163,8 +163,8 @@ wire::coded! { Rpc:
         142 => NextFragment(position),
         143 => Fragment(part, fragment),
     }
-    struct Attachment { topic, heads }
-    struct Fragment { from, batch_bytes, position, bytes }
+    struct EdgeAttachment { topic, heads }
+    struct BatchFragment { from, batch_bytes, position, bytes }
     struct PushedBatches { log, scope, start, batches }
 }
 
@@ -260,7 +260,7 @@ impl RpcHandler for Gossip {
                     topics,
                     is_on,
                 } => match Box::pin(self.change_subscriptions(node, &topics, is_on)).await {
-                    Ok(()) => Response::Profile(Ok(Profile::clone(&self.directory.own()))),
+                    Ok(()) => Response::Profile(Ok(NodeProfile::clone(&self.directory.own()))),
                     Err(TopicError::TooMany(why)) => Response::Profile(Err(why)),
                     Err(error) => return Err(Rejection::refused(error)),
                 },
@@ -271,7 +271,7 @@ impl RpcHandler for Gossip {
 
 /// Reports this node's end offsets, and returns the logs in which the receiver is ahead.
 pub fn exchange_heads(
-    remote: &Remote,
+    remote: &RpcClient,
     to: NodeId,
     topic: TopicId,
     revision: u64,
@@ -296,7 +296,7 @@ pub fn exchange_heads(
 
 /// Lists a node's origin logs of a topic. Returns `None` if the node does not respond.
 pub fn logs(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
     topic: TopicId,
 ) -> BoxFuture<'_, Option<Vec<LogExtent>>> {
@@ -310,7 +310,7 @@ pub fn logs(
 }
 
 pub(crate) async fn push(
-    remote: &Remote,
+    remote: &RpcClient,
     to: NodeId,
     revision: u64,
     parts: Vec<PushedBatches>,
@@ -323,11 +323,11 @@ pub(crate) async fn push(
 }
 
 pub(crate) async fn push_fragment(
-    remote: &Remote,
+    remote: &RpcClient,
     to: NodeId,
     revision: u64,
     part: PushedBatches,
-    fragment: Fragment,
+    fragment: BatchFragment,
 ) -> Result<FragmentReply, String> {
     let request = Request::PushFragment { part, fragment };
     match remote.request(to, revision, request, PUSH_TIMEOUT).await {
@@ -339,10 +339,10 @@ pub(crate) async fn push_fragment(
 
 /// Returns the hub's end offset of this node's log in each topic, or `None` for a topic that the hub does not store.
 pub(crate) async fn attach(
-    remote: &Remote,
+    remote: &RpcClient,
     hub: NodeId,
     revision: u64,
-    topics: Vec<Attachment>,
+    topics: Vec<EdgeAttachment>,
 ) -> Result<Vec<Option<Offset>>, Outage> {
     match remote
         .request(hub, revision, Request::Attach { topics }, PUSH_TIMEOUT)
@@ -354,7 +354,7 @@ pub(crate) async fn attach(
 }
 
 pub(crate) async fn report_unsent(
-    remote: &Remote,
+    remote: &RpcClient,
     hub: NodeId,
     messages: u64,
 ) -> Result<(), Outage> {
@@ -369,7 +369,7 @@ pub(crate) async fn report_unsent(
 
 /// Pulls a log. With a `position`, a large batch comes as the fragment that starts there.
 pub(crate) async fn pull(
-    remote: &Remote,
+    remote: &RpcClient,
     to: NodeId,
     revision: u64,
     log: PartitionId,
@@ -410,7 +410,7 @@ pub(crate) async fn pull(
 
 /// Returns true if `node` has a log up to `end` before the deadline.
 pub(crate) async fn await_offset(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
     log: PartitionId,
     end: Offset,
@@ -425,7 +425,7 @@ pub(crate) async fn await_offset(
 }
 
 pub(crate) async fn subscribe(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
     topic: TopicId,
     revision: u64,
@@ -442,12 +442,12 @@ pub(crate) async fn subscribe(
 ///
 /// The inner error means that `to` has reached its limit of subscriptions. The outer one is temporary.
 pub(crate) async fn change_subscriptions(
-    remote: &Remote,
+    remote: &RpcClient,
     to: NodeId,
     node: NodeId,
     topics: &[TopicName],
     is_on: bool,
-) -> Result<Result<Profile, Limit>, Outage> {
+) -> Result<Result<NodeProfile, LimitExceeded>, Outage> {
     let request = Request::ChangeSubscriptions {
         node,
         topics: topics.to_vec(),

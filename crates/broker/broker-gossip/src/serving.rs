@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_api::FetchedPartition;
 use broker_api::error::{FetchError, TopicRef};
 use broker_partitions::node::budget::ResponseMemory;
-use broker_partitions::node::rebuild::Room;
+use broker_partitions::node::rebuild::RebuildSpace;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::read_failed;
 use model::limits::FETCH_BYTES_MAX;
@@ -15,7 +15,7 @@ use overlay::spread::RecordSource;
 use wire::{Batch, BatchHeader};
 
 use super::Gossip;
-use crate::fragments::{Fragment, Reassembled};
+use crate::fragments::{BatchFragment, Reassembled};
 use crate::rpc::{PushedBatches, Response};
 
 impl Gossip {
@@ -56,7 +56,7 @@ impl Gossip {
         &self,
         from: NodeId,
         mut part: PushedBatches,
-        fragment: Fragment,
+        fragment: BatchFragment,
     ) -> Response {
         self.note_push(from, part.log);
         let end = self.topics.replica(part.log).map(|it| it.synced_end());
@@ -161,7 +161,7 @@ impl Gossip {
         {
             return Ok(());
         }
-        if self.node.rebuild.room() != Room::Ample {
+        if self.node.rebuild.room() != RebuildSpace::Ample {
             return Err("the disk has no room for the replica of a lost node".to_owned());
         }
         // Later records are not paced, so that a substitute catches up with a topic that is faster than the limit.
@@ -287,7 +287,7 @@ pub(crate) fn cut_if_oversized(
         && let Ok([batch, ..]) = part.batches.as_deref()
         && batch.bytes().len() > bytes_max
     {
-        let fragment = Fragment::of(batch, from, position, bytes_max);
+        let fragment = BatchFragment::of(batch, from, position, bytes_max);
         part.batches = Ok(Vec::new());
         return Response::Fragment(parts.swap_remove(0), fragment);
     }

@@ -3,22 +3,22 @@
 use std::time::Duration;
 
 use broker_api::{CommittedOffset, OffsetError, PartitionMap, PartitionSet};
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use groups::{
-    Description, Error, GroupName, GroupTargets, Join, JoinReply, Leave, MemberFence, Reconcile,
-    ReconcileReply, Rematch, SyncReply, Timing, Transaction,
+    Description, Error, GroupName, GroupTargets, JoinReply, JoinRequest, LeaveRequest, MemberFence,
+    PatternUpdate, ReconcileReply, ReconcileRequest, SyncReply, TimingSetting, Transaction,
 };
 use model::limits::REBALANCE_TIMEOUT_MAX;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum ClassicRequest {
-    Join(Join),
-    Sync(groups::Sync),
+    Join(JoinRequest),
+    Sync(groups::SyncRequest),
     Heartbeat {
         group: GroupName,
         fence: MemberFence,
     },
-    Leave(Leave),
+    Leave(LeaveRequest),
     /// Commits offsets, and deletes the commits that are given as `None`.
     Commit {
         group: GroupName,
@@ -49,11 +49,11 @@ pub enum ClassicRequest {
         offsets: PartitionMap<Option<CommittedOffset>>,
     },
     /// This and the following are supported from version 19 on.
-    Reconcile(Box<Reconcile>),
-    Rematch(Rematch),
+    Reconcile(Box<ReconcileRequest>),
+    Rematch(PatternUpdate),
     DescribeTargets(GroupName),
     /// Changes these settings, and returns all that the group then has.
-    Timings(GroupName, Vec<(Timing, Option<Duration>)>),
+    Timings(GroupName, Vec<(TimingSetting, Option<Duration>)>),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -77,22 +77,22 @@ pub enum ClassicResponse {
         is_changed: bool,
     },
     Targets(GroupTargets),
-    Timings(Vec<(Timing, Duration)>),
+    Timings(Vec<(TimingSetting, Duration)>),
 }
 
 impl ClassicRequest {
     pub const fn group(&self) -> &GroupName {
         match self {
-            Self::Join(Join { group, .. })
-            | Self::Sync(groups::Sync { group, .. })
-            | Self::Leave(Leave { group, .. })
+            Self::Join(JoinRequest { group, .. })
+            | Self::Sync(groups::SyncRequest { group, .. })
+            | Self::Leave(LeaveRequest { group, .. })
             | Self::Heartbeat { group, .. }
             | Self::Commit { group, .. }
             | Self::FetchOffsets { group, .. }
             | Self::DeleteOffsets { group, .. }
             | Self::FetchStableOffsets { group, .. }
             | Self::Stage { group, .. }
-            | Self::Rematch(Rematch { group, .. })
+            | Self::Rematch(PatternUpdate { group, .. })
             | Self::DescribeTargets(group)
             | Self::Timings(group, _)
             | Self::Describe(group) => group,
@@ -109,7 +109,7 @@ impl ClassicRequest {
     }
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum ClassicRequest {
         1 => Join(join),
         2 => Sync(sync),

@@ -11,16 +11,16 @@ use std::time::Duration;
 
 use broker_api::error::{GroupError, Outage};
 use broker_api::{
-    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupReset, GroupSubscribe,
-    MemberOptions, Start,
+    Assignment, CursorCommit, GroupDescription, GroupJoinRequest, GroupPollRequest,
+    GroupPollResponse, GroupReset, MemberOptions, ReadStart,
 };
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use model::limits::{POLL_TIMEOUT_MAX, SESSION_TIMEOUT_MAX};
 use model::{Timestamp, TopicName};
 use wire::cursor::Cursor;
 
 use self::classic::{ClassicRequest, ClassicResponse};
-use self::multi_topic::{TopicsCommit, TopicsPoll, TopicsPolled};
+use self::multi_topic::{TopicsCommit, TopicsPollRequest, TopicsPollResponse};
 use self::queues::{QueueRequest, QueueResponse};
 use self::share::{ShareRequest, ShareResponse};
 use self::staged::TransactionRequest;
@@ -39,31 +39,31 @@ pub struct ActivityReport {
 /// A group operation of the API, forwarded to the coordinator.
 #[derive(Debug, Clone, PartialEq)]
 pub enum GroupRequest {
-    Subscribe(GroupSubscribe),
+    Subscribe(GroupJoinRequest),
     Unsubscribe {
         group: String,
         consumer: String,
     },
-    Poll(GroupPoll),
-    Commit(Commit),
+    Poll(GroupPollRequest),
+    Commit(CursorCommit),
     Describe {
         group: String,
     },
     Reset {
         group: String,
         topic: TopicName,
-        start: Start,
+        start: ReadStart,
     },
     Delete {
         group: String,
     },
     /// A poll that continues after this cursor instead of the group's commits, in the partitions that the member still
     /// owns.
-    PollAfter(GroupPoll, Cursor),
+    PollAfter(GroupPollRequest, Cursor),
     /// A poll with options that the other two forms cannot carry. Supported from version 10 on.
-    PollWith(GroupPoll, MemberOptions),
+    PollWith(GroupPollRequest, MemberOptions),
     /// Supported from version 14 on, like the next.
-    PollTopics(Box<TopicsPoll>),
+    PollTopics(Box<TopicsPollRequest>),
     CommitTopics(TopicsCommit),
     /// Supported from version 13 on.
     Classic(Box<ClassicRequest>),
@@ -80,8 +80,8 @@ pub enum GroupRequest {
 pub enum GroupResponse {
     Done,
     Assigned(Assignment),
-    Polled(GroupPolled),
-    TopicsPolled(Box<TopicsPolled>),
+    Polled(GroupPollResponse),
+    TopicsPolled(Box<TopicsPollResponse>),
     Described(GroupDescription),
     Classic(Box<ClassicResponse>),
     Queue(Box<QueueResponse>),
@@ -90,7 +90,7 @@ pub enum GroupResponse {
 
 impl GroupRequest {
     /// Returns the oldest form of a poll that carries these options.
-    pub fn poll(poll: GroupPoll, options: MemberOptions) -> Self {
+    pub fn poll(poll: GroupPollRequest, options: MemberOptions) -> Self {
         match options {
             MemberOptions {
                 after,
@@ -174,7 +174,7 @@ impl GroupRequest {
     pub fn error_without_groups(&self) -> GroupError {
         match self {
             Self::Unsubscribe { consumer, .. }
-            | Self::Commit(Commit {
+            | Self::Commit(CursorCommit {
                 consumer: Some(consumer),
                 ..
             })
@@ -242,14 +242,14 @@ impl GroupResponse {
         }
     }
 
-    pub fn polled(self) -> Result<GroupPolled, GroupError> {
+    pub fn polled(self) -> Result<GroupPollResponse, GroupError> {
         match self {
             Self::Polled(polled) => Ok(polled),
             _ => Err(wrong_response()),
         }
     }
 
-    pub fn topics_polled(self) -> Result<TopicsPolled, GroupError> {
+    pub fn topics_polled(self) -> Result<TopicsPollResponse, GroupError> {
         match self {
             Self::TopicsPolled(polled) => Ok(*polled),
             _ => Err(wrong_response()),
@@ -268,7 +268,7 @@ pub const fn wrong_response() -> GroupError {
     GroupError::CoordinatorUnavailable(Outage::UnexpectedGroupResponse)
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     struct ActivityReport { consumer, client, heard, committed }
     enum GroupRequest {
         1 => Subscribe(subscribe),

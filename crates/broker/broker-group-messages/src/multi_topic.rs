@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use broker_api::{Assignment, MemberOptions, Origin, Start, TopicRecords, TopicSet, Unavailable};
-use broker_remote::codec::Rpc;
+use broker_api::{
+    Assignment, MemberOptions, Origin, PartitionOutage, ReadStart, TopicRecords, TopicSet,
+};
+use broker_remote::codec::RpcFormat;
 use model::TopicName;
 use wire::cursor::Cursor;
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct TopicsPoll {
+pub struct TopicsPollRequest {
     pub group: String,
     pub consumer: String,
     pub set: TopicSet,
@@ -16,13 +18,14 @@ pub struct TopicsPoll {
     pub names: Vec<TopicName>,
     /// The catalog revision at which `names` was determined.
     pub revision: u64,
-    /// True if the poll follows [`TopicsPolled::Outdated`]. It then joins at any revision, and waits for no records.
+    /// True if the poll follows [`TopicsPollResponse::Outdated`]. It then joins at any revision, and waits for no
+    /// records.
     pub is_repeated: bool,
     /// The origin in the client's cursor.
     pub origin: Option<Origin>,
     pub done: Vec<Cursor>,
     pub after: Vec<Cursor>,
-    pub start: Start,
+    pub start: ReadStart,
     /// The options for every topic. Their `after` is unused.
     pub options: MemberOptions,
     pub max_records: usize,
@@ -38,31 +41,31 @@ pub struct TopicsCommit {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum TopicsPolled {
+pub enum TopicsPollResponse {
     /// The member must join, and its node must first match the topics again at this catalog revision. So all members
     /// join with a new topic in the same rebalance.
     Outdated(u64),
-    Read(TopicsRead),
+    Read(TopicsPage),
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct TopicsRead {
+pub struct TopicsPage {
     pub topics: Vec<TopicRecords>,
     /// The member's position in each topic.
     pub cursors: Vec<(TopicName, Cursor)>,
-    pub unavailable: Vec<(TopicName, Unavailable)>,
+    pub unavailable: Vec<(TopicName, PartitionOutage)>,
     pub assignment: Assignment,
     pub origin: Origin,
     /// A catalog revision that has all topics of `cursors`.
     pub revision: u64,
 }
 
-wire::coded! { Rpc:
-    struct TopicsPoll {
+wire::coded! { RpcFormat:
+    struct TopicsPollRequest {
         group, consumer, set, names, revision, is_repeated, origin, done, after, start, options, max_records, wait,
         session_timeout,
     }
     struct TopicsCommit { group, consumer, cursors }
-    enum TopicsPolled { 0 => Outdated(revision), 1 => Read(read) }
-    struct TopicsRead { topics, cursors, unavailable, assignment, origin, revision }
+    enum TopicsPollResponse { 0 => Outdated(revision), 1 => Read(read) }
+    struct TopicsPage { topics, cursors, unavailable, assignment, origin, revision }
 }

@@ -1,15 +1,15 @@
 //! The messages between a queue's coordinator and the nodes that its clients connect to.
 
 use broker_api::{
-    Disposal, LeaseAnswer, LeaseResult, MessagePage, MessageQuery, NewQueue, QueueSettingsChange,
-    Redriven, Take, Taken,
+    Disposal, LeaseAnswer, LeaseRequest, LeaseResponse, LeaseResult, MessagePage, MessageQuery,
+    NewQueue, QueueSettingsChange, RedriveOutcome,
 };
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use model::{Offset, PartitionIndex};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum QueueRequest {
-    Take(Take, TakeId),
+    Take(LeaseRequest, TakeId),
     Answer(LeaseAnswer),
     Create(NewQueue),
     Configure {
@@ -29,12 +29,12 @@ pub enum QueueRequest {
         group: String,
     },
     /// Supported from version 17 on.
-    Dispose(Choice),
+    Dispose(DisposalRequest),
 }
 
 /// The messages that an operator redrives or discards, by their positions in the queue's topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Choice {
+pub struct DisposalRequest {
     pub group: String,
     pub disposal: Disposal,
     pub messages: Vec<(PartitionIndex, Offset)>,
@@ -43,10 +43,10 @@ pub struct Choice {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChoiceOutcome {
-    pub done: Redriven,
+pub struct DisposalOutcome {
+    pub done: RedriveOutcome,
     /// The request that continues the search.
-    pub rest: Option<Choice>,
+    pub rest: Option<DisposalRequest>,
 }
 
 /// Identifies a take across failovers, so that a retry gets the messages that were leased to an earlier attempt.
@@ -58,30 +58,30 @@ pub struct TakeId {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum QueueResponse {
-    Taken(Taken),
+    Taken(LeaseResponse),
     Answered(Vec<LeaseResult>),
     Messages(MessagePage),
-    Redriven(Redriven),
-    Disposed(ChoiceOutcome),
+    Redriven(RedriveOutcome),
+    Disposed(DisposalOutcome),
 }
 
 impl QueueRequest {
     pub fn group(&self) -> &str {
         match self {
-            Self::Take(Take { group, .. }, _)
+            Self::Take(LeaseRequest { group, .. }, _)
             | Self::Answer(LeaseAnswer { group, .. })
             | Self::Create(NewQueue { name: group, .. })
             | Self::Configure { group, .. }
             | Self::Messages(MessageQuery { group, .. })
             | Self::Redrive { group, .. }
             | Self::Purge { group }
-            | Self::Dispose(Choice { group, .. })
+            | Self::Dispose(DisposalRequest { group, .. })
             | Self::Discard { group } => group,
         }
     }
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum QueueRequest {
         1 => Take(take, id),
         2 => Answer(answer),
@@ -100,7 +100,7 @@ wire::coded! { Rpc:
         4 => Redriven(redriven),
         5 => Disposed(outcome),
     }
-    struct Choice { group, disposal, messages, after }
-    struct ChoiceOutcome { done, rest }
+    struct DisposalRequest { group, disposal, messages, after }
+    struct DisposalOutcome { done, rest }
     struct TakeId { random, retries }
 }

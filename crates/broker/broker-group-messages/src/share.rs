@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use broker_api::{
-    ShareAssignment, ShareFetch, ShareFetched, ShareGateway, ShareGroupDescription, ShareHeartbeat,
-    ShareMemberError, ShareProgress, ShareSettings, SharingChange,
+    ShareAssignment, ShareFetch, ShareFetchOutcome, ShareGateway, ShareGroupConfigChange,
+    ShareGroupDescription, ShareHeartbeat, ShareMemberError, ShareProgress, ShareSettings,
 };
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use model::limits::POLL_TIMEOUT_MAX;
 use model::{Offset, PartitionIndex, TopicName};
 
@@ -46,7 +46,7 @@ pub enum ShareRequest {
     },
     Configure {
         group: String,
-        change: SharingChange,
+        change: ShareGroupConfigChange,
     },
 }
 
@@ -54,7 +54,7 @@ pub enum ShareRequest {
 pub enum ShareResponse {
     Done,
     Assigned(Result<ShareAssignment, ShareMemberError>),
-    Fetched(ShareFetched),
+    Fetched(ShareFetchOutcome),
     Described(ShareGroupDescription),
     Progress(Vec<ShareProgress>),
     /// False if the group had no progress in the topic.
@@ -99,7 +99,7 @@ impl ShareRequest {
     }
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum ShareRequest {
         1 => Heartbeat { group, beat },
         2 => Leave { group, member },

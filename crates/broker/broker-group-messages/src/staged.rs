@@ -1,7 +1,7 @@
 //! The requests of transactions that are not Kafka's own. Supported from version 18 on.
 
 use broker_api::TransactInput;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use groups::GroupName;
 use wire::transaction::{Outcome, Transaction};
 
@@ -22,6 +22,6 @@ impl TransactionRequest {
     }
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum TransactionRequest { 1 => Stage(transaction, input), 2 => End(transaction, group, outcome) }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_api::GroupDescription;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_topics::log_extent::LogExtent;
 use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use sorted::SortedMap;
@@ -52,13 +52,13 @@ pub enum SurveyResponse {
         /// The partitions of `__groups` whose groups are included.
         coordinators: Vec<PartitionIndex>,
         /// One entry per requested topic.
-        topics: Vec<Consumption>,
+        topics: Vec<ConsumptionProgress>,
     },
 }
 
 /// The progress of all groups and queues in a topic and its predecessors.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Consumption {
+pub struct ConsumptionProgress {
     /// The offset before which all have finished a partition, where there is one. `None` if none reads the topic.
     pub finished: Option<Vec<(PartitionIndex, Offset)>>,
     /// True if a queue copies its failed messages to the topic.
@@ -80,7 +80,7 @@ pub struct StalledPartition {
     pub is_awaited: bool,
 }
 
-impl Consumption {
+impl ConsumptionProgress {
     /// Adds a reader. It has finished nothing in the partitions that lack a position.
     pub fn add_reader(&mut self, positions: impl IntoIterator<Item = (PartitionIndex, Offset)>) {
         let mut positions = SortedMap::from_iter(positions);
@@ -99,7 +99,7 @@ impl Consumption {
     }
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     struct StalledPartition { group, topic, partition, offset, consumer, age, is_awaited }
     enum SurveyRequest {
         1 => GroupNames { contains, topic, after },
@@ -117,5 +117,5 @@ wire::coded! { Rpc:
         5 => Stalls(stalls),
         6 => Consumption { coordinators, topics },
     }
-    struct Consumption { finished, is_failed_topic }
+    struct ConsumptionProgress { finished, is_failed_topic }
 }

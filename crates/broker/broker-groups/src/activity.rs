@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use broker_api::error::GroupError;
 use broker_api::{
-    Commit, GroupDescription, GroupPoll, GroupPolled, MemberOptions, MultiGroupPoll, Start,
+    CursorCommit, GroupDescription, GroupPollRequest, GroupPollResponse, MemberOptions,
+    MultiGroupPollRequest, ReadStart,
 };
 use model::limits::{GROUP_TOPICS_PER_MEMBER_MAX, SESSION_TIMEOUT_MAX};
 use model::{Timestamp, TopicName};
@@ -112,28 +113,28 @@ impl Groups {
     pub async fn poll_for_client(
         &self,
         client: Option<SocketAddr>,
-        mut poll: GroupPoll,
+        mut poll: GroupPollRequest,
         mut options: MemberOptions,
-    ) -> Result<GroupPolled, GroupError> {
+    ) -> Result<GroupPollResponse, GroupError> {
         // A cursor has nothing to commit if its topic did not exist yet, or has been deleted.
         if let Some(done) = &poll.done
             && (done.awaits_topic()
                 || self.topics.would_create(&poll.topic) && self.topics.has_no_topic(done))
         {
             poll.done = None;
-            poll.start = Start::Earliest;
+            poll.start = ReadStart::Earliest;
         }
         options.after.take_if(|after| after.awaits_topic());
         if let Some(after) = options.after.as_ref().filter(|_| options.never_commits)
             && self.topics.has_no_topic(after)
         {
-            poll.start = Start::Earliest;
+            poll.start = ReadStart::Earliest;
         }
         let topic = poll.topic.clone();
         let is_early = self.topics.by_name(&topic).is_none()
             && matches!(Box::pin(self.topics.find_expected(&topic)).await, Ok(None));
         if is_early {
-            poll.start = Start::Earliest;
+            poll.start = ReadStart::Earliest;
         }
         let (group, consumer) = (poll.group.clone(), poll.consumer.clone());
         let is_done = (poll.done.as_ref()).is_some_and(|done| !done.positions().is_empty());
@@ -144,7 +145,7 @@ impl Groups {
         let mut before = None;
         self.visits.update(&group, &consumer, false, |known| {
             if known.subscribed_early.contains_key(&topic) {
-                poll.start = Start::Earliest;
+                poll.start = ReadStart::Earliest;
             }
             known.visit.heard = begun;
             known.is_leaving = false;
@@ -185,7 +186,7 @@ impl Groups {
         Ok(self.read.with_unavailable(polled))
     }
 
-    pub async fn commit_for_client(&self, commit: Commit) -> Result<(), GroupError> {
+    pub async fn commit_for_client(&self, commit: CursorCommit) -> Result<(), GroupError> {
         if commit.cursor.awaits_topic() {
             return Ok(());
         }
@@ -210,7 +211,7 @@ impl Groups {
     pub(super) fn note_topics_poll(
         &self,
         client: Option<SocketAddr>,
-        poll: &MultiGroupPoll,
+        poll: &MultiGroupPollRequest,
         begun: Timestamp,
         has_records: bool,
     ) {

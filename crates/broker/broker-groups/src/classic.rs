@@ -18,7 +18,7 @@ use groups::consumer_protocol::{
     TopicPartitions, decode_assignment, encode_assignment, encode_subscription,
 };
 use groups::{
-    Assignment, Description, Error, GroupName, GroupReply, InstanceId, Join, MemberFence,
+    Assignment, Description, Error, GroupName, GroupReply, InstanceId, JoinRequest, MemberFence,
     MemberSubscription, Request, Summary, SyncReply,
 };
 use model::PartitionId;
@@ -128,7 +128,7 @@ impl Groups {
         }
     }
 
-    async fn sync_classic(&self, coordinator: &Coordinator, sync: groups::Sync) -> Served {
+    async fn sync_classic(&self, coordinator: &Coordinator, sync: groups::SyncRequest) -> Served {
         let (group, fence) = (sync.group.clone(), sync.fence.clone());
         let answer = coordinator.call(Request::Sync(sync)).await;
         let GroupReply::Synced(synced) = answer.ok_or_else(stopping)?? else {
@@ -189,7 +189,7 @@ impl Groups {
 }
 
 impl Coordinator {
-    async fn join_classic(&self, join: Join) -> Served {
+    async fn join_classic(&self, join: JoinRequest) -> Served {
         new_name::<GroupName>(join.group.as_str())?;
         if let Some(instance) = &join.instance {
             new_name::<InstanceId>(instance.as_str())?;
@@ -210,7 +210,7 @@ impl Coordinator {
         }
     }
 
-    fn leave_classic(&self, leave: groups::Leave) -> Served {
+    fn leave_classic(&self, leave: groups::LeaveRequest) -> Served {
         let group = leave.group.clone();
         let GroupReply::Left(results) = self.ask_now(Request::Leave(leave))? else {
             return Err(unexpected_answer());

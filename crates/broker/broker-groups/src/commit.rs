@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError};
-use broker_api::{Commit, is_unresolved};
+use broker_api::{CursorCommit, is_unresolved};
 use broker_partitions::topic::Topic;
 use broker_read::check_cursor;
 use groups::{
@@ -116,7 +116,7 @@ impl Groups {
     pub(crate) async fn commit(
         &self,
         coordinator: &Coordinator,
-        commit: Commit,
+        commit: CursorCommit,
     ) -> Result<(), GroupError> {
         match &commit.consumer {
             Some(consumer) => {

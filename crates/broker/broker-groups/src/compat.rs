@@ -4,7 +4,7 @@
 
 use std::sync::mpsc;
 
-use broker_coordinator::Chunk;
+use broker_coordinator::LogChunk;
 use bytes::Bytes;
 use groups::StateRecord;
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
@@ -51,7 +51,7 @@ fn read_legacy_log(store: &dyn Store) -> Result<SortedMap<Bytes, StateRecord>, S
     let bounds = store.bounds(legacy_log()).map_err(|it| it.to_string())?;
     let (mut latest, mut next) = (SortedMap::new(), bounds.start);
     while next < bounds.end {
-        next = match Chunk::read(store, legacy_log(), next..bounds.end) {
+        next = match LogChunk::read(store, legacy_log(), next..bounds.end) {
             Ok(chunk) => {
                 for (_, record) in chunk.records {
                     let record = decode(&record)?;

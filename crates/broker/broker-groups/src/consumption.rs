@@ -10,11 +10,11 @@ use tasks::join_all;
 
 use super::coordinator::Coordinator;
 use super::{GROUPS, Groups};
-use crate::message::survey::{Consumption, SurveyRequest, SurveyResponse};
+use crate::message::survey::{ConsumptionProgress, SurveyRequest, SurveyResponse};
 
 impl Groups {
     /// Asks every coordinator about these topics. Returns `None` unless all have answered, because any group may be the last.
-    pub async fn consumption(&self, topics: &[TopicId]) -> Option<Vec<Consumption>> {
+    pub async fn consumption(&self, topics: &[TopicId]) -> Option<Vec<ConsumptionProgress>> {
         let (others, _) = self.other_coordinators();
         let mut unanswered = SortedSet::from_iter(
             (0..)
@@ -36,7 +36,7 @@ impl Groups {
                 },
             )
         });
-        let mut all = vec![Consumption::default(); topics.len()];
+        let mut all = vec![ConsumptionProgress::default(); topics.len()];
         for response in join_all(asked).await {
             let Ok(SurveyResponse::Consumption {
                 coordinators,
@@ -62,7 +62,11 @@ impl Groups {
             .filter_map(|id| self.topics.by_id(*id))
             .filter(|it| !it.is_superseded());
         let chains = SortedMap::from_iter(current.map(|it| (it.id, self.topics.chain(&it))));
-        let mut found = SortedMap::from_iter(chains.keys().map(|id| (*id, Consumption::default())));
+        let mut found = SortedMap::from_iter(
+            chains
+                .keys()
+                .map(|id| (*id, ConsumptionProgress::default())),
+        );
         let mut coordinators = Vec::new();
         for index in self.coordinators.led_partitions() {
             if let Some(coordinator) = self.coordinators.get(index) {
@@ -78,7 +82,7 @@ impl Groups {
             }
         }
         // This node knows a topic under another id, so its readers are unknown.
-        let unknown = || Consumption {
+        let unknown = || ConsumptionProgress {
             finished: Some(Vec::new()),
             is_failed_topic: false,
         };
@@ -95,7 +99,7 @@ impl Groups {
         &self,
         coordinator: &Coordinator,
         chains: &SortedMap<TopicId, Chain>,
-        found: &mut SortedMap<TopicId, Consumption>,
+        found: &mut SortedMap<TopicId, ConsumptionProgress>,
     ) {
         let wanted = SortedSet::from_iter(chains.keys().copied());
         let readers = coordinator.machine.lock().coordinator.readers_of(&wanted);

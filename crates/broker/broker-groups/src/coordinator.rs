@@ -12,8 +12,8 @@ use broker_api::error::QueueError;
 use broker_partitions::node::Node;
 use broker_partitions::topic::Topic;
 use groups::{
-    CallId, CommitRequest, GroupReply, Input, Join, MemberEpoch, Output, Request, StateRecord,
-    WriteId,
+    CallId, CommitRequest, GroupReply, Input, JoinRequest, MemberEpoch, Output, Request,
+    StateRecord, WriteId,
 };
 use model::limits::COMMIT_POSITIONS_IN_FLIGHT_MAX;
 use parking_lot::Mutex;
@@ -229,7 +229,7 @@ impl Coordinator {
             return receiver;
         }
         let creates = match &request {
-            Request::Join(Join { group, .. })
+            Request::Join(JoinRequest { group, .. })
             | Request::Commit(CommitRequest { group, .. })
             | Request::SetTimings(group, _)
             | Request::Stage(_, CommitRequest { group, .. }) => Some(group),

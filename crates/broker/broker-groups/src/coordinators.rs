@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::SilentCoordinator;
+use broker_api::UnreachableCoordinator;
 use broker_api::error::{GroupError, Outage};
-use broker_coordinator::{Absence, Driver, Loading, Service, StateLog};
+use broker_coordinator::{
+    CoordinatedService, CoordinatorTask, LoadFuture, NoCoordinatorReason, StateLog,
+};
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
-use broker_topics::applied::Inventory;
+use broker_topics::applied::StoreInventory;
 use futures_util::FutureExt as _;
 use groups::Options;
 use model::{PartitionIndex, TopicId, TopicName};
@@ -24,8 +26,8 @@ use super::usage::Usage;
 
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Service<Coordinator> for Groups {
-    fn load(self: Arc<Self>, log: StateLog) -> Loading<Coordinator> {
+impl CoordinatedService<Coordinator> for Groups {
+    fn load(self: Arc<Self>, log: StateLog) -> LoadFuture<Coordinator> {
         Box::pin(async move {
             let loaders = Loaders::at(self.node.clock.wall());
             let replayed = log.replay(loaders, |it, _, record| it.apply(&record));
@@ -35,7 +37,7 @@ impl Service<Coordinator> for Groups {
             let log = Log::new(Some(log), replayed.bytes, self.new_clock());
             let coordinator = self.restored(replayed.state, &inventory, log);
             self.coordinators.insert(index, &coordinator);
-            let driver: Driver = Box::pin(Arc::clone(&coordinator).drive().map(Ok));
+            let driver: CoordinatorTask = Box::pin(Arc::clone(&coordinator).drive().map(Ok));
             Ok((coordinator, driver))
         })
     }
@@ -82,10 +84,10 @@ impl Groups {
         let found = self.coordinators.wait_for(index, START_TIMEOUT, &blocker);
         found.await.map_err(|absence| {
             GroupError::CoordinatorUnavailable(match absence {
-                Absence::Stopping => Outage::Stopping,
-                Absence::NotLeader => Outage::CoordinatorMoved,
-                Absence::StillLoading => Outage::CoordinatorLoading,
-                Absence::Blocked(why) => why,
+                NoCoordinatorReason::Stopping => Outage::Stopping,
+                NoCoordinatorReason::NotLeader => Outage::CoordinatorMoved,
+                NoCoordinatorReason::StillLoading => Outage::CoordinatorLoading,
+                NoCoordinatorReason::Blocked(why) => why,
             })
         })
     }
@@ -121,10 +123,10 @@ impl Groups {
     }
 
     /// Reports this node as unresponsive if some of its coordinators have not started.
-    pub(crate) fn late_coordinators(&self) -> Option<SilentCoordinator> {
+    pub(crate) fn late_coordinators(&self) -> Option<UnreachableCoordinator> {
         let mut led = self.coordinators.led_partitions().into_iter();
         let is_any_late = led.any(|index| self.coordinators.get(index).is_none());
-        is_any_late.then(|| SilentCoordinator {
+        is_any_late.then(|| UnreachableCoordinator {
             node: Some(self.node.id()),
             reason: Outage::CoordinatorLoading.to_string(),
         })
@@ -137,7 +139,7 @@ impl Groups {
     pub(super) fn restored(
         &self,
         loaders: Loaders,
-        inventory: &Inventory,
+        inventory: &StoreInventory,
         log: Log,
     ) -> Arc<Coordinator> {
         let (mut records, queues) = (loaders.groups, loaders.queues);
@@ -174,7 +176,7 @@ impl Groups {
     }
 
     /// Returns the topics that groups may read: those in the catalog, and stored ones that it does not list yet.
-    fn known_topics(&self, inventory: &Inventory) -> Vec<(TopicId, TopicName, u32)> {
+    fn known_topics(&self, inventory: &StoreInventory) -> Vec<(TopicId, TopicName, u32)> {
         let catalog = self.node.catalog();
         let agreed = catalog.topics().filter(|it| it.name.holds_user_records());
         let agreed = agreed.map(|it| (it.id, it.name.clone(), self.topics.partitions_of(it)));

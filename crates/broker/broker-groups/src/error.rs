@@ -1,6 +1,6 @@
 //! Converts the state machine's errors into [`GroupError`]s.
 
-use broker_api::error::{GroupError, Limit, Outage, QueueError};
+use broker_api::error::{GroupError, LimitExceeded, Outage, QueueError};
 use groups::Error;
 
 pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError {
@@ -23,13 +23,13 @@ pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError 
             group: group.to_owned(),
         },
         Error::NotPersisted => GroupError::NotDurable(Outage::CommitNotStored),
-        Error::InconsistentProtocol => GroupError::Limit(Limit::AssignmentProtocols),
-        Error::GroupFull => GroupError::Limit(Limit::GroupMembers),
-        Error::TooManyGroups => GroupError::Limit(Limit::Groups),
-        Error::OutOfMemory => GroupError::Limit(Limit::GroupMemory),
-        Error::TooLarge => GroupError::Limit(Limit::MemberTopics),
-        Error::MetadataTooLarge => GroupError::Limit(Limit::CommitMetadata),
-        Error::TooManyCommits => GroupError::Limit(Limit::GroupCommits),
+        Error::InconsistentProtocol => GroupError::Limit(LimitExceeded::AssignmentProtocols),
+        Error::GroupFull => GroupError::Limit(LimitExceeded::GroupMembers),
+        Error::TooManyGroups => GroupError::Limit(LimitExceeded::Groups),
+        Error::OutOfMemory => GroupError::Limit(LimitExceeded::GroupMemory),
+        Error::TooLarge => GroupError::Limit(LimitExceeded::MemberTopics),
+        Error::MetadataTooLarge => GroupError::Limit(LimitExceeded::CommitMetadata),
+        Error::TooManyCommits => GroupError::Limit(LimitExceeded::GroupCommits),
     }
 }
 

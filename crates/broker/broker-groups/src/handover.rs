@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::Polled;
+use broker_api::PollResponse;
 use groups::{
     Delivery, DeliveryAllowance, DeliveryRequest, DeliveryTracker, GroupName, GroupReply,
     GroupState, InstanceId, PartitionStall, Request,
@@ -162,7 +162,7 @@ impl Coordinator {
         &self,
         slot: &ConsumerSlot,
         (claim, grant): (&DeliveryRequest<'_>, &DeliveryAllowance),
-        polled: &mut Polled,
+        polled: &mut PollResponse,
         will_commit: bool,
     ) -> bool {
         let mut offsets = SortedMap::new();

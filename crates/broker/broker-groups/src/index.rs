@@ -1,7 +1,7 @@
 //! Lists groups in two steps, so that only those on a page are described: first all names, then the descriptions.
 
 use broker_api::error::Outage;
-use broker_api::{GroupDescription, GroupFilter, SilentCoordinator, name_matcher};
+use broker_api::{GroupDescription, GroupFilter, UnreachableCoordinator, name_matcher};
 use broker_remote::{RpcError, unexpected_response};
 use model::NodeId;
 use sorted::{Order as _, SortedMap};
@@ -18,7 +18,7 @@ const NAMES_PER_REQUEST_MAX: usize = 5_000;
 #[derive(Debug, Default)]
 pub struct GroupIndex {
     groups: SortedMap<String, Source>,
-    pub silent: Vec<SilentCoordinator>,
+    pub silent: Vec<UnreachableCoordinator>,
 }
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl GroupIndex {
     fn add_silent(&mut self, node: NodeId, why: &Outage) {
         if self.silent.iter().all(|it| it.node != Some(node)) {
             let (node, reason) = (Some(node), why.to_string());
-            self.silent.push(SilentCoordinator { node, reason });
+            self.silent.push(UnreachableCoordinator { node, reason });
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError};
-use broker_api::{Start, is_unresolved};
+use broker_api::{ReadStart, is_unresolved};
 use broker_partitions::topic::Topic;
 use groups::Request;
 use model::{Offset, PartitionId, PartitionIndex};
@@ -24,7 +24,7 @@ impl Groups {
         membership: &Membership,
         topic: &Arc<Topic>,
         mine: &[PartitionId],
-        start: &Start,
+        start: &ReadStart,
     ) -> Result<SortedMap<PartitionId, Offset>, GroupError> {
         let _lock = slot.beginning.lock().await;
         let mut known = coordinator.commits(&slot.group, None);
@@ -56,7 +56,7 @@ impl Groups {
         &self,
         topic: &Arc<Topic>,
         partitions: &[PartitionIndex],
-        start: &Start,
+        start: &ReadStart,
     ) -> Result<Positions, FetchError> {
         let mut begun = self.read.located(topic, partitions, start).await?;
         begun.retain(|(_, at)| !is_unresolved(*at));

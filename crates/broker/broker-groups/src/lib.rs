@@ -48,13 +48,13 @@ mod usage;
 
 use std::sync::Arc;
 
-use broker_coordinator::{Host, StateTopic};
+use broker_coordinator::{CoordinatorHost, StateTopic};
 use broker_gossip::Gossip;
 pub use broker_group_messages as message;
 use broker_partitions::node::Node;
 use broker_publish::PublishService;
 use broker_read::ReadService;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_replication::Replication;
 use broker_topics::Topics;
 use broker_topics::internal::GROUPS_ID;
@@ -84,11 +84,11 @@ static GROUPS: StateTopic = StateTopic {
 #[derive(Debug)]
 pub struct Groups {
     node: Arc<Node>,
-    remote: Remote,
+    remote: RpcClient,
     topics: Arc<Topics>,
     gossip: Arc<Gossip>,
     read: Arc<ReadService>,
-    coordinators: Arc<Host<Coordinator>>,
+    coordinators: Arc<CoordinatorHost<Coordinator>>,
     pauses: Arc<PauseMeter>,
     progress: Arc<Progress>,
     exchange: Arc<ProgressExchange>,
@@ -99,7 +99,7 @@ pub struct Groups {
 impl Groups {
     pub fn new(
         node: Arc<Node>,
-        remote: Remote,
+        remote: RpcClient,
         topics: Arc<Topics>,
         replication: Arc<Replication>,
         gossip: Arc<Gossip>,
@@ -115,7 +115,7 @@ impl Groups {
             progress: progress.clone(),
         });
         Arc::new(Self {
-            coordinators: Host::new(&GROUPS, node.clone(), topics.clone(), replication),
+            coordinators: CoordinatorHost::new(&GROUPS, node.clone(), topics.clone(), replication),
             queues: Arc::new(QueueService {
                 node: node.clone(),
                 remote: remote.clone(),

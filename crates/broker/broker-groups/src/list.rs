@@ -1,6 +1,6 @@
 //! Lists all groups by querying every coordinator node.
 
-use broker_api::{GroupDescription, GroupList, SilentCoordinator};
+use broker_api::{GroupDescription, GroupList, UnreachableCoordinator};
 use broker_remote::{no_leader, unexpected_response};
 use model::NodeId;
 use sorted::{Order as _, SortedSet};
@@ -24,11 +24,11 @@ impl Groups {
     }
 
     /// Returns the other nodes that coordinate groups, and an entry for the groups without a coordinator, if any.
-    pub(super) fn other_coordinators(&self) -> (Vec<NodeId>, Option<SilentCoordinator>) {
+    pub(super) fn other_coordinators(&self) -> (Vec<NodeId>, Option<UnreachableCoordinator>) {
         let catalog = self.node.cluster.catalog();
         let states = GROUPS.states(&catalog);
         let is_leaderless = states.iter().any(|state| state.leader.is_none());
-        let leaderless = is_leaderless.then(|| SilentCoordinator {
+        let leaderless = is_leaderless.then(|| UnreachableCoordinator {
             node: None,
             reason: no_leader().into_text(),
         });
@@ -38,7 +38,7 @@ impl Groups {
         (others.collect(), leaderless)
     }
 
-    async fn groups_elsewhere(&self) -> (Vec<GroupDescription>, Vec<SilentCoordinator>) {
+    async fn groups_elsewhere(&self) -> (Vec<GroupDescription>, Vec<UnreachableCoordinator>) {
         let (others, leaderless) = self.other_coordinators();
         let revision = self.node.cluster.catalog().revision();
         let asked = others
@@ -54,7 +54,7 @@ impl Groups {
         &self,
         node: NodeId,
         revision: u64,
-    ) -> (Vec<GroupDescription>, Option<SilentCoordinator>) {
+    ) -> (Vec<GroupDescription>, Option<UnreachableCoordinator>) {
         let mut all: Vec<GroupDescription> = Vec::new();
         loop {
             let after = all.last().map(|group| group.name.clone());
@@ -71,7 +71,7 @@ impl Groups {
                 Ok(_) => unexpected_response(node),
                 Err(error) => error,
             };
-            let silent = SilentCoordinator {
+            let silent = UnreachableCoordinator {
                 node: Some(node),
                 reason: error.into_text(),
             };

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::GroupError;
-use broker_api::{Assignment, GroupSubscribe};
+use broker_api::{Assignment, GroupJoinRequest};
 use groups::{
-    Error, GroupName, GroupReply, HeartbeatReply, InstanceId, Join, Leave, LeavingMember,
-    MemberSubscription, Request,
+    Error, GroupName, GroupReply, HeartbeatReply, InstanceId, JoinRequest, LeaveRequest,
+    LeavingMember, MemberSubscription, Request,
 };
 use model::limits::{SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_MIN};
 use model::{PartitionId, TopicName};
@@ -109,7 +109,7 @@ impl Coordinator {
         if slot.has_left() {
             return Err(slot.refused(&Error::UnknownMember));
         }
-        let answer = self.request(Request::Join(Join {
+        let answer = self.request(Request::Join(JoinRequest {
             group: slot.group.clone(),
             member: slot.membership().map(|known| known.member.clone()),
             instance: Some(slot.consumer.clone()),
@@ -142,7 +142,7 @@ impl Coordinator {
 
     pub(crate) async fn unsubscribe(&self, group: &str, consumer: &str) -> Result<(), GroupError> {
         let slot = &self.known_slot(group, consumer)?;
-        let leave = Request::Leave(Leave {
+        let leave = Request::Leave(LeaveRequest {
             group: slot.group.clone(),
             members: vec![LeavingMember {
                 member: None,
@@ -189,7 +189,7 @@ impl Groups {
     pub(crate) async fn group_subscribe(
         &self,
         coordinator: &Arc<Coordinator>,
-        subscribe: GroupSubscribe,
+        subscribe: GroupJoinRequest,
     ) -> Result<Assignment, GroupError> {
         check_session_timeout(subscribe.session_timeout)?;
         let slot = coordinator.slot(&subscribe.group, &subscribe.consumer)?;

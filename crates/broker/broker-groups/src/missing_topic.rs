@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_api::error::GroupError;
-use broker_api::{GroupPoll, GroupPolled, Polled};
+use broker_api::{GroupPollRequest, GroupPollResponse, PollResponse};
 use tokio::time::{Instant, sleep_until};
 
 use super::Groups;
@@ -15,9 +15,9 @@ impl Groups {
     pub(super) async fn wait_for_topic(
         &self,
         coordinator: &Arc<Coordinator>,
-        poll: &GroupPoll,
+        poll: &GroupPollRequest,
         until: Instant,
-    ) -> Result<Option<GroupPolled>, GroupError> {
+    ) -> Result<Option<GroupPollResponse>, GroupError> {
         let name = &poll.topic;
         if self.topics.find_expected(name).await?.is_some() {
             return Ok(None);
@@ -54,8 +54,8 @@ impl Groups {
             }
         };
         let assignment = membership.map(|membership| self.assignment(&membership));
-        Ok(Some(GroupPolled {
-            polled: Polled::before_topic(),
+        Ok(Some(GroupPollResponse {
+            polled: PollResponse::before_topic(),
             assignment: assignment.unwrap_or_default(),
         }))
     }

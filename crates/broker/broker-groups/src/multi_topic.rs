@@ -7,12 +7,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker_api::error::{Denied, FetchError, GroupError, Limit, PermissionError};
+use broker_api::error::{AccessDenied, FetchError, GroupError, LimitExceeded, PermissionError};
 use broker_api::{
-    MemberOptions, MultiCommit, MultiCursor, MultiGroupPoll, MultiPolled, TopicSet, deadline,
+    MemberOptions, MultiCommit, MultiCursor, MultiGroupPollRequest, MultiPollResponse, TopicSet,
+    deadline,
 };
 use broker_partitions::topic::Topic;
-use broker_topics::matching::{Matches, MayRead, check_followed};
+use broker_topics::matching::{MatchedTopics, ReadAuthorizer, check_followed};
 use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
 use model::{Offset, PartitionId, StartAt, TopicName};
 use sorted::{SortedMap, SortedSet};
@@ -25,15 +26,17 @@ use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::member::new_name;
 use crate::message::GroupRequest;
-use crate::message::multi_topic::{TopicsCommit, TopicsPoll, TopicsPolled, TopicsRead};
+use crate::message::multi_topic::{
+    TopicsCommit, TopicsPage, TopicsPollRequest, TopicsPollResponse,
+};
 
 impl Groups {
     pub async fn poll_topics_for_client(
         &self,
         client: Option<SocketAddr>,
-        poll: MultiGroupPoll,
-        may_read: MayRead<'_>,
-    ) -> Result<MultiPolled, GroupError> {
+        poll: MultiGroupPollRequest,
+        may_read: ReadAuthorizer<'_>,
+    ) -> Result<MultiPollResponse, GroupError> {
         let (begun, until) = (self.node.time(), deadline(poll.wait));
         let mut request = Box::pin(self.first_request(&poll, may_read)).await?;
         let (mut read, mut matched) = loop {
@@ -51,8 +54,8 @@ impl Groups {
                 },
             };
             match answer {
-                TopicsPolled::Read(read) => break (read, matches.topics),
-                TopicsPolled::Outdated(revision) => {
+                TopicsPollResponse::Read(read) => break (read, matches.topics),
+                TopicsPollResponse::Outdated(revision) => {
                     // Joining with outdated topics costs only another rebalance.
                     let _ = self.topics.catch_up_with(revision).await;
                     request.is_repeated = true;
@@ -82,7 +85,7 @@ impl Groups {
     pub async fn commit_topics_for_client(
         &self,
         commit: MultiCommit,
-        may_read: MayRead<'_>,
+        may_read: ReadAuthorizer<'_>,
     ) -> Result<(), GroupError> {
         let (cursors, has_denied) = self.split(&commit.cursor, may_read).await?;
         if !has_denied || !cursors.is_empty() {
@@ -95,7 +98,7 @@ impl Groups {
             self.note_commit(&commit.group, commit.consumer.as_deref());
         }
         match has_denied {
-            true => Err(Denied::Right(PermissionError::CursorTopic).into()),
+            true => Err(AccessDenied::Right(PermissionError::CursorTopic).into()),
             false => Ok(()),
         }
     }
@@ -104,7 +107,7 @@ impl Groups {
     pub fn names_in(
         &self,
         set: &TopicSet,
-        may_read: MayRead<'_>,
+        may_read: ReadAuthorizer<'_>,
     ) -> Result<Vec<TopicName>, GroupError> {
         names_to_join(set, &self.topics.matches(set, may_read))
     }
@@ -146,9 +149,9 @@ impl Groups {
 
     async fn first_request(
         &self,
-        poll: &MultiGroupPoll,
-        may_read: MayRead<'_>,
-    ) -> Result<TopicsPoll, FetchError> {
+        poll: &MultiGroupPollRequest,
+        may_read: ReadAuthorizer<'_>,
+    ) -> Result<TopicsPollRequest, FetchError> {
         let (mut done, mut after) = (Vec::new(), Vec::new());
         if let Some(cursor) = &poll.done {
             (done, _) = self.split(cursor, may_read).await?;
@@ -160,7 +163,7 @@ impl Groups {
         if origin.is_none() {
             self.topics.check_named(&poll.topics).await?;
         }
-        Ok(TopicsPoll {
+        Ok(TopicsPollRequest {
             group: poll.group.clone(),
             consumer: poll.consumer.clone(),
             set: poll.topics.clone(),
@@ -187,7 +190,7 @@ impl Groups {
     async fn split(
         &self,
         cursor: &MultiCursor,
-        may_read: MayRead<'_>,
+        may_read: ReadAuthorizer<'_>,
     ) -> Result<(Vec<Cursor>, bool), FetchError> {
         self.topics.catch_up_with(cursor.revision).await?;
         let topics = cursor.topics.keys();
@@ -198,7 +201,11 @@ impl Groups {
     }
 }
 
-fn response(read: TopicsRead, matched: &[Arc<Topic>], after: Option<MultiCursor>) -> MultiPolled {
+fn response(
+    read: TopicsPage,
+    matched: &[Arc<Topic>],
+    after: Option<MultiCursor>,
+) -> MultiPollResponse {
     let mut cursor = MultiCursor::new(read.origin, StartAt::Earliest);
     cursor.revision = read.revision;
     read.cursors.iter().for_each(|(_, it)| cursor.insert(it));
@@ -210,7 +217,7 @@ fn response(read: TopicsRead, matched: &[Arc<Topic>], after: Option<MultiCursor>
     for (name, cursor) in read.cursors {
         ids.insert(name, cursor.topic());
     }
-    MultiPolled {
+    MultiPollResponse {
         ids,
         topics: read.topics,
         unavailable: read.unavailable,
@@ -222,11 +229,14 @@ fn response(read: TopicsRead, matched: &[Arc<Topic>], after: Option<MultiCursor>
     }
 }
 
-fn names_to_join(set: &TopicSet, matches: &Matches<'_>) -> Result<Vec<TopicName>, GroupError> {
+fn names_to_join(
+    set: &TopicSet,
+    matches: &MatchedTopics<'_>,
+) -> Result<Vec<TopicName>, GroupError> {
     let matched = matches.topics.iter().map(|topic| &topic.name);
     let names: SortedSet<_> = matched.chain(set.names()).cloned().collect();
     if names.len() > GROUP_TOPICS_PER_MEMBER_MAX {
-        return Err(GroupError::Limit(Limit::MemberTopics));
+        return Err(GroupError::Limit(LimitExceeded::MemberTopics));
     }
     check_followed(matches.topics.iter())?;
     Ok(names.into_iter().collect())

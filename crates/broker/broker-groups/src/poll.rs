@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError};
 use broker_api::{
-    Assignment, GroupPoll, GroupPolled, MemberOptions, Order, Polled, ReadAllowance, ReadMode,
-    Start, deadline,
+    Assignment, GroupPollRequest, GroupPollResponse, MemberOptions, PollResponse, ReadAllowance,
+    ReadMode, ReadOrder, ReadStart, deadline,
 };
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
-use broker_read::{Decoder, Read, ReadPurpose, Scan};
+use broker_read::{ActiveRead, Decoder, ReadPurpose, Scan};
 use groups::{DeliveryAllowance, DeliveryRequest};
 use model::{Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use sorted::SortedSet;
@@ -42,7 +42,7 @@ struct PollAttempt<'a> {
     slot: &'a ConsumerSlot,
     membership: &'a Arc<Membership>,
     topic: &'a Arc<Topic>,
-    poll: &'a GroupPoll,
+    poll: &'a GroupPollRequest,
     options: &'a MemberOptions,
     claim: DeliveryRequest<'a>,
     grant: DeliveryAllowance,
@@ -56,7 +56,7 @@ impl Coordinator {
     pub(super) async fn join_before(
         self: &Arc<Self>,
         slot: &Arc<ConsumerSlot>,
-        poll: &GroupPoll,
+        poll: &GroupPollRequest,
         topic: TopicName,
         deadline: Instant,
     ) -> Result<Option<Arc<Membership>>, GroupError> {
@@ -72,10 +72,10 @@ impl Groups {
     pub(crate) async fn group_poll(
         &self,
         coordinator: &Arc<Coordinator>,
-        poll: &mut GroupPoll,
+        poll: &mut GroupPollRequest,
         options: &MemberOptions,
         memory: &mut ResponseMemory,
-    ) -> Result<GroupPolled, GroupError> {
+    ) -> Result<GroupPollResponse, GroupError> {
         let requested_session = poll.session_timeout;
         check_session_timeout(requested_session)?;
         let deadline = deadline(poll.wait);
@@ -86,7 +86,7 @@ impl Groups {
         // Create the slot only now, so that an invalid poll leaves no state behind.
         let slot = coordinator.slot(&poll.group, &poll.consumer)?;
         if slot.subscribed_early(&poll.topic) {
-            poll.start = Start::Earliest;
+            poll.start = ReadStart::Earliest;
         }
         let mut options = Cow::Borrowed(options);
         loop {
@@ -118,11 +118,11 @@ impl Groups {
         coordinator: &Arc<Coordinator>,
         slot: &Arc<ConsumerSlot>,
         topic: &Arc<Topic>,
-        (poll, options): (&GroupPoll, &MemberOptions),
+        (poll, options): (&GroupPollRequest, &MemberOptions),
         requested_session: Duration,
         mut deadline: Instant,
         memory: &mut ResponseMemory,
-    ) -> Result<ControlFlow<GroupPolled, TopicId>, GroupError> {
+    ) -> Result<ControlFlow<GroupPollResponse, TopicId>, GroupError> {
         let after = options.after.as_ref().filter(|it| it.topic() == topic.id);
         coordinator.with_deliveries(slot, |it, _| it.give_up(&slot.consumer, topic.id, after));
         if topic.is_superseded() {
@@ -167,7 +167,7 @@ impl Groups {
                     return Ok(ControlFlow::Continue(next));
                 }
                 let assignment = self.assignment(&membership);
-                return Ok(ControlFlow::Break(GroupPolled { polled, assignment }));
+                return Ok(ControlFlow::Break(GroupPollResponse { polled, assignment }));
             }
         }
         Ok(ControlFlow::Break(empty_response(topic, options)))
@@ -178,9 +178,9 @@ impl Groups {
     async fn begin_poll(
         &self,
         coordinator: &Arc<Coordinator>,
-        poll: &mut GroupPoll,
+        poll: &mut GroupPollRequest,
         deadline: Instant,
-    ) -> Result<Option<GroupPolled>, GroupError> {
+    ) -> Result<Option<GroupPollResponse>, GroupError> {
         let slot = coordinator.known_slot(&poll.group, &poll.consumer)?;
         poll.session_timeout = coordinator.with_deliveries(&slot, |deliveries, now| {
             deliveries.begin_poll(now, &slot.consumer, poll.session_timeout)
@@ -209,7 +209,7 @@ impl Groups {
         &self,
         attempt: &PollAttempt<'_>,
         memory: &mut ResponseMemory,
-    ) -> Result<Option<Polled>, GroupError> {
+    ) -> Result<Option<PollResponse>, GroupError> {
         let (coordinator, slot) = (attempt.coordinator, attempt.slot);
         let (topic, poll, grant) = (attempt.topic, attempt.poll, &attempt.grant);
         // Fetch the commits after claiming the partitions, so that they include the previous owner's last one.
@@ -219,10 +219,10 @@ impl Groups {
             _ => (positions, Vec::new()),
         };
         let unread = self.topics.succession(topic).map(|_| positions.clone());
-        let output = Decoder::new(grant.max_records, Order::Partition);
+        let output = Decoder::new(grant.max_records, ReadOrder::Partition);
         let (purpose, max_bytes) = (ReadPurpose::Group, ReadAllowance::default());
         let scan = Scan::new(Arc::clone(topic), positions, purpose, max_bytes, output);
-        let read = Read::new(scan, attempt.deadline.unwrap_or_else(Instant::now));
+        let read = ActiveRead::new(scan, attempt.deadline.unwrap_or_else(Instant::now));
         let Some(mut read) = self.wait_as_member(attempt, read, memory).await? else {
             return Ok(None);
         };
@@ -263,7 +263,7 @@ impl Groups {
         &self,
         attempt: &PollAttempt<'_>,
         from: &[(PartitionIndex, Offset)],
-        polled: &Polled,
+        polled: &PollResponse,
     ) -> Vec<(PartitionId, Offset)> {
         let (topic, granted) = (attempt.topic, &attempt.grant.partitions);
         let commits = attempt
@@ -296,12 +296,12 @@ impl PollAttempt<'_> {
 }
 
 /// Returns the empty response for a group that is still rebalancing. A member that reads ahead keeps its cursor.
-fn empty_response(topic: &Topic, options: &MemberOptions) -> GroupPolled {
+fn empty_response(topic: &Topic, options: &MemberOptions) -> GroupPollResponse {
     let cursor = options.after.clone();
-    GroupPolled {
-        polled: Polled {
+    GroupPollResponse {
+        polled: PollResponse {
             cursor: cursor.unwrap_or_else(|| Cursor::new(topic.id, [])),
-            ..Polled::before_topic()
+            ..PollResponse::before_topic()
         },
         assignment: Assignment::default(),
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use broker_api::error::FetchError;
-use broker_api::{GroupPoll, MemberOptions, Polled, ReadMode, Start};
+use broker_api::{GroupPollRequest, MemberOptions, PollResponse, ReadMode, ReadStart};
 use broker_partitions::topic::Topic;
 use groups::GroupName;
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
@@ -20,9 +20,9 @@ impl Groups {
         &self,
         coordinator: &Coordinator,
         group: &GroupName,
-        poll: &GroupPoll,
+        poll: &GroupPollRequest,
         options: &MemberOptions,
-    ) -> Result<(Arc<Topic>, Start), FetchError> {
+    ) -> Result<(Arc<Topic>, ReadStart), FetchError> {
         let (topic, start) = self.topic_of_group(coordinator, group, poll).await?;
         let after = options.after.as_ref().filter(|_| options.never_commits);
         let Some(after) = after.filter(|after| after.topic() != topic.id) else {
@@ -31,7 +31,7 @@ impl Groups {
         self.topics.refresh_if_unknown(after.topic()).await?;
         let own = self.topics.by_id(after.topic());
         Ok(match own.filter(|own| own.name == poll.topic) {
-            Some(own) => (own, Start::Earliest),
+            Some(own) => (own, ReadStart::Earliest),
             None => (topic, start),
         })
     }
@@ -41,7 +41,7 @@ impl Groups {
         &self,
         topic: &Topic,
         assigned: &[PartitionId],
-        polled: &Polled,
+        polled: &PollResponse,
     ) -> Option<TopicId> {
         if !polled.records.is_empty() || !polled.gaps.is_empty() {
             return None;
@@ -58,8 +58,8 @@ impl Groups {
         &self,
         coordinator: &Coordinator,
         group: &GroupName,
-        poll: &GroupPoll,
-    ) -> Result<(Arc<Topic>, Start), FetchError> {
+        poll: &GroupPollRequest,
+    ) -> Result<(Arc<Topic>, ReadStart), FetchError> {
         let current = self
             .read
             .topic_to_read(&poll.topic, ReadMode::Subscribing)
@@ -90,7 +90,7 @@ impl Groups {
             if !self.is_finished(topic, commits) {
                 return Ok((Arc::clone(topic), start));
             }
-            start = Start::Earliest;
+            start = ReadStart::Earliest;
         }
         Ok((current, start))
     }

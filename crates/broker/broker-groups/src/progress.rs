@@ -16,11 +16,11 @@ use std::time::Duration;
 
 use broker_api::TopicSettings;
 use broker_gossip::Gossip;
-use broker_partitions::log_reader::{LogReader, Visibility};
+use broker_partitions::log_reader::{BatchVisibility, LogReader};
 use broker_partitions::node::Node;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::GossipTopic;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_remote::version::VERSION_OF_COMPACTION;
 use broker_topics::Topics;
 use broker_topics::internal::PROGRESS_ID;
@@ -256,7 +256,7 @@ impl Groups {
 #[derive(Debug)]
 pub(crate) struct ProgressExchange {
     pub(crate) node: Arc<Node>,
-    pub(crate) remote: Remote,
+    pub(crate) remote: RpcClient,
     pub(crate) topics: Arc<Topics>,
     pub(crate) gossip: Arc<Gossip>,
     pub(crate) progress: Arc<Progress>,
@@ -293,7 +293,7 @@ impl ProgressExchange {
             let (progress, end) = (Arc::clone(&self.progress), offsets.end);
             let learn = move |batch: &Batch| progress.learn(batch);
             let learnt = self.node.on_disk(move |store| {
-                LogReader::new(store, log.id, offsets, Visibility::Published).replay(learn)
+                LogReader::new(store, log.id, offsets, BatchVisibility::Published).replay(learn)
             });
             match learnt.await {
                 Ok(Ok(())) => drop(self.progress.read.lock().insert(index, end)),

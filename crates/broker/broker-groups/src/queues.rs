@@ -42,7 +42,7 @@ use broker_api::error::GroupError;
 use broker_partitions::node::Node;
 use broker_publish::PublishService;
 use broker_read::ReadService;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_topics::Topics;
 use futures_util::FutureExt as _;
 use groups::GroupName;
@@ -71,7 +71,7 @@ use super::usage::NodeUsage;
 #[derive(Debug)]
 pub(super) struct QueueService {
     pub(super) node: Arc<Node>,
-    pub(super) remote: Remote,
+    pub(super) remote: RpcClient,
     pub(super) topics: Arc<Topics>,
     pub(super) read: Arc<ReadService>,
     pub(super) publish: Arc<PublishService>,

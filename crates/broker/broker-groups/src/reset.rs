@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError};
-use broker_api::{GroupDescription, GroupReset, ReadMode, Start};
+use broker_api::{GroupDescription, GroupReset, ReadMode, ReadStart};
 use broker_partitions::topic::Topic;
 use groups::GroupName;
 use model::{Offset, PartitionId, PartitionIndex};
@@ -62,18 +62,18 @@ impl Groups {
         let has_commit = |link: &Arc<Topic>| commits.keys().any(|id| id.topic == link.id);
         let passed = chain.links().iter().position(has_commit).unwrap_or(0);
         // Links before the one that contains `start` count as fully read, and later ones as unread.
-        let (mut start_in_next, mut positions) = (&Start::Latest, Vec::new());
+        let (mut start_in_next, mut positions) = (&ReadStart::Latest, Vec::new());
         for (at, link) in chain.links().iter().enumerate() {
             let mut start = start_in_next;
             if link.id == first.id {
-                (start, start_in_next) = (&reset.start, &Start::Earliest);
+                (start, start_in_next) = (&reset.start, &ReadStart::Earliest);
             }
             let is_moved = |index: &PartitionIndex| reset.partition.is_none_or(|it| it == *index);
             let (moved, others): (Vec<_>, Vec<_>) = link.indexes().partition(is_moved);
             positions.extend(self.positions_at(link, &moved, start).await?);
             // The group had begun after this link. A commit in it must not send the other partitions back.
             if at < passed {
-                positions.extend(self.positions_at(link, &others, &Start::Latest).await?);
+                positions.extend(self.positions_at(link, &others, &ReadStart::Latest).await?);
             }
         }
         Ok(positions)
@@ -83,7 +83,7 @@ impl Groups {
         &self,
         link: &Arc<Topic>,
         partitions: &[PartitionIndex],
-        start: &Start,
+        start: &ReadStart,
     ) -> Result<Positions, FetchError> {
         if partitions.is_empty() {
             return Ok(Vec::new());

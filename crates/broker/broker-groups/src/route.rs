@@ -10,8 +10,8 @@ use std::time::Duration;
 use broker_api::GroupReset;
 use broker_api::environment::ProposeError;
 use broker_api::error::{FetchError, GroupError, Outage};
-use broker_api::{GroupPoll, MemberOptions, Start, deadline};
-use broker_coordinator::Location;
+use broker_api::{GroupPollRequest, MemberOptions, ReadStart, deadline};
+use broker_coordinator::CoordinatorLocation;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::node::until_catalog_change;
 use broker_remote::version::{
@@ -107,7 +107,7 @@ impl Groups {
 
     async fn call_coordinator(
         &self,
-        location: Location,
+        location: CoordinatorLocation,
         request: &GroupRequest,
     ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
         if location.node != self.node.id() {
@@ -261,7 +261,7 @@ impl Groups {
     async fn answer_poll(
         &self,
         coordinator: &Arc<Coordinator>,
-        poll: &mut GroupPoll,
+        poll: &mut GroupPollRequest,
         options: &mut MemberOptions,
         memory: &mut ResponseMemory,
     ) -> Result<GroupResponse, GroupError> {
@@ -284,7 +284,7 @@ impl Groups {
                 {
                     // The topic was deleted, so its cursors are void.
                     (poll.done, options.after) = (None, None);
-                    poll.start = Start::Earliest;
+                    poll.start = ReadStart::Earliest;
                     poll.wait = until.saturating_duration_since(Instant::now());
                     poll.session_timeout = requested_session;
                 }
@@ -331,7 +331,10 @@ impl Groups {
     }
 
     /// Locates the request's coordinator. Returns `None` if `__groups` does not exist and the request creates no group.
-    async fn coordinator(&self, request: &GroupRequest) -> Result<Option<Location>, GroupError> {
+    async fn coordinator(
+        &self,
+        request: &GroupRequest,
+    ) -> Result<Option<CoordinatorLocation>, GroupError> {
         if let Some(node) = self.fallback_for(request) {
             return Ok(Some(self.fallback_location(node)));
         }
@@ -349,7 +352,7 @@ impl Groups {
         &self,
         group: &str,
         may_create: bool,
-    ) -> Result<Option<Location>, GroupError> {
+    ) -> Result<Option<CoordinatorLocation>, GroupError> {
         self.topics.refresh().await.map_err(FetchError::from)?;
         if let Some(known) = self.regular_coordinator(group) {
             return known.map(Some).map_err(unavailable);
@@ -368,16 +371,16 @@ impl Groups {
         known.map(Some).map_err(unavailable)
     }
 
-    fn fallback_location(&self, node: NodeId) -> Location {
+    fn fallback_location(&self, node: NodeId) -> CoordinatorLocation {
         let (index, epoch) = (FALLBACK_PARTITION, LeaderEpoch(0));
-        Location {
+        CoordinatorLocation {
             node,
             partition: PartitionEpoch { index, epoch },
             revision: 0,
         }
     }
 
-    fn regular_coordinator(&self, group: &str) -> Option<Result<Location, RpcError>> {
+    fn regular_coordinator(&self, group: &str) -> Option<Result<CoordinatorLocation, RpcError>> {
         let catalog = self.node.cluster.catalog();
         let location = GROUPS.locate(&catalog, group.as_bytes());
         GROUPS
@@ -387,7 +390,7 @@ impl Groups {
 
     async fn call_remote_coordinator(
         &self,
-        location: Location,
+        location: CoordinatorLocation,
         request: GroupRequest,
     ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
         let (node, coordinator, revision) = (location.node, location.partition, location.revision);

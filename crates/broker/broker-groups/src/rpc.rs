@@ -6,8 +6,8 @@ use std::time::Duration;
 use broker_api::GroupDescription;
 use broker_api::error::GroupError;
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::codec::Rpc;
-use broker_remote::{Destination, PartitionEpoch, Remote, Reply, RpcHandler, RpcRequest};
+use broker_remote::codec::RpcFormat;
+use broker_remote::{Destination, PartitionEpoch, Reply, RpcClient, RpcHandler, RpcRequest};
 use model::NodeId;
 use model::limits::FETCH_BYTES_MAX;
 
@@ -48,7 +48,7 @@ pub enum Response {
     Survey(SurveyResponse),
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request {
         7 => Group { coordinator, request },
         8 => Groups { after },
@@ -121,7 +121,7 @@ impl RpcHandler for Groups {
 
 /// Returns the consumers of a group that have connected to a node. Empty if the node does not respond or support the
 /// request.
-pub(crate) async fn activity(remote: &Remote, node: NodeId, group: &str) -> Vec<ActivityReport> {
+pub(crate) async fn activity(remote: &RpcClient, node: NodeId, group: &str) -> Vec<ActivityReport> {
     let group = group.to_owned();
     let request = Request::Activity { group };
     let limit = QUERY_TIMEOUT + remote.cluster.failure_grace();

@@ -2,7 +2,7 @@
 
 use broker_api::error::GroupError;
 use broker_api::{
-    ShareFetch, ShareFetched, ShareGateway, ShareGroupSummary, SharePosition, ShareProgress,
+    ShareFetch, ShareFetchOutcome, ShareGateway, ShareGroupSummary, SharePosition, ShareProgress,
 };
 use broker_partitions::node::budget::ResponseMemory;
 use futures_util::future::BoxFuture;
@@ -32,7 +32,10 @@ impl Groups {
         }
     }
 
-    pub async fn share_fetch(&self, mut fetch: ShareFetch) -> Result<ShareFetched, GroupError> {
+    pub async fn share_fetch(
+        &self,
+        mut fetch: ShareFetch,
+    ) -> Result<ShareFetchOutcome, GroupError> {
         fetch.max_records = fetch.max_records.min(TAKE_RECORDS_MAX);
         let id = TakeId {
             random: u64::from_le_bytes(self.node.random_bytes()),

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError, Outage, QueueError};
-use broker_api::{ClassicError, Positions, ReadMode, ReadRequest, Start, TransactInput};
+use broker_api::{ClassicError, ReadMode, ReadPositions, ReadRequest, ReadStart, TransactInput};
 use broker_partitions::topic::Topic;
 use groups::{CommitRequest, EndTransaction, Error, GroupName, GroupReply, Request};
 use model::{Offset, PartitionId};
@@ -162,8 +162,8 @@ impl Groups {
             return Ok(stored.max(first) == from.max(first));
         }
         // Markers, aborted and deleted records may lie between them.
-        let positions = Positions::Start {
-            start: Start::Cursor(Cursor::new(topic.id, [(id.index, stored)])),
+        let positions = ReadPositions::Start {
+            start: ReadStart::Cursor(Cursor::new(topic.id, [(id.index, stored)])),
             partitions: Some(vec![id.index]),
         };
         let request = ReadRequest {

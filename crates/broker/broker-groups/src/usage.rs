@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use groups::Room;
-use memory::{FairPool, Share};
+use groups::GrowthAllowance;
+use memory::{FairPool, PoolShare};
 use model::limits::GROUPS_MAX;
 use parking_lot::Mutex;
 
@@ -21,7 +21,7 @@ pub(crate) struct NodeUsage {
 pub(crate) struct Usage {
     pub(crate) node: Arc<NodeUsage>,
     pool: Arc<FairPool>,
-    memory: Share,
+    memory: PoolShare,
     groups: usize,
 }
 
@@ -35,8 +35,8 @@ impl Usage {
         }
     }
 
-    pub(crate) fn room(&self) -> Room {
-        Room {
+    pub(crate) fn room(&self) -> GrowthAllowance {
+        GrowthAllowance {
             groups: GROUPS_MAX.saturating_sub(self.node.groups.load(Relaxed)),
             new_group_bytes: self.pool.unreserved(),
             bytes: self.pool.capacity().saturating_sub(self.pool.used()),

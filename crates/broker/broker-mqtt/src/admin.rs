@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use broker_api::error::{MqttError, Outage};
-use broker_api::{ReadMode, Start, is_unresolved};
+use broker_api::{ReadMode, ReadStart, is_unresolved};
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::BoxFuture;
 use model::{Mode, PartitionIndex, Timestamp, TopicName};
@@ -159,7 +159,9 @@ impl Mqtt {
         if self.topics.by_name(topic)?.mode() != Mode::Leader {
             return None;
         }
-        let end = self.read.resolve(topic, Start::Latest, ReadMode::Passive);
+        let end = self
+            .read
+            .resolve(topic, ReadStart::Latest, ReadMode::Passive);
         let end = end.await.ok().filter(|it| it.topic() == cursor.topic())?;
         let lags = end.positions().iter().map(|(partition, end)| {
             let at = cursor.position(*partition).unwrap_or_default();

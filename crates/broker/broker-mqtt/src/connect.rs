@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use model::Mode;
-use mqtt::coordinator::{Connect, Disconnection, Reply, Request};
+use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request};
 use mqtt::session::Options;
-use mqtt::{ClientId, Expiry, Reason, Refusal, Starts, StoredSession, Will};
+use mqtt::{ClientId, Refusal, RefusalReason, SessionExpiry, StartCursors, StoredSession, Will};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::lookup::local_end;
@@ -30,7 +30,7 @@ pub struct MqttConnect {
     pub client: Option<ClientId>,
     pub is_clean: bool,
     /// `None` for a persistent session of MQTT 3, which expires like a group's commits.
-    pub expiry: Option<Expiry>,
+    pub expiry: Option<SessionExpiry>,
     pub will: Option<Will>,
     pub options: Options,
     /// True if the protocol cannot refuse a single publish. Those that follow one are then not stored, because the client will
@@ -56,7 +56,7 @@ impl Mqtt {
             if handle.is_local() {
                 Box::pin(self.download(handle, caller.user(), request.is_clean)).await?;
             }
-            let connect = Connect {
+            let connect = ConnectRequest {
                 client: handle.client.clone(),
                 user: caller.user().map(Arc::from),
                 connection: handle.id,
@@ -94,7 +94,7 @@ impl Mqtt {
     async fn take_session(
         &self,
         handle: &Handle,
-        mut connect: Connect,
+        mut connect: ConnectRequest,
     ) -> Result<Box<StoredSession>, Refusal> {
         let (began, mut pause) = (Instant::now(), WILL_PAUSE);
         while began.elapsed() < FAILOVER_TIMEOUT {
@@ -147,12 +147,12 @@ impl Mqtt {
     }
 
     /// Returns the ends of the topics that a session reads. After the end of a claim, those include the default topic.
-    async fn ends_of_session(&self, stored: &StoredSession) -> Starts {
+    async fn ends_of_session(&self, stored: &StoredSession) -> StartCursors {
         let (cursors, routes) = (&stored.progress.cursors, self.routes());
         let falls_back = cursors.iter().all(|it| it.0 != routes.default)
             && cursors.iter().any(|it| self.topics.has_no_topic(&it.1));
         let names = cursors.iter().map(|it| &it.0);
-        let mut ends = Starts::new();
+        let mut ends = StartCursors::new();
         for name in Vec::from_iter(names.chain(falls_back.then_some(&routes.default))) {
             if let Some(topic) = self.topics.by_name(name) {
                 self.keep_stored(&topic).await;
@@ -168,15 +168,15 @@ impl Mqtt {
         format!("hark{:019x}", random >> 52).into()
     }
 
-    fn default_expiry(&self) -> Expiry {
+    fn default_expiry(&self) -> SessionExpiry {
         let seconds = self.node.options.commit_retention.as_secs().max(1);
-        u32::try_from(seconds).map_or(Expiry::NEVER, Expiry)
+        u32::try_from(seconds).map_or(SessionExpiry::NEVER, SessionExpiry)
     }
 }
 
 pub(crate) fn other_user() -> Refusal {
     Refusal::new(
-        Reason::NotAuthorized,
+        RefusalReason::NotAuthorized,
         "the session of this client id belongs to another user; choose another id",
     )
 }

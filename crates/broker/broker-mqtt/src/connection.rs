@@ -16,8 +16,8 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
 use model::{Instant, Timestamp};
 use mqtt::coordinator::{Disconnection, Request};
-use mqtt::session::{Inbound, Input, Options, Outbound, Output, Session};
-use mqtt::{Refusal, Starts, StoredSession};
+use mqtt::session::{InboundPacket, Input, Options, OutboundPacket, Output, Session};
+use mqtt::{Refusal, StartCursors, StoredSession};
 use tokio::time::{Sleep, sleep};
 
 use self::jobs::Jobs;
@@ -65,7 +65,7 @@ impl MqttConnection {
         (caller, rights): (MqttCaller, Rights),
         stored: StoredSession,
         (options, stops_at_refusal): (Options, bool),
-        ends: Starts,
+        ends: StartCursors,
     ) -> Self {
         let (service, handle) = (&registration.service, &registration.handle);
         let mut this = Self {
@@ -120,7 +120,7 @@ impl MqttConnection {
         &self.session
     }
 
-    pub fn receive(&mut self, packet: Inbound) {
+    pub fn receive(&mut self, packet: InboundPacket) {
         self.feed(Input::Packet(packet));
     }
 
@@ -149,9 +149,9 @@ impl MqttConnection {
     }
 
     /// Returns the next packet to send. [`Self::drive`] takes more messages once all have been returned.
-    pub fn next_packet(&mut self) -> Option<Outbound> {
+    pub fn next_packet(&mut self) -> Option<OutboundPacket> {
         let packet = self.session.poll_packet()?;
-        if matches!(packet, Outbound::Publish(_)) {
+        if matches!(packet, OutboundPacket::Publish(_)) {
             self.service().counts.sent.fetch_add(1, Relaxed);
         }
         Some(packet)

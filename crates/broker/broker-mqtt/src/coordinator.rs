@@ -6,18 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_coordinator::{
-    Driver, LOCAL_PARTITION, Loading, LogOwner, OrderedLog, PendingWrites, Service, StateLog,
+    CoordinatedService, CoordinatorTask, LOCAL_PARTITION, LoadFuture, LogOwner, OrderedLog,
+    PendingWrites, StateLog,
 };
 use broker_partitions::node::Node;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use memory::Share;
+use memory::PoolShare;
 use model::PartitionIndex;
 use mqtt::coordinator::{
     CallId, Input, Output, ROUND_INTERVAL, Reply, Request, SessionTable, StateRecord, WriteId,
 };
-use mqtt::{Owner, SessionHeader};
+use mqtt::{NodeRun, SessionHeader};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::{Notify, Semaphore, SetOnce, mpsc, oneshot};
@@ -43,15 +44,15 @@ struct Machine {
     coordinator: mqtt::coordinator::Coordinator,
     answers: SortedMap<CallId, oneshot::Sender<Reply>>,
     last_call: u64,
-    memory: Share,
+    memory: PoolShare,
     /// Wills to publish, and shared subscriptions to clean up.
     jobs: mpsc::UnboundedSender<Output>,
 }
 
 type Jobs = mpsc::UnboundedReceiver<Output>;
 
-impl Service<Coordinator> for Mqtt {
-    fn load(self: Arc<Self>, log: StateLog) -> Loading<Coordinator> {
+impl CoordinatedService<Coordinator> for Mqtt {
+    fn load(self: Arc<Self>, log: StateLog) -> LoadFuture<Coordinator> {
         Box::pin(async move {
             let index = log.index();
             let (coordinator, writes, jobs) =
@@ -64,7 +65,7 @@ impl Service<Coordinator> for Mqtt {
                 });
             }
             let running = Arc::clone(&coordinator);
-            let driver: Driver = Box::pin(async move {
+            let driver: CoordinatorTask = Box::pin(async move {
                 tokio::select! {
                     biased;
                     _ = running.stopped.wait() => Ok(()),
@@ -106,7 +107,7 @@ impl Coordinator {
     async fn load(
         node: Arc<Node>,
         log: StateLog,
-        own: Owner,
+        own: NodeRun,
     ) -> Result<(Arc<Self>, PendingWrites, Jobs), String> {
         let replayed = log.replay(SessionTable::default(), |table, _, record| {
             let record = StateRecord::decode(record.value.as_deref().unwrap_or_default());
@@ -164,7 +165,7 @@ impl Coordinator {
         self.step(&mut self.machine.lock(), input);
     }
 
-    async fn run_timers(&self, own: Owner) -> Infallible {
+    async fn run_timers(&self, own: NodeRun) -> Infallible {
         let mut next_round = None;
         loop {
             let others = self

@@ -7,9 +7,9 @@ use std::task::Waker;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Polled, ReadMode, ReadRequest, Start, is_unresolved};
+use broker_api::{PollResponse, ReadMode, ReadRequest, ReadStart, is_unresolved};
 use model::TopicName;
-use mqtt::fanout::{CatchUp, Chunk, Fanout, SubscriberId};
+use mqtt::fanout::{CatchUpStrategy, Fanout, ReadChunk, SubscriberId};
 use mqtt::{ClientId, Filter};
 use parking_lot::Mutex;
 use sorted::SortedMap;
@@ -143,8 +143,8 @@ impl Mqtt {
             biased;
             _ = feed.stopped.wait() => {}
             () = self.read_live(&feed) => {}
-            () = self.catch_up(&feed, CatchUp::Sweep) => {}
-            () = self.catch_up(&feed, CatchUp::Turn) => {}
+            () = self.catch_up(&feed, CatchUpStrategy::Sweep) => {}
+            () = self.catch_up(&feed, CatchUpStrategy::Turn) => {}
             never = feed.admit_arrivals() => match never {},
         }
     }
@@ -171,7 +171,7 @@ impl Mqtt {
         }
     }
 
-    async fn catch_up(&self, feed: &Feed, kind: CatchUp) {
+    async fn catch_up(&self, feed: &Feed, kind: CatchUpStrategy) {
         while !self.node.is_closed() {
             let wanted = feed.catch_up_wanted.notified();
             let Some(from) = next_catch_up(feed, kind) else {
@@ -188,14 +188,14 @@ impl Mqtt {
     }
 
     /// Reads on while its subscribers have room, so that each gets its scattered messages together. Returns their wakers.
-    async fn read_ahead(&self, feed: &Feed, kind: CatchUp, mut from: Cursor) -> Vec<Waker> {
+    async fn read_ahead(&self, feed: &Feed, kind: CatchUpStrategy, mut from: Cursor) -> Vec<Waker> {
         let (until, mut wakers) = (Instant::now() + READ_AHEAD_MAX, Vec::new());
         loop {
             let polled = self.read_chunk(&feed.source.0, &from, CATCH_UP_WAIT).await;
             // A failed read counts as a turn too.
-            let polled = polled.unwrap_or_else(|| Polled {
+            let polled = polled.unwrap_or_else(|| PollResponse {
                 cursor: from.clone(),
-                ..Polled::before_topic()
+                ..PollResponse::before_topic()
             });
             let dispatched = feed.fanout.lock().on_catch_up(&self.chunk(&from, &polled));
             wakers.extend(dispatched.wakers);
@@ -210,7 +210,12 @@ impl Mqtt {
     }
 
     /// Returns `None` after a pause if the read has failed.
-    async fn read_chunk(&self, topic: &TopicName, from: &Cursor, wait: Duration) -> Option<Polled> {
+    async fn read_chunk(
+        &self,
+        topic: &TopicName,
+        from: &Cursor,
+        wait: Duration,
+    ) -> Option<PollResponse> {
         let mut polled = match self.poll_any_link(topic, from, wait).await {
             Ok(polled) => polled,
             Err(error) => {
@@ -243,7 +248,7 @@ impl Mqtt {
         topic: &TopicName,
         from: &Cursor,
         wait: Duration,
-    ) -> Result<Polled, FetchError> {
+    ) -> Result<PollResponse, FetchError> {
         let poll = |from: &Cursor| {
             self.read.poll(ReadRequest {
                 max_records: CHUNK_RECORDS_MAX,
@@ -264,13 +269,13 @@ impl Mqtt {
             return polled;
         };
         let start = self
-            .resolve(topic, Start::Time(at), ReadMode::Subscribing)
+            .resolve(topic, ReadStart::Time(at), ReadMode::Subscribing)
             .await?;
         poll(&start).await
     }
 
-    fn chunk<'a>(&self, from: &'a Cursor, polled: &'a Polled) -> Chunk<'a> {
-        Chunk {
+    fn chunk<'a>(&self, from: &'a Cursor, polled: &'a PollResponse) -> ReadChunk<'a> {
+        ReadChunk {
             from,
             records: &polled.records,
             end: polled.cursor.clone(),
@@ -279,7 +284,7 @@ impl Mqtt {
     }
 }
 
-fn next_catch_up(feed: &Feed, kind: CatchUp) -> Option<Cursor> {
+fn next_catch_up(feed: &Feed, kind: CatchUpStrategy) -> Option<Cursor> {
     let mut reading = feed.reading.lock();
     let (own, other) = own_and_other(&mut reading, kind);
     *own = feed.fanout.lock().next_catch_up(kind, other);
@@ -288,11 +293,11 @@ fn next_catch_up(feed: &Feed, kind: CatchUp) -> Option<Cursor> {
 
 const fn own_and_other(
     [sweep, turn]: &mut [Option<Cursor>; 2],
-    kind: CatchUp,
+    kind: CatchUpStrategy,
 ) -> (&mut Option<Cursor>, Option<&Cursor>) {
     match kind {
-        CatchUp::Sweep => (sweep, turn.as_ref()),
-        CatchUp::Turn => (turn, sweep.as_ref()),
+        CatchUpStrategy::Sweep => (sweep, turn.as_ref()),
+        CatchUpStrategy::Turn => (turn, sweep.as_ref()),
     }
 }
 

@@ -7,7 +7,7 @@ use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::BoxFuture;
 use model::NodeId;
 use mqtt::coordinator::{Disconnection, Request};
-use mqtt::{ClientId, Expiry, SessionHeader};
+use mqtt::{ClientId, SessionExpiry, SessionHeader};
 use tokio::time::{sleep, timeout};
 
 use crate::registry::Eviction;
@@ -39,7 +39,7 @@ impl Mqtt {
                     update: None,
                     disconnection: Disconnection {
                         discards_will: false,
-                        expiry: Some(Expiry::AT_DISCONNECT),
+                        expiry: Some(SessionExpiry::AT_DISCONNECT),
                     },
                 };
                 let _ = self.call_once(LOCAL_PARTITION, end).await;

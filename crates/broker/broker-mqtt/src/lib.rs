@@ -32,19 +32,19 @@ mod wills;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
-use broker_access::Access;
-use broker_coordinator::{Host, StateTopic};
+use broker_access::AccessControl;
+use broker_coordinator::{CoordinatorHost, StateTopic};
 use broker_groups::{Groups, QueueClient};
 use broker_partitions::node::Node;
 use broker_partitions::revision::RevisionWatcher;
 use broker_publish::PublishService;
 use broker_read::ReadService;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_topics::Topics;
 use broker_topics::internal::MQTT_SESSIONS_ID;
 use memory::FairPool;
 use model::{PartitionId, PartitionIndex, TopicId};
-use mqtt::{Meter, Owner, Reason, Refusal};
+use mqtt::{MemoryMeter, NodeRun, Refusal, RefusalReason};
 use tokio::sync::Semaphore;
 
 pub use self::admin::{MqttRetainedList, MqttSession, MqttSessionList, MqttStats};
@@ -76,22 +76,22 @@ static SESSIONS: StateTopic = StateTopic {
 #[derive(Debug)]
 pub struct Mqtt {
     node: Arc<Node>,
-    remote: Remote,
+    remote: RpcClient,
     topics: Arc<Topics>,
-    access: Arc<Access>,
+    access: Arc<AccessControl>,
     publish: Arc<PublishService>,
     read: Arc<ReadService>,
     groups: Arc<Groups>,
     queues: QueueClient,
     /// Drawn at its first use, so that a node without MQTT clients takes no randomness from a simulation.
     boot: OnceLock<u64>,
-    coordinators: Arc<Host<Coordinator>>,
+    coordinators: Arc<CoordinatorHost<Coordinator>>,
     connections: Registry,
     routes: RouteCache,
     feeds: Feeds,
     retained: RetainedIndexes,
     mirror: Mirror,
-    meter: Meter,
+    meter: MemoryMeter,
     /// The subscriptions of connected sessions. A pool of their own, so that they cannot keep other clients from connecting.
     attachments: Arc<FairPool>,
     /// Limits the reads of single records, so that they cannot overdraw the meter together.
@@ -113,7 +113,7 @@ struct Counts {
 
 impl Mqtt {
     pub fn new(
-        access: Arc<Access>,
+        access: Arc<AccessControl>,
         publish: Arc<PublishService>,
         read: Arc<ReadService>,
         groups: Arc<Groups>,
@@ -121,7 +121,7 @@ impl Mqtt {
         let (node, topics) = (read.node.clone(), read.topics.clone());
         Arc::new(Self {
             boot: OnceLock::new(),
-            coordinators: Host::new(
+            coordinators: CoordinatorHost::new(
                 &SESSIONS,
                 node.clone(),
                 topics.clone(),
@@ -132,7 +132,7 @@ impl Mqtt {
             feeds: Feeds::default(),
             retained: RetainedIndexes::default(),
             mirror: Mirror::default(),
-            meter: Meter::new(node.options.memory.deliveries),
+            meter: MemoryMeter::new(node.options.memory.deliveries),
             attachments: FairPool::new(node.options.memory.sessions),
             lookups: Semaphore::new(CONCURRENT_LOOKUPS_MAX),
             counts: Counts::default(),
@@ -169,9 +169,9 @@ impl Mqtt {
         self.coordinators.stop();
     }
 
-    fn owner(&self) -> Owner {
+    fn owner(&self) -> NodeRun {
         let draw = || u64::from_ne_bytes(self.node.random_bytes());
-        Owner {
+        NodeRun {
             node: self.node.id(),
             boot: *self.boot.get_or_init(draw),
         }
@@ -179,22 +179,22 @@ impl Mqtt {
 }
 
 fn unavailable(why: impl ToString) -> Refusal {
-    Refusal::new(Reason::Unavailable, why)
+    Refusal::new(RefusalReason::Unavailable, why)
 }
 
 /// Converts a failure of the broker.
 fn refusal(code: model::ErrorCode, why: impl ToString) -> Refusal {
     use model::ErrorClass::{Denied, Internal, TooLarge, Transient, Unauthenticated};
     let reason = match code.class() {
-        Transient | Internal => Reason::Unavailable,
-        Unauthenticated | Denied => Reason::NotAuthorized,
-        TooLarge => Reason::TooLarge,
-        _ => Reason::Rejected,
+        Transient | Internal => RefusalReason::Unavailable,
+        Unauthenticated | Denied => RefusalReason::NotAuthorized,
+        TooLarge => RefusalReason::TooLarge,
+        _ => RefusalReason::Rejected,
     };
     Refusal::new(reason, why)
 }
 
 fn memory_exhausted() -> Refusal {
     let text = "the node's memory for MQTT sessions and retained messages is used up; delete some, or give the node more memory";
-    Refusal::new(Reason::Quota, text)
+    Refusal::new(RefusalReason::Quota, text)
 }

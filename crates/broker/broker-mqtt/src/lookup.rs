@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
 use broker_api::{
-    Isolation, Polled, Positions, ReadAllowance, ReadMode, ReadRequest, Start, id_of, is_unresolved,
+    Isolation, PollResponse, ReadAllowance, ReadMode, ReadPositions, ReadRequest, ReadStart, id_of,
+    is_unresolved,
 };
 use broker_partitions::node::until_catalog_change;
 use broker_partitions::topic::Topic;
 use futures_util::future::BoxFuture;
 use model::TopicName;
-use mqtt::{Entry, MessageId, Position, Refusal};
+use mqtt::{MessageId, Position, Refusal, SharedMessage};
 use sorted::{Order as _, SortedMap};
 use tokio::time::{Instant, timeout};
 use wire::Cursor;
@@ -33,7 +34,7 @@ pub(crate) fn request(topic: &TopicName, from: &Cursor, wait: Duration) -> ReadR
         max_records: READ_RECORDS_MAX,
         max_bytes: ReadAllowance::new(READ_BYTES),
         is_repeated: true,
-        ..ReadRequest::new(topic.clone(), Start::Cursor(from.clone()).into(), wait)
+        ..ReadRequest::new(topic.clone(), ReadStart::Cursor(from.clone()).into(), wait)
     }
 }
 
@@ -52,7 +53,7 @@ impl Mqtt {
     ) -> BoxFuture<'a, Result<Arc<Cursor>, Refusal>> {
         self.through_failover(move || {
             Box::pin(async move {
-                let end = self.resolve(topic, Start::Latest, ReadMode::Subscribing);
+                let end = self.resolve(topic, ReadStart::Latest, ReadMode::Subscribing);
                 end.await.map(Arc::new)
             })
         })
@@ -63,7 +64,7 @@ impl Mqtt {
         let Some(topic) = self.topics.by_name(name) else {
             return Arc::new(Cursor::awaiting());
         };
-        let end = self.resolve(name, Start::Latest, ReadMode::Passive);
+        let end = self.resolve(name, ReadStart::Latest, ReadMode::Passive);
         let end = timeout(KNOWN_END_TIMEOUT, end)
             .await
             .ok()
@@ -75,7 +76,7 @@ impl Mqtt {
     pub(crate) fn resolve<'a>(
         &'a self,
         topic: &'a TopicName,
-        start: Start,
+        start: ReadStart,
         mode: ReadMode,
     ) -> BoxFuture<'a, Result<Cursor, FetchError>> {
         Box::pin(async move {
@@ -91,7 +92,7 @@ impl Mqtt {
     pub(crate) fn read_stored(
         &self,
         request: ReadRequest,
-    ) -> BoxFuture<'_, Result<Polled, Refusal>> {
+    ) -> BoxFuture<'_, Result<PollResponse, Refusal>> {
         self.through_failover(move || {
             let request = request.clone();
             Box::pin(async move {
@@ -108,7 +109,7 @@ impl Mqtt {
     pub(crate) async fn read_at(
         &self,
         positions: &[Position],
-    ) -> Result<SortedMap<Position, Option<Arc<Entry>>>, Refusal> {
+    ) -> Result<SortedMap<Position, Option<Arc<SharedMessage>>>, Refusal> {
         let _turn = self.lookups.acquire().await;
         self.until_memory_is_free().await;
         let mut sorted = positions.to_vec();
@@ -130,7 +131,7 @@ impl Mqtt {
             for record in &records {
                 let at = Position::of(first.link, record);
                 if run.binary_search(&at).is_ok() && (at == *first || bytes < LOOKUP_BYTES_MAX) {
-                    let entry = Entry::of(first.link, record, &self.meter);
+                    let entry = SharedMessage::of(first.link, record, &self.meter);
                     bytes += entry.as_ref().map_or(0, |it| it.size());
                     found.insert(at, entry);
                 }
@@ -187,15 +188,15 @@ impl Mqtt {
         let span = usize::try_from(last.offset.since(first.offset)).unwrap_or(usize::MAX);
         let polled = self.read_stored(ReadRequest {
             max_records: span.saturating_add(1).min(READ_RECORDS_MAX),
-            positions: Positions::Start {
-                start: Start::Cursor(from.clone()),
+            positions: ReadPositions::Start {
+                start: ReadStart::Cursor(from.clone()),
                 partitions: Some(vec![first.partition]),
             },
             ..request(&topic, &from, Duration::ZERO)
         });
         match polled.await {
             Ok(polled) if polled.cursor.topic() == first.link => Ok(polled.records),
-            Err(refusal) if refusal.reason == mqtt::Reason::Unavailable => Err(refusal),
+            Err(refusal) if refusal.reason == mqtt::RefusalReason::Unavailable => Err(refusal),
             _ => Ok(Vec::new()),
         }
     }

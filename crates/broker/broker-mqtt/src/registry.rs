@@ -8,7 +8,7 @@ use std::time::Duration;
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::task::AtomicWaker;
 use model::{NodeId, PartitionIndex};
-use mqtt::{ClientId, ConnectionId, Reason, Refusal};
+use mqtt::{ClientId, ConnectionId, Refusal, RefusalReason};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::SetOnce;
@@ -172,18 +172,18 @@ impl Eviction {
     pub(crate) fn refusal(self) -> Refusal {
         match self {
             Self::TakenOver | Self::Superseded => Refusal::new(
-                Reason::TakenOver,
+                RefusalReason::TakenOver,
                 "another connection has taken this client id",
             ),
             Self::Outdated => Refusal::new(
-                Reason::Unavailable,
+                RefusalReason::Unavailable,
                 "the session has changed on another node; connect again",
             ),
             Self::CutOff => Refusal::new(
-                Reason::Unavailable,
+                RefusalReason::Unavailable,
                 "this node is cut off from its cluster; connect to another",
             ),
-            Self::Deleted => Refusal::new(Reason::Deleted, "the session was deleted"),
+            Self::Deleted => Refusal::new(RefusalReason::Deleted, "the session was deleted"),
         }
     }
 }

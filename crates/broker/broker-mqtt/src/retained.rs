@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
-use broker_api::{ReadMode, Start, is_unresolved};
+use broker_api::{ReadMode, ReadStart, is_unresolved};
 use broker_partitions::topic::Topic;
-use memory::Share;
+use memory::PoolShare;
 use model::{Mode, Timestamp, TopicName};
 use mqtt::fanout::has_reached;
-use mqtt::{ByteString, Entry, Refusal, Replay, RetainedIndex, RetainedView};
+use mqtt::{ByteString, Refusal, RetainedIndex, RetainedReplay, RetainedView, SharedMessage};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::OwnedMutexGuard;
@@ -43,7 +43,7 @@ struct SharedIndex {
 #[derive(Debug)]
 pub(crate) struct IndexState {
     pub(crate) index: RetainedIndex,
-    pub(crate) memory: Share,
+    pub(crate) memory: PoolShare,
     cursor: Cursor,
     served: u64,
     /// The start of the companion, and the time at which it was looked up.
@@ -86,9 +86,9 @@ impl Mqtt {
     pub(crate) async fn read_retained(
         &self,
         rights: &Rights,
-        replay: &Replay,
+        replay: &RetainedReplay,
         max: usize,
-    ) -> Result<(Vec<Arc<Entry>>, Option<ByteString>), Refusal> {
+    ) -> Result<(Vec<Arc<SharedMessage>>, Option<ByteString>), Refusal> {
         let page = self.view_retained(&replay.topic, rights, |view| {
             view.positions(&replay.filter, replay.after.as_deref(), max)
         });
@@ -175,7 +175,8 @@ impl Mqtt {
             return;
         }
         state.expire(self.node.time());
-        let start = (self.read).resolve(&companion.name, Start::Earliest, ReadMode::Subscribing);
+        let start =
+            (self.read).resolve(&companion.name, ReadStart::Earliest, ReadMode::Subscribing);
         let Ok(start) = Box::pin(start).await else {
             return;
         };

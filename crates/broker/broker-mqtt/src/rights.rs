@@ -10,7 +10,7 @@ use catalog::Catalog;
 use login::Operation::{self, Read, Write};
 use login::{Effect, Resource, Rules};
 use model::TopicName;
-use mqtt::{Filter, Reason, Refusal, Routes, Share};
+use mqtt::{Filter, Refusal, RefusalReason, Routes, SharedSubscription};
 
 use crate::Mqtt;
 
@@ -61,7 +61,7 @@ impl Mqtt {
         {
             Ok(true) => Ok(Rights(None)),
             Ok(false) => Ok(self.limited(&catalog, caller.principal.user())),
-            Err(denied) => Err(Refusal::new(Reason::NotAuthorized, denied)),
+            Err(denied) => Err(Refusal::new(RefusalReason::NotAuthorized, denied)),
         }
     }
 
@@ -144,7 +144,8 @@ impl Rights {
         routes: &Routes,
         filter: &Filter,
     ) -> Result<(), Refusal> {
-        let share = Share::of(filter).map_err(|it| Refusal::new(Reason::Rejected, it))?;
+        let share = SharedSubscription::of(filter)
+            .map_err(|it| Refusal::new(RefusalReason::Rejected, it))?;
         let Some(limited) = &self.0 else {
             return Ok(());
         };
@@ -161,7 +162,7 @@ impl Rights {
         match share.map(|it| Resource::Group(it.group)) {
             Some(group) if !limited.rules.allow(limited.user.as_deref(), Read, group) => {
                 Err(Refusal::new(
-                    Reason::NotAuthorized,
+                    RefusalReason::NotAuthorized,
                     format_args!("{} may not read {group}", limited.subject()),
                 ))
             }
@@ -198,7 +199,7 @@ impl Limited {
         let text = format_args!(
             "{subject} may not {operation} the MQTT topic '{names}'; see `hark acl list`"
         );
-        Refusal::new(Reason::NotAuthorized, text)
+        Refusal::new(RefusalReason::NotAuthorized, text)
     }
 
     fn subject(&self) -> String {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_api::error::{Outage, TopicError};
-use broker_coordinator::{Absence, LOCAL_PARTITION};
+use broker_coordinator::{LOCAL_PARTITION, NoCoordinatorReason};
 use broker_partitions::node::until_catalog_change;
 use broker_remote::version::VERSION_OF_MQTT;
 use broker_remote::{RpcError, unexpected_response};
@@ -145,9 +145,9 @@ impl Mqtt {
             .wait_for(index, LOAD_TIMEOUT, &|| None)
             .await;
         let coordinator = found.map_err(|absence| match absence {
-            Absence::Stopping => Outage::Stopping,
-            Absence::Blocked(why) => why,
-            Absence::NotLeader | Absence::StillLoading => not_running(),
+            NoCoordinatorReason::Stopping => Outage::Stopping,
+            NoCoordinatorReason::Blocked(why) => why,
+            NoCoordinatorReason::NotLeader | NoCoordinatorReason::StillLoading => not_running(),
         })?;
         let replied = timeout(REPLY_TIMEOUT, coordinator.call(request)).await;
         replied

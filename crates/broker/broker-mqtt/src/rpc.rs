@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
 use bytes::Bytes;
 use model::NodeId;
-use mqtt::{ClientId, ConnectionId, Owner};
+use mqtt::{ClientId, ConnectionId, NodeRun};
 
 use crate::registry::Eviction;
 use crate::{Mqtt, SESSIONS};
@@ -38,7 +38,7 @@ pub enum Response {
     Evicted,
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request {
         200 => Coordinator { coordinator, request },
         201 => Evict { boot, number, is_deleted },
@@ -96,7 +96,7 @@ impl RpcHandler for Mqtt {
                     number,
                     is_deleted,
                 } => {
-                    let owner = Owner {
+                    let owner = NodeRun {
                         node: self.node.id(),
                         boot,
                     };

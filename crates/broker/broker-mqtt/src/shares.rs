@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use broker_api::error::{GroupError, QueueError};
-use broker_api::{NewQueue, Start};
+use broker_api::{NewQueue, ReadStart};
 use broker_coordinator::LOCAL_PARTITION;
 use broker_groups::message::GroupRequest;
 use broker_groups::message::queues::QueueRequest;
 use broker_groups::shared_queue_name;
 use model::{PartitionIndex, TopicName};
 use mqtt::coordinator::{COORDINATORS, Reply, Request};
-use mqtt::{DEFAULT_TOPIC, Filter, Reason, Refusal, Share, Starts};
+use mqtt::{DEFAULT_TOPIC, Filter, Refusal, RefusalReason, SharedSubscription, StartCursors};
 use tasks::join_all;
 use tokio::time::sleep;
 use wire::Cursor;
@@ -31,7 +31,11 @@ pub(crate) fn queue_name(share: &Filter, topic: &TopicName) -> String {
 impl Mqtt {
     /// Prepares the queues for a new member. `starts` must be older than the call: of two first members, each then resets the
     /// queue to a position before the other's SUBACK.
-    pub(crate) async fn open_share(&self, share: &Filter, starts: &Starts) -> Result<(), Refusal> {
+    pub(crate) async fn open_share(
+        &self,
+        share: &Filter,
+        starts: &StartCursors,
+    ) -> Result<(), Refusal> {
         let is_first = self.has_members(share).await == Some(false);
         for (topic, start) in starts {
             let name = queue_name(share, topic);
@@ -40,7 +44,7 @@ impl Mqtt {
             }
             let new = NewQueue {
                 name,
-                topic: Some((topic.clone(), Start::Cursor(Cursor::clone(start)))),
+                topic: Some((topic.clone(), ReadStart::Cursor(Cursor::clone(start)))),
                 settings: Default::default(),
             };
             match self
@@ -58,7 +62,7 @@ impl Mqtt {
                         .await
                         .is_err()
                     {
-                        return Err(Refusal::new(Reason::Rejected, error));
+                        return Err(Refusal::new(RefusalReason::Rejected, error));
                     }
                 }
                 Err(error) => return Err(refusal(error.code(), error)),
@@ -80,7 +84,7 @@ impl Mqtt {
 
     /// Returns false after a failure.
     async fn delete_queues(&self, share: &Filter) -> bool {
-        let Ok(Some(parts)) = Share::of(share) else {
+        let Ok(Some(parts)) = SharedSubscription::of(share) else {
             return true;
         };
         let routes = self.routes();

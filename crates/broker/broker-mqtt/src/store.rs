@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use broker_access::Permit;
 use broker_api::error::{PublishError, TopicError};
-use broker_api::{Acks, ID_HEADER, Publish, Published};
+use broker_api::{Acks, ID_HEADER, Publish, PublishOutcome};
 use broker_partitions::node::until_catalog_change;
 use broker_partitions::topic::Topic;
 use broker_publish::sources::PublishSource;
 use bytes::Bytes;
 use model::{Header, Record, TopicName};
 use mqtt::session::Publication;
-use mqtt::{Qos, Reason, Refusal, RetainedIndex};
+use mqtt::{Qos, Refusal, RefusalReason, RetainedIndex};
 use sorted::SortedMap;
 use tokio::time::Instant;
 
@@ -77,7 +77,9 @@ impl Mqtt {
             let indexes = Vec::from_iter(messages.iter().map(|it| it.index));
             match self.store_in(name, messages, &mut outcomes).await {
                 Ok(count) => self.count_stored(publisher, name, count),
-                Err(refusal) if refusal.reason == Reason::Unavailable => return Err(refusal),
+                Err(refusal) if refusal.reason == RefusalReason::Unavailable => {
+                    return Err(refusal);
+                }
                 Err(refusal) => indexes
                     .into_iter()
                     .for_each(|it| refuse(&mut outcomes, it, refusal.clone())),
@@ -132,7 +134,9 @@ impl Mqtt {
         }
         for (from, ids) in searches {
             let found = match self.find_ids(topic, from, &ids).await {
-                Err(refusal) if refusal.reason == Reason::Unavailable => return Err(refusal),
+                Err(refusal) if refusal.reason == RefusalReason::Unavailable => {
+                    return Err(refusal);
+                }
                 // The cursor's topic is gone.
                 found => found.unwrap_or_default(),
             };
@@ -174,7 +178,10 @@ impl Mqtt {
                 refuse(
                     outcomes,
                     pending.index,
-                    Refusal::new(Reason::TooLarge, PublishError::TooLarge { size, max }),
+                    Refusal::new(
+                        RefusalReason::TooLarge,
+                        PublishError::TooLarge { size, max },
+                    ),
                 );
             } else if cost > room {
                 refuse(outcomes, pending.index, memory_exhausted());
@@ -233,7 +240,7 @@ impl Mqtt {
                 .publish_each(publish, Acks::Usual, Permit::Node)
                 .await
             {
-                Ok(Published { receipts, refusal }) => {
+                Ok(PublishOutcome { receipts, refusal }) => {
                     stored += receipts.iter().flatten().count();
                     let Some(error) = refusal else { continue };
                     let mut receipts = receipts.into_iter();
@@ -247,7 +254,7 @@ impl Mqtt {
                 continue;
             }
             let refused = refusal(error.code(), &error);
-            if refused.reason == Reason::Unavailable {
+            if refused.reason == RefusalReason::Unavailable {
                 if Instant::now() >= until
                     || self.node.is_closed()
                     || !prepare_retry(&error, &mut part)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::{ID_WINDOW, ReadMode, Start};
+use broker_api::{ID_WINDOW, ReadMode, ReadStart};
 use broker_coordinator::LOCAL_PARTITION;
 use bytes::Bytes;
 use mqtt::coordinator::{DueWill, Reply, Request};
@@ -97,7 +97,7 @@ impl Mqtt {
         let due_at = header
             .will_due_at()
             .filter(|it| it.after(ID_WINDOW / 2) < self.node.time())?;
-        let (routes, start) = (self.routes(), Start::Time(due_at.before(ID_WINDOW / 2)));
+        let (routes, start) = (self.routes(), ReadStart::Time(due_at.before(ID_WINDOW / 2)));
         let found = self.read.resolve(
             routes.topic_of(&due.will.message.name),
             start,

@@ -1,7 +1,7 @@
 //! The names and subscriptions of all nodes.
 //!
-//! Each node is the only writer of its own [`Profile`], so the copy with the highest version is the current one and no
-//! majority is needed. Every node stores all profiles in `hark.db`, and so knows the nodes that are down.
+//! Each node is the only writer of its own [`NodeProfile`], so the copy with the highest version is the current one and
+//! no majority is needed. Every node stores all profiles in `hark.db`, and so knows the nodes that are down.
 
 mod listeners;
 mod messages;
@@ -13,9 +13,9 @@ mod sharing;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use broker_api::error::{Corruption, Limit, OpenError, TopicError};
+use broker_api::error::{Corruption, LimitExceeded, OpenError, TopicError};
 use broker_partitions::node::Node;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use model::limits::TOPICS_AWAITED_MAX;
 use model::{NodeId, TopicName};
 use parking_lot::Mutex;
@@ -25,14 +25,14 @@ use tokio::sync::Notify;
 use self::listeners::Listeners;
 pub use self::messages::with_node_names;
 pub use self::names::{NodeNames, NodeSyntax};
-pub use self::profile::Profile;
+pub use self::profile::NodeProfile;
 use self::sharing::Peer;
 
 #[derive(Debug)]
-pub struct Directory {
+pub struct NodeDirectory {
     node: Arc<Node>,
-    remote: Remote,
-    profiles: Mutex<SortedMap<NodeId, Arc<Profile>>>,
+    remote: RpcClient,
+    profiles: Mutex<SortedMap<NodeId, Arc<NodeProfile>>>,
     /// Held from reading a profile until its replacement is stored.
     write_lock: tokio::sync::Mutex<()>,
     peers: Mutex<HashMap<NodeId, Peer>>,
@@ -40,9 +40,9 @@ pub struct Directory {
     listeners: Listeners,
 }
 
-impl Directory {
+impl NodeDirectory {
     /// Loads the stored profiles, and gives this node's profile the configured name.
-    pub async fn open(node: Arc<Node>, remote: Remote) -> Result<Arc<Self>, OpenError> {
+    pub async fn open(node: Arc<Node>, remote: RpcClient) -> Result<Arc<Self>, OpenError> {
         let stored = node.metadata.run(|it| Ok((it.profiles()?, it.awaited()?)));
         let (stored, awaited) = stored.await.map_err(|error| {
             let error = TopicError::from(error);
@@ -52,7 +52,7 @@ impl Directory {
         })?;
         let mut profiles = SortedMap::new();
         for bytes in stored {
-            match Profile::from_stored(bytes) {
+            match NodeProfile::from_stored(bytes) {
                 Ok(profile) => drop(profiles.insert(profile.node, Arc::new(profile))),
                 Err(error) => {
                     tracing::warn!(%error, "ignoring an unreadable node profile in hark.db");
@@ -61,7 +61,7 @@ impl Directory {
         }
         let me = node.id();
         let before = profiles.get(&me).cloned();
-        let before = before.unwrap_or_else(|| Arc::new(Profile::empty(me)));
+        let before = before.unwrap_or_else(|| Arc::new(NodeProfile::empty(me)));
         let own = profile_at_startup(&before, node.options.node_name.clone(), awaited);
         let directory = Self {
             profiles: Mutex::new(profiles),
@@ -83,14 +83,14 @@ impl Directory {
         Ok(Arc::new(directory))
     }
 
-    pub fn own(&self) -> Arc<Profile> {
+    pub fn own(&self) -> Arc<NodeProfile> {
         let me = self.node.id();
         let own = self.profiles.lock().get(&me).cloned();
-        own.unwrap_or_else(|| Arc::new(Profile::empty(me)))
+        own.unwrap_or_else(|| Arc::new(NodeProfile::empty(me)))
     }
 
     /// Returns the profiles of registered nodes, except nodes that were rolled back to a release without profiles.
-    pub fn current(&self) -> Vec<Arc<Profile>> {
+    pub fn current(&self) -> Vec<Arc<NodeProfile>> {
         let mut profiles = self.registered();
         profiles.retain(|profile| !self.runs_older_release(profile.node));
         profiles
@@ -102,22 +102,22 @@ impl Directory {
     }
 
     /// Changes this node's profile, and returns once the change is on disk.
-    pub async fn update(&self, change: impl FnOnce(&mut Profile)) -> Result<(), TopicError> {
+    pub async fn update(&self, change: impl FnOnce(&mut NodeProfile)) -> Result<(), TopicError> {
         let _lock = self.write_lock.lock().await;
         let before = self.own();
-        let mut after = Profile::clone(&before);
+        let mut after = NodeProfile::clone(&before);
         change(&mut after);
         if after == *before {
             return Ok(());
         }
         if after.awaited().count() > TOPICS_AWAITED_MAX.max(before.awaited().count()) {
-            return Err(TopicError::TooMany(Limit::AwaitedSubscriptions));
+            return Err(TopicError::TooMany(LimitExceeded::AwaitedSubscriptions));
         }
         after.version = before.version.saturating_add(1);
         self.save(vec![after]).await
     }
 
-    pub async fn receive(&self, received: Vec<Profile>) -> Result<(), TopicError> {
+    pub async fn receive(&self, received: Vec<NodeProfile>) -> Result<(), TopicError> {
         let _lock = self.write_lock.lock().await;
         let me = self.node.id();
         let newer = received.into_iter().filter_map(|profile| {
@@ -127,7 +127,7 @@ impl Directory {
             let known = self.profiles.lock().get(&profile.node).map(|it| it.version);
             (Some(profile.version) > known).then_some(profile)
         });
-        let newer: Vec<Profile> = newer.filter(|it| it.version > 0).collect();
+        let newer: Vec<NodeProfile> = newer.filter(|it| it.version > 0).collect();
         if newer.is_empty() {
             return Ok(());
         }
@@ -135,13 +135,13 @@ impl Directory {
         self.save(newer).await
     }
 
-    fn registered(&self) -> Vec<Arc<Profile>> {
+    fn registered(&self) -> Vec<Arc<NodeProfile>> {
         let (catalog, profiles) = (self.node.catalog(), self.profiles.lock());
         let registered = catalog.nodes().filter_map(|node| profiles.get(&node.id));
         registered.cloned().collect()
     }
 
-    async fn save(&self, profiles: Vec<Profile>) -> Result<(), TopicError> {
+    async fn save(&self, profiles: Vec<NodeProfile>) -> Result<(), TopicError> {
         let rows = Vec::from_iter(profiles.iter().map(|it| (it.node, it.to_stored())));
         let own = profiles.iter().find(|it| it.node == self.node.id());
         let awaited = own.map(|own| Vec::from_iter(own.awaited().map(|(to, it)| (to, it.clone()))));
@@ -163,7 +163,7 @@ impl Directory {
         }
     }
 
-    fn warn_of_duplicate_name(&self, other: &Profile) {
+    fn warn_of_duplicate_name(&self, other: &NodeProfile) {
         let known = self.profiles.lock().get(&other.node).cloned();
         let is_new_name = known.is_none_or(|known| known.name != other.name);
         if let Some(name) = &other.name
@@ -180,7 +180,9 @@ impl Directory {
     }
 }
 
-fn names_in<'a>(profiles: impl IntoIterator<Item = &'a Arc<Profile>>) -> SortedMap<NodeId, String> {
+fn names_in<'a>(
+    profiles: impl IntoIterator<Item = &'a Arc<NodeProfile>>,
+) -> SortedMap<NodeId, String> {
     let profiles = profiles.into_iter();
     SortedMap::from_iter(profiles.filter_map(|it| Some((it.node, it.name.clone()?))))
 }
@@ -188,11 +190,11 @@ fn names_in<'a>(profiles: impl IntoIterator<Item = &'a Arc<Profile>>) -> SortedM
 /// Returns this node's profile at startup: the stored one, updated with the configured name and with the `awaited`
 /// table, which an earlier release may have changed.
 fn profile_at_startup(
-    stored: &Profile,
+    stored: &NodeProfile,
     name: Option<String>,
     awaited: Vec<(NodeId, TopicName)>,
-) -> Profile {
-    let mut own = Profile {
+) -> NodeProfile {
+    let mut own = NodeProfile {
         name,
         ..stored.clone()
     };
@@ -210,7 +212,7 @@ fn profile_at_startup(
 }
 
 /// Merges in a remote copy of this node's profile that is not older than the local one, as after a disk replacement.
-fn merge_own_profile(own: &Profile, mut copy: Profile) -> Option<Profile> {
+fn merge_own_profile(own: &NodeProfile, mut copy: NodeProfile) -> Option<NodeProfile> {
     if copy.version < own.version || copy == *own {
         return None;
     }

@@ -13,11 +13,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::{Condition, NodeHealth};
+use broker_api::{NodeHealth, StoreCondition};
 use broker_partitions::blocking::unblock;
 use broker_partitions::node::Node;
 use broker_partitions::revision::{RevisionWatcher, every};
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use catalog::NodeState;
 use futures_util::{StreamExt, stream};
 use model::{Incarnation, Instant, NodeId};
@@ -27,7 +27,7 @@ use sorted::SortedSet;
 use tasks::Concurrently as _;
 use tokio::time::timeout;
 
-use self::clocks::Clocks;
+use self::clocks::ClockSkewMonitor;
 use self::disk_events::{DiskEvent, DiskEvents};
 use self::slow_disk::SlowDiskDetector;
 
@@ -47,13 +47,13 @@ const CONCURRENT_REPORTS_MAX: usize = 16;
 #[derive(Debug)]
 pub struct Watchdog {
     node: Arc<Node>,
-    remote: Remote,
+    remote: RpcClient,
     disk: Mutex<Option<DiskSpace>>,
     /// The last exchange of health reports with each other node.
     others: Mutex<HashMap<NodeId, HealthExchange>>,
     /// The silent nodes for which a task waits out the rest of the failure timeout.
     stalled: Mutex<SortedSet<NodeId>>,
-    pub clocks: Clocks,
+    pub clocks: ClockSkewMonitor,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -74,12 +74,12 @@ fn describe_space(disk: Option<DiskSpace>) -> String {
 }
 
 impl Watchdog {
-    pub fn new(node: Arc<Node>, remote: Remote) -> Arc<Self> {
+    pub fn new(node: Arc<Node>, remote: RpcClient) -> Arc<Self> {
         Arc::new(Self {
             disk: Mutex::default(),
             others: Mutex::default(),
             stalled: Mutex::default(),
-            clocks: Clocks::default(),
+            clocks: ClockSkewMonitor::default(),
             node,
             remote,
         })
@@ -131,24 +131,24 @@ impl Watchdog {
 
     fn on_disk_speed(&self, is_slow: bool, is_stalled: bool) {
         match (self.node.condition(), is_slow) {
-            (Condition::Ok, true) => tracing::warn!(
+            (StoreCondition::Ok, true) => tracing::warn!(
                 "the disk of the data directory hangs or is very slow: this node leaves its work to nodes with better \
                  disks, if there are any"
             ),
-            (Condition::DiskSlow, false) => tracing::info!("the disk keeps up again"),
+            (StoreCondition::DiskSlow, false) => tracing::info!("the disk keeps up again"),
             _ => {}
         }
         let steps_aside = is_slow && self.can_be_relieved(self.node.id());
         self.node.set_disk_speed(is_slow, is_stalled, steps_aside);
     }
 
-    fn list_sick_nodes(&self, own: Condition) {
+    fn list_sick_nodes(&self, own: StoreCondition) {
         let (before, others) = (self.node.sick_nodes(), self.unhealthy_nodes());
         for (node, condition) in others.iter().filter(|(node, _)| !before.contains(node)) {
             let condition = condition.as_str();
             tracing::warn!(condition, "node {node} reports a problem with its disk");
         }
-        let me = (own != Condition::Ok).then_some(self.node.id());
+        let me = (own != StoreCondition::Ok).then_some(self.node.id());
         let sick = others.into_iter().map(|(node, _)| node).chain(me);
         self.node.set_sick_nodes(sick.collect());
     }
@@ -162,16 +162,19 @@ impl Watchdog {
             .filter(|it| it.id != slow && self.node.is_up(it.id));
         let (fit, unfit): (Vec<_>, Vec<_>) = others.partition(|node| {
             let health = self.health_of(node.id);
-            node.state == NodeState::Active && health.is_none_or(|it| it.condition == Condition::Ok)
+            node.state == NodeState::Active
+                && health.is_none_or(|it| it.condition == StoreCondition::Ok)
         });
         fit.len() > unfit.len()
     }
 
     /// Returns the other nodes whose last valid report names a problem.
-    pub fn unhealthy_nodes(&self) -> Vec<(NodeId, Condition)> {
+    pub fn unhealthy_nodes(&self) -> Vec<(NodeId, StoreCondition)> {
         let others = self.others.lock();
-        let is_unhealthy =
-            |it: &HealthExchange| it.health.is_some_and(|it| it.condition != Condition::Ok);
+        let is_unhealthy = |it: &HealthExchange| {
+            it.health
+                .is_some_and(|it| it.condition != StoreCondition::Ok)
+        };
         let nodes = others.iter().filter(|(_, it)| is_unhealthy(it));
         let nodes: Vec<NodeId> = nodes.map(|(node, _)| *node).collect();
         drop(others);
@@ -181,7 +184,7 @@ impl Watchdog {
 
     pub fn has_slow_disk(&self, node: NodeId) -> bool {
         let health = self.health_of(node);
-        health.is_some_and(|it| it.condition == Condition::DiskSlow)
+        health.is_some_and(|it| it.condition == StoreCondition::DiskSlow)
     }
 
     pub(crate) fn own_health(&self) -> NodeHealth {
@@ -249,7 +252,7 @@ impl Watchdog {
         // An edge node needs only a hub's condition, to choose its parents.
         let is_outdated = |edge: &&Arc<catalog::Node>| {
             let reported = others.get(&edge.id).map(|it| it.reported.condition);
-            reported.unwrap_or(Condition::Ok) != mine.condition
+            reported.unwrap_or(StoreCondition::Ok) != mine.condition
         };
         let edges = catalog
             .nodes()

@@ -1,8 +1,8 @@
 //! Tracks the age of records, for time-based retention.
 //!
 //! Record timestamps come from the publishers' clocks and cannot be trusted. So each node periodically samples the end
-//! offsets of its logs on its own [`Lifetime`] clock. A record expires once it has been stored for the retention time.
-//! Followers delete what their leader has deleted.
+//! offsets of its logs on its own [`RunTimeHistory`] clock. A record expires once it has been stored for the retention
+//! time. Followers delete what their leader has deleted.
 
 pub mod lifetime;
 pub mod marks;
@@ -13,7 +13,7 @@ use model::{Offset, PartitionId};
 use parking_lot::Mutex;
 use seglog::Bounds;
 
-pub(crate) use self::lifetime::Lifetime;
+pub(crate) use self::lifetime::RunTimeHistory;
 pub use self::lifetime::RunTimePoint;
 pub use self::marks::AgeMarks;
 use crate::metadata::rows::SavedAges;
@@ -21,7 +21,7 @@ use crate::metadata::rows::SavedAges;
 /// The node-wide state for record ages. Each replica holds its own [`AgeMarks`].
 #[derive(Debug)]
 pub struct RecordAges {
-    pub lifetime: Mutex<Lifetime>,
+    pub lifetime: Mutex<RunTimeHistory>,
     /// True if no lifetime was saved: the node is new, or an older release that tracked no ages ran here.
     is_first: bool,
     /// The saved age marks of logs that are not open yet.
@@ -33,10 +33,10 @@ pub struct RecordAges {
 
 impl RecordAges {
     pub fn new(saved: SavedAges) -> Self {
-        let lifetime = saved.lifetime.as_deref().and_then(Lifetime::resume);
+        let lifetime = saved.lifetime.as_deref().and_then(RunTimeHistory::resume);
         Self {
             is_first: saved.lifetime.is_none(),
-            lifetime: Mutex::new(lifetime.unwrap_or_else(Lifetime::new)),
+            lifetime: Mutex::new(lifetime.unwrap_or_else(RunTimeHistory::new)),
             saved: Mutex::new(saved.logs),
             unknown: Mutex::default(),
             last_saved: Mutex::default(),

@@ -1,7 +1,7 @@
 //! Iterates over the batches of a stored log, and decides which of them are visible.
 //!
 //! Everything that interprets a log goes through here. Only the code that copies logs between nodes, and the read loop,
-//! which has caches and budgets of its own, call the store directly; the latter still asks [`Visibility`].
+//! which has caches and budgets of its own, call the store directly; the latter still asks [`BatchVisibility`].
 
 use std::ops::Range;
 
@@ -13,7 +13,7 @@ const READ_BYTES: usize = 1 << 20;
 
 /// The batches of a log that a reader gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Visibility {
+pub enum BatchVisibility {
     /// Every stored batch, including Hark's own markers.
     Stored,
     /// The batches with published records.
@@ -28,13 +28,13 @@ pub struct LogReader<'a> {
     store: &'a dyn Reader,
     log: PartitionId,
     unread: Range<Offset>,
-    visibility: Visibility,
+    visibility: BatchVisibility,
     read_bytes: usize,
     reads_left: usize,
     buffered: std::vec::IntoIter<Batch>,
 }
 
-impl Visibility {
+impl BatchVisibility {
     #[inline]
     pub const fn includes(self, header: &BatchHeader) -> bool {
         match self {
@@ -49,7 +49,7 @@ impl<'a> LogReader<'a> {
         store: &'a dyn Reader,
         log: PartitionId,
         offsets: Range<Offset>,
-        visibility: Visibility,
+        visibility: BatchVisibility,
     ) -> Self {
         Self {
             store,
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_reader_yields_the_visible_batches_of_its_range() {
-        use Visibility::{Published, Stored};
+        use BatchVisibility::{Published, Stored};
         let any = usize::MAX;
         // Columns: log, range, visibility, reads, the offsets or errors yielded, the final position.
         let cases = [

@@ -20,7 +20,7 @@
 //! | `ages` | each non-empty partition of a user topic: its [age marks](SavedAges) |
 //!
 //! The catalog defines which topics exist; `topics` and `held` record which parts of them this node has created.
-//! `PRAGMA user_version` is the schema version. SQLite blocks, so async code calls it through [`Metadata::run`].
+//! `PRAGMA user_version` is the schema version. SQLite blocks, so async code calls it through [`MetadataDb::run`].
 
 pub mod continuity;
 mod edge_reports;
@@ -102,12 +102,12 @@ pub struct SavedProducers {
 }
 
 #[derive(Debug, Clone)]
-pub struct Metadata {
+pub struct MetadataDb {
     database: Arc<Mutex<StateDb>>,
     pub(crate) jobs: Arc<WriteCounter>,
 }
 
-impl Metadata {
+impl MetadataDb {
     /// Opens `hark.db` in `data`. If it is missing, creates it with `new_identity` as the storage id, or fails without
     /// one.
     pub fn open(data: &Path, new_identity: impl Into<Option<[u8; 16]>>) -> Result<Self, OpenError> {

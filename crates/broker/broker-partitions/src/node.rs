@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use broker_api::environment::{Clock, Cluster, Entropy};
 use broker_api::error::{FetchError, StoreFailure, TopicError};
-use broker_api::{BrokerOptions, Condition, Counters};
+use broker_api::{BrokerOptions, Counters, StoreCondition};
 use catalog::{Catalog, Command};
 use model::{Instant, LeaderEpoch, NodeId, PartitionId, PartitionIndex, Timestamp};
 use parking_lot::Mutex;
@@ -22,14 +22,14 @@ use seglog::{Health, Store, StoreError};
 use sorted::SortedSet;
 use tokio::time::timeout;
 
-use self::budget::Budget;
-use self::counts::Counts;
-use self::headroom::Headroom;
+use self::budget::NodeBudget;
+use self::counts::NodeCounters;
+use self::headroom::DiskHeadroom;
 use self::provisional::ProvisionalTopics;
-use self::rebuild::Rebuild;
-use self::registration::Registration;
+use self::rebuild::RebuildState;
+use self::registration::RegistrationState;
 use crate::blocking::unblock;
-use crate::metadata::Metadata;
+use crate::metadata::MetadataDb;
 use crate::writes::WriteProgress;
 
 const EPOCH_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,14 +40,14 @@ pub struct Node {
     pub cluster: Arc<dyn Cluster>,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
-    pub metadata: Metadata,
+    pub metadata: MetadataDb,
     pub options: BrokerOptions,
-    pub registration: Registration,
+    pub registration: RegistrationState,
     pub provisional: ProvisionalTopics,
-    pub budget: Budget,
-    pub counts: Arc<Counts>,
-    pub headroom: Arc<Headroom>,
-    pub rebuild: Rebuild,
+    pub budget: NodeBudget,
+    pub counts: Arc<NodeCounters>,
+    pub headroom: Arc<DiskHeadroom>,
+    pub rebuild: RebuildState,
     state: State,
 }
 
@@ -75,19 +75,19 @@ impl Node {
     pub fn new(
         environment: Environment,
         options: BrokerOptions,
-        metadata: Metadata,
-        registration: Registration,
+        metadata: MetadataDb,
+        registration: RegistrationState,
     ) -> Arc<Self> {
         Arc::new(Self {
             store: environment.store,
             cluster: environment.cluster,
             clock: environment.clock,
             entropy: environment.entropy,
-            budget: Budget::new(&options.memory),
+            budget: NodeBudget::new(&options.memory),
             provisional: ProvisionalTopics::default(),
             counts: Arc::default(),
             headroom: Arc::default(),
-            rebuild: Rebuild::new(options.rebuild_rate),
+            rebuild: RebuildState::new(options.rebuild_rate),
             state: State::default(),
             metadata,
             options,
@@ -179,15 +179,17 @@ impl Node {
         }
     }
 
-    /// Returns true if the node can write to its internal topics, which may use the [`Headroom`].
+    /// Returns true if the node can write to its internal topics, which may use the [`DiskHeadroom`].
     pub fn can_write_state(&self) -> bool {
         !self.is_closed() && self.store.health() == Health::Ok
     }
 
-    pub fn condition(&self) -> Condition {
+    pub fn condition(&self) -> StoreCondition {
         match self.health() {
-            Health::Ok if self.state.is_disk_slow.load(Ordering::Relaxed) => Condition::DiskSlow,
-            health => Condition::from(&health),
+            Health::Ok if self.state.is_disk_slow.load(Ordering::Relaxed) => {
+                StoreCondition::DiskSlow
+            }
+            health => StoreCondition::from(&health),
         }
     }
 

@@ -7,7 +7,7 @@ mod sequencer;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use broker_api::{Extent, PartitionDescription};
+use broker_api::{PartitionDescription, PartitionExtent};
 use catalog::PartitionState;
 use model::{Instant, NodeId, Offset, PartitionIndex};
 use parking_lot::RwLock;
@@ -168,8 +168,8 @@ impl Partition {
     }
 }
 
-pub fn extent(replica: &Replica) -> Extent {
-    Extent {
+pub fn extent(replica: &Replica) -> PartitionExtent {
+    PartitionExtent {
         start: replica.start(),
         end: replica.end(),
         bytes: replica.bytes(),

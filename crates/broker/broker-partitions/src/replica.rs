@@ -40,9 +40,9 @@ use tokio::sync::Notify;
 use wire::Batch;
 
 use self::idle::UnsettledPartitions;
-use self::ids::IdTable;
+use self::ids::MessageIdTable;
 use self::jumps::RollbackTime;
-use self::origin::{GrownLogs, Origin};
+use self::origin::{GrownLogs, OriginLogState};
 pub use self::outcome::AppendOutcome;
 use self::outcome::Outcomes;
 use self::partial::PartialBatchCache;
@@ -52,8 +52,8 @@ use self::tail::TailCache;
 use self::transactions::Transactions;
 use self::unsynced::SpentEpochs;
 use crate::ages::AgeMarks;
-use crate::node::counts::{Counts, TopicCounts};
-use crate::node::headroom::Headroom;
+use crate::node::counts::{NodeCounters, TopicCounts};
+use crate::node::headroom::DiskHeadroom;
 use crate::waiters::Waiters;
 
 #[derive(Debug)]
@@ -66,8 +66,8 @@ pub struct Replica {
     outcomes: Mutex<Outcomes>,
     role: Role,
     extent: Watermarks,
-    pub snapshot: Snapshot,
-    pub origin: Origin,
+    pub snapshot: SnapshotState,
+    pub origin: OriginLogState,
     transactions: OnceLock<Box<Transactions>>,
 }
 
@@ -79,7 +79,7 @@ pub struct ReplicaCaches {
 }
 
 #[derive(Debug)]
-pub struct Snapshot {
+pub struct SnapshotState {
     /// True once `hark.db` records that idempotent producers write to this partition.
     pub has_producers: AtomicBool,
     /// The bytes appended since the last snapshot.
@@ -121,7 +121,7 @@ pub struct RecoveredState {
     pub bytes: u64,
     /// `None` if no idempotent producer has ever written to the partition.
     pub producers: Option<ProducerTable>,
-    pub ids: IdTable,
+    pub ids: MessageIdTable,
     pub id_window_start: Option<Offset>,
     pub skipped: SkippedOffsets,
     pub marks: AgeMarks,
@@ -131,11 +131,11 @@ pub struct RecoveredState {
 pub struct ReplicaContext {
     pub me: NodeId,
     pub waiters: Arc<Waiters>,
-    pub counts: Arc<Counts>,
+    pub counts: Arc<NodeCounters>,
     pub topic_counts: Arc<TopicCounts>,
     pub producer_memory: Arc<memory::FairPool>,
     /// `None` for the internal topics, which may use the headroom.
-    pub headroom: Option<Arc<Headroom>>,
+    pub headroom: Option<Arc<DiskHeadroom>>,
     /// The size from which the partition refuses publishes.
     pub bytes_max: Arc<AtomicU64>,
     /// Notified when a batch of a replicated partition is offered to followers, and when it is on disk.
@@ -163,7 +163,7 @@ struct Log {
     /// The first offset of the latest origin epoch begun here, and the log's end before it.
     epoch_start: Option<(Offset, Offset)>,
     producers: Producers,
-    ids: IdTable,
+    ids: MessageIdTable,
     /// Incremented on each rollback, to distinguish late failures of earlier attempts from new failures.
     attempt: u64,
 }
@@ -181,7 +181,7 @@ impl Replica {
         replica.advance_committed(held.bounds.start);
         Self {
             id,
-            snapshot: Snapshot {
+            snapshot: SnapshotState {
                 has_producers: AtomicBool::new(held.producers.is_some()),
                 unsaved_bytes: AtomicU64::new(0),
                 id_window_start: Mutex::new(held.id_window_start),
@@ -202,7 +202,7 @@ impl Replica {
             }),
             outcomes: Mutex::new(Outcomes::new(replica)),
             role: Role::default(),
-            origin: Origin {
+            origin: OriginLogState {
                 skipped: held.skipped,
                 signer: OnceLock::new(),
                 final_end: AtomicU64::new(u64::MAX),

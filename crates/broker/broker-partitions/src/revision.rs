@@ -12,7 +12,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 /// A shared revision counter. Clones refer to the same counter.
 #[derive(Debug, Clone, Default)]
-pub struct Revision(Arc<Counter>);
+pub struct RevisionCounter(Arc<Counter>);
 
 #[derive(Debug, Default)]
 struct Counter {
@@ -20,14 +20,14 @@ struct Counter {
     changed: Notify,
 }
 
-/// A watcher of a [`Revision`]. Background tasks also receive one as their shutdown signal.
+/// A watcher of a [`RevisionCounter`]. Background tasks also receive one as their shutdown signal.
 #[derive(Debug)]
 pub struct RevisionWatcher {
-    revision: Revision,
+    revision: RevisionCounter,
     seen: u64,
 }
 
-impl Revision {
+impl RevisionCounter {
     pub fn get(&self) -> u64 {
         self.0.newest.load(Ordering::SeqCst)
     }

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use broker_api::environment::{
     CallError, Clock, Cluster, ClusterError, ClusterOverview, Entropy, Liveness, NodeOverview,
-    ProposeError, Role,
+    ProposeError, RaftRole,
 };
 use broker_api::error::{Corruption, OpenError};
 use bytes::Bytes;
-use catalog::{Addresses, Catalog, Command, Outcome, PeerIdentity, Registration};
+use catalog::{Addresses, Catalog, Command, CommandOutcome, PeerIdentity, Registration};
 use futures_util::future::BoxFuture;
 use model::{ClusterId, Incarnation, NodeId, Site, StorageId, Timestamp};
 use parking_lot::Mutex;
@@ -76,7 +76,7 @@ impl StandaloneCluster {
 
 impl CatalogFile {
     /// Applies and persists a command. Blocks, and runs to completion even if the caller is cancelled.
-    fn apply(&self, command: &Command) -> Result<Outcome, ProposeError> {
+    fn apply(&self, command: &Command) -> Result<CommandOutcome, ProposeError> {
         let _turn = self.apply_lock.lock();
         let mut catalog = Catalog::clone(&self.newest.borrow());
         let outcome = catalog.apply(command)?;
@@ -104,7 +104,7 @@ impl Cluster for StandaloneCluster {
         Box::pin(async { Ok(self.catalog()) })
     }
 
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandOutcome, ProposeError>> {
         let agreed = Arc::clone(&self.agreed);
         Box::pin(async move {
             let done = unblock(move || agreed.apply(&command)).await;
@@ -128,7 +128,7 @@ impl Cluster for StandaloneCluster {
             round_trip: None,
             release: None,
             neighbours: Vec::new(),
-            role: Role::Voter,
+            role: RaftRole::Voter,
             is_controller: true,
         });
         ClusterOverview {

@@ -6,11 +6,11 @@
 
 use std::path::Path;
 
-use broker_api::error::{ForeignData, OpenError};
+use broker_api::error::{DatabaseMismatch, OpenError};
 use catalog::PeerIdentity;
 use model::ClusterId;
 
-use crate::metadata::{DatabaseOwner, Metadata};
+use crate::metadata::{DatabaseOwner, MetadataDb};
 
 /// The cluster id of a node that has joined none.
 pub(crate) const STANDALONE_CLUSTER: ClusterId = ClusterId::from_bytes([0; 16]);
@@ -24,7 +24,7 @@ pub(crate) const STANDALONE_CLUSTER: ClusterId = ClusterId::from_bytes([0; 16]);
 pub fn bind(data: &Path, start: &PeerIdentity) -> Result<(), OpenError> {
     let was_registered = start.incarnation.0 > 0;
     let new_identity = (!was_registered).then(|| *start.storage.as_bytes());
-    let metadata = Metadata::open(data, new_identity)?;
+    let metadata = MetadataDb::open(data, new_identity)?;
     let read = |what| move |source| OpenError::Control { what, source };
     let owner = metadata.owner().map_err(read("reading the identity"))?;
     // A node that joins its first cluster keeps its standalone `hark.db`.
@@ -43,8 +43,8 @@ fn check(owner: &DatabaseOwner, start: &PeerIdentity) -> Result<(), OpenError> {
     }
     let is_stale = owner.storage == start.storage || owner.boot.is_none();
     Err(OpenError::Foreign(match is_stale {
-        true => ForeignData::Stale,
-        false => ForeignData::OtherDirectory,
+        true => DatabaseMismatch::Stale,
+        false => DatabaseMismatch::OtherDirectory,
     }))
 }
 

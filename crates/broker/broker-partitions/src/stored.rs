@@ -10,8 +10,8 @@ use seglog::{Bounds, ReadError, Store};
 use sorted::{Order as _, SortedSet};
 use wire::{Batch, EpochStart};
 
-use crate::log_reader::{LogReader, Visibility};
-use crate::metadata::{Metadata, TopicRow};
+use crate::log_reader::{BatchVisibility, LogReader};
+use crate::metadata::{MetadataDb, TopicRow};
 use crate::transaction_table::{TransactionTable, replay};
 
 /// A topic in a data directory. A topic that changed its mode or partition count appears as several with the same name.
@@ -19,15 +19,15 @@ use crate::transaction_table::{TransactionTable, replay};
 pub struct StoredTopic(TopicRow);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unreadable {
+pub struct UnreadablePartition {
     pub partition: PartitionId,
     /// The first offset that is missing.
     pub from: Offset,
-    pub cause: Omission,
+    pub cause: UnreadableCause,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Omission {
+pub enum UnreadableCause {
     Failed(String),
     /// Only the messages of that transaction are missing.
     OpenTransaction,
@@ -39,7 +39,7 @@ type BatchKey = (ProducerId, ProducerEpoch, Sequence);
 /// Returns the user topics in a data directory, sorted by name and then by creation time. Fails if `hark.db` is missing
 /// or unreadable.
 pub fn stored_topics(data: &Path) -> Result<Vec<StoredTopic>, OpenError> {
-    let metadata = Metadata::open(data, None)?;
+    let metadata = MetadataDb::open(data, None)?;
     let rows = metadata.topics().map_err(|source| OpenError::Control {
         what: "reading the topics",
         source,
@@ -64,7 +64,7 @@ impl StoredTopic {
         &self,
         store: &dyn Store,
         mut take: impl FnMut(Delivered) -> Result<(), E>,
-    ) -> Result<Vec<Unreadable>, E> {
+    ) -> Result<Vec<UnreadablePartition>, E> {
         let (mut unreadable, mut seen) = (Vec::new(), SortedSet::new());
         for id in self.0.held_ids() {
             let mut reading = PartitionScan {
@@ -89,7 +89,7 @@ struct PartitionScan<'a> {
     transactions: Option<TransactionTable>,
     /// The batches read from origin logs so far, for skipping duplicates that two nodes accepted.
     seen: &'a mut SortedSet<BatchKey>,
-    unreadable: &'a mut Vec<Unreadable>,
+    unreadable: &'a mut Vec<UnreadablePartition>,
 }
 
 impl PartitionScan<'_> {
@@ -102,7 +102,7 @@ impl PartitionScan<'_> {
             }
         };
         let offsets = bounds.start..bounds.end;
-        let mut batches = LogReader::new(self.store, self.id, offsets, Visibility::Stored);
+        let mut batches = LogReader::new(self.store, self.id, offsets, BatchVisibility::Stored);
         while let Some(batch) = batches.next() {
             match batch {
                 Ok(batch) => {
@@ -133,10 +133,10 @@ impl PartitionScan<'_> {
             };
             table.settle(bounds.end);
             for open in table.open() {
-                self.unreadable.push(Unreadable {
+                self.unreadable.push(UnreadablePartition {
                     partition: self.id,
                     from: open.first,
-                    cause: Omission::OpenTransaction,
+                    cause: UnreadableCause::OpenTransaction,
                 });
             }
             self.transactions = Some(table);
@@ -155,7 +155,7 @@ impl PartitionScan<'_> {
         let header = batch.header();
         self.is_origin_log |=
             header.leader_epoch >= FIRST_ORIGIN_EPOCH || EpochStart::read(batch).is_some();
-        if !Visibility::Published.includes(&header) {
+        if !BatchVisibility::Published.includes(&header) {
             return Ok(());
         }
         let number = header.producer.filter(|_| self.is_origin_log);
@@ -190,10 +190,10 @@ impl PartitionScan<'_> {
     }
 
     fn record_unreadable(&mut self, from: Offset, why: String) {
-        self.unreadable.push(Unreadable {
+        self.unreadable.push(UnreadablePartition {
             partition: self.id,
             from,
-            cause: Omission::Failed(why),
+            cause: UnreadableCause::Failed(why),
         });
     }
 }

@@ -6,12 +6,12 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-use crate::revision::{Revision, RevisionWatcher};
+use crate::revision::{RevisionCounter, RevisionWatcher};
 
 /// The running tasks. Dropping this signals them to stop.
 #[derive(Debug, Default)]
 pub struct Tasks {
-    stop: Revision,
+    stop: RevisionCounter,
     running: Mutex<Vec<JoinHandle<()>>>,
 }
 

@@ -11,14 +11,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use broker_api::error::{FetchError, Outage};
 use broker_api::settings::effective;
-use broker_api::{EffectiveSettings, TimestampRules, TopicDescription, TopicSettings, Unavailable};
+use broker_api::{
+    EffectiveSettings, PartitionOutage, TimestampRules, TopicDescription, TopicSettings,
+};
 use catalog::ReplicationSettings;
 use model::{Instant, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use parking_lot::RwLock;
 use wire::RoundRobinPartitioner;
 
 pub use self::gossiped::GossipTopic;
-use self::mode::TopicKind;
+use self::mode::ModeState;
 use crate::node::counts::TopicCounts;
 use crate::partition::Partition;
 use crate::partition::list::Partitions;
@@ -33,15 +35,15 @@ pub struct Topic {
     /// The time at which this node opened the topic.
     pub opened: tokio::time::Instant,
     pub partitions: Partitions,
-    kind: TopicKind,
+    kind: ModeState,
     me: NodeId,
     pub waiters: Arc<Waiters>,
     config: Config,
-    pub state: State,
+    pub state: TopicState,
 }
 
 #[derive(Debug, Default)]
-pub struct State {
+pub struct TopicState {
     deleted: AtomicBool,
     /// True once a successor has taken over the name, so that this topic accepts no new records.
     pub superseded: Arc<AtomicBool>,
@@ -71,7 +73,7 @@ impl Topic {
     pub fn new(
         agreed: Arc<catalog::Topic>,
         name: TopicName,
-        kind: TopicKind,
+        kind: ModeState,
         me: NodeId,
         defaults: TopicSettings,
         waiters: Arc<Waiters>,
@@ -100,11 +102,11 @@ impl Topic {
                 timestamps: RwLock::default(),
                 defaults,
             },
-            state: State {
+            state: TopicState {
                 superseded,
                 counts,
                 bytes_max: Arc::new(u64::MAX.into()),
-                ..State::default()
+                ..TopicState::default()
             },
         }
     }
@@ -293,9 +295,9 @@ impl Topic {
         }
     }
 
-    pub fn unavailable(&self, partition: PartitionIndex, reason: &Outage) -> Unavailable {
+    pub fn unavailable(&self, partition: PartitionIndex, reason: &Outage) -> PartitionOutage {
         let known = self.partition(partition);
-        Unavailable {
+        PartitionOutage {
             partition,
             node: known.and_then(|partition| partition.agreed().leader),
             reason: reason.to_string(),

@@ -17,7 +17,7 @@ use wire::transaction::{Marker, Outcome, Serial};
 use wire::{Batch, BatchHeader, CompactedRange};
 
 use self::hidden::HiddenOffsets;
-pub use self::hidden::{BLOCK_RUNS, RunBlock, SavedCount};
+pub use self::hidden::{BLOCK_RUNS, HiddenRunBlock, SavedHiddenCount};
 use self::runs::OffsetRuns;
 pub use self::snapshot::{SavedTransactions, replay};
 

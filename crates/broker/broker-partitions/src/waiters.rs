@@ -15,7 +15,7 @@ use tokio::sync::futures::Notified;
 use tokio::task::yield_now;
 
 pub use self::multi_topic::MultiWaiter;
-use crate::node::counts::Counts;
+use crate::node::counts::NodeCounters;
 
 /// The notifier wakes up to this many waiters itself. A task wakes larger numbers, so that the store's thread is not
 /// delayed.
@@ -28,7 +28,7 @@ const WAKE_AT_ONCE: usize = 32;
 pub struct Waiters {
     state: Mutex<State>,
     waiting: AtomicUsize,
-    counts: Arc<Counts>,
+    counts: Arc<NodeCounters>,
     runtime: Handle,
 }
 
@@ -57,7 +57,7 @@ enum Event {
 }
 
 impl Waiters {
-    pub fn new(runtime: Handle, counts: Arc<Counts>) -> Self {
+    pub fn new(runtime: Handle, counts: Arc<NodeCounters>) -> Self {
         Self {
             state: Mutex::default(),
             waiting: AtomicUsize::new(0),

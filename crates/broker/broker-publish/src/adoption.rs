@@ -17,10 +17,10 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::environment::ProposeError;
 use broker_api::error::{Outage, PublishError, TopicError};
-use broker_partitions::metadata::provisional::{AdoptionStage, Entry};
+use broker_partitions::metadata::provisional::{AdoptionStage, ProvisionalEntry};
 use broker_partitions::node::Node;
 use broker_partitions::revision::RevisionWatcher;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_remote::version::{VERSION_OF_GOSSIP, VERSION_OF_PROVISIONAL_TOPICS};
 use broker_topics::Topics;
 use catalog::{Command, ProvisionalTopic, Refusal};
@@ -34,9 +34,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub struct Adoption {
+pub struct TopicAdopter {
     pub node: Arc<Node>,
-    pub remote: Remote,
+    pub remote: RpcClient,
     pub topics: Arc<Topics>,
     pub publish: Arc<PublishService>,
 }
@@ -49,7 +49,7 @@ struct RoundState {
     warned: SortedSet<TopicId>,
 }
 
-impl Adoption {
+impl TopicAdopter {
     pub async fn resolve_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.node.provisional.changes();
         let mut progress = RoundState::default();
@@ -94,7 +94,7 @@ impl Adoption {
     /// Advances the adoption or merge of one topic. Returns true once the topic is resolved.
     async fn resolve(
         &self,
-        entry: &Entry,
+        entry: &ProvisionalEntry,
         progress: &mut RoundState,
     ) -> Result<bool, PublishError> {
         let topic = &entry.topic;
@@ -139,7 +139,11 @@ impl Adoption {
     }
 
     /// Republishes this node's own log, then checks its replicas of other nodes' logs. Returns true when all are done.
-    async fn merge(&self, entry: &Entry, progress: &mut RoundState) -> Result<bool, PublishError> {
+    async fn merge(
+        &self,
+        entry: &ProvisionalEntry,
+        progress: &mut RoundState,
+    ) -> Result<bool, PublishError> {
         let topic = &entry.topic;
         let inventory = self.topics.applied.inventory.lock().await;
         let logs = inventory.rows.get(&topic.id).map(|row| row.held_ids());

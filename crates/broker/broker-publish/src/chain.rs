@@ -13,7 +13,7 @@ use broker_partitions::topic::Topic;
 use model::{PartitionIndex, ProducerId};
 use tokio::sync::Notify;
 use tokio::time::timeout;
-use transactions::{Participant, Target, coordinator_of, routed_like};
+use transactions::{Participant, ParticipantTarget, coordinator_of, routed_like};
 use wire::Batch;
 use wire::batch::Producer;
 
@@ -127,7 +127,7 @@ pub fn participant(
     producer: ProducerId,
 ) -> Option<Participant> {
     link.needs_leaders().then(|| Participant {
-        target: Target::Log(link.partition_id(log_of(link, partition).0)),
+        target: ParticipantTarget::Log(link.partition_id(log_of(link, partition).0)),
         producer: stored_transactional_id(link, partition, producer),
     })
 }

@@ -3,7 +3,7 @@
 use broker_api::error::PublishError;
 use broker_api::{Acks, Receipt};
 use broker_partitions::partition::Partition;
-use broker_partitions::partition::senders::IdLease;
+use broker_partitions::partition::senders::ProducerIdLease;
 use broker_partitions::replica::{AppendOutcome, deposed};
 use broker_partitions::topic::Topic;
 use tokio::sync::oneshot;
@@ -19,7 +19,7 @@ pub(super) struct ForwardedBatch<'a> {
     original: Box<Batch>,
     /// The batch as forwarded, possibly with one of this node's producer ids.
     batch: Batch,
-    sent: Option<IdLease<'a>>,
+    sent: Option<ProducerIdLease<'a>>,
 }
 
 impl PublishService {

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use broker_api::Acks;
 use broker_api::error::{Outage, PublishError};
-use broker_partitions::node::counts::Counts;
+use broker_partitions::node::counts::NodeCounters;
 use broker_partitions::node::{round_trip, until_catalog_change};
 use broker_partitions::replica::ids::marker::is_marked;
 use broker_partitions::replica::{AppendOutcome, is_deposed};
-use broker_remote::{PartitionEpoch, Remote, RpcError};
+use broker_remote::{PartitionEpoch, RpcClient, RpcError};
 use catalog::Catalog;
 use model::limits::PEER_APPEND_BYTES_MAX;
 use model::{NodeId, PartitionId};
@@ -44,8 +44,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The queues of batches for remote leaders. Its tasks do not keep the node's store open.
 #[derive(Debug, Clone)]
 pub(crate) struct Forwarder {
-    remote: Remote,
-    counts: Arc<Counts>,
+    remote: RpcClient,
+    counts: Arc<NodeCounters>,
     queues: Arc<AppendQueues>,
 }
 
@@ -85,7 +85,7 @@ impl fmt::Debug for QueuedBatch {
 }
 
 impl Forwarder {
-    pub(crate) fn new(remote: Remote, counts: Arc<Counts>) -> Self {
+    pub(crate) fn new(remote: RpcClient, counts: Arc<NodeCounters>) -> Self {
         Self {
             remote,
             counts,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{Outage, PublishError};
-use broker_api::{Acks, ID_WINDOW, Publish, Published, id_of};
+use broker_api::{Acks, ID_WINDOW, Publish, PublishOutcome, id_of};
 use broker_partitions::partition::Partition;
 use broker_partitions::replica::AppendOutcome;
 use broker_partitions::replica::ids::marker::Fingerprint;
@@ -36,7 +36,7 @@ impl PublishService {
         mut publish: Publish,
         acks: Acks,
         permit: Permit<'a>,
-    ) -> BoxFuture<'a, Result<Published, PublishError>> {
+    ) -> BoxFuture<'a, Result<PublishOutcome, PublishError>> {
         Box::pin(async move {
             // A gossip topic accepts records without a majority, which raising the version needs.
             if topic.needs_leaders() || !self.node.catalog().all_understand(VERSION_OF_QUEUES) {
@@ -64,7 +64,7 @@ impl PublishService {
             if acks == Acks::None {
                 receipts.clear();
             }
-            Ok(Published { receipts, refusal })
+            Ok(PublishOutcome { receipts, refusal })
         })
     }
 

@@ -30,14 +30,14 @@ use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{PublishError, StoreFailure, TopicError, TopicRef};
-use broker_api::{Acks, ExpectedTopic, Publish, Published, Receipt, check_id};
+use broker_api::{Acks, ExpectedTopic, Publish, PublishOutcome, Receipt, check_id};
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
 use broker_partitions::partition::Partition;
 use broker_partitions::replica::ids::marker::{is_marked, unmark};
 use broker_partitions::replica::{AppendOutcome, Replica, is_deposed};
 use broker_partitions::topic::Topic;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_topics::Topics;
 use futures_util::future::BoxFuture;
 use model::{PartitionId, PartitionIndex, TopicName};
@@ -59,7 +59,7 @@ const SERVING_INTERVAL: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub struct PublishService {
     node: Arc<Node>,
-    remote: Remote,
+    remote: RpcClient,
     forwarder: Forwarder,
     lanes: Lanes,
     this: Weak<Self>,
@@ -77,7 +77,7 @@ enum AcceptedBatch<'a> {
 impl PublishService {
     pub fn new(
         node: Arc<Node>,
-        remote: Remote,
+        remote: RpcClient,
         topics: Arc<Topics>,
         gossip: Arc<Gossip>,
     ) -> Arc<Self> {
@@ -102,7 +102,7 @@ impl PublishService {
         acks: Acks,
         permit: Permit<'_>,
     ) -> Result<Vec<Receipt>, PublishError> {
-        let Published { receipts, refusal } = self.publish_each(publish, acks, permit).await?;
+        let PublishOutcome { receipts, refusal } = self.publish_each(publish, acks, permit).await?;
         let Some(cause) = refusal else {
             return Ok(receipts.into_iter().flatten().collect());
         };
@@ -122,7 +122,7 @@ impl PublishService {
         publish: Publish,
         acks: Acks,
         permit: Permit<'a>,
-    ) -> BoxFuture<'a, Result<Published, PublishError>> {
+    ) -> BoxFuture<'a, Result<PublishOutcome, PublishError>> {
         Box::pin(async move {
             if publish.records.is_empty() {
                 return Err(PublishError::Empty);
@@ -145,7 +145,7 @@ impl PublishService {
         publish: Publish,
         acks: Acks,
         permit: Permit<'_>,
-    ) -> Result<Published, PublishError> {
+    ) -> Result<PublishOutcome, PublishError> {
         let checked = &self.check(topic, acks).await?;
         let now = checked.time(self.node.time());
         // Keep the records for a retry: a remote leader may report that the topic changed its mode.
@@ -171,7 +171,7 @@ impl PublishService {
         });
         if acks == Acks::None {
             let (receipts, refusal) = (Vec::new(), refusal.cloned());
-            return Ok(Published { receipts, refusal });
+            return Ok(PublishOutcome { receipts, refusal });
         }
         let uses_append_time = topic.timestamp_rules().uses_append_time;
         let mut receipts: Vec<_> = entries
@@ -197,7 +197,7 @@ impl PublishService {
             }
             (refusal, _) => refusal.cloned(),
         };
-        Ok(Published { receipts, refusal })
+        Ok(PublishOutcome { receipts, refusal })
     }
 
     pub async fn append(

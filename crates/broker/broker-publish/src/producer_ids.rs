@@ -7,9 +7,9 @@ use std::time::Duration;
 use broker_api::ProducerGrant;
 use broker_api::environment::Cluster;
 use broker_api::error::{Outage, PublishError, TopicError};
-use broker_partitions::metadata::Metadata;
+use broker_partitions::metadata::MetadataDb;
 use broker_partitions::revision::RevisionWatcher;
-use catalog::{Command, Outcome};
+use catalog::{Command, CommandOutcome};
 use model::limits::PRODUCER_IDS_PER_BLOCK;
 use model::{ProducerEpoch, ProducerId};
 use parking_lot::Mutex;
@@ -29,14 +29,14 @@ const IDS_MIN: u64 = PRODUCER_IDS_PER_BLOCK as u64 / 2;
 #[derive(Debug)]
 pub(crate) struct ProducerIds {
     cluster: Arc<dyn Cluster>,
-    metadata: Metadata,
+    metadata: MetadataDb,
     /// The reserved blocks; none is empty.
     blocks: Mutex<Vec<Range<u64>>>,
     refill_lock: tokio::sync::Mutex<()>,
 }
 
 impl ProducerIds {
-    pub(crate) fn new(cluster: Arc<dyn Cluster>, metadata: Metadata) -> Self {
+    pub(crate) fn new(cluster: Arc<dyn Cluster>, metadata: MetadataDb) -> Self {
         Self {
             cluster,
             metadata,
@@ -85,7 +85,7 @@ impl ProducerIds {
         let count = PRODUCER_IDS_PER_BLOCK;
         let taken = self.cluster.propose(Command::TakeProducerIds { count });
         let block = match taken.await {
-            Ok(Outcome::ProducerIds { first, count }) => first..first + u64::from(count),
+            Ok(CommandOutcome::ProducerIds { first, count }) => first..first + u64::from(count),
             Ok(_) => return Err(unavailable(Outage::UnexpectedOutcome)),
             Err(error) => return Err(unavailable(error.into())),
         };

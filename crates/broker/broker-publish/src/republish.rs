@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::PublishError;
-use broker_partitions::log_reader::{LogReader, Visibility};
+use broker_partitions::log_reader::{BatchVisibility, LogReader};
 use broker_partitions::topic::Topic;
 use model::{
     Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp,
@@ -54,7 +54,7 @@ impl PublishService {
             let unread = from..offsets.end;
             let read = self.node.try_on_disk(move |store| {
                 let mut reader =
-                    LogReader::new(store, log, unread, Visibility::Published).limit_reads(1);
+                    LogReader::new(store, log, unread, BatchVisibility::Published).limit_reads(1);
                 let batches: Result<Vec<Batch>, _> = reader.by_ref().collect();
                 batches.map(|batches| (batches, reader.position()))
             });

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::PublishError;
-use broker_partitions::log_reader::{LogReader, Visibility};
+use broker_partitions::log_reader::{BatchVisibility, LogReader};
 use broker_partitions::topic::{GossipTopic, Topic};
 use model::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
 use model::{Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
@@ -47,7 +47,7 @@ impl PublishService {
     ) -> Result<SortedSet<Offset>, PublishError> {
         let read = self.node.try_on_disk(move |store| {
             let mut last = LastBatches::new();
-            let reader = LogReader::new(store, log, offsets, Visibility::Published);
+            let reader = LogReader::new(store, log, offsets, BatchVisibility::Published);
             reader.replay(|batch| note(&mut last, batch)).map(|()| last)
         });
         let last = read.await.map_err(PublishError::store_failed)?;

@@ -8,7 +8,7 @@ use broker_api::error::PublishError;
 use broker_api::{Acks, NodeSet, Publisher, Receipt};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::replica::AppendOutcome;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_remote::message::batches_size;
 use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp, TopicId};
@@ -99,7 +99,7 @@ pub struct LegacyReceipt {
     duplicate: bool,
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request {
         80 => Append { topic, partition, batches, acks },
         81 => AppendForDrained { topic, batch, acks },

@@ -31,7 +31,7 @@ const REMOTE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub struct Switching {
+pub struct TopicSwitcher {
     pub node: Arc<Node>,
     pub topics: Arc<Topics>,
     pub gossip: Arc<Gossip>,
@@ -46,7 +46,7 @@ enum WaitingFor {
     ThisNode,
 }
 
-impl Switching {
+impl TopicSwitcher {
     /// Closes the partitions of predecessor topics that this node leads, until shutdown.
     pub async fn close_predecessors(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut watcher = self.topics.applied.watcher();

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Browse, Browsed, ReadMode, Start};
+use broker_api::{BrowsePage, BrowseRequest, ReadMode, ReadStart};
 use broker_partitions::topic::{Topic, partition_in};
 use futures_util::future::BoxFuture;
 use model::{Offset, PartitionIndex, StartAt};
@@ -41,7 +41,7 @@ struct Visit {
 }
 
 impl ReadService {
-    pub fn browse(&self, request: Browse) -> BoxFuture<'_, Result<Browsed, FetchError>> {
+    pub fn browse(&self, request: BrowseRequest) -> BoxFuture<'_, Result<BrowsePage, FetchError>> {
         Box::pin(async move {
             if let Some(topic) = request.cursor.topic {
                 self.topics.refresh_if_unknown(topic).await?;
@@ -57,7 +57,7 @@ impl ReadService {
         })
     }
 
-    async fn page(&self, request: &Browse) -> Result<Browsed, FetchError> {
+    async fn page(&self, request: &BrowseRequest) -> Result<BrowsePage, FetchError> {
         let (current, mut chain) = self.generations(request).await?;
         let cursor = &request.cursor;
         let is_foreign = |id| !chain.iter().any(|topic| topic.id == id);
@@ -87,7 +87,7 @@ impl ReadService {
             is_stopped = visit.has_unread;
             visits.push(visit);
         }
-        Ok(Browsed {
+        Ok(BrowsePage {
             next: next_cursor(cursor, &current, visits),
             ..page.into_browsed(head)
         })
@@ -96,7 +96,7 @@ impl ReadService {
     /// Returns the topic that has the name, and all its generations, oldest first.
     async fn generations(
         &self,
-        request: &Browse,
+        request: &BrowseRequest,
     ) -> Result<(Arc<Topic>, Vec<Arc<Topic>>), FetchError> {
         let current = self.topic_to_read(&request.topic, request.mode).await?;
         let mut chain = self.topics.predecessors_of(&current);
@@ -110,7 +110,7 @@ impl ReadService {
         Ok((current, chain))
     }
 
-    fn is_stored(&self, request: &Browse) -> bool {
+    fn is_stored(&self, request: &BrowseRequest) -> bool {
         request.mode == ReadMode::Subscribing || self.gossip.can_read_passively(&request.topic)
     }
 
@@ -167,7 +167,7 @@ impl ReadService {
         let step = u64::from(kind == BrowseKind::Newest);
         let mut found = match from {
             StartAt::Time(time) => {
-                let start = Start::Time(time.after(Duration::from_millis(step)));
+                let start = ReadStart::Time(time.after(Duration::from_millis(step)));
                 self.positions_anywhere(topic, &partitions, &start).await?
             }
             _ => SortedMap::new(),
@@ -195,7 +195,12 @@ impl ReadService {
     }
 
     /// Returns true if a predecessor is closed, and has no records at or after these positions.
-    fn is_finished(&self, request: &Browse, topic: &Topic, generation: &BrowsedTopic) -> bool {
+    fn is_finished(
+        &self,
+        request: &BrowseRequest,
+        topic: &Topic,
+        generation: &BrowsedTopic,
+    ) -> bool {
         let at = |index| generation.position(index).map(|it| it.offset);
         let positions = selected(request, topic).into_iter();
         let positions = positions.map(|index| (index, at(index).unwrap_or_default()));
@@ -279,7 +284,7 @@ fn updated(
 }
 
 /// Returns the requested partitions that this generation has.
-fn selected(request: &Browse, topic: &Topic) -> Vec<PartitionIndex> {
+fn selected(request: &BrowseRequest, topic: &Topic) -> Vec<PartitionIndex> {
     let Some(partitions) = &request.partitions else {
         return topic.indexes().collect();
     };
@@ -287,12 +292,12 @@ fn selected(request: &Browse, topic: &Topic) -> Vec<PartitionIndex> {
     partitions.iter().copied().filter(exists).collect()
 }
 
-fn not_stored(request: &Browse, current: &Topic) -> Browsed {
+fn not_stored(request: &BrowseRequest, current: &Topic) -> BrowsePage {
     let head = match request.cursor.kind {
         BrowseKind::Head => request.cursor.clone(),
         _ => follow::head(current, vec![updated(current, None, [])]),
     };
-    Browsed {
+    BrowsePage {
         is_stored: false,
         ..Page::new(request).into_browsed(head)
     }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{ChainPart, ChainRead, Isolation, ReadMode, deadline};
+use broker_api::{ChainReadRequest, ChainReadResult, Isolation, ReadMode, deadline};
 use broker_topics::chain::Chain;
 use model::TopicId;
 use sorted::{Order as _, SortedMap};
@@ -31,7 +31,7 @@ use super::ReadService;
 const HELD_BYTES_MAX: usize = 64 * 1024;
 
 struct Round<'a> {
-    request: &'a ChainRead,
+    request: &'a ChainReadRequest,
     mode: ReadMode,
     limits: Limits,
     until: Instant,
@@ -41,11 +41,11 @@ impl ReadService {
     /// Returns one result for each position. `chains` has one entry for each topic of the request.
     pub async fn read_chains(
         &self,
-        request: &ChainRead,
+        request: &ChainReadRequest,
         chains: &[Result<Arc<Chain>, FetchError>],
         wait: Duration,
         mode: ReadMode,
-    ) -> Vec<Result<ChainPart, FetchError>> {
+    ) -> Vec<Result<ChainReadResult, FetchError>> {
         let mut readers = Vec::new();
         for ((_, positions), chain) in request.topics.iter().zip(chains) {
             if let Ok(chain) = chain {
@@ -186,8 +186,8 @@ impl ReadService {
     async fn finish(
         &self,
         readers: Vec<PartitionReader>,
-        request: &ChainRead,
-    ) -> Vec<Result<ChainPart, FetchError>> {
+        request: &ChainReadRequest,
+    ) -> Vec<Result<ChainReadResult, FetchError>> {
         let mut bounds = Bounds::new(request.isolation);
         for reader in &readers {
             if let Some((log, (offsets, watermarks))) = reader.log().zip(reader.part.bounds.clone())

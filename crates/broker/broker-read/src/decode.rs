@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, Gap, GapReason, Isolation, Order, Polled, truncated_copy};
+use broker_api::{Delivered, Gap, GapReason, Isolation, PollResponse, ReadOrder, truncated_copy};
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::partial::{CacheEntry, PartialBatch};
 use broker_partitions::replica::tail::DecodedBatch;
@@ -13,9 +13,9 @@ use model::{Offset, PartitionIndex, Record, Timestamp};
 use wire::Compression;
 use wire::cursor::Cursor;
 
-use super::output::{BatchSource, Output, Policy};
-use super::scan::{Scan, Span};
-use super::{Read, by_time};
+use super::output::{BatchSource, OutputPolicy, ScanOutput};
+use super::scan::{Scan, ScanRange};
+use super::{ActiveRead, by_time};
 use crate::FetchSize;
 
 const READ_BYTES_MIN: usize = 64 * 1024;
@@ -31,7 +31,7 @@ const HELD_BYTES_FREE: usize = 4 * 1024;
 pub struct Decoder {
     pub found: DecodedRecords,
     pub(super) max_records: usize,
-    order: Order,
+    order: ReadOrder,
     prefers_runs: bool,
     /// The remaining share of the current partition.
     records_left: usize,
@@ -48,12 +48,12 @@ pub struct DecodedRecords {
     pub(super) bytes: usize,
 }
 
-impl Read<Decoder> {
+impl ActiveRead<Decoder> {
     /// Builds the response. `before` is the cursor of the request.
-    pub fn into_polled(mut self, before: Option<&Cursor>) -> Polled {
+    pub fn into_polled(mut self, before: Option<&Cursor>) -> PollResponse {
         let failed = self.stop().into_iter();
         let unavailable = failed.map(|(index, why)| self.scan.topic.unavailable(index, &why));
-        Polled {
+        PollResponse {
             unavailable: unavailable.collect(),
             cursor: self.scan.cursor(before),
             records: self.scan.output.found.records,
@@ -62,8 +62,8 @@ impl Read<Decoder> {
     }
 }
 
-impl Output for Decoder {
-    const POLICY: Policy = Policy::RECORDS;
+impl ScanOutput for Decoder {
+    const POLICY: OutputPolicy = OutputPolicy::RECORDS;
 
     fn begin(&mut self, left: usize, max_bytes: usize) {
         let left = if self.prefers_runs { 1 } else { left };
@@ -71,11 +71,11 @@ impl Output for Decoder {
         // Sorting by time needs a record of each partition.
         self.records_left = records
             .div_ceil(left)
-            .max(usize::from(self.order != Order::Partition));
+            .max(usize::from(self.order != ReadOrder::Partition));
         self.bytes_left = max_bytes.saturating_sub(self.found.bytes).div_ceil(left);
     }
 
-    fn wanted(&self, _: &Span<'_>) -> Option<usize> {
+    fn wanted(&self, _: &ScanRange<'_>) -> Option<usize> {
         let guess = self.records_left * RECORD_BYTES_GUESS;
         self.has_share()
             .then(|| self.bytes_left.min(guess).max(READ_BYTES_MIN))
@@ -83,7 +83,7 @@ impl Output for Decoder {
 
     fn take(
         &mut self,
-        span: &mut Span<'_>,
+        span: &mut ScanRange<'_>,
         batches: &[impl Borrow<DecodedBatch>],
         source: BatchSource<'_>,
     ) {
@@ -101,7 +101,7 @@ impl Output for Decoder {
         self.detach_few(before, held);
     }
 
-    fn resume(&mut self, span: &mut Span<'_>, replica: &Replica) -> bool {
+    fn resume(&mut self, span: &mut ScanRange<'_>, replica: &Replica) -> bool {
         let Some(CacheEntry {
             batch: partial_batch,
             version,
@@ -116,7 +116,7 @@ impl Output for Decoder {
         true
     }
 
-    fn gap(&mut self, span: &mut Span<'_>, to: Offset, reason: GapReason) {
+    fn gap(&mut self, span: &mut ScanRange<'_>, to: Offset, reason: GapReason) {
         if to > span.next {
             self.found.gaps.push(span.gap(to, reason));
         }
@@ -137,9 +137,9 @@ impl Output for Decoder {
     fn complete(scan: &mut Scan<Self>, now: &dyn Fn() -> Timestamp) {
         scan.output.is_full = false;
         let hold = match scan.output.order {
-            Order::Partition => return,
-            Order::Time => by_time::HOLD,
-            Order::StoredTime => Duration::ZERO,
+            ReadOrder::Partition => return,
+            ReadOrder::Time => by_time::HOLD,
+            ReadOrder::StoredTime => Duration::ZERO,
         };
         let position = |&(partition, next): &_| by_time::Position {
             partition,
@@ -166,7 +166,7 @@ impl Output for Decoder {
     }
 
     fn needs_all_leaders(&self) -> bool {
-        self.order == Order::StoredTime
+        self.order == ReadOrder::StoredTime
     }
 
     fn held(&self) -> Option<Duration> {
@@ -183,7 +183,7 @@ impl Output for Decoder {
 }
 
 impl Decoder {
-    pub fn new(max_records: usize, order: Order) -> Self {
+    pub fn new(max_records: usize, order: ReadOrder) -> Self {
         Self {
             max_records: max_records.clamp(1, POLL_RECORDS_MAX),
             order,
@@ -192,7 +192,7 @@ impl Decoder {
     }
 
     pub(super) fn preferring_runs(mut self, prefers_runs: bool) -> Self {
-        self.prefers_runs = prefers_runs && self.order == Order::Partition;
+        self.prefers_runs = prefers_runs && self.order == ReadOrder::Partition;
         self
     }
 
@@ -207,7 +207,7 @@ impl Decoder {
     /// Decodes a batch, and returns the decompressed bytes that its records pin.
     fn decode_batch(
         &mut self,
-        span: &mut Span<'_>,
+        span: &mut ScanRange<'_>,
         decoded: &DecodedBatch,
         source: BatchSource<'_>,
     ) -> usize {
@@ -236,7 +236,7 @@ impl Decoder {
     /// Decodes until the partition's share is used up. Caches the rest of a batch from the store for the next read.
     fn decode_records(
         &mut self,
-        span: &mut Span<'_>,
+        span: &mut ScanRange<'_>,
         partial_batch: PartialBatch,
         source: BatchSource<'_>,
     ) {
@@ -273,7 +273,7 @@ impl Decoder {
         }
     }
 
-    fn skip_undecodable(&mut self, span: &mut Span<'_>, last: Offset, why: &str) {
+    fn skip_undecodable(&mut self, span: &mut ScanRange<'_>, last: Offset, why: &str) {
         let (partition, from, to) = (span.partition, span.next, last.saturating_add(1));
         tracing::warn!(%partition, start = %from, end = %to, why, "skipped records that cannot be decoded");
         self.gap(span, to, GapReason::Damaged);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use broker_api::Start;
+use broker_api::ReadStart;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::Topic;
 use broker_topics::log_extent::LogExtent;
@@ -40,10 +40,10 @@ impl ReadService {
     pub async fn predecessor_at(
         &self,
         topic: &Topic,
-        start: &Start,
+        start: &ReadStart,
         partitions: Option<&[PartitionIndex]>,
     ) -> Option<Arc<Topic>> {
-        if *start != Start::Latest || !rpc::has_transactions(&self.remote) {
+        if *start != ReadStart::Latest || !rpc::has_transactions(&self.remote) {
             return self.topics.predecessor_at(topic, start, partitions);
         }
         for link in self.topics.predecessors_of(topic).into_iter().rev() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, ReadMode, Start};
+use broker_api::{Delivered, ReadMode, ReadStart};
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::lookup::{SearchResult, last_of, look_back};
 use bytes::Bytes;
@@ -117,7 +117,7 @@ impl ReadService {
         let away = self.away(topic, partitions.iter().copied());
         partitions.retain(|index| away.iter().all(|it| it.partition != *index));
         let starts = self
-            .positions_anywhere(topic, &partitions, &Start::Time(after))
+            .positions_anywhere(topic, &partitions, &ReadStart::Time(after))
             .await;
         let starts = starts
             .into_iter()

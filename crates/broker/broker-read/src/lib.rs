@@ -36,12 +36,12 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, TopicRef};
-use broker_api::{Batches, Polled, Positions, ReadMode, ReadRequest, deadline};
+use broker_api::{BatchesResponse, PollResponse, ReadMode, ReadPositions, ReadRequest, deadline};
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_replication::Replication;
 use broker_topics::Topics;
 use futures_util::FutureExt as _;
@@ -53,8 +53,8 @@ use self::ahead::AheadReader;
 pub use self::ahead::ReadAhead;
 pub use self::decode::{Decoder, detached};
 pub use self::fetches::FetchSize;
-pub use self::output::Output;
-pub use self::progress::Read;
+pub use self::output::ScanOutput;
+pub use self::progress::ActiveRead;
 use self::progress::next_response;
 use self::scan::ScanOutcome;
 pub use self::scan::{ReadPurpose, Scan};
@@ -73,7 +73,7 @@ type Interrupt<'a> = Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>;
 #[derive(Debug)]
 pub struct ReadService {
     pub node: Arc<Node>,
-    pub remote: Remote,
+    pub remote: RpcClient,
     pub calls: Arc<SharedCalls>,
     pub ahead: Arc<ReadAhead>,
     pub topics: Arc<Topics>,
@@ -100,7 +100,7 @@ impl ReadService {
         &self,
         mut request: ReadRequest,
         shared: SharedResponse,
-    ) -> BoxFuture<'_, Result<Batches, FetchError>> {
+    ) -> BoxFuture<'_, Result<BatchesResponse, FetchError>> {
         Box::pin(async move {
             let output = |request: &ReadRequest| {
                 BatchCollector::new(request.min_bytes, Arc::clone(&shared.bytes))
@@ -108,7 +108,7 @@ impl ReadService {
             let interrupt = pin!(shared.is_due.wait().map(|()| ()));
             let (until, known) = (deadline(request.wait), self.node.catalog());
             let Some(mut read) = self.run(&mut request, output, until, interrupt).await? else {
-                return Ok(Batches::before_topic());
+                return Ok(BatchesResponse::before_topic());
             };
             if !request.is_repeated {
                 self.count_delivery(Some(&read.scan.topic), read.scan.output.size());
@@ -125,7 +125,10 @@ impl ReadService {
         })
     }
 
-    pub fn poll(&self, mut request: ReadRequest) -> BoxFuture<'_, Result<Polled, FetchError>> {
+    pub fn poll(
+        &self,
+        mut request: ReadRequest,
+    ) -> BoxFuture<'_, Result<PollResponse, FetchError>> {
         Box::pin(async move {
             let until = deadline(request.wait);
             // Forward only reads that may subscribe: the other node would subscribe to a gossip topic to serve it.
@@ -142,7 +145,7 @@ impl ReadService {
             };
             let never = pin!(pending().fuse());
             let Some(read) = self.run(&mut request, output, until, never).await? else {
-                return Ok(Polled::before_topic());
+                return Ok(PollResponse::before_topic());
             };
             if !request.is_repeated {
                 self.count_delivery(Some(&read.scan.topic), read.scan.output.size());
@@ -154,10 +157,10 @@ impl ReadService {
     /// Runs the read loop for a group member. Not generic, so that the loop is compiled only in this crate.
     pub fn wait_for_records<'a>(
         &'a self,
-        read: Box<Read<Decoder>>,
+        read: Box<ActiveRead<Decoder>>,
         memory: &'a mut ResponseMemory,
         interrupt: Interrupt<'a>,
-    ) -> BoxFuture<'a, Result<Box<Read<Decoder>>, FetchError>> {
+    ) -> BoxFuture<'a, Result<Box<ActiveRead<Decoder>>, FetchError>> {
         Box::pin(self.wait(read, memory, interrupt))
     }
 
@@ -170,17 +173,17 @@ impl ReadService {
 
     /// Runs a read by topic name, following the name when the topic is recreated or changes its mode. Returns `None` if
     /// the topic does not exist yet.
-    async fn run<O: Output>(
+    async fn run<O: ScanOutput>(
         &self,
         request: &mut ReadRequest,
         output: impl Fn(&ReadRequest) -> O,
         mut until: Instant,
         mut interrupt: Interrupt<'_>,
-    ) -> Result<Option<Box<Read<O>>>, FetchError> {
+    ) -> Result<Option<Box<ActiveRead<O>>>, FetchError> {
         let mut successor = None;
         loop {
             let mut named = None;
-            if let Positions::Start { start, .. } = &mut request.positions {
+            if let ReadPositions::Start { start, .. } = &mut request.positions {
                 named = self
                     .expect(&request.topic, start, until, &mut interrupt)
                     .await?;
@@ -224,12 +227,12 @@ impl ReadService {
 
     /// Reads until there is enough data, the deadline passes, no more records can arrive, or `interrupt` fires. A
     /// response to another node reserves its `memory` before anything is read.
-    async fn wait<O: Output>(
+    async fn wait<O: ScanOutput>(
         &self,
-        mut read: Box<Read<O>>,
+        mut read: Box<ActiveRead<O>>,
         memory: &mut ResponseMemory,
         mut interrupt: Interrupt<'_>,
-    ) -> Result<Box<Read<O>>, FetchError> {
+    ) -> Result<Box<ActiveRead<O>>, FetchError> {
         loop {
             let remote = read.scan.remote_partitions();
             if read.scan.purpose == ReadPurpose::Peer && !remote.is_empty() {
@@ -292,8 +295,11 @@ impl ReadService {
     }
 
     /// Returns the latest time for the next scan, or `None` if the read is complete.
-    fn next_scan<O: Output>(&self, read: &Read<O>) -> Result<Option<Instant>, FetchError> {
-        let Read { scan, deadline, .. } = read;
+    fn next_scan<O: ScanOutput>(
+        &self,
+        read: &ActiveRead<O>,
+    ) -> Result<Option<Instant>, FetchError> {
+        let ActiveRead { scan, deadline, .. } = read;
         if scan.output.is_enough() || O::POLICY.reports_positions && scan.positions.is_empty() {
             return Ok(None);
         }
@@ -347,10 +353,10 @@ impl ReadService {
     }
 
     /// Scans on the blocking pool. Repairs damaged batches from other replicas where possible.
-    async fn scan_store<O: Output>(
+    async fn scan_store<O: ScanOutput>(
         &self,
-        mut read: Box<Read<O>>,
-    ) -> Result<Box<Read<O>>, FetchError> {
+        mut read: Box<ActiveRead<O>>,
+    ) -> Result<Box<ActiveRead<O>>, FetchError> {
         loop {
             let turn = self.node.budget.begin_scan().await;
             let (now, ahead) = (self.node.time(), Arc::clone(&self.ahead));

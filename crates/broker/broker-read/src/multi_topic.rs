@@ -16,11 +16,11 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError, Outage};
 use broker_api::{
-    MultiCursor, MultiPoll, MultiPolled, MultiStart, Order, ReadMode, ReadRequest, Start,
-    TopicRecords, TopicSet, UNRESOLVED_START, deadline,
+    MultiCursor, MultiPollRequest, MultiPollResponse, MultiReadStart, ReadMode, ReadOrder,
+    ReadRequest, ReadStart, TopicRecords, TopicSet, UNRESOLVED_START, deadline,
 };
 use broker_partitions::topic::Topic;
-use broker_topics::matching::{MayRead, check_followed};
+use broker_topics::matching::{ReadAuthorizer, check_followed};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use model::{StartAt, TopicId, TopicName};
@@ -29,8 +29,8 @@ use tasks::{Concurrently as _, join_all};
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 
-pub use self::ready::Lane;
-pub use self::round::{Backoff, Round, UnavailablePartitions};
+pub use self::ready::TopicPositions;
+pub use self::round::{ReadRound, TopicBackoff, UnavailablePartitions};
 use super::ReadService;
 
 /// The time for the leaders to report start offsets. The topics of slower leaders are left for the next attempt.
@@ -43,21 +43,21 @@ type Located = (Arc<Topic>, Result<Cursor, FetchError>);
 impl ReadService {
     pub fn poll_topics<'a>(
         &'a self,
-        mut poll: MultiPoll,
+        mut poll: MultiPollRequest,
         mode: ReadMode,
-        may_read: MayRead<'a>,
-    ) -> BoxFuture<'a, Result<MultiPolled, GroupError>> {
+        may_read: ReadAuthorizer<'a>,
+    ) -> BoxFuture<'a, Result<MultiPollResponse, GroupError>> {
         Box::pin(async move {
             let until = deadline(poll.wait);
-            let start = std::mem::replace(&mut poll.start, MultiStart::At(Start::Earliest));
+            let start = std::mem::replace(&mut poll.start, MultiReadStart::At(ReadStart::Earliest));
             // Listing the topics must not subscribe this node to them: a group reads on its coordinator.
             let mode = match (&start, poll.max_records) {
-                (MultiStart::At(Start::Earliest), 0) => ReadMode::Passive,
+                (MultiReadStart::At(ReadStart::Earliest), 0) => ReadMode::Passive,
                 _ => mode,
             };
-            let mut is_first = matches!(start, MultiStart::At(_));
+            let mut is_first = matches!(start, MultiReadStart::At(_));
             let mut cursor = self.first_cursor(&poll.topics, start).await?;
-            let mut backoff = Backoff::default();
+            let mut backoff = TopicBackoff::default();
             loop {
                 let mut matches = self.topics.matches(&poll.topics, may_read);
                 let is_first = std::mem::take(&mut is_first);
@@ -74,7 +74,7 @@ impl ReadService {
                     let found = self.until_ready(&lanes, poll.prefer, &mut backoff, until, changed);
                     let found = found.await;
                     let limits = (poll.max_records, poll.max_bytes.bytes());
-                    let mut round = Round::new(&lanes, &found.ready, limits);
+                    let mut round = ReadRound::new(&lanes, &found.ready, limits);
                     let state = (&mut cursor, &mut backoff);
                     Box::pin(self.read_ready(&poll, &lanes, &mut round, state, (mode, may_read)))
                         .await;
@@ -85,7 +85,7 @@ impl ReadService {
                 if is_over || !topics.is_empty() {
                     let mut unavailable = outages.merged(backoff.outages).into_list();
                     unavailable.retain(|(topic, _)| may_read(topic));
-                    return Ok(MultiPolled {
+                    return Ok(MultiPollResponse {
                         ids: self.ids_in(&cursor, &topics, may_read),
                         topics,
                         unavailable,
@@ -98,7 +98,7 @@ impl ReadService {
     }
 
     /// Resolves a start position in each of several topics concurrently. Returns the results in no particular order.
-    pub fn locate_all(&self, starts: Vec<(Arc<Topic>, Start)>) -> BoxFuture<'_, Vec<Located>> {
+    pub fn locate_all(&self, starts: Vec<(Arc<Topic>, ReadStart)>) -> BoxFuture<'_, Vec<Located>> {
         Box::pin(async move {
             let until = Instant::now() + RESOLVE_TIMEOUT;
             let mut calls = Vec::with_capacity(starts.len());
@@ -122,7 +122,7 @@ impl ReadService {
         &self,
         cursor: &MultiCursor,
         found: &[TopicRecords],
-        may_read: MayRead<'_>,
+        may_read: ReadAuthorizer<'_>,
     ) -> SortedMap<TopicName, TopicId> {
         let keys = cursor.topics.keys();
         let topics = keys.filter_map(|key| self.topics.by_prefix(*key));
@@ -135,15 +135,15 @@ impl ReadService {
     async fn first_cursor(
         &self,
         set: &TopicSet,
-        start: MultiStart,
+        start: MultiReadStart,
     ) -> Result<MultiCursor, FetchError> {
         match start {
-            MultiStart::After(mut cursor) => {
+            MultiReadStart::After(mut cursor) => {
                 self.topics.catch_up_with(cursor.revision).await?;
                 cursor.revision = cursor.revision.min(self.node.catalog().revision());
                 Ok(cursor)
             }
-            MultiStart::At(start) => {
+            MultiReadStart::At(start) => {
                 let start = start.position().ok_or(FetchError::ForeignCursor)?;
                 if start != StartAt::Earliest && self.node.cluster.has_majority() {
                     // A topic that this node does not know yet would count as new. That skips nothing, so the read
@@ -165,7 +165,7 @@ impl ReadService {
         cursor: &mut MultiCursor,
         mode: ReadMode,
         is_first: bool,
-    ) -> Result<(Vec<Lane>, UnavailablePartitions), GroupError> {
+    ) -> Result<(Vec<TopicPositions>, UnavailablePartitions), GroupError> {
         let (before, mut reading) = (cursor.topics.len(), SortedMap::<TopicName, _>::new());
         cursor.topics.retain(|key, _| {
             let topic = self
@@ -194,7 +194,7 @@ impl ReadService {
         let gossip = topics.iter().filter(|it| !it.needs_leaders());
         join_all(gossip.map(|it| self.with_subscription(Arc::clone(it), mode))).await;
 
-        for (topic, _) in starts.extract_if(.., |(_, start)| *start == Start::Earliest) {
+        for (topic, _) in starts.extract_if(.., |(_, start)| *start == ReadStart::Earliest) {
             cursor.insert(&Cursor::new(topic.id, []));
         }
         let mut outages = UnavailablePartitions::default();
@@ -212,30 +212,30 @@ impl ReadService {
     }
 
     /// Returns the start position in a topic that has no entry in the cursor.
-    fn start_in(&self, topic: &Arc<Topic>, cursor: &MultiCursor, is_first: bool) -> Start {
-        match Start::from(cursor.start) {
+    fn start_in(&self, topic: &Arc<Topic>, cursor: &MultiCursor, is_first: bool) -> ReadStart {
+        match ReadStart::from(cursor.start) {
             start if is_first => start,
-            _ if !self.topics.existed_at(topic, cursor.origin) => Start::Earliest,
+            _ if !self.topics.existed_at(topic, cursor.origin) => ReadStart::Earliest,
             // The end has moved since the reader began.
-            Start::Latest => Start::Time(cursor.origin.time),
+            ReadStart::Latest => ReadStart::Time(cursor.origin.time),
             start => start,
         }
     }
 
     async fn read_ready(
         &self,
-        poll: &MultiPoll,
-        lanes: &[Lane],
-        round: &mut Round,
-        (cursor, backoff): (&mut MultiCursor, &mut Backoff),
-        (mode, may_read): (ReadMode, MayRead<'_>),
+        poll: &MultiPollRequest,
+        lanes: &[TopicPositions],
+        round: &mut ReadRound,
+        (cursor, backoff): (&mut MultiCursor, &mut TopicBackoff),
+        (mode, may_read): (ReadMode, ReadAuthorizer<'_>),
     ) {
         let _reading = poll.max_bytes.reading();
         while let Some((at, max_records, max_bytes)) = round.next_share()
             && let Some(lane) = lanes.get(at)
             && let Some(before) = cursor.of_topic(lane.topic.id)
         {
-            let (topic, start) = (&lane.topic, Start::Cursor(before.clone()));
+            let (topic, start) = (&lane.topic, ReadStart::Cursor(before.clone()));
             let mut request = ReadRequest {
                 max_records,
                 order: poll.order,
@@ -244,7 +244,7 @@ impl ReadService {
                 ..ReadRequest::new(topic.name.clone(), start.into(), Duration::ZERO)
             };
             // Merging by time needs a record from every partition.
-            if poll.order != Order::Time {
+            if poll.order != ReadOrder::Time {
                 request.max_bytes = max_bytes;
             }
             let mut polled = match self.poll(request).await {
@@ -282,7 +282,7 @@ pub fn in_topic(topic: &Topic, error: FetchError) -> GroupError {
 }
 
 /// Returns the lane for all partitions of a topic, if the cursor has an entry for it.
-fn whole_lane(topic: Arc<Topic>, cursor: &MultiCursor) -> Option<Lane> {
+fn whole_lane(topic: Arc<Topic>, cursor: &MultiCursor) -> Option<TopicPositions> {
     cursor.topics.get(&topic.id.into())?;
     let position = |index| {
         (
@@ -291,7 +291,7 @@ fn whole_lane(topic: Arc<Topic>, cursor: &MultiCursor) -> Option<Lane> {
         )
     };
     let positions: Vec<_> = topic.indexes().map(position).collect();
-    Some(Lane {
+    Some(TopicPositions {
         covers: Some(positions.len() as u32),
         positions,
         topic,

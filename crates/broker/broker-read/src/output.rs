@@ -12,12 +12,12 @@ use broker_partitions::replica::Replica;
 use broker_partitions::replica::tail::DecodedBatch;
 use model::{Offset, PartitionIndex, Timestamp};
 
-use super::scan::{Scan, Span};
+use super::scan::{Scan, ScanRange};
 use crate::FetchSize;
 
 /// The options of the read loop that depend on the kind of output.
 #[derive(Debug)]
-pub struct Policy {
+pub struct OutputPolicy {
     /// A cached batch that is still compressed must be read on the blocking pool.
     pub(super) decompresses: bool,
     /// The response accounts for each position as it was given, so the read needs all leaders, and not just any one.
@@ -28,7 +28,7 @@ pub struct Policy {
     pub(super) ends_at_successor: bool,
 }
 
-impl Policy {
+impl OutputPolicy {
     pub(super) const RECORDS: Self = Self {
         decompresses: true,
         reports_positions: false,
@@ -44,27 +44,27 @@ impl Policy {
 }
 
 /// The step after the scan, which either collects stored batches or decodes them.
-pub trait Output: Sized + Send + 'static {
-    const POLICY: Policy;
+pub trait ScanOutput: Sized + Send + 'static {
+    const POLICY: OutputPolicy;
 
     /// Starts the next of `left` remaining partitions. `max_bytes` is the soft limit of the whole response.
     fn begin(&mut self, left: usize, max_bytes: usize);
     /// Returns the number of bytes to read next, or `None` if the partition has had its share.
-    fn wanted(&self, span: &Span<'_>) -> Option<usize>;
+    fn wanted(&self, span: &ScanRange<'_>) -> Option<usize>;
     /// Consumes as much of `batches` as fits, and advances the span.
     fn take(
         &mut self,
-        span: &mut Span<'_>,
+        span: &mut ScanRange<'_>,
         batches: &[impl Borrow<DecodedBatch>],
         source: BatchSource<'_>,
     );
     /// Continues in a batch that an earlier read decoded only partly. Returns false if none is cached.
-    fn resume(&mut self, _span: &mut Span<'_>, _partition: &Replica) -> bool {
+    fn resume(&mut self, _span: &mut ScanRange<'_>, _partition: &Replica) -> bool {
         false
     }
 
     /// Reports that the records before `to` are missing.
-    fn gap(&mut self, span: &mut Span<'_>, to: Offset, reason: GapReason);
+    fn gap(&mut self, span: &mut ScanRange<'_>, to: Offset, reason: GapReason);
     /// Reports that a partition cannot be read. Returns the error if it fails the whole read.
     fn fail(&mut self, slot: usize, error: FetchError) -> Result<(), FetchError>;
     fn note_bounds(&mut self, _part: &FetchedPartition) {}

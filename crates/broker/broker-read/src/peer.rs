@@ -19,7 +19,7 @@ use wire::{Batch, BatchBuilder};
 
 use super::scan::resolved;
 use super::stored::BatchCollector;
-use super::{Read, ReadPurpose, ReadService, Scan};
+use super::{ActiveRead, ReadPurpose, ReadService, Scan};
 use crate::FetchSize;
 
 /// Parts up to this size are never trimmed.
@@ -58,7 +58,7 @@ impl ReadService {
             output,
         );
         scan.isolation = isolation;
-        let read = Read::new(scan, deadline(wait.min(PEER_FETCH_WAIT_MAX)));
+        let read = ActiveRead::new(scan, deadline(wait.min(PEER_FETCH_WAIT_MAX)));
         let never = pin!(pending().fuse());
         let parts = self.wait(read, memory, never).await?.take_parts();
 

@@ -13,7 +13,7 @@ use model::PartitionIndex;
 use sorted::SortedMap;
 use tokio::time::{Instant, timeout_at};
 
-use super::output::Output;
+use super::output::ScanOutput;
 use super::scan::{ReadPurpose, Scan};
 use crate::SLOW_LEADER_WAIT;
 use crate::fetches::Fetches;
@@ -27,7 +27,7 @@ const FIRST_RESPONSE_WAIT_MAX: Duration = Duration::from_secs(2);
 pub(super) const SLOW_LINK_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
-pub struct Read<O> {
+pub struct ActiveRead<O> {
     pub scan: Scan<O>,
     pub first_response_wait: Duration,
     pub(super) deadline: Instant,
@@ -42,7 +42,7 @@ pub struct Read<O> {
     pub(super) waiter: Option<Waiter>,
 }
 
-impl<O: Output> Read<O> {
+impl<O: ScanOutput> ActiveRead<O> {
     pub fn new(scan: Scan<O>, deadline: Instant) -> Box<Self> {
         let can_receive_later =
             deadline > Instant::now() + FIRST_RESPONSE_WAIT && !scan.output.needs_all_leaders();

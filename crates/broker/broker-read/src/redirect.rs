@@ -4,12 +4,12 @@ use std::future::pending;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, TopicRef};
-use broker_api::{Poll, Polled, Positions, ReadRequest, Start};
+use broker_api::{PollRequest, PollResponse, ReadPositions, ReadRequest, ReadStart};
 use broker_partitions::topic::Topic;
 use model::{NodeId, TopicId};
 use tokio::time::Instant;
 
-use super::{Decoder, Read, ReadService};
+use super::{ActiveRead, Decoder, ReadService};
 use crate::rpc;
 
 impl ReadService {
@@ -28,7 +28,7 @@ impl ReadService {
         match finished.places_keys() && next.places_keys() {
             true => request.positions.rewind(),
             // Partition numbers do not carry over to or from a gossip topic.
-            false => request.positions = Start::Earliest.into(),
+            false => request.positions = ReadStart::Earliest.into(),
         }
         Ok(self.with_subscription(next, request.mode).await)
     }
@@ -44,9 +44,9 @@ impl ReadService {
     pub async fn read_at(
         &self,
         node: NodeId,
-        read: &mut Read<Decoder>,
+        read: &mut ActiveRead<Decoder>,
     ) -> Result<bool, FetchError> {
-        let Read { scan, .. } = read;
+        let ActiveRead { scan, .. } = read;
         if node == self.node.id() {
             scan.reads_followers = true;
             return Ok(false);
@@ -56,10 +56,10 @@ impl ReadService {
         if has_duplicates || scan.positions.is_empty() {
             return Ok(false);
         }
-        let poll = Poll {
+        let poll = PollRequest {
             topic: scan.topic.name.clone(),
             partitions: Some(scan.positions.iter().map(|(index, _)| *index).collect()),
-            start: Start::Cursor(scan.cursor(None)),
+            start: ReadStart::Cursor(scan.cursor(None)),
             max_records: scan.output.max_records,
             wait: read.deadline.saturating_duration_since(Instant::now()),
         };
@@ -84,15 +84,15 @@ impl ReadService {
         node: NodeId,
         request: &mut ReadRequest,
         until: Instant,
-    ) -> Result<Option<Polled>, FetchError> {
-        let Positions::Start { start, partitions } = &mut request.positions else {
+    ) -> Result<Option<PollResponse>, FetchError> {
+        let ReadPositions::Start { start, partitions } = &mut request.positions else {
             return Ok(None);
         };
         let Some(topic) = self.expect(&request.topic, start, until, pending()).await? else {
             return Ok(None);
         };
         let known = self.node.catalog();
-        let poll = Poll {
+        let poll = PollRequest {
             topic: request.topic.clone(),
             partitions: partitions.clone(),
             start: start.clone(),
@@ -107,7 +107,7 @@ impl ReadService {
                 polled,
             ))),
             Some(Err(error)) if self.may_be_recreated(&topic, &error) => {
-                *start = Start::Earliest;
+                *start = ReadStart::Earliest;
                 Ok(None)
             }
             Some(Err(error)) => Err(self.confirm_range(&known, &request.topic, error).await),

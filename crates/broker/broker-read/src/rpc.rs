@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use broker_api::error::FetchError;
 use broker_api::{
-    Delivered, Extent, FetchedPartition, Isolation, Poll, Polled, ReadRequest, Start, Watermarks,
+    Delivered, FetchedPartition, Isolation, PartitionExtent, PollRequest, PollResponse,
+    ReadRequest, ReadStart, Watermarks,
 };
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::partition::extent;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_remote::message::fetched_size;
 use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
 use broker_topics::log_extent::LogExtent;
@@ -41,7 +42,7 @@ pub enum Request {
     Resolve {
         topic: TopicId,
         partitions: Vec<PartitionEpoch>,
-        start: Start,
+        start: ReadStart,
     },
     Extents {
         topic: TopicId,
@@ -52,7 +53,7 @@ pub enum Request {
         partitions: Vec<PartitionEpoch>,
     },
     /// Reads records from the receiver's replicas.
-    Poll(Poll),
+    Poll(PollRequest),
     /// Runs one round of the backward search for a key, starting before `before`.
     SearchKey {
         topic: TopicId,
@@ -90,11 +91,11 @@ pub enum Response {
     Fetched(Vec<FetchedPartition>),
     FetchedWithWatermarks(Vec<(FetchedPartition, Option<Watermarks>)>),
     Resolved(Vec<(PartitionIndex, Result<Offset, FetchError>)>),
-    Extents(Vec<(PartitionIndex, Extent)>),
+    Extents(Vec<(PartitionIndex, PartitionExtent)>),
     /// `None` if there is no matching record.
     Last(Option<Delivered>),
     FetchFailed(FetchError),
-    Polled(Polled),
+    Polled(PollResponse),
     /// The key was not found in this round. The next round searches before this offset.
     SearchBefore(Offset),
     /// The watched topics that have records, or that the node no longer leads.
@@ -102,7 +103,7 @@ pub enum Response {
     Logs(Vec<LogExtent>),
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request {
         2 => Fetch(fetch),
         180 => FetchUncommitted(fetch),
@@ -180,7 +181,7 @@ impl RpcRequest for Request {
             | Self::FetchUncommitted(LogFetch { wait, .. })
             | Self::FetchWithWatermarks(LogFetch { wait, .. }, _)
             | Self::Watch { wait, .. }
-            | Self::Poll(Poll { wait, .. }) => Some(wait),
+            | Self::Poll(PollRequest { wait, .. }) => Some(wait),
             _ => None,
         }
     }
@@ -325,10 +326,10 @@ impl ReadService {
         &self,
         topic: TopicId,
         led: Vec<PartitionEpoch>,
-        start: Start,
+        start: ReadStart,
     ) -> Result<Response, Rejection> {
         let topic = self.topics.led_topic(topic, &led)?;
-        if matches!(start, Start::Cursor(_)) {
+        if matches!(start, ReadStart::Cursor(_)) {
             return Err(Rejection::refused("a cursor says itself where it stands"));
         }
         let indexes = PartitionEpoch::indexes(&led);

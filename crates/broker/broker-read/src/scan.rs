@@ -1,4 +1,4 @@
-//! One pass over the partitions of a read, which passes their next batches to an [`Output`].
+//! One pass over the partitions of a read, which passes their next batches to a [`ScanOutput`].
 //!
 //! Batches of a local partition come from the tail cache or the store. Batches of a remote partition come from its
 //! leader's last response.
@@ -10,7 +10,7 @@ use broker_api::{
     FetchedPartition, Gap, GapReason, Isolation, ReadAllowance, UNRESOLVED_END, UNRESOLVED_START,
     is_unresolved,
 };
-use broker_partitions::log_reader::Visibility;
+use broker_partitions::log_reader::BatchVisibility;
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::tail::DecodedBatch;
 use broker_partitions::topic::Topic;
@@ -23,7 +23,7 @@ use wire::cursor::Cursor;
 use wire::transaction::Marker;
 use wire::{Batch, BatchHeader, CompactedRange};
 
-use super::output::{BatchSource, Output};
+use super::output::{BatchSource, ScanOutput};
 
 /// The bytes of markers and aborted batches after which a pass ends, so that other readers get their turn at the disk.
 const SKIPPED_BYTES_MAX: usize = 4 << 20;
@@ -74,7 +74,7 @@ pub(super) enum ScanOutcome {
 
 /// The offsets of one partition that a pass has yet to read.
 #[derive(Debug)]
-pub struct Span<'a> {
+pub struct ScanRange<'a> {
     /// Index into the positions.
     pub(super) slot: usize,
     pub(super) partition: PartitionIndex,
@@ -103,7 +103,7 @@ impl ReadPurpose {
     }
 }
 
-impl<O: Output> Scan<O> {
+impl<O: ScanOutput> Scan<O> {
     pub fn new(
         topic: Arc<Topic>,
         positions: Vec<(PartitionIndex, Offset)>,
@@ -280,7 +280,7 @@ impl<O: Output> Scan<O> {
         let Some((start, end)) = bounds.or_else(|| fetched.map(|it| (it.start, it.end))) else {
             return Ok(());
         };
-        let mut span = Span {
+        let mut span = ScanRange {
             slot,
             partition,
             // A position before the partition's first offset means that nothing of it was read.
@@ -333,7 +333,7 @@ impl<O: Output> Scan<O> {
     }
 }
 
-impl Span<'_> {
+impl ScanRange<'_> {
     /// Skips a control batch, an aborted one, or a duplicate that the reader gets from another origin log. Returns true if it did.
     pub(super) fn skips(&mut self, batch: &Batch) -> bool {
         let header = batch.header();
@@ -347,7 +347,7 @@ impl Span<'_> {
                 true
             }
             ReadPurpose::Exact => Marker::read(batch).is_some(),
-            _ if !Visibility::Published.includes(&header) => true,
+            _ if !BatchVisibility::Published.includes(&header) => true,
             // A partly read batch is always finished.
             _ if self.next > header.base_offset => false,
             ReadPurpose::Group | ReadPurpose::Chain => {
@@ -386,7 +386,7 @@ impl Span<'_> {
         }
     }
 
-    fn read_local<O: Output>(
+    fn read_local<O: ScanOutput>(
         &mut self,
         output: &mut O,
         replica: &Replica,
@@ -428,7 +428,7 @@ impl Span<'_> {
 
     fn read_fetched(
         &mut self,
-        output: &mut impl Output,
+        output: &mut impl ScanOutput,
         part: &FetchedPartition,
     ) -> Result<(), Stop> {
         let batches = match &part.batches {
@@ -453,7 +453,11 @@ impl Span<'_> {
     }
 
     /// Skips deleted or damaged records as a gap, unless the read is exact. Other errors stop reading the partition.
-    fn skip_missing(&mut self, output: &mut impl Output, error: FetchError) -> Result<(), Stop> {
+    fn skip_missing(
+        &mut self,
+        output: &mut impl ScanOutput,
+        error: FetchError,
+    ) -> Result<(), Stop> {
         match error {
             _ if self.purpose.is_exact() => return Err(Stop::Failed(error)),
             FetchError::OutOfRange { start, .. } if self.next < start => {

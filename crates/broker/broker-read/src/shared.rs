@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_api::{FetchedPartition, Isolation, is_unresolved};
-use broker_remote::{PartitionEpoch, Remote, RpcError};
+use broker_remote::{PartitionEpoch, RpcClient, RpcError};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
@@ -33,7 +33,7 @@ type FetchKey = (
 
 #[derive(Debug)]
 pub struct SharedCalls {
-    pub(crate) remote: Remote,
+    pub(crate) remote: RpcClient,
     fetches: Flights<FetchKey, FetchResult>,
     watches: Flights<WatchKey, Result<Vec<TopicId>, Outage>>,
     recent: Mutex<RecentBatches>,
@@ -53,7 +53,7 @@ pub(crate) struct LeaderFetch {
 }
 
 impl SharedCalls {
-    pub fn new(remote: Remote) -> Arc<Self> {
+    pub fn new(remote: RpcClient) -> Arc<Self> {
         Arc::new(Self {
             remote,
             fetches: Flights::default(),

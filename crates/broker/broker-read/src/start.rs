@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use broker_api::error::FetchError;
 use broker_api::{
-    Positions, ReadMode, ReadRequest, Start, UNRESOLVED_END, UNRESOLVED_START, is_unresolved,
+    ReadMode, ReadPositions, ReadRequest, ReadStart, UNRESOLVED_END, UNRESOLVED_START,
+    is_unresolved,
 };
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::find_time;
@@ -18,21 +19,21 @@ use wire::cursor::Cursor;
 
 use super::scan::resolved;
 use super::stored::unanswered;
-use super::{Output, Read, ReadPurpose, ReadService, Scan};
+use super::{ActiveRead, ReadPurpose, ReadService, Scan, ScanOutput};
 use crate::rpc;
 
 type Position = Result<Offset, FetchError>;
 
 impl ReadService {
-    pub(super) async fn open_read<O: Output>(
+    pub(super) async fn open_read<O: ScanOutput>(
         &self,
         request: &ReadRequest,
         topic: Option<Arc<Topic>>,
         mut output: O,
         until: Instant,
-    ) -> Result<Box<Read<O>>, FetchError> {
+    ) -> Result<Box<ActiveRead<O>>, FetchError> {
         let (topic, positions, purpose) = match &request.positions {
-            Positions::Start { start, partitions } => {
+            ReadPositions::Start { start, partitions } => {
                 let topic = match topic {
                     Some(topic) => topic,
                     None => {
@@ -52,7 +53,7 @@ impl ReadService {
                 }
                 (topic, positions, ReadPurpose::Cursor)
             }
-            Positions::Exact(positions) => {
+            ReadPositions::Exact(positions) => {
                 let topic = self.topic_to_read(&request.topic, request.mode).await?;
                 for (slot, (index, _)) in positions.iter().enumerate() {
                     if let Err(error) = partition_in(&topic, *index) {
@@ -68,13 +69,13 @@ impl ReadService {
         let mut scan = Scan::new(topic, positions, purpose, request.max_bytes.clone(), output);
         scan.reads_followers |= request.copy == Some(self.node.id());
         scan.isolation = request.isolation;
-        Ok(Read::new(scan, until))
+        Ok(ActiveRead::new(scan, until))
     }
 
     pub async fn resolve(
         &self,
         name: &TopicName,
-        mut start: Start,
+        mut start: ReadStart,
         mode: ReadMode,
     ) -> Result<Cursor, FetchError> {
         let now = Instant::now();
@@ -96,27 +97,27 @@ impl ReadService {
     pub(super) async fn expect(
         &self,
         name: &TopicName,
-        start: &mut Start,
+        start: &mut ReadStart,
         until: Instant,
         interrupt: impl Future<Output = ()>,
     ) -> Result<Option<Arc<Topic>>, FetchError> {
-        if let Start::Cursor(cursor) = start
+        if let ReadStart::Cursor(cursor) = start
             && (cursor.awaits_topic()
                 || self.topics.would_create(name) && self.topics.has_no_topic(cursor))
         {
-            *start = Start::Earliest;
+            *start = ReadStart::Earliest;
         }
         if let Some(topic) = self.topics.by_name(name) {
             return Ok(Some(topic));
         }
-        if let Start::Cursor(cursor) = start {
+        if let ReadStart::Cursor(cursor) = start {
             // Without a majority the cursor's topic may exist elsewhere, and the reader must keep its position.
             Box::pin(self.topics.refresh_if_unknown(cursor.topic())).await?;
         }
         if let Some(topic) = Box::pin(self.topics.find_expected(name)).await? {
             return Ok(Some(topic));
         }
-        *start = Start::Earliest;
+        *start = ReadStart::Earliest;
         tokio::select! {
             biased;
             () = self.topics.until_created(name) => {}
@@ -143,7 +144,7 @@ impl ReadService {
     pub async fn topic_to_read_from(
         &self,
         name: &TopicName,
-        start: &Start,
+        start: &ReadStart,
         mode: ReadMode,
     ) -> Result<Arc<Topic>, FetchError> {
         self.link_to_read(name, start, None, mode).await
@@ -153,11 +154,11 @@ impl ReadService {
     pub async fn link_to_read(
         &self,
         name: &TopicName,
-        start: &Start,
+        start: &ReadStart,
         partitions: Option<&[PartitionIndex]>,
         mode: ReadMode,
     ) -> Result<Arc<Topic>, FetchError> {
-        if let Start::Cursor(cursor) = start {
+        if let ReadStart::Cursor(cursor) = start {
             self.topics.refresh_for(cursor).await?;
         }
         let topic = self.topic_to_read(name, mode).await?;
@@ -166,7 +167,7 @@ impl ReadService {
         };
         let mut link = self.with_subscription(before, mode).await;
         // A change is dated a little ahead, so the time may lie in a later link.
-        while matches!(start, Start::Time(_))
+        while matches!(start, ReadStart::Time(_))
             && let Some(next) = Box::pin(self.next_unless_found(&link, start)).await
         {
             link = self.with_subscription(next, mode).await;
@@ -175,7 +176,7 @@ impl ReadService {
     }
 
     /// Returns the successor of a closed link that has no record from `start` on.
-    async fn next_unless_found(&self, link: &Arc<Topic>, start: &Start) -> Option<Arc<Topic>> {
+    async fn next_unless_found(&self, link: &Arc<Topic>, start: &ReadStart) -> Option<Arc<Topic>> {
         self.topics.succession(link)?;
         let partitions = Vec::from_iter(link.indexes());
         let mut positions = self.located(link, &partitions, start).await.ok()?;
@@ -202,15 +203,15 @@ impl ReadService {
         &self,
         topic: &Arc<Topic>,
         partitions: &[PartitionIndex],
-        start: &Start,
+        start: &ReadStart,
     ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
         let is_local = |index: &PartitionIndex| topic.is_local(*index);
         match start {
-            Start::Time(_) => return self.located(topic, partitions, start).await,
-            Start::Offset(_) if !partitions.iter().all(is_local) => {
+            ReadStart::Time(_) => return self.located(topic, partitions, start).await,
+            ReadStart::Offset(_) if !partitions.iter().all(is_local) => {
                 return self.located(topic, partitions, start).await;
             }
-            Start::Cursor(cursor) => check_cursor(topic, cursor)?,
+            ReadStart::Cursor(cursor) => check_cursor(topic, cursor)?,
             _ => {}
         }
         let position = |index: &PartitionIndex| {
@@ -237,7 +238,7 @@ impl ReadService {
         &self,
         topic: &Arc<Topic>,
         partitions: &[PartitionIndex],
-        start: &Start,
+        start: &ReadStart,
     ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
         let found = self.positions_anywhere(topic, partitions, start).await?;
         known_positions(found, start)
@@ -248,7 +249,7 @@ impl ReadService {
         &self,
         topic: &Arc<Topic>,
         partitions: &[PartitionIndex],
-        start: &Start,
+        start: &ReadStart,
     ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
         let found = self.positions_anywhere(topic, partitions, start).await?;
         let sure = |(index, at): (_, Position)| Ok((index, at?));
@@ -265,7 +266,9 @@ impl ReadService {
         partitions: &[PartitionIndex],
     ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
         if !topic.needs_leaders() {
-            return self.all_positions(topic, partitions, &Start::Latest).await;
+            return self
+                .all_positions(topic, partitions, &ReadStart::Latest)
+                .await;
         }
         let local = |index: &PartitionIndex| Some(topic.complete_replica(*index)?.end());
         let remote = partitions
@@ -289,10 +292,10 @@ impl ReadService {
         &'a self,
         topic: &'a Arc<Topic>,
         partitions: &'a [PartitionIndex],
-        start: &'a Start,
+        start: &'a ReadStart,
     ) -> BoxFuture<'a, Result<SortedMap<PartitionIndex, Position>, FetchError>> {
         Box::pin(async move {
-            if let Start::Cursor(cursor) = start {
+            if let ReadStart::Cursor(cursor) = start {
                 check_cursor(topic, cursor)?;
             }
             let mut found = SortedMap::new();
@@ -300,7 +303,7 @@ impl ReadService {
             for index in partitions {
                 match (partition_in(topic, *index)?.complete_replica(), start) {
                     (Some(_), _) => local.push(*index),
-                    (None, Start::Cursor(cursor)) if let Some(at) = cursor.position(*index) => {
+                    (None, ReadStart::Cursor(cursor)) if let Some(at) = cursor.position(*index) => {
                         found.insert(*index, Ok(at));
                     }
                     // An origin log that has not reached this node yet.
@@ -313,7 +316,7 @@ impl ReadService {
                 }
             }
             let remote_start = match start {
-                Start::Cursor(_) => &Start::Earliest,
+                ReadStart::Cursor(_) => &ReadStart::Earliest,
                 other => other,
             };
             let (local, remote) = join(
@@ -331,9 +334,9 @@ impl ReadService {
         &self,
         topic: &Arc<Topic>,
         partitions: &[PartitionIndex],
-        start: &Start,
+        start: &ReadStart,
     ) -> Result<Vec<(PartitionIndex, Position)>, FetchError> {
-        let Start::Time(time) = *start else {
+        let ReadStart::Time(time) = *start else {
             let position = |index: &PartitionIndex| (*index, local_position(topic, *index, start));
             return Ok(partitions.iter().map(position).collect());
         };
@@ -355,20 +358,23 @@ impl ReadService {
 /// Applies the fallbacks of [`ReadService::located`] to partitions whose leader did not respond.
 fn known_positions(
     found: SortedMap<PartitionIndex, Position>,
-    start: &Start,
+    start: &ReadStart,
 ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
     let mut positions = Vec::with_capacity(found.len());
     let mut silent = None;
     for (index, at) in found {
         match (at, start) {
             (Ok(at), _) => positions.push((index, at)),
-            (Err(FetchError::LeaderUnavailable(_)), Start::Latest) => {
+            (Err(FetchError::LeaderUnavailable(_)), ReadStart::Latest) => {
                 positions.push((index, UNRESOLVED_END));
             }
-            (Err(FetchError::LeaderUnavailable(_)), Start::Offset(at)) => {
+            (Err(FetchError::LeaderUnavailable(_)), ReadStart::Offset(at)) => {
                 positions.push((index, *at));
             }
-            (Err(error @ FetchError::LeaderUnavailable(_)), Start::Earliest | Start::Cursor(_)) => {
+            (
+                Err(error @ FetchError::LeaderUnavailable(_)),
+                ReadStart::Earliest | ReadStart::Cursor(_),
+            ) => {
                 silent = Some(error);
             }
             (Err(error), _) => return Err(error),
@@ -422,7 +428,7 @@ pub fn check_cursor(topic: &Arc<Topic>, cursor: &Cursor) -> Result<(), FetchErro
     }
 }
 
-fn local_position(topic: &Topic, index: PartitionIndex, start: &Start) -> Position {
+fn local_position(topic: &Topic, index: PartitionIndex, start: &ReadStart) -> Position {
     match origin_log_end(topic, index, start) {
         Some(end) => Ok(end),
         None => position_in(&*complete_locally(topic, index)?, start),
@@ -430,19 +436,21 @@ fn local_position(topic: &Topic, index: PartitionIndex, start: &Start) -> Positi
 }
 
 /// Resolves `Latest` in an origin log, which may be longer on other nodes.
-fn origin_log_end(topic: &Topic, index: PartitionIndex, start: &Start) -> Option<Offset> {
-    topic.known_end(index).filter(|_| *start == Start::Latest)
+fn origin_log_end(topic: &Topic, index: PartitionIndex, start: &ReadStart) -> Option<Offset> {
+    topic
+        .known_end(index)
+        .filter(|_| *start == ReadStart::Latest)
 }
 
 /// Resolves a start position in a local replica. The caller handles timestamps, which need the disk.
-fn position_in(local: &Replica, from: &Start) -> Position {
+fn position_in(local: &Replica, from: &ReadStart) -> Position {
     let (partition, start, end) = (local.id.index, local.start(), local.stable_end());
     match *from {
         // The origin logs of one topic have unrelated offset ranges.
-        Start::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),
+        ReadStart::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),
         // The offset lies in a successor, but another partition has it here.
-        Start::Offset(wanted) if wanted > local.end() && local.is_closed() => Ok(local.end()),
-        Start::Offset(wanted) if !(start..=end.max(local.synced_end())).contains(&wanted) => {
+        ReadStart::Offset(wanted) if wanted > local.end() && local.is_closed() => Ok(local.end()),
+        ReadStart::Offset(wanted) if !(start..=end.max(local.synced_end())).contains(&wanted) => {
             Err(FetchError::OutOfRange {
                 partition,
                 wanted,
@@ -455,11 +463,11 @@ fn position_in(local: &Replica, from: &Start) -> Position {
 }
 
 /// Returns the offset or placeholder for a start position, without knowing the log bounds.
-fn unresolved(index: PartitionIndex, start: &Start) -> Offset {
+fn unresolved(index: PartitionIndex, start: &ReadStart) -> Offset {
     match start {
-        Start::Latest => UNRESOLVED_END,
-        Start::Cursor(cursor) => cursor.position(index).unwrap_or(UNRESOLVED_START),
-        Start::Offset(at) => *at,
-        Start::Earliest | Start::Time(_) => UNRESOLVED_START,
+        ReadStart::Latest => UNRESOLVED_END,
+        ReadStart::Cursor(cursor) => cursor.position(index).unwrap_or(UNRESOLVED_START),
+        ReadStart::Offset(at) => *at,
+        ReadStart::Earliest | ReadStart::Time(_) => UNRESOLVED_START,
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{Batches, FetchedPartition, Gap, GapReason, PartitionBatches};
+use broker_api::{BatchesResponse, FetchedPartition, Gap, GapReason, PartitionBatches};
 use broker_partitions::replica::tail::DecodedBatch;
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionIndex};
@@ -14,9 +14,9 @@ use sorted::{SortedMap, SortedSet};
 use wire::Batch;
 use wire::cursor::Cursor;
 
-use super::Read;
-use super::output::{BatchSource, Output, Policy};
-use super::scan::Span;
+use super::ActiveRead;
+use super::output::{BatchSource, OutputPolicy, ScanOutput};
+use super::scan::ScanRange;
 use crate::FetchSize;
 
 #[derive(Debug, Default)]
@@ -73,20 +73,20 @@ impl BatchCollector {
     }
 }
 
-impl Output for BatchCollector {
-    const POLICY: Policy = Policy::BATCHES;
+impl ScanOutput for BatchCollector {
+    const POLICY: OutputPolicy = OutputPolicy::BATCHES;
 
     fn begin(&mut self, _left: usize, max_bytes: usize) {
         self.max_bytes = max_bytes;
     }
 
-    fn wanted(&self, span: &Span<'_>) -> Option<usize> {
+    fn wanted(&self, span: &ScanRange<'_>) -> Option<usize> {
         (!self.is_full && !self.closed.contains(&span.slot)).then(|| self.bytes_left())
     }
 
     fn take(
         &mut self,
-        span: &mut Span<'_>,
+        span: &mut ScanRange<'_>,
         batches: &[impl Borrow<DecodedBatch>],
         source: BatchSource<'_>,
     ) {
@@ -116,7 +116,7 @@ impl Output for BatchCollector {
         }
     }
 
-    fn gap(&mut self, span: &mut Span<'_>, to: Offset, reason: GapReason) {
+    fn gap(&mut self, span: &mut ScanRange<'_>, to: Offset, reason: GapReason) {
         if self.close_empty(span.slot) {
             self.gaps.push(span.gap(to, reason));
         }
@@ -149,7 +149,7 @@ impl Output for BatchCollector {
     }
 }
 
-impl Read<BatchCollector> {
+impl ActiveRead<BatchCollector> {
     /// Ends the read. Returns a part for each position, in their order.
     pub(super) fn take_parts(&mut self) -> Vec<PartitionBatches> {
         let failed = self.stop();
@@ -187,7 +187,7 @@ impl Read<BatchCollector> {
         self,
         mut parts: Vec<PartitionBatches>,
         before: Option<&Cursor>,
-    ) -> Result<Batches, FetchError> {
+    ) -> Result<BatchesResponse, FetchError> {
         let scan = self.scan;
         let mut unavailable = Vec::new();
         for part in &mut parts {
@@ -206,7 +206,7 @@ impl Read<BatchCollector> {
             }
             parts.retain(|part| part.batches.as_ref().is_ok_and(|run| !run.is_empty()));
         }
-        Ok(Batches {
+        Ok(BatchesResponse {
             parts,
             unavailable,
             cursor: scan.cursor(before),

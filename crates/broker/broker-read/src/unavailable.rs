@@ -1,7 +1,7 @@
 //! Lists the partitions that a response lacks because they cannot be read now.
 
 use broker_api::error::Outage;
-use broker_api::{GroupPolled, Polled, Unavailable};
+use broker_api::{GroupPollResponse, PartitionOutage, PollResponse};
 use broker_partitions::topic::Topic;
 use model::{NodeId, PartitionIndex};
 
@@ -13,7 +13,7 @@ impl ReadService {
         &self,
         topic: &Topic,
         partitions: impl IntoIterator<Item = PartitionIndex>,
-    ) -> Vec<Unavailable> {
+    ) -> Vec<PartitionOutage> {
         if !topic.needs_leaders() {
             return Vec::new();
         }
@@ -29,7 +29,7 @@ impl ReadService {
         away.collect()
     }
 
-    pub fn with_unavailable(&self, mut answer: GroupPolled) -> GroupPolled {
+    pub fn with_unavailable(&self, mut answer: GroupPollResponse) -> GroupPollResponse {
         let polled = &mut answer.polled;
         if let Some(topic) = self.topics.by_id(polled.cursor.topic()) {
             let held = answer.assignment.partitions.iter();
@@ -46,8 +46,8 @@ impl ReadService {
         &self,
         node: NodeId,
         asked: Option<Vec<PartitionIndex>>,
-        mut polled: Polled,
-    ) -> Polled {
+        mut polled: PollResponse,
+    ) -> PollResponse {
         if let Some(topic) = self.topics.by_id(polled.cursor.topic()) {
             let asked = asked.unwrap_or_else(|| topic.indexes().collect());
             let has_replica = |index: PartitionIndex| {

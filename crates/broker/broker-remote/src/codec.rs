@@ -16,9 +16,9 @@ use wire::codec::Format;
 pub(super) use self::compat::parse_outage;
 
 #[derive(Debug)]
-pub struct Rpc;
+pub struct RpcFormat;
 
-impl Format for Rpc {
+impl Format for RpcFormat {
     const NAME: &str = "the broker's protocol";
     const STRING_BYTES_MAX: usize = 16 * 1024;
     /// More than any message needs. Some items take forty times as much memory as their encoding.
@@ -26,5 +26,5 @@ impl Format for Rpc {
     const SORTED_SETS: bool = true;
 }
 
-pub type Reader<'a> = wire::codec::Reader<'a, Rpc>;
-pub type Writer = wire::codec::Writer<Rpc>;
+pub type Reader<'a> = wire::codec::Reader<'a, RpcFormat>;
+pub type Writer = wire::codec::Writer<RpcFormat>;

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_partitions::node::round_trip;
-use broker_partitions::revision::{Revision, RevisionWatcher};
+use broker_partitions::revision::{RevisionCounter, RevisionWatcher};
 use catalog::Catalog;
 use model::{NodeId, PartitionId, TopicId};
 use parking_lot::Mutex;
 use sorted::SortedSet;
 use tokio::time::{sleep, timeout};
 
-use super::{Destination, ErasedRequest, PartitionEpoch, Remote, RpcError};
+use super::{Destination, ErasedRequest, PartitionEpoch, RpcClient, RpcError};
 
 /// The polling interval for membership, which sends no notification.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -32,10 +32,10 @@ const ROUND_TRIPS: u32 = 4;
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
     nodes: Mutex<SortedSet<NodeId>>,
-    changed: Revision,
+    changed: RevisionCounter,
 }
 
-impl Remote {
+impl RpcClient {
     pub async fn watch_suspects(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.cluster.changes();
         loop {

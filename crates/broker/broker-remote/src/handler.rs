@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use broker_partitions::node::budget::{Budget, PeerPermit, ResponseMemory};
+use broker_partitions::node::budget::{NodeBudget, PeerPermit, ResponseMemory};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use model::NodeId;
@@ -36,7 +36,7 @@ pub async fn reserve(
     to: NodeId,
     mut memory: ResponseMemory,
     is_covered: bool,
-    budget: &Budget,
+    budget: &NodeBudget,
 ) -> Bytes {
     let size = bytes.len();
     if size > PEER_ANSWER_BYTES_MAX {

@@ -9,13 +9,13 @@ use sorted::SortedMap;
 use tasks::join_all;
 
 use super::{
-    ErasedRequest, PartitionEpoch, Remote, RpcError, RpcRequest, decode, no_leader,
+    ErasedRequest, PartitionEpoch, RpcClient, RpcError, RpcRequest, decode, no_leader,
     unexpected_response,
 };
 
 /// Partitions, grouped by their leaders.
 #[derive(Debug, Default)]
-pub struct Leaders {
+pub struct PartitionsByLeader {
     /// The catalog revision that the grouping is based on.
     pub revision: u64,
     pub others: SortedMap<NodeId, Vec<PartitionEpoch>>,
@@ -28,12 +28,12 @@ pub type LeaderResult<T> = (Vec<PartitionIndex>, Result<T, RpcError>);
 
 type BuildRequest<'a> = dyn Fn(Vec<PartitionEpoch>) -> Box<dyn ErasedRequest> + Sync + 'a;
 
-impl Remote {
-    pub fn leaders(&self, topic: TopicId, partitions: &[PartitionIndex]) -> Leaders {
+impl RpcClient {
+    pub fn leaders(&self, topic: TopicId, partitions: &[PartitionIndex]) -> PartitionsByLeader {
         let (catalog, me) = (self.cluster.catalog(), self.cluster.me());
-        let mut leaders = Leaders {
+        let mut leaders = PartitionsByLeader {
             revision: catalog.revision(),
-            ..Leaders::default()
+            ..PartitionsByLeader::default()
         };
         let topic = catalog.topic_by_id(topic);
         for &index in partitions {

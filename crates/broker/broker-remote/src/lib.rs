@@ -1,7 +1,7 @@
 //! Calls between brokers: the envelope, routing to leaders, retries and failover.
 //!
 //! Each service defines its own messages in a module named `rpc`: it implements [`RpcRequest`] for its requests and
-//! [`RpcHandler`] for itself, and calls other nodes with [`Remote::request`]. Generic functions here only encode and
+//! [`RpcHandler`] for itself, and calls other nodes with [`RpcClient::request`]. Generic functions here only encode and
 //! decode. Their bodies work on bytes, and are compiled once.
 //!
 //! A node that is not the leader, or does not know it yet, rejects a request without side effects. The caller then
@@ -21,17 +21,17 @@ use std::time::Duration;
 
 use broker_api::environment::{CallError, Cluster};
 use broker_api::error::{FetchError, Outage};
-use broker_partitions::node::counts::Counts;
+use broker_partitions::node::counts::NodeCounters;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use model::NodeId;
 use tokio::time::{Instant, timeout};
 use wire::codec::{Coded, DecodeError};
 
-use self::codec::Rpc;
+use self::codec::RpcFormat;
 use self::failover::Suspects;
 pub use self::handler::{Reply, RpcHandler};
-pub use self::leaders::{LeaderResult, Leaders};
+pub use self::leaders::{LeaderResult, PartitionsByLeader};
 pub use self::message::{Destination, PartitionEpoch, Rejection, RpcRequest};
 use self::message::{encode_request, response_body};
 
@@ -45,10 +45,10 @@ const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
 const REROUTED_RETRIES_MAX: usize = 2;
 
 #[derive(Debug, Clone)]
-pub struct Remote {
+pub struct RpcClient {
     pub cluster: Arc<dyn Cluster>,
     suspects: Arc<Suspects>,
-    counts: Arc<Counts>,
+    counts: Arc<NodeCounters>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,8 +110,8 @@ impl From<RpcError> for FetchError {
     }
 }
 
-impl Remote {
-    pub fn new(cluster: Arc<dyn Cluster>, counts: Arc<Counts>) -> Self {
+impl RpcClient {
+    pub fn new(cluster: Arc<dyn Cluster>, counts: Arc<NodeCounters>) -> Self {
         Self {
             cluster,
             suspects: Arc::default(),
@@ -229,7 +229,7 @@ pub fn unexpected<T>(from: NodeId, response: Result<T, RpcError>) -> Outage {
     response.map_or_else(RpcError::into_cause, |_| Outage::UnexpectedResponse(from))
 }
 
-fn decode<T: Coded<Rpc>>(from: NodeId, response: &Bytes) -> Result<T, RpcError> {
+fn decode<T: Coded<RpcFormat>>(from: NodeId, response: &Bytes) -> Result<T, RpcError> {
     let decoded = response_body(response).and_then(codec::Reader::last);
     decoded.map_err(|error| invalid_response(from, error))
 }

@@ -27,15 +27,15 @@ use model::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
 use wire::Batch;
 use wire::codec::{Coded, DecodeError, DecodeFault};
 
-use super::codec::{Reader, Rpc, Writer};
+use super::codec::{Reader, RpcFormat, Writer};
 
 const VERSION: u8 = 1;
 /// The capacity of a message's buffer, in addition to its size hint.
 const BUFFER_BYTES: usize = 256;
 
 /// The requests of one service: an enum whose codec table has the service's tags.
-pub trait RpcRequest: Coded<Rpc> + Debug + Send + Sync {
-    type Response: Coded<Rpc> + Debug + Send;
+pub trait RpcRequest: Coded<RpcFormat> + Debug + Send + Sync {
+    type Response: Coded<RpcFormat> + Debug + Send;
 
     /// Returns true if the request may be resent after its link broke, although it may have arrived. That holds for
     /// reads, and for writes that name an offset or a state.
@@ -101,7 +101,7 @@ pub enum Rejection {
     },
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     struct PartitionEpoch { index, epoch }
     enum Rejection { 0 => Refused(why), 1 => Behind { revision }, 2 => NotLeader { leader, revision } }
 }
@@ -143,7 +143,7 @@ pub fn encode_request(revision: u64, request: &impl RpcRequest) -> Bytes {
     out.u8(VERSION).put(&revision).put(request).finish().into()
 }
 
-pub fn encode_response(response: &impl Coded<Rpc>, size_hint: usize) -> Bytes {
+pub fn encode_response(response: &impl Coded<RpcFormat>, size_hint: usize) -> Bytes {
     let mut out = Writer::with_capacity(BUFFER_BYTES + size_hint);
     out.u8(VERSION).put(response).finish().into()
 }
@@ -160,7 +160,7 @@ pub fn response_body(response: &Bytes) -> Result<Reader<'_>, DecodeError> {
 }
 
 /// Returns true if the codec table of the enum `T` has `tag`.
-pub fn has_tag<T: Coded<Rpc>>(tag: u8) -> bool {
+pub fn has_tag<T: Coded<RpcFormat>>(tag: u8) -> bool {
     let decoded = Reader::new(&[tag]).get::<T>();
     !decoded.is_err_and(|error| matches!(error.fault, DecodeFault::Tag(..)))
 }

@@ -8,11 +8,11 @@ use model::NodeId;
 use tokio::time::timeout;
 
 use super::version::VERSION_OF_MONITORING;
-use super::{Remote, RpcError, RpcRequest};
+use super::{RpcClient, RpcError, RpcRequest};
 
 const REPORT_TIMEOUT: Duration = Duration::from_millis(450);
 
-impl Remote {
+impl RpcClient {
     /// Returns the time after which a node is reported as not responding.
     pub fn report_timeout(&self) -> Duration {
         REPORT_TIMEOUT + self.cluster.failure_grace()

@@ -8,8 +8,8 @@ use catalog::{Catalog, Command, NEWEST_VERSION};
 use futures_util::future::BoxFuture;
 use model::NodeId;
 
-use super::codec::Rpc;
-use super::{CALL_TIMEOUT, Rejection, Remote, Reply, RpcError, RpcHandler, RpcRequest};
+use super::codec::RpcFormat;
+use super::{CALL_TIMEOUT, Rejection, Reply, RpcClient, RpcError, RpcHandler, RpcRequest};
 
 pub const VERSION_OF_REPLICATION: u8 = 1;
 /// Adds changing the replication factor.
@@ -90,7 +90,7 @@ pub enum Response {
 #[derive(Debug)]
 struct ReplicationProbe((u8, [u8; 29]));
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request { 14 => CheckVersion { version } }
     enum Response { 15 => Done }
     struct ReplicationProbe { 0 }
@@ -112,7 +112,7 @@ impl RpcRequest for ReplicationProbe {
     }
 }
 
-impl RpcHandler for Remote {
+impl RpcHandler for RpcClient {
     type Request = Request;
 
     fn handle<'a>(
@@ -131,7 +131,7 @@ impl RpcHandler for Remote {
     }
 }
 
-impl Remote {
+impl RpcClient {
     /// Raises the cluster version to `version` if it is lower. Call it before the first use of a feature. Older
     /// releases reject the catalog afterwards.
     ///

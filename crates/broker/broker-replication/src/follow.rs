@@ -26,7 +26,7 @@ use wire::{Batch, CompactedRange};
 use self::extents::{listed, moved};
 use self::lanes::LaneReplicas;
 use super::Replication;
-use crate::message::{Lane, NextStep, ReplicaUpdate, Session};
+use crate::message::{FetchLane, FetchSessionId, FollowerAction, ReplicaUpdate};
 use crate::rpc;
 
 const RESPONSE_BYTES: u32 = 4 << 20;
@@ -54,10 +54,15 @@ struct AppliedResponse {
 }
 
 impl Replication {
-    async fn fetch_until_failure(&self, leader: NodeId, lane: Lane, list: &LaneReplicas) -> String {
+    async fn fetch_until_failure(
+        &self,
+        leader: NodeId,
+        lane: FetchLane,
+        list: &LaneReplicas,
+    ) -> String {
         loop {
             let number = u64::from_ne_bytes(self.node.random_bytes()) | 1;
-            let (session, count) = (Session { lane, number }, list.all().len());
+            let (session, count) = (FetchSessionId { lane, number }, list.all().len());
             let ended = tokio::select! {
                 biased;
                 ended = self.fetch_in_session(leader, session, list, count) => ended,
@@ -73,7 +78,7 @@ impl Replication {
     async fn extend_session(
         &self,
         leader: NodeId,
-        session: Session,
+        session: FetchSessionId,
         list: &LaneReplicas,
         mut first: usize,
     ) -> Result<(), String> {
@@ -104,7 +109,7 @@ impl Replication {
     async fn fetch_in_session(
         &self,
         leader: NodeId,
-        session: Session,
+        session: FetchSessionId,
         list: &LaneReplicas,
         count: usize,
     ) -> Result<(), String> {
@@ -125,8 +130,8 @@ impl Replication {
             let asked = Instant::now();
             let bytes_max = self.node.cluster.link_speed(leader).receive_bytes;
             let bytes_max = match lane {
-                Lane::Live => bytes_max,
-                Lane::CatchUp => bytes_max.min(self.node.rebuild.transfer_bytes_max()),
+                FetchLane::Live => bytes_max,
+                FetchLane::CatchUp => bytes_max.min(self.node.rebuild.transfer_bytes_max()),
             };
             let bytes_max = RESPONSE_BYTES.min(bytes_max.try_into().unwrap_or(u32::MAX));
             let answer = rpc::follow(&self.remote, leader, session, listing, bytes_max, WAIT);
@@ -134,7 +139,7 @@ impl Replication {
                 return Ok(());
             };
             let replicas = &list.all();
-            if lane == Lane::CatchUp {
+            if lane == FetchLane::CatchUp {
                 self.pace_rebuild(replicas, &parts, &mut backlogs).await;
             }
             let brought = self
@@ -143,7 +148,7 @@ impl Replication {
             changed = brought.changed;
             // Throttle catch-up to half of the time, to leave room for other traffic. On a slow link, small responses
             // leave that room.
-            if lane == Lane::CatchUp && brought.bytes >= RESPONSE_BYTES as usize / 2 {
+            if lane == FetchLane::CatchUp && brought.bytes >= RESPONSE_BYTES as usize / 2 {
                 sleep(asked.elapsed().min(PAUSE_MAX)).await;
             }
         }
@@ -185,7 +190,7 @@ impl Replication {
     /// Applies a response, and waits until its batches are durable.
     async fn apply_response(
         &self,
-        from: (NodeId, Lane),
+        from: (NodeId, FetchLane),
         replicas: &Arc<Vec<FollowerReplica>>,
         parts: Vec<ReplicaUpdate>,
         reported_starts: &SortedMap<usize, Offset>,
@@ -198,10 +203,10 @@ impl Replication {
             let Some(copy) = replicas.get(place) else {
                 continue;
             };
-            if matches!(part.next, NextStep::Batches(_)) {
+            if matches!(part.next, FollowerAction::Batches(_)) {
                 committed.push((copy, part.committed));
             }
-            let is_commit = part.next == NextStep::Batches(Vec::new());
+            let is_commit = part.next == FollowerAction::Batches(Vec::new());
             // The leader waits for a report of the new start, even if this node has already deleted the records.
             if !is_commit || Some(&part.start) > reported_starts.get(&place) {
                 brought.changed.insert(place);
@@ -223,15 +228,15 @@ impl Replication {
     /// Applies the update for one replica. Returns a receiver if batches were passed to the store.
     async fn apply_update(
         &self,
-        (leader, lane): (NodeId, Lane),
+        (leader, lane): (NodeId, FetchLane),
         copy: &FollowerReplica,
         part: ReplicaUpdate,
     ) -> Result<Option<oneshot::Receiver<bool>>, String> {
         let replica = Arc::clone(&copy.replica);
         let (start, epoch) = (part.start, copy.epoch);
         match part.next {
-            NextStep::Batches(batches) => {
-                let catches_up = lane == Lane::CatchUp;
+            FollowerAction::Batches(batches) => {
+                let catches_up = lane == FetchLane::CatchUp;
                 self.learn_before_replicating((leader, epoch), &replica, &batches, catches_up)
                     .await?;
                 if let Some(batch) = batches.iter().find(|b| b.header().producer.is_some()) {
@@ -265,14 +270,14 @@ impl Replication {
                 }
                 Ok(copied)
             }
-            NextStep::Diverges { end, epoch } => {
+            FollowerAction::Diverges { end, epoch } => {
                 tracing::info!(partition = %replica.id, %end, "the leader's log is shorter: records that were never committed are dropped");
                 self.node
                     .try_on_disk(move |store| replica.truncate_diverged(store, end, epoch))
                     .await?;
                 Ok(None)
             }
-            NextStep::Restart { at } => {
+            FollowerAction::Restart { at } => {
                 // Save the producer table before emptying the log, or a restart would assume that no producer wrote
                 // here.
                 let from_leader = self.fetch_producers(leader, epoch, &replica, at).await?;

@@ -20,7 +20,7 @@ use std::time::Duration;
 use broker_nodes::watchdog::Watchdog;
 use broker_partitions::node::Node;
 use broker_partitions::replica::Replica;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_topics::Topics;
 use catalog::Command;
 use model::{Offset, PartitionId};
@@ -41,7 +41,7 @@ const SHUTDOWN_INTERVAL: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub struct Replication {
     node: Arc<Node>,
-    remote: Remote,
+    remote: RpcClient,
     topics: Arc<Topics>,
     watchdog: Arc<Watchdog>,
     followers: Followers,
@@ -52,7 +52,7 @@ pub struct Replication {
 impl Replication {
     pub fn new(
         node: Arc<Node>,
-        remote: Remote,
+        remote: RpcClient,
         topics: Arc<Topics>,
         watchdog: Arc<Watchdog>,
     ) -> Arc<Self> {

@@ -5,22 +5,22 @@
 
 use broker_partitions::replica::bytes_of;
 use broker_remote::PartitionEpoch;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use model::{LeaderEpoch, Offset, PartitionId, TopicId};
 use replica::{LogEnd, LogMatch};
 use wire::Batch;
 
 /// A sequence of incremental fetches. The leader keeps the latest session per follower and lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Session {
-    pub lane: Lane,
+pub struct FetchSessionId {
+    pub lane: FetchLane,
     /// A random id.
     pub number: u64,
 }
 
 /// A class of replicas with its own session, so that lagging replicas do not delay in-sync ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Lane {
+pub enum FetchLane {
     Live,
     /// Replicas outside the ISR.
     CatchUp,
@@ -65,11 +65,11 @@ pub struct ReplicaUpdate {
     pub start: Offset,
     /// The leader's high watermark.
     pub committed: Offset,
-    pub next: NextStep,
+    pub next: FollowerAction,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum NextStep {
+pub enum FollowerAction {
     Batches(Vec<Batch>),
     /// The logs diverge at or before `end`, where the leader's preceding record has this epoch.
     Diverges {
@@ -94,13 +94,13 @@ impl FollowerLog {
 impl ReplicaUpdate {
     pub fn bytes(&self) -> usize {
         match &self.next {
-            NextStep::Batches(batches) => bytes_of(batches),
+            FollowerAction::Batches(batches) => bytes_of(batches),
             _ => 0,
         }
     }
 }
 
-impl NextStep {
+impl FollowerAction {
     /// Returns the instruction for a follower whose log does not match the leader's.
     pub const fn of(joint: LogMatch) -> Option<Self> {
         match joint {
@@ -111,12 +111,12 @@ impl NextStep {
     }
 }
 
-wire::coded! { Rpc:
-    struct Session { lane, number }
-    enum Lane { 0 => Live, 1 => CatchUp }
+wire::coded! { RpcFormat:
+    struct FetchSessionId { lane, number }
+    enum FetchLane { 0 => Live, 1 => CatchUp }
     struct FollowedReplica { topic, partition, extent }
     struct FollowerLog { start, end, last_epoch }
     struct ChangedReplica { place, extent }
     struct ReplicaUpdate { place, start, committed, next }
-    enum NextStep { 0 => Batches(batches), 1 => Diverges { end, epoch }, 2 => Restart { at } }
+    enum FollowerAction { 0 => Batches(batches), 1 => Diverges { end, epoch }, 2 => Restart { at } }
 }

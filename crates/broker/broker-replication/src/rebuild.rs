@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::{Condition, NodeHealth};
-use broker_partitions::node::rebuild::Room;
+use broker_api::{NodeHealth, StoreCondition};
+use broker_partitions::node::rebuild::RebuildSpace;
 use broker_partitions::revision::{RevisionWatcher, every};
 use catalog::{Catalog, Command, NodeState, PartitionChange, PartitionState};
 use model::limits::REPLICAS_MAX;
@@ -34,21 +34,21 @@ struct Plan<'a> {
     withdrawn: &'a mut SortedSet<(PartitionId, NodeId)>,
 }
 
-fn room_of(health: Option<NodeHealth>) -> Room {
+fn room_of(health: Option<NodeHealth>) -> RebuildSpace {
     let Some(health) = health else {
-        return Room::Ample;
+        return RebuildSpace::Ample;
     };
     let has_free = |percent: u64| {
         health.disk.is_none_or(|it| {
             it.free_bytes >= it.used_bytes.saturating_add(it.free_bytes) / 100 * percent
         })
     };
-    if health.condition == Condition::DiskFull || !has_free(FREE_TO_CONTINUE) {
-        Room::None
+    if health.condition == StoreCondition::DiskFull || !has_free(FREE_TO_CONTINUE) {
+        RebuildSpace::None
     } else if has_free(FREE_TO_BEGIN) {
-        Room::Ample
+        RebuildSpace::Ample
     } else {
-        Room::Scarce
+        RebuildSpace::Scarce
     }
 }
 
@@ -125,11 +125,11 @@ impl Replication {
             .filter(|it| it.state == NodeState::Active && !it.fenced && !it.awaits_disk);
         let hubs = Vec::from_iter(hubs.map(|it| (it.id, self.watchdog.health_of(it.id))));
         let fit = hubs.iter().filter(|(id, health)| {
-            room_of(*health) == Room::Ample && !self.watchdog.has_slow_disk(*id)
+            room_of(*health) == RebuildSpace::Ample && !self.watchdog.has_slow_disk(*id)
         });
         let crowded = hubs
             .iter()
-            .filter(|(_, health)| room_of(*health) == Room::None);
+            .filter(|(_, health)| room_of(*health) == RebuildSpace::None);
         let plan = Plan {
             catalog: &catalog,
             lost,

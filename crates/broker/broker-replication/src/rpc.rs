@@ -7,24 +7,26 @@ use std::time::Duration;
 use broker_api::FetchedPartition;
 use broker_api::error::FetchError;
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_remote::message::{batches_size, fetched_size};
 use broker_remote::version::{VERSION_OF_OUTCOMES, VERSION_OF_QUEUES};
 use broker_remote::{
-    CALL_TIMEOUT, PartitionEpoch, Rejection, Remote, Reply, RpcHandler, RpcRequest, unexpected,
+    CALL_TIMEOUT, PartitionEpoch, Rejection, Reply, RpcClient, RpcHandler, RpcRequest, unexpected,
 };
 use bytes::Bytes;
 use model::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use wire::Batch;
 
 use crate::Replication;
-use crate::message::{ChangedReplica, FollowedReplica, NextStep, ReplicaUpdate, Session};
+use crate::message::{
+    ChangedReplica, FetchSessionId, FollowedReplica, FollowerAction, ReplicaUpdate,
+};
 
 #[derive(Debug)]
 pub enum Request {
     /// A replication fetch, which long-polls for at most `wait`.
     Follow {
-        session: Session,
+        session: FetchSessionId,
         /// All replicas of the session in its first request, and empty afterwards.
         replicas: Vec<FollowedReplica>,
         changed: Vec<ChangedReplica>,
@@ -63,7 +65,7 @@ pub enum Request {
     },
     /// Adds replicas to a session, from the index `first` on. Their updates arrive with the session's fetches.
     Extend {
-        session: Session,
+        session: FetchSessionId,
         first: u32,
         replicas: Vec<FollowedReplica>,
     },
@@ -92,7 +94,7 @@ pub enum Response {
     },
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request {
         9 => Follow { session, replicas, changed, max_bytes, wait },
         15 => Repair { topic, partition, from, to },
@@ -147,7 +149,7 @@ impl RpcRequest for Request {
 
     fn response_size_hint(response: &Response) -> usize {
         let size = |update: &ReplicaUpdate| match &update.next {
-            NextStep::Batches(batches) => 40 + batches_size(batches),
+            FollowerAction::Batches(batches) => 40 + batches_size(batches),
             _ => 40,
         };
         match response {
@@ -234,9 +236,9 @@ impl RpcHandler for Replication {
 
 /// Adds replicas to a session. Returns false if the leader does not know the session.
 pub(crate) async fn extend(
-    remote: &Remote,
+    remote: &RpcClient,
     leader: NodeId,
-    session: Session,
+    session: FetchSessionId,
     first: u32,
     replicas: Vec<FollowedReplica>,
 ) -> Result<bool, String> {
@@ -260,9 +262,9 @@ pub(crate) async fn extend(
 
 /// Sends a replication fetch. Returns `None` if the leader does not know the session.
 pub(crate) async fn follow(
-    remote: &Remote,
+    remote: &RpcClient,
     leader: NodeId,
-    session: Session,
+    session: FetchSessionId,
     (replicas, changed): (Vec<FollowedReplica>, Vec<ChangedReplica>),
     max_bytes: u32,
     wait: Duration,
@@ -285,7 +287,7 @@ pub(crate) async fn follow(
 /// Returns the leader's encoded producer table and the offset that it covers. Returns `None` if the leader refuses the
 /// request, as older releases do.
 pub(crate) async fn producers(
-    remote: &Remote,
+    remote: &RpcClient,
     leader: NodeId,
     PartitionId { topic, index }: PartitionId,
     epoch: LeaderEpoch,
@@ -301,7 +303,7 @@ pub(crate) async fn producers(
 
 /// Returns the offset before which the leader's message ids have expired.
 pub(crate) async fn id_window_start(
-    remote: &Remote,
+    remote: &RpcClient,
     leader: NodeId,
     PartitionId { topic, index }: PartitionId,
     epoch: LeaderEpoch,
@@ -319,7 +321,7 @@ pub(crate) async fn id_window_start(
 
 /// Fetches committed batches from another node's replica, as many as fit in one response.
 pub(crate) async fn committed_batches(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
     of: PartitionId,
     wanted: Range<Offset>,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_partitions::node::rebuild::Pacer;
+use broker_partitions::node::rebuild::ByteRateLimiter;
 use broker_partitions::replica::{Replica, bytes_of};
 use broker_partitions::revision::RevisionWatcher;
 use seglog::ReadError;
@@ -26,7 +26,10 @@ impl Replication {
         if self.node.options.scrub_rate == 0 {
             return;
         }
-        let (pacer, mut pause) = (Pacer::new(self.node.options.scrub_rate), PAUSE_MIN);
+        let (pacer, mut pause) = (
+            ByteRateLimiter::new(self.node.options.scrub_rate),
+            PAUSE_MIN,
+        );
         let passes = async {
             loop {
                 sleep(pause).await;
@@ -38,7 +41,7 @@ impl Replication {
         stopped.unless_changed(passes).await;
     }
 
-    async fn scrub_all(&self, pacer: &Pacer) {
+    async fn scrub_all(&self, pacer: &ByteRateLimiter) {
         let topics = self.topics.with_internal().into_iter();
         let mut logs =
             Vec::from_iter(topics.flat_map(|it| Vec::from_iter(it.replicas().map(|log| log.id))));
@@ -52,7 +55,7 @@ impl Replication {
         }
     }
 
-    async fn scrub(&self, log: &Replica, pacer: &Pacer) {
+    async fn scrub(&self, log: &Replica, pacer: &ByteRateLimiter) {
         let (id, mut next, end) = (log.id, log.start(), log.end().min(log.synced_end()));
         let bytes_max = READ_BYTES.min(pacer.transfer_bytes());
         while next < end {

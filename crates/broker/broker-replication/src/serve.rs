@@ -21,12 +21,12 @@ pub(crate) use self::session::Followers;
 use self::session::{FetchSession, SessionReplicas};
 use super::Replication;
 use crate::message::{
-    ChangedReplica, FollowedReplica, FollowerLog, NextStep, ReplicaUpdate, Session,
+    ChangedReplica, FetchSessionId, FollowedReplica, FollowerAction, FollowerLog, ReplicaUpdate,
 };
 
 struct StoreRead {
     fits: bool,
-    next: Option<NextStep>,
+    next: Option<FollowerAction>,
 }
 
 impl Replication {
@@ -35,7 +35,7 @@ impl Replication {
     pub(crate) async fn serve_follow(
         self: &Arc<Self>,
         from: NodeId,
-        session: Session,
+        session: FetchSessionId,
         (copies, moved): (Vec<FollowedReplica>, &[ChangedReplica]),
         max_bytes: u32,
         wait: Duration,
@@ -120,7 +120,7 @@ impl Replication {
                 Some(batches) if batches.is_empty() && !entry.has_new_start() => {}
                 Some(batches) => {
                     left = left.saturating_sub(bytes_of(&batches));
-                    parts.extend(entry.part(place, NextStep::Batches(batches)));
+                    parts.extend(entry.part(place, FollowerAction::Batches(batches)));
                 }
                 None => to_read.extend(entry.reading(place)),
             }
@@ -133,7 +133,7 @@ impl Replication {
             for (place, partition, extent, fits) in to_read {
                 let read = read(store, node, &partition, extent, fits, left);
                 if let Ok(read) = &read
-                    && let Some(NextStep::Batches(batches)) = &read.next
+                    && let Some(FollowerAction::Batches(batches)) = &read.next
                 {
                     left = left.saturating_sub(bytes_of(batches));
                 }
@@ -185,7 +185,7 @@ fn read(
 ) -> Result<StoreRead, ReadError> {
     if !fits || extent.end < replica.start() {
         let joint = replica.joint(store, node, extent.tip())?;
-        if let Some(next) = NextStep::of(joint) {
+        if let Some(next) = FollowerAction::of(joint) {
             let next = Some(next);
             return Ok(StoreRead { fits: false, next });
         }
@@ -194,7 +194,9 @@ fn read(
     if replica.synced_end() > extent.end && bytes_max > 0 {
         // The follower's end may precede the log start, if that lies inside a partly deleted batch.
         let from = extent.end.max(replica.start());
-        next = Some(NextStep::Batches(store.read(replica.id, from, bytes_max)?));
+        next = Some(FollowerAction::Batches(
+            store.read(replica.id, from, bytes_max)?,
+        ));
     }
     Ok(StoreRead { fits: true, next })
 }

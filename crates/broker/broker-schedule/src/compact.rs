@@ -13,7 +13,7 @@ use super::entry::Entry;
 use super::index::Index;
 use super::log::decode;
 use super::shard::Shard;
-use crate::rpc::Position;
+use crate::rpc::SchedulePosition;
 
 /// The garbage that a log may hold beyond the size of its waiting messages.
 const SLACK_BYTES: u64 = 4 << 20;
@@ -80,7 +80,7 @@ fn to_keep(index: &Index, offset: Offset, entry: Entry) -> Option<Entry> {
             sequence,
             ref message,
         } => {
-            let position = Position {
+            let position = SchedulePosition {
                 deliver_at: message.deliver_at,
                 sequence,
             };

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use model::{Header, Offset, PartitionIndex, Record, TopicId};
 use wire::codec::{DecodeError, Format, Reader, Writer};
 
-use crate::rpc::{Position, Target};
+use crate::rpc::{SchedulePosition, TargetTopic};
 
 const VERSION: u8 = 1;
 /// An upper bound on the bytes that a record and its batch add to an entry.
@@ -19,7 +19,7 @@ const FRAMING_BYTES: u64 = 80;
 pub(super) enum Entry {
     /// A message waits. Compaction repeats the entry unchanged.
     Add {
-        target: Target,
+        target: TargetTopic,
         sequence: u64,
         message: ScheduledMessage,
     },
@@ -29,7 +29,10 @@ pub(super) enum Entry {
         messages: Vec<MessageRef>,
     },
     /// Messages are about to be published. Replaces the topic's previous `Release`.
-    Release { target: Target, release: Release },
+    Release {
+        target: TargetTopic,
+        release: Release,
+    },
     /// A topic was deleted, and its messages with it.
     Discard { topic: TopicId },
 }
@@ -37,7 +40,7 @@ pub(super) enum Entry {
 /// The facts that remove a message from the index without reading it again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct MessageRef {
-    pub(super) position: Position,
+    pub(super) position: SchedulePosition,
     pub(super) id: String,
     /// The [`stored_size`] of its `Add`.
     pub(super) size: u64,
@@ -47,7 +50,7 @@ pub(super) struct MessageRef {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Release {
     /// Sorted.
-    pub(super) positions: Vec<Position>,
+    pub(super) positions: Vec<SchedulePosition>,
     pub(super) ends: TopicEnds,
 }
 
@@ -102,12 +105,12 @@ wire::coded! { Stored:
         3 => Release { target, release },
         4 => Discard { topic },
     }
-    struct Target { id, name }
+    struct TargetTopic { id, name }
     struct ScheduledMessage { id, deliver_at, partition, record }
     struct Record { key, value, headers, timestamp }
     struct Header { name, value }
     struct MessageRef { position, id, size }
-    struct Position { deliver_at, sequence }
+    struct SchedulePosition { deliver_at, sequence }
     struct Release { positions, ends => |it| it.positions.is_sorted() }
     struct TopicEnds { topic, offsets }
 }

@@ -8,7 +8,7 @@ use model::{Offset, Timestamp, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
 
 use super::entry::{Entry, MessageRef, Release};
-use crate::rpc::{Position, Target};
+use crate::rpc::{SchedulePosition, TargetTopic};
 
 #[derive(Debug, Default)]
 pub(super) struct Index {
@@ -25,7 +25,7 @@ pub(super) struct Index {
 #[derive(Debug)]
 pub(super) struct TopicIndex {
     name: TopicName,
-    by_time: SortedMap<Position, Offset>,
+    by_time: SortedMap<SchedulePosition, Offset>,
     /// Keyed by a hash of the id, so a match must be confirmed on disk.
     by_id: SortedSet<(u64, Offset)>,
     message_bytes: u64,
@@ -45,7 +45,7 @@ impl Index {
                 message,
             } => {
                 self.next_sequence = self.next_sequence.max(sequence.saturating_add(1));
-                let position = Position {
+                let position = SchedulePosition {
                     deliver_at: message.deliver_at,
                     sequence: *sequence,
                 };
@@ -70,7 +70,7 @@ impl Index {
         self.topics.get(&id)
     }
 
-    pub(super) fn targets(&self) -> Vec<Target> {
+    pub(super) fn targets(&self) -> Vec<TargetTopic> {
         self.topics.iter().map(|(id, it)| it.target(*id)).collect()
     }
 
@@ -103,13 +103,13 @@ impl Index {
     pub(super) fn in_order(
         &self,
         topic: TopicId,
-        from: Position,
-    ) -> impl Iterator<Item = (Position, Offset)> {
+        from: SchedulePosition,
+    ) -> impl Iterator<Item = (SchedulePosition, Offset)> {
         let found = self.topic(topic).map(|it| it.by_time.range(from..));
         found.into_iter().flatten().map(|(it, at)| (*it, *at))
     }
 
-    pub(super) fn offset_at(&self, topic: TopicId, position: Position) -> Option<Offset> {
+    pub(super) fn offset_at(&self, topic: TopicId, position: SchedulePosition) -> Option<Offset> {
         self.topic(topic)?.by_time.get(&position).copied()
     }
 
@@ -125,13 +125,13 @@ impl Index {
     }
 
     /// Activates and returns a topic that has a message due at `now`.
-    pub(super) fn activate_due(&mut self, now: Timestamp) -> Option<Target> {
+    pub(super) fn activate_due(&mut self, now: Timestamp) -> Option<TargetTopic> {
         let (_, id) = *self.agenda.first().filter(|(due, _)| *due <= now)?;
         self.activate(id)
     }
 
     /// Activates and returns a topic, unless it is active already or has no messages.
-    pub(super) fn activate(&mut self, id: TopicId) -> Option<Target> {
+    pub(super) fn activate(&mut self, id: TopicId) -> Option<TargetTopic> {
         let topic = self.topics.get(&id)?;
         self.agenda.remove(&(topic.due()?, id));
         self.active.insert(id).then(|| topic.target(id))
@@ -143,7 +143,7 @@ impl Index {
         self.agenda.extend(due.map(|due| (due, id)));
     }
 
-    fn create(&mut self, target: &Target) {
+    fn create(&mut self, target: &TargetTopic) {
         let new = || TopicIndex::new(target.name.clone());
         self.topics.entry(target.id).or_insert_with(new);
     }
@@ -195,14 +195,14 @@ impl TopicIndex {
     }
 
     /// Returns true if the message may have been published already.
-    pub(super) fn is_released(&self, position: Position) -> bool {
+    pub(super) fn is_released(&self, position: SchedulePosition) -> bool {
         let release = self.release.as_ref();
         release.is_some_and(|(it, _)| it.positions.binary_search(&position).is_ok())
     }
 
-    fn target(&self, id: TopicId) -> Target {
+    fn target(&self, id: TopicId) -> TargetTopic {
         let name = self.name.clone();
-        Target { id, name }
+        TargetTopic { id, name }
     }
 
     /// Returns the time of the first message, or `None` if nothing is left to do.
@@ -214,7 +214,7 @@ impl TopicIndex {
         first.map(|position| position.deliver_at)
     }
 
-    fn add(&mut self, position: Position, id: &str, offset: Offset, size: u64) {
+    fn add(&mut self, position: SchedulePosition, id: &str, offset: Offset, size: u64) {
         let hash = hash_of(&id);
         match self.by_time.insert(position, offset) {
             Some(before) => drop(self.by_id.take(&(hash, before))),
@@ -236,7 +236,8 @@ impl TopicIndex {
         }
         // Test first: a cancellation never touches the release, and must not cost a pass over it.
         if messages.iter().any(|it| self.is_released(it.position)) {
-            let removed: HashSet<Position> = messages.iter().map(|it| it.position).collect();
+            let removed: HashSet<SchedulePosition> =
+                messages.iter().map(|it| it.position).collect();
             self.release.take_if(|(release, _)| {
                 release.positions.retain(|it| !removed.contains(it));
                 release.positions.is_empty()

@@ -30,7 +30,8 @@ use std::time::Duration;
 use broker_api::ScheduleStats;
 use broker_api::error::{Outage, PublishError};
 use broker_coordinator::{
-    Absence, Driver, Host, LOCAL_PARTITION, Loading, Service, StateLog, StateTopic,
+    CoordinatedService, CoordinatorHost, CoordinatorTask, LOCAL_PARTITION, LoadFuture,
+    NoCoordinatorReason, StateLog, StateTopic,
 };
 use broker_gossip::Gossip;
 use broker_nodes::watchdog::Watchdog;
@@ -38,7 +39,7 @@ use broker_partitions::node::Node;
 use broker_partitions::revision::RevisionWatcher;
 use broker_publish::PublishService;
 use broker_read::ReadService;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_topics::Topics;
 use broker_topics::internal::SCHEDULED_ID;
 
@@ -62,14 +63,14 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(4);
 #[derive(Debug)]
 pub struct Scheduler {
     node: Arc<Node>,
-    remote: Remote,
+    remote: RpcClient,
     topics: Arc<Topics>,
     gossip: Arc<Gossip>,
     publish: Arc<PublishService>,
     read: Arc<ReadService>,
     clock: ScheduleClock,
     memory: RoundMemory,
-    shards: Arc<Host<Shard>>,
+    shards: Arc<CoordinatorHost<Shard>>,
 }
 
 impl Scheduler {
@@ -79,7 +80,7 @@ impl Scheduler {
         read: Arc<ReadService>,
     ) -> Arc<Self> {
         let (node, topics) = (read.node.clone(), read.topics.clone());
-        let shards = Host::new(&SCHEDULED, node, topics, read.replication.clone());
+        let shards = CoordinatorHost::new(&SCHEDULED, node, topics, read.replication.clone());
         let scheduler = Arc::new(Self {
             node: read.node.clone(),
             remote: read.remote.clone(),
@@ -122,10 +123,10 @@ impl Scheduler {
         let shard = self.shards.wait_for(index, LOAD_TIMEOUT, &|| None).await;
         shard.map_err(|absence| {
             PublishError::LeaderUnavailable(match absence {
-                Absence::Stopping => Outage::Stopping,
-                Absence::NotLeader => Outage::Deposed,
-                Absence::StillLoading => Outage::ScheduleLoading,
-                Absence::Blocked(why) => why,
+                NoCoordinatorReason::Stopping => Outage::Stopping,
+                NoCoordinatorReason::NotLeader => Outage::Deposed,
+                NoCoordinatorReason::StillLoading => Outage::ScheduleLoading,
+                NoCoordinatorReason::Blocked(why) => why,
             })
         })
     }
@@ -136,14 +137,14 @@ impl Scheduler {
     }
 }
 
-impl Service<Shard> for Scheduler {
-    fn load(self: Arc<Self>, log: StateLog) -> Loading<Shard> {
+impl CoordinatedService<Shard> for Scheduler {
+    fn load(self: Arc<Self>, log: StateLog) -> LoadFuture<Shard> {
         Box::pin(async move {
             let index = log.index();
             let (shard, writes) = Shard::load(Log::new(&self, log)).await?;
             self.shards.insert(index, &shard);
             let coordinator = Arc::clone(&shard);
-            let driver: Driver = Box::pin(async move {
+            let driver: CoordinatorTask = Box::pin(async move {
                 tokio::select! {
                     biased;
                     () = shard.until_stopped() => Ok(()),

@@ -16,7 +16,7 @@ use wire::Batch;
 
 use super::Scheduler;
 use super::entry::{Entry, MessageRef, stored_size};
-use crate::rpc::Position;
+use crate::rpc::SchedulePosition;
 
 /// The id of the local log, which is the same in every data directory. It belongs to no topic.
 pub const LOCAL_LOG: PartitionId = PartitionId {
@@ -90,8 +90,8 @@ impl Log {
 }
 
 impl StoredMessage {
-    pub(super) const fn position(&self) -> Position {
-        Position {
+    pub(super) const fn position(&self) -> SchedulePosition {
+        SchedulePosition {
             deliver_at: self.message.deliver_at,
             sequence: self.sequence,
         }

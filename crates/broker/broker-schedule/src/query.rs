@@ -13,7 +13,7 @@ use tasks::Concurrently as _;
 
 use super::route::{FAILOVER_TIMEOUT, of_empty_log};
 use super::{SCHEDULED, Scheduler};
-use crate::rpc::{Position, ScheduleLog, ScheduleOperation, ScheduleResponse, Target};
+use crate::rpc::{ScheduleLog, ScheduleOperation, SchedulePosition, ScheduleResponse, TargetTopic};
 
 const CONCURRENT_CALLS_MAX: usize = 8;
 /// The size after which a page ends early.
@@ -23,7 +23,7 @@ const PAGE_BYTES: usize = 1 << 20;
 type Holder = Option<NodeId>;
 
 /// A message's place in a list. Sequence numbers count per log, so the holder breaks ties.
-type Place = (Position, Holder);
+type Place = (SchedulePosition, Holder);
 
 /// The pages of several logs, merged as they arrive.
 #[derive(Default)]
@@ -50,9 +50,11 @@ impl Scheduler {
         let (target, topic) = (&self.target_of(&topic), &*topic);
         let holders = self.nodes_holding(topic).into_iter().chain([None]);
         let pages = stream::iter(holders).map(|holder| async move {
-            let from = after.map_or_else(Position::default, |(position, last)| Position {
-                sequence: position.sequence.saturating_add(u64::from(holder <= last)),
-                ..position
+            let from = after.map_or_else(SchedulePosition::default, |(position, last)| {
+                SchedulePosition {
+                    sequence: position.sequence.saturating_add(u64::from(holder <= last)),
+                    ..position
+                }
             });
             let max = max as u32;
             let operation = ScheduleOperation::List { from, max };
@@ -131,7 +133,7 @@ impl Scheduler {
         &self,
         holder: Holder,
         topic: &Topic,
-        target: &Target,
+        target: &TargetTopic,
         operation: ScheduleOperation,
     ) -> Result<ScheduleResponse, ScheduleError> {
         if let Some(node) = holder {
@@ -167,7 +169,7 @@ impl Merge {
         self.total += total;
         let mut last = None;
         for (sequence, message) in messages {
-            let position = Position {
+            let position = SchedulePosition {
                 deliver_at: message.deliver_at,
                 sequence,
             };
@@ -201,7 +203,7 @@ fn format_place((position, holder): Place) -> String {
 fn parse_place(text: &str) -> Option<Place> {
     let (time, rest) = text.split_once('-')?;
     let (sequence, holder) = rest.split_once('-')?;
-    let position = Position {
+    let position = SchedulePosition {
         deliver_at: Timestamp::from_millis(time.parse().ok()?)?,
         sequence: sequence.parse().ok()?,
     };

@@ -27,7 +27,7 @@ use super::index::Index;
 use super::log::StoredMessage;
 use super::placement::by_partition;
 use super::shard::Shard;
-use crate::rpc::{Position, Target};
+use crate::rpc::{SchedulePosition, TargetTopic};
 
 const ROUND_MESSAGES: usize = 4096;
 const ROUND_BYTES: u64 = 1 << 20;
@@ -61,7 +61,7 @@ impl Scheduler {
             if checked_revision.replace(revision) != Some(revision) {
                 let mut changed = shard.with_index(|index| index.targets());
                 changed.retain(|target| self.has_changed(shard, target));
-                let activate = |it: &Target| shard.with_index(|index| index.activate(it.id));
+                let activate = |it: &TargetTopic| shard.with_index(|index| index.activate(it.id));
                 activated.extend(changed.iter().filter_map(activate));
             }
             let now = self.clock.earliest();
@@ -91,7 +91,7 @@ impl Scheduler {
     }
 
     /// Runs rounds until the topic has nothing left to do now.
-    async fn serve_topic(&self, shard: &Shard, target: Target) -> TopicId {
+    async fn serve_topic(&self, shard: &Shard, target: TargetTopic) -> TopicId {
         let mut failures = 0;
         loop {
             match Box::pin(self.step(shard, &target, failures > 0)).await {
@@ -113,7 +113,7 @@ impl Scheduler {
     async fn step(
         &self,
         shard: &Shard,
-        target: &Target,
+        target: &TargetTopic,
         is_retry: bool,
     ) -> Result<bool, ScheduleError> {
         let Some(topic) = self.current_topic(target).await? else {
@@ -146,7 +146,7 @@ impl Scheduler {
     async fn release_round(
         &self,
         shard: &Shard,
-        target: &Target,
+        target: &TargetTopic,
         topic: &Arc<Topic>,
     ) -> Result<bool, PublishError> {
         let unfinished = shard.with_index(|it| Some(it.topic(target.id)?.release.clone()?.0));
@@ -158,7 +158,7 @@ impl Scheduler {
                 offsets.collect()
             }
             None => {
-                let all = index.in_order(target.id, Position::default());
+                let all = index.in_order(target.id, SchedulePosition::default());
                 let due = all.take_while(|(it, _)| now.is_some_and(|now| it.deliver_at <= now));
                 due.take(ROUND_MESSAGES).map(|(_, at)| at).collect()
             }
@@ -193,7 +193,7 @@ impl Scheduler {
     async fn deliver(
         &self,
         shard: &Shard,
-        target: &Target,
+        target: &TargetTopic,
         topic: &Arc<Topic>,
         partition: Option<PartitionIndex>,
         messages: Vec<StoredMessage>,
@@ -235,7 +235,7 @@ impl Scheduler {
     async fn postpone(
         &self,
         shard: &Shard,
-        target: &Target,
+        target: &TargetTopic,
         refused: &StoredMessage,
         error: &PublishError,
     ) -> Result<(), PublishError> {
@@ -260,12 +260,12 @@ impl Scheduler {
     async fn transfer_round(
         &self,
         shard: &Shard,
-        target: &Target,
+        target: &TargetTopic,
         topic: &Topic,
     ) -> Result<bool, ScheduleError> {
         let _no_cancellations = shard.transferring.write().await;
         let select = |index: &Index| {
-            let first = index.in_order(target.id, Position::default());
+            let first = index.in_order(target.id, SchedulePosition::default());
             first.take(ROUND_MESSAGES).map(|(_, at)| at).collect()
         };
         let read = shard.read(select, ROUND_BYTES, |it| it).await?;
@@ -281,7 +281,7 @@ impl Scheduler {
     }
 
     /// Returns the topic that a target's messages go to, or `None` if it was deleted.
-    async fn current_topic(&self, target: &Target) -> Result<Option<Arc<Topic>>, TopicError> {
+    async fn current_topic(&self, target: &TargetTopic) -> Result<Option<Arc<Topic>>, TopicError> {
         if !self.node.catalog().is_deleted(target.id) {
             let topic = self.topics.by_name(&target.name);
             let topic = topic.filter(|topic| self.target_of(topic).id == target.id);
@@ -299,7 +299,7 @@ impl Scheduler {
     }
 
     /// Returns true if a target needs a round although none of its messages may be due.
-    fn has_changed(&self, shard: &Shard, target: &Target) -> bool {
+    fn has_changed(&self, shard: &Shard, target: &TargetTopic) -> bool {
         let topic = self.topics.by_name(&target.name);
         self.node.catalog().is_deleted(target.id)
             || topic.is_some_and(|topic| self.must_transfer(shard, target, &topic))
@@ -307,7 +307,7 @@ impl Scheduler {
 
     /// Returns true if the local log must give up a target's messages: the node is drained, the topic has left gossip
     /// mode, or it was merged into another.
-    fn must_transfer(&self, shard: &Shard, target: &Target, topic: &Topic) -> bool {
+    fn must_transfer(&self, shard: &Shard, target: &TargetTopic, topic: &Topic) -> bool {
         shard.log.is_local() && (!self.stays_local(topic) || self.target_of(topic) != *target)
     }
 
@@ -340,7 +340,7 @@ impl Default for RoundMemory {
 
 async fn remove(
     shard: &Shard,
-    target: &Target,
+    target: &TargetTopic,
     messages: &[StoredMessage],
 ) -> Result<(), PublishError> {
     match messages {
@@ -349,7 +349,7 @@ async fn remove(
     }
 }
 
-fn removal(target: &Target, messages: &[StoredMessage]) -> Entry {
+fn removal(target: &TargetTopic, messages: &[StoredMessage]) -> Entry {
     Entry::Remove {
         topic: target.id,
         messages: messages.iter().map(StoredMessage::reference).collect(),

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::Scheduler;
 use super::accept::to_publish;
 use super::placement::chosen;
-use crate::rpc::Target;
+use crate::rpc::TargetTopic;
 
 /// A message that is due later than this finds its id forgotten.
 const REMEMBERED_MAX: Duration = ID_WINDOW.saturating_add(Duration::from_secs(60));
@@ -21,7 +21,7 @@ impl Scheduler {
     /// Returns the indexes of the messages that are repeats.
     pub(super) async fn find_repeats(
         &self,
-        target: &Target,
+        target: &TargetTopic,
         messages: &[ScheduledMessage],
     ) -> SortedSet<usize> {
         let mut repeats = SortedSet::new();

@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::shard::COMMIT_TIMEOUT;
 use super::{SCHEDULED, Scheduler};
 use crate::rpc::{
-    Request, Response, ScheduleLog, ScheduleOperation, ScheduleRequest, ScheduleResponse, Target,
+    Request, Response, ScheduleLog, ScheduleOperation, ScheduleRequest, ScheduleResponse,
+    TargetTopic,
 };
 
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,9 +30,9 @@ const MESSAGES_MAX: u64 = 8_000_000;
 const BYTES_MAX: u64 = 2 << 30;
 
 impl Scheduler {
-    pub(super) fn target_of(&self, topic: &Topic) -> Target {
+    pub(super) fn target_of(&self, topic: &Topic) -> TargetTopic {
         let first = self.node.catalog().before(topic.id).first().copied();
-        Target {
+        TargetTopic {
             id: first.unwrap_or(topic.id),
             name: topic.name.clone(),
         }
@@ -40,7 +41,7 @@ impl Scheduler {
     /// Adds messages to the local log or to `__scheduled`.
     pub(super) async fn store(
         &self,
-        target: &Target,
+        target: &TargetTopic,
         messages: Vec<ScheduledMessage>,
         is_local: bool,
         is_transfer: bool,
@@ -81,7 +82,7 @@ impl Scheduler {
     /// Calls the leader of the target's partition of `__scheduled`, and retries for `retry_for` if it is unavailable.
     pub(super) async fn call_leader(
         &self,
-        target: &Target,
+        target: &TargetTopic,
         operation: &ScheduleOperation,
         retry_for: Duration,
     ) -> Result<ScheduleResponse, ScheduleError> {
@@ -115,7 +116,7 @@ impl Scheduler {
         &self,
         node: NodeId,
         log: ScheduleLog,
-        target: &Target,
+        target: &TargetTopic,
         operation: ScheduleOperation,
     ) -> Result<ScheduleResponse, ScheduleError> {
         let (bytes, revision) = (operation.bytes(), self.node.cluster.catalog().revision());

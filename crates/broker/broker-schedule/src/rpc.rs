@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_api::ScheduledMessage;
 use broker_api::error::ScheduleError;
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_remote::{Reply, RpcHandler, RpcRequest};
 use model::{NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
 
@@ -24,7 +24,7 @@ pub enum Response {
 #[derive(Debug, Clone, PartialEq)]
 pub struct ScheduleRequest {
     pub log: ScheduleLog,
-    pub target: Target,
+    pub target: TargetTopic,
     pub operation: ScheduleOperation,
 }
 
@@ -38,7 +38,7 @@ pub enum ScheduleLog {
 
 /// The topic that a scheduled message is for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Target {
+pub struct TargetTopic {
     /// The id of the topic's chain, which survives changes of mode and partition count, but not a deletion.
     pub id: TopicId,
     pub name: TopicName,
@@ -46,7 +46,7 @@ pub struct Target {
 
 /// A message's place in the delivery order of its log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Position {
+pub struct SchedulePosition {
     pub deliver_at: Timestamp,
     /// Counts the log's messages in order of arrival.
     pub sequence: u64,
@@ -60,7 +60,7 @@ pub enum ScheduleOperation {
         is_transfer: bool,
     },
     List {
-        from: Position,
+        from: SchedulePosition,
         max: u32,
     },
     Cancel {
@@ -100,13 +100,13 @@ impl ScheduleOperation {
     }
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request { 120 => Scheduled(request) }
     enum Response { 120 => Scheduled(outcome) }
     struct ScheduleRequest { log, target, operation }
     enum ScheduleLog { 0 => Local, 1 => Replicated(index) }
-    struct Target { id, name }
-    struct Position { deliver_at, sequence }
+    struct TargetTopic { id, name }
+    struct SchedulePosition { deliver_at, sequence }
     enum ScheduleOperation {
         1 => Add { messages, is_transfer },
         2 => List { from, max },

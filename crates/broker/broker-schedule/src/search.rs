@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{ID_HEADER, Isolation, Positions, ReadMode, ReadRequest, Start};
+use broker_api::{ID_HEADER, Isolation, ReadMode, ReadPositions, ReadRequest, ReadStart};
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionIndex, Record};
 use sorted::SortedSet;
@@ -32,7 +32,9 @@ impl Scheduler {
             true => Vec::from_iter(SortedSet::from_iter(messages.iter().map(place))),
             false => topic.indexes().collect(),
         };
-        let offsets = self.read.all_positions(topic, &partitions, &Start::Latest);
+        let offsets = self
+            .read
+            .all_positions(topic, &partitions, &ReadStart::Latest);
         Ok(TopicEnds {
             topic: topic.id,
             offsets: offsets.await?,
@@ -99,8 +101,8 @@ impl Scheduler {
             if unread.is_empty() {
                 return Ok(());
             }
-            let positions = Positions::Start {
-                start: Start::Cursor(cursor.clone()),
+            let positions = ReadPositions::Start {
+                start: ReadStart::Cursor(cursor.clone()),
                 partitions: Some(unread),
             };
             let request = ReadRequest {

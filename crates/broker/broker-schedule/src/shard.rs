@@ -11,7 +11,7 @@ use broker_api::ScheduledMessage;
 use broker_api::error::{Outage, PublishError, ScheduleError};
 use broker_coordinator::{Coordinator, PendingAppend};
 use broker_partitions::replica::{Replica, deposed};
-use broker_partitions::revision::Revision;
+use broker_partitions::revision::RevisionCounter;
 use model::{Offset, Record, Timestamp, TopicId};
 use parking_lot::Mutex;
 use seglog::ReadError;
@@ -23,7 +23,7 @@ use wire::BatchBuilder;
 use super::entry::{Entry, MessageRef, stored_size};
 use super::index::{Index, hash_of};
 use super::log::{Log, StoredMessage, decode};
-use crate::rpc::{Position, ScheduleResponse, Target};
+use crate::rpc::{SchedulePosition, ScheduleResponse, TargetTopic};
 
 /// Batches are small, because reading one message reads its whole batch.
 const BATCH_BYTES: usize = 16 * 1024;
@@ -40,7 +40,7 @@ pub(super) struct Shard {
     pub(super) start: Offset,
     pub(super) state: Mutex<State>,
     /// Follows `State::committed`, and jumps to the maximum when the shard is stopped.
-    pub(super) progress: Revision,
+    pub(super) progress: RevisionCounter,
     /// Held for writing while compaction deletes records, and for reading between an index lookup and its disk read.
     pub(super) deleting: RwLock<()>,
     /// Held for writing while messages are copied to another log, where a cancellation here would not reach them.
@@ -83,7 +83,7 @@ impl Shard {
         let replayed = replayed.await?;
         let (index, bounds, log_bytes) = (replayed.state, replayed.offsets, replayed.bytes);
         let (writes, receiver) = mpsc::unbounded_channel();
-        let progress = Revision::default();
+        let progress = RevisionCounter::default();
         progress.raise(bounds.end.get());
         let shard = Self {
             start: bounds.start,
@@ -135,7 +135,7 @@ impl Shard {
     /// the lock.
     pub(super) async fn add(
         &self,
-        target: &Target,
+        target: &TargetTopic,
         messages: &[ScheduledMessage],
         repeats: &SortedSet<usize>,
         is_transfer: bool,
@@ -174,7 +174,7 @@ impl Shard {
     pub(super) async fn list(
         &self,
         topic: TopicId,
-        from: Position,
+        from: SchedulePosition,
         max: usize,
     ) -> Result<ScheduleResponse, PublishError> {
         let (mut total, mut found) = (0, 0);
@@ -358,7 +358,7 @@ impl Coordinator for Shard {
 fn new_entries(
     index: &Index,
     known: &HashMap<Offset, Fingerprint>,
-    target: &Target,
+    target: &TargetTopic,
     messages: &[ScheduledMessage],
     repeats: &SortedSet<usize>,
     is_transfer: bool,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker_api::error::{Corruption, OpenError, TopicError};
 use broker_partitions::metadata::{SavedProducers, TopicRow};
-use broker_partitions::revision::{Revision, RevisionWatcher};
+use broker_partitions::revision::{RevisionCounter, RevisionWatcher};
 use broker_partitions::topic::Topic;
 use futures_util::future::BoxFuture;
 use model::{Offset, PartitionId, TopicId};
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 
 use super::Topics;
-use super::followed::FollowedChanges;
+use super::followed::FollowedTopicChanges;
 use super::replicas::ReplicaOpenError;
 
 /// A revision that no catalog reaches. Set at shutdown to release all waiters.
@@ -22,17 +22,17 @@ const NEVER_AGAIN: u64 = u64::MAX;
 #[derive(Debug)]
 pub struct AppliedCatalog {
     /// Locked while replicas are created or dropped.
-    pub inventory: tokio::sync::Mutex<Inventory>,
+    pub inventory: tokio::sync::Mutex<StoreInventory>,
     /// The catalog revision that this node has applied.
-    pub done: Revision,
-    pub followed: FollowedChanges,
+    pub done: RevisionCounter,
+    pub followed: FollowedTopicChanges,
     /// Topics whose local replicas could not be opened, with the cause.
     pub failures: Mutex<SortedMap<TopicId, ReplicaOpenError>>,
 }
 
 /// The contents of the store according to `hark.db`.
 #[derive(Debug, Default)]
-pub struct Inventory {
+pub struct StoreInventory {
     pub rows: SortedMap<TopicId, TopicRow>,
     /// The producer snapshots of partitions that are not open yet.
     pub saved_producers: HashMap<PartitionId, SavedProducers>,
@@ -92,11 +92,11 @@ impl Topics {
 }
 
 impl AppliedCatalog {
-    pub(crate) fn new(inventory: Inventory) -> Self {
+    pub(crate) fn new(inventory: StoreInventory) -> Self {
         Self {
             inventory: tokio::sync::Mutex::new(inventory),
-            done: Revision::default(),
-            followed: FollowedChanges::default(),
+            done: RevisionCounter::default(),
+            followed: FollowedTopicChanges::default(),
             failures: Mutex::default(),
         }
     }

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::environment::ProposeError;
-use broker_api::error::{InvalidSetting, Limit, Outage, StoreFailure, TopicError, TopicRef};
+use broker_api::error::{
+    InvalidSetting, LimitExceeded, Outage, StoreFailure, TopicError, TopicRef,
+};
 use broker_api::{
     NewTopic, Properties, REQUESTED_MIN_ISR, TopicChanges, TopicDescription, TopicKind, settings,
 };
@@ -17,8 +19,8 @@ use broker_remote::version::{
     VERSION_OF_MQTT, VERSION_OF_REPLICA_SETTINGS, VERSION_OF_SIGNING, VERSION_OF_UNDERSCORES,
 };
 use catalog::{
-    CONSUMED, Command, MQTT_CLAIM_PROPERTY, Outcome, RETENTION_POLICY, Refusal, ReplicationChanges,
-    ReplicationSettings, TopicDefinition, TopicUpdate, check_retention_policy,
+    CONSUMED, Command, CommandOutcome, MQTT_CLAIM_PROPERTY, RETENTION_POLICY, Refusal,
+    ReplicationChanges, ReplicationSettings, TopicDefinition, TopicUpdate, check_retention_policy,
 };
 use futures_util::future::BoxFuture;
 use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
@@ -250,7 +252,7 @@ impl Topics {
         id: TopicId,
         min: u16,
         permit: Permit<'_>,
-    ) -> Result<Outcome, TopicError> {
+    ) -> Result<CommandOutcome, TopicError> {
         let (copies, in_sync_min) = (None, Some(Some(min)));
         let changes = ReplicationChanges {
             copies,
@@ -288,7 +290,7 @@ impl Topics {
         name: &TopicName,
         command: Command,
         permit: Permit<'_>,
-    ) -> Result<Outcome, TopicError> {
+    ) -> Result<CommandOutcome, TopicError> {
         self.node.registration.check()?;
         let outcome = permit.propose(&self.node, command).await?;
         let outcome = outcome.map_err(|error| refused(error, name))?;
@@ -391,7 +393,7 @@ pub(super) fn requesting_in_sync_min(
 pub(super) fn refused(error: ProposeError, name: &TopicName) -> TopicError {
     let refusal = match error {
         ProposeError::Refused(refusal) if refusal.is_topic_limit() => {
-            return TopicError::TooManyTopics(Limit::Reported(refusal.to_string().into()));
+            return TopicError::TooManyTopics(LimitExceeded::Reported(refusal.to_string().into()));
         }
         ProposeError::Refused(refusal) => refusal,
         ProposeError::Unavailable(_) => return TopicError::Unavailable(error.into()),
@@ -403,7 +405,7 @@ pub(super) fn refused(error: ProposeError, name: &TopicName) -> TopicError {
         Refusal::Replication(factor) => TopicError::Replication(factor),
         Refusal::Mode => TopicError::Mode,
         Refusal::NoPlace => TopicError::NoPlace,
-        Refusal::Limit(why) => TopicError::TooMany(Limit::Reported(why.to_string().into())),
+        Refusal::Limit(why) => TopicError::TooMany(LimitExceeded::Reported(why.to_string().into())),
         Refusal::Invalid(why) => TopicError::Setting(InvalidSetting::Reported(why.into())),
         other => TopicError::Unavailable(Outage::Refused(Box::new(other))),
     }

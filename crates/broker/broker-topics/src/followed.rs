@@ -2,27 +2,27 @@
 
 use std::collections::VecDeque;
 
-use broker_partitions::revision::Revision;
+use broker_partitions::revision::RevisionCounter;
 use model::TopicId;
 use model::limits::TOPIC_CHANGES_REMEMBERED_MAX;
 use parking_lot::Mutex;
 use sorted::SortedSet;
 
 #[derive(Debug, Default)]
-pub struct FollowedChanges {
+pub struct FollowedTopicChanges {
     /// The number of changes so far. Raised under the lock.
-    count: Revision,
+    count: RevisionCounter,
     /// The topics of the latest ones.
     topics: Mutex<VecDeque<TopicId>>,
 }
 
 #[derive(Debug)]
-pub struct FollowedWatcher<'a> {
-    changes: &'a FollowedChanges,
+pub struct FollowedTopicWatcher<'a> {
+    changes: &'a FollowedTopicChanges,
     seen: u64,
 }
 
-impl FollowedChanges {
+impl FollowedTopicChanges {
     pub fn add(&self, changed: &SortedSet<TopicId>) {
         let mut topics = self.topics.lock();
         topics.extend(changed);
@@ -32,15 +32,15 @@ impl FollowedChanges {
     }
 
     /// Returns a watcher for the changes from now on.
-    pub fn watcher(&self) -> FollowedWatcher<'_> {
-        FollowedWatcher {
+    pub fn watcher(&self) -> FollowedTopicWatcher<'_> {
+        FollowedTopicWatcher {
             changes: self,
             seen: self.count.get(),
         }
     }
 }
 
-impl FollowedWatcher<'_> {
+impl FollowedTopicWatcher<'_> {
     /// Waits for changes, and returns their topics, or `None` if there were too many to remember. Cancel safe.
     pub async fn changed(&mut self) -> Option<SortedSet<TopicId>> {
         self.changes.count.reached(self.seen + 1).await;

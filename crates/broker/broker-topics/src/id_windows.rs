@@ -3,9 +3,9 @@
 use std::sync::{Arc, Weak};
 
 use broker_api::error::PublishError;
-use broker_partitions::log_reader::{LogReader, Visibility};
+use broker_partitions::log_reader::{BatchVisibility, LogReader};
 use broker_partitions::replica::Replica;
-use broker_partitions::replica::ids::IdTable;
+use broker_partitions::replica::ids::MessageIdTable;
 use broker_partitions::replica::ids::marker::Fingerprint;
 use model::{Offset, PartitionId};
 use seglog::{Bounds, ReadError, Store};
@@ -60,7 +60,7 @@ pub(super) fn replay_ids(
     store: &dyn Store,
     (id, bounds): (PartitionId, Bounds),
     start: Offset,
-    table: &mut IdTable,
+    table: &mut MessageIdTable,
 ) -> Result<(), ReadError> {
     let record = |batch: &Batch| {
         if let Some(message) = Fingerprint::of(batch) {
@@ -68,5 +68,5 @@ pub(super) fn replay_ids(
         }
     };
     let offsets = start.max(bounds.start)..bounds.end;
-    LogReader::new(store, id, offsets, Visibility::Stored).replay(record)
+    LogReader::new(store, id, offsets, BatchVisibility::Stored).replay(record)
 }

@@ -13,7 +13,7 @@ const WEIGHT_MAX: usize = 1 << 17;
 const VIEW_WEIGHT: usize = 6;
 
 #[derive(Debug, Default)]
-pub struct LastKnown(Mutex<Views>);
+pub struct ReplicaViewCache(Mutex<Views>);
 
 #[derive(Debug, Default)]
 struct Views {
@@ -32,7 +32,7 @@ pub struct ReplicaView {
     logs: Vec<LogExtent>,
 }
 
-impl LastKnown {
+impl ReplicaViewCache {
     pub fn view(&self, topic: TopicId, node: NodeId) -> Option<ReplicaView> {
         self.0.lock().views.get(&(topic, node)).cloned()
     }
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_full_cache_evicts_the_oldest_views() {
-        let (cache, node) = (LastKnown::default(), NodeId(1));
+        let (cache, node) = (ReplicaViewCache::default(), NodeId(1));
         let topic = |number: u8| TopicId::from_bytes([number; 16]);
         let heads: Vec<_> = (0..1000)
             .map(|it| (PartitionIndex(it), Offset::MAX))

@@ -34,18 +34,18 @@ use broker_partitions::ages::RecordAges;
 use broker_partitions::metadata::rows::SavedAges;
 use broker_partitions::node::Node;
 use broker_partitions::replica::Replica;
-use broker_partitions::revision::Revision;
+use broker_partitions::revision::RevisionCounter;
 use broker_partitions::topic::{GossipTopic, Topic};
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use futures_util::future::BoxFuture;
 use model::{Mode, PartitionId, TopicId, TopicName};
 use parking_lot::RwLock;
 use sorted::SortedMap;
 use tokio::time::{Instant, timeout_at};
 
-use self::applied::{AppliedCatalog, Inventory};
+use self::applied::{AppliedCatalog, StoreInventory};
 use self::expected::AwaitedTopics;
-use self::last_known::LastKnown;
+use self::last_known::ReplicaViewCache;
 use self::replicas::ReplicaResources;
 use self::snapshots::Snapshots;
 
@@ -58,15 +58,15 @@ const EDGE_ROUND_TRIPS: u32 = 8;
 #[derive(Debug)]
 pub struct Topics {
     node: Arc<Node>,
-    remote: Remote,
+    remote: RpcClient,
     maps: RwLock<Maps>,
     /// Advanced when a topic is opened. A provisional topic does not change the catalog's revision.
-    inserted: Revision,
+    inserted: RevisionCounter,
     /// Topics that do not exist yet, but have waiting readers.
     pub expected: AwaitedTopics,
     pub applied: AppliedCatalog,
     pub(crate) ages: RecordAges,
-    pub last_known: LastKnown,
+    pub last_known: ReplicaViewCache,
     pub shared: ReplicaResources,
     snapshots: Snapshots,
 }
@@ -95,17 +95,17 @@ impl Maps {
 impl Topics {
     pub fn new(
         node: Arc<Node>,
-        remote: Remote,
-        inventory: Inventory,
+        remote: RpcClient,
+        inventory: StoreInventory,
         ages: SavedAges,
     ) -> Arc<Self> {
         Arc::new(Self {
             maps: RwLock::default(),
-            inserted: Revision::default(),
+            inserted: RevisionCounter::default(),
             expected: AwaitedTopics::default(),
             applied: AppliedCatalog::new(inventory),
             ages: RecordAges::new(ages),
-            last_known: LastKnown::default(),
+            last_known: ReplicaViewCache::default(),
             shared: ReplicaResources::new(&node),
             snapshots: Snapshots::default(),
             node,

@@ -2,18 +2,18 @@
 
 use std::ops::Range;
 
-use broker_api::Extent;
+use broker_api::PartitionExtent;
 use broker_partitions::partition::extent;
 use broker_partitions::replica::Replica;
 use broker_partitions::transaction_table::BLOCK_RUNS;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use model::{Offset, PartitionIndex};
 
 /// One node's replica of a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogExtent {
     pub index: PartitionIndex,
-    pub extent: Extent,
+    pub extent: PartitionExtent,
     /// Half-open ranges of offsets that have no message. An empty one marks the last stable offset, if that is below the end.
     pub skipped: Vec<(Offset, Offset)>,
 }
@@ -55,7 +55,7 @@ impl LogExtent {
 
     /// Returns the number of offsets between the log's start and end that have no message.
     pub fn skipped_count(&self) -> u64 {
-        let Extent { start, end, .. } = self.extent;
+        let PartitionExtent { start, end, .. } = self.extent;
         end.since(start) - self.records(start..end)
     }
 
@@ -72,6 +72,6 @@ impl LogExtent {
     }
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     struct LogExtent { index, extent, skipped }
 }

@@ -9,11 +9,11 @@ use model::TopicName;
 use super::Topics;
 
 #[derive(Debug, Default)]
-pub struct Lookup {
+pub struct TopicLookup {
     refreshed: Option<Result<(), TopicError>>,
 }
 
-impl Lookup {
+impl TopicLookup {
     pub async fn find(
         &mut self,
         topics: &Topics,

@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::error::{FetchError, GroupError, Limit, TopicError};
+use broker_api::error::{FetchError, GroupError, LimitExceeded, TopicError};
 use broker_api::{FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, IdPrefix, Origin, TopicSet};
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
@@ -20,33 +20,37 @@ const APPLY_WAIT: Duration = Duration::from_millis(200);
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(30);
 
 /// A callback that returns whether the caller may read a topic now.
-pub type MayRead<'a> = &'a (dyn Fn(&TopicName) -> bool + Sync);
+pub type ReadAuthorizer<'a> = &'a (dyn Fn(&TopicName) -> bool + Sync);
 
 /// The current topics of a [`TopicSet`] that the caller may read.
 #[expect(missing_debug_implementations, reason = "it holds a closure")]
-pub struct Matches<'a> {
+pub struct MatchedTopics<'a> {
     /// Sorted by name.
     pub topics: Vec<Arc<Topic>>,
     /// A catalog revision that is fully reflected in `topics`.
     pub revision: u64,
     service: &'a Topics,
     set: &'a TopicSet,
-    may_read: MayRead<'a>,
-    changes: TopicChanges,
+    may_read: ReadAuthorizer<'a>,
+    changes: CatalogWatcher,
 }
 
 /// A watcher of the catalog, including the access rules, and of provisional topics.
 #[derive(Debug)]
-pub struct TopicChanges {
+pub struct CatalogWatcher {
     applied: RevisionWatcher,
     inserted: RevisionWatcher,
 }
 
 impl Topics {
-    pub fn matches<'a>(&'a self, set: &'a TopicSet, may_read: MayRead<'a>) -> Matches<'a> {
+    pub fn matches<'a>(
+        &'a self,
+        set: &'a TopicSet,
+        may_read: ReadAuthorizer<'a>,
+    ) -> MatchedTopics<'a> {
         // Watch first, so that no change is missed.
         let (changes, revision) = (self.changes(), self.origin().revision);
-        Matches {
+        MatchedTopics {
             topics: self.matching(set, may_read),
             revision,
             service: self,
@@ -56,8 +60,8 @@ impl Topics {
         }
     }
 
-    pub fn changes(&self) -> TopicChanges {
-        TopicChanges {
+    pub fn changes(&self) -> CatalogWatcher {
+        CatalogWatcher {
             applied: self.applied.watcher(),
             inserted: self.inserted.watcher(),
         }
@@ -115,7 +119,7 @@ impl Topics {
         Ok(())
     }
 
-    fn matching(&self, set: &TopicSet, may_read: MayRead<'_>) -> Vec<Arc<Topic>> {
+    fn matching(&self, set: &TopicSet, may_read: ReadAuthorizer<'_>) -> Vec<Arc<Topic>> {
         let maps = self.maps.read();
         let named = set.names().iter();
         let mut found =
@@ -140,7 +144,7 @@ impl Topics {
     }
 }
 
-impl Matches<'_> {
+impl MatchedTopics<'_> {
     /// Waits until other topics match, or the node shuts down. Cancel safe.
     pub async fn changed(&mut self) {
         while !self.service.node.is_closed() {
@@ -154,7 +158,7 @@ impl Matches<'_> {
     }
 }
 
-impl TopicChanges {
+impl CatalogWatcher {
     pub async fn changed(&mut self) {
         tokio::select! {
             biased;
@@ -172,7 +176,7 @@ pub fn check_followed<'a>(topics: impl Iterator<Item = &'a Arc<Topic>>) -> Resul
     if count <= FOLLOWED_TOPICS_MAX && partitions <= FOLLOWED_PARTITIONS_MAX {
         return Ok(());
     }
-    Err(GroupError::Limit(Limit::Followed {
+    Err(GroupError::Limit(LimitExceeded::Followed {
         topics: FOLLOWED_TOPICS_MAX,
         partitions: FOLLOWED_PARTITIONS_MAX,
     }))

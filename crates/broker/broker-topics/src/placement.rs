@@ -6,13 +6,13 @@ mod plan;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::error::{InvalidSetting, Limit, TopicError};
+use broker_api::error::{InvalidSetting, LimitExceeded, TopicError};
 use broker_partitions::revision::{RevisionWatcher, every};
 use broker_partitions::topic::Topic;
 use broker_remote::version::{VERSION_OF_GOSSIP_RACKS, VERSION_OF_REPLICATION};
 use catalog::{Catalog, Command, NodeState};
 use model::{NodeId, TopicId};
-use overlay::placement::Member;
+use overlay::placement::PlacementNode;
 use sorted::SortedSet;
 
 use super::Topics;
@@ -106,7 +106,7 @@ impl Topics {
         let places = catalog.preview(topic, partitions, wanted.max(1));
         places.map(Some).map_err(|refusal| match refusal {
             catalog::Refusal::NoPlace => TopicError::NoPlace,
-            other => TopicError::TooMany(Limit::Reported(other.to_string().into())),
+            other => TopicError::TooMany(LimitExceeded::Reported(other.to_string().into())),
         })
     }
 
@@ -181,7 +181,7 @@ impl Topics {
         let nodes = if active.is_empty() { others } else { active };
         // All nodes must choose alike, and earlier releases ignore racks.
         let heeds_racks = catalog.all_understand(VERSION_OF_GOSSIP_RACKS);
-        let nodes = nodes.into_iter().map(|node| Member {
+        let nodes = nodes.into_iter().map(|node| PlacementNode {
             id: node.id,
             rack: node.rack.as_deref().filter(|_| heeds_racks),
         });

@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::NewTopic;
 use broker_api::error::{Outage, TopicError};
-use broker_partitions::metadata::provisional::{AdoptionStage, Entry};
+use broker_partitions::metadata::provisional::{AdoptionStage, ProvisionalEntry};
 use broker_partitions::topic::Topic;
 use catalog::{Catalog, ProvisionalTopic};
 use futures_util::future::BoxFuture;
@@ -116,7 +116,7 @@ impl Topics {
         topic: ProvisionalTopic,
         stage: AdoptionStage,
     ) -> Result<(), TopicError> {
-        let entry = Entry { topic, stage };
+        let entry = ProvisionalEntry { topic, stage };
         let stored = entry.clone();
         let metadata = &self.node.metadata;
         metadata.run(move |db| db.put_provisional(&stored)).await?;

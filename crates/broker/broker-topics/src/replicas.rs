@@ -7,12 +7,12 @@ use std::time::Duration;
 use broker_api::error::{StoreFailure, TopicError};
 use broker_partitions::ages::AgeMarks;
 use broker_partitions::blocking::unblock;
-use broker_partitions::log_reader::{LogReader, Visibility};
-use broker_partitions::metadata::{Metadata, MetadataError, SavedProducers, TopicRow};
+use broker_partitions::log_reader::{BatchVisibility, LogReader};
+use broker_partitions::metadata::{MetadataDb, MetadataError, SavedProducers, TopicRow};
 use broker_partitions::node::Node;
-use broker_partitions::node::counts::Counts;
+use broker_partitions::node::counts::NodeCounters;
 use broker_partitions::replica::idle::UnsettledPartitions;
-use broker_partitions::replica::ids::{IdPool, IdTable};
+use broker_partitions::replica::ids::{MessageIdPool, MessageIdTable};
 use broker_partitions::replica::jumps::RollbackTime;
 use broker_partitions::replica::origin::GrownLogs;
 use broker_partitions::replica::partial::{NodeBatchCache, PartialBatchCache};
@@ -23,7 +23,7 @@ use broker_partitions::replica::{
     RecoveredState, Replica, ReplicaCaches, ReplicaContext, SkippedOffsets,
 };
 use broker_partitions::topic::Topic;
-use broker_partitions::topic::duplicates::Duplicates;
+use broker_partitions::topic::duplicates::DuplicateTracker;
 use broker_partitions::transaction_table::{self, TransactionTable};
 use broker_partitions::waiters::Waiters;
 use futures_util::future::BoxFuture;
@@ -35,19 +35,19 @@ use tokio::sync::Notify;
 use wire::Batch;
 
 use super::Topics;
-use super::applied::Inventory;
+use super::applied::StoreInventory;
 use super::id_windows::replay_ids;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A hook that writes the first records of new replicas. Receives the partitions that this node leads with their
 /// epochs, the topic's partition count, and the time.
-pub type Prefill =
+pub type PrefillHook =
     fn(&dyn Store, &[(PartitionId, LeaderEpoch)], u32, Timestamp) -> Result<(), StoreError>;
 
 #[derive(Debug, Clone)]
 pub struct ReplicaResources {
-    pub(crate) counts: Arc<Counts>,
+    pub(crate) counts: Arc<NodeCounters>,
     /// Notified when a batch of a replicated partition is offered to followers, and when it is on disk.
     pub written: Arc<Notify>,
     pub unsettled: Arc<UnsettledPartitions>,
@@ -56,7 +56,7 @@ pub struct ReplicaResources {
     pub rollback: Arc<RollbackTime>,
     fresh_bytes: Arc<AtomicUsize>,
     partial: Arc<Mutex<NodeBatchCache>>,
-    ids: Arc<IdPool>,
+    ids: Arc<MessageIdPool>,
     runtime: Handle,
 }
 
@@ -74,7 +74,7 @@ struct OpenPlan {
     /// The topic's new row, which lists all its local replicas.
     row: TopicRow,
     settings: PartitionSettings,
-    duplicates: Option<Arc<Duplicates>>,
+    duplicates: Option<Arc<DuplicateTracker>>,
     has_new_replicas: bool,
     /// True if the settings differ from those in `hark.db`.
     is_configured: bool,
@@ -85,7 +85,7 @@ struct OpenPlan {
     now: Timestamp,
     /// The partitions to open, with their producer snapshots and the starts of their id windows.
     open: Vec<(PartitionId, Option<SavedProducers>, Option<Offset>)>,
-    ids: Arc<IdPool>,
+    ids: Arc<MessageIdPool>,
 }
 
 impl Topics {
@@ -95,8 +95,8 @@ impl Topics {
         topic: &'a Topic,
         agreed: &'a catalog::Topic,
         mine: &'a [PartitionIndex],
-        inventory: &'a mut Inventory,
-        prefill: Option<Prefill>,
+        inventory: &'a mut StoreInventory,
+        prefill: Option<PrefillHook>,
     ) -> BoxFuture<'a, Result<(), ReplicaOpenError>> {
         Box::pin(async move {
             let Some(work) = self.work(topic, agreed, mine, inventory) else {
@@ -126,7 +126,7 @@ impl Topics {
         topic: &Topic,
         agreed: &catalog::Topic,
         mine: &[PartitionIndex],
-        inventory: &Inventory,
+        inventory: &StoreInventory,
     ) -> Option<OpenPlan> {
         let before = inventory.rows.get(&topic.id);
         let is_configured = before.is_some_and(|row| row.settings != agreed.settings);
@@ -286,8 +286,8 @@ impl OpenPlan {
     fn carry_out(
         self,
         store: &dyn Store,
-        metadata: &Metadata,
-        prefill: Option<Prefill>,
+        metadata: &MetadataDb,
+        prefill: Option<PrefillHook>,
     ) -> Result<Vec<(PartitionIndex, RecoveredState, Option<TransactionTable>)>, ReplicaOpenError>
     {
         let noted = |error| ReplicaOpenError::from(MetadataError::from(error));
@@ -316,7 +316,7 @@ impl OpenPlan {
         }
         let open = self.open.into_iter();
         let found = open.map(|(id, saved, id_window_start)| {
-            let ids = (IdTable::new(Arc::clone(&self.ids)), id_window_start);
+            let ids = (MessageIdTable::new(Arc::clone(&self.ids)), id_window_start);
             let snapshot = saved
                 .is_some()
                 .then(|| metadata.transactions(id))
@@ -349,8 +349,8 @@ fn find(
     store: &dyn Store,
     id: PartitionId,
     saved: Option<SavedProducers>,
-    (mut ids, id_window_start): (IdTable, Option<Offset>),
-    duplicates: Option<&Duplicates>,
+    (mut ids, id_window_start): (MessageIdTable, Option<Offset>),
+    duplicates: Option<&DuplicateTracker>,
 ) -> Result<RecoveredState, ReplicaOpenError> {
     let bounds = store.bounds(id).map_err(|error| unreadable(id, &error))?;
     let bytes = store.size(id).map_err(|error| unreadable(id, &error))?;
@@ -395,7 +395,7 @@ fn replay(
     let behind = saved.up_to.max(bounds.start)..bounds.end;
     // Treat the batches as uncommitted, because they may still be truncated.
     let note = |batch: &Batch| table.record(&batch.header(), saved.up_to);
-    LogReader::new(store, id, behind, Visibility::Stored)
+    LogReader::new(store, id, behind, BatchVisibility::Stored)
         .replay(note)
         .map_err(|error| unreadable(id, &error))?;
     Ok(table)
@@ -444,7 +444,7 @@ impl ReplicaResources {
             spent_epochs: Arc::default(),
             fresh_bytes: Arc::default(),
             partial: Arc::default(),
-            ids: IdPool::new(Arc::clone(&node.clock), node.options.memory.limit.bytes),
+            ids: MessageIdPool::new(Arc::clone(&node.clock), node.options.memory.limit.bytes),
             runtime: Handle::current(),
         }
     }

@@ -16,7 +16,7 @@ use broker_partitions::blocking::unblock;
 use broker_partitions::node::Node;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::Topic;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use catalog::Catalog;
 use model::{Instant, NodeId, Offset, PartitionId, TopicId};
 use seglog::RetentionCutoff;
@@ -35,12 +35,12 @@ const LOGS_PER_REQUEST_MAX: usize = 1_000;
 /// Interval between saves of the node's lifetime while no marks change.
 const SAVE_INTERVAL_MS: i64 = 3_600_000;
 
-pub use compaction::LaterKeys;
+pub use compaction::SuccessorKeys;
 
 #[derive(Debug)]
 pub struct Retention {
     pub node: Arc<Node>,
-    pub remote: Remote,
+    pub remote: RpcClient,
     pub topics: Arc<Topics>,
     pub watchdog: Arc<Watchdog>,
     /// Held while a log is rewritten.

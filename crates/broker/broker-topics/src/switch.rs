@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{InvalidSetting, Outage, PublishError, TopicError};
-use broker_api::{REQUESTED_MIN_ISR, Start, TopicDescription, is_unresolved};
+use broker_api::{REQUESTED_MIN_ISR, ReadStart, TopicDescription, is_unresolved};
 use broker_partitions::node::until_catalog_change;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_remote::version::{VERSION_OF_REPARTITIONING, VERSION_OF_SWITCHING};
@@ -211,27 +211,27 @@ impl Topics {
     pub fn predecessor_at(
         &self,
         topic: &Topic,
-        start: &Start,
+        start: &ReadStart,
         partitions: Option<&[PartitionIndex]>,
     ) -> Option<Arc<Topic>> {
         let catalog = self.node.catalog();
         catalog.successions().next()?;
         let mut before = catalog.before(topic.id).into_iter();
         let id = match start {
-            Start::Cursor(cursor) => before.find(|id| *id == cursor.topic()),
-            Start::Earliest => before.next(),
-            Start::Time(time) => before.find(|id| {
+            ReadStart::Cursor(cursor) => before.find(|id| *id == cursor.topic()),
+            ReadStart::Earliest => before.next(),
+            ReadStart::Time(time) => before.find(|id| {
                 let after = catalog.succession(*id);
                 after.is_some_and(|after| after.since > *time)
             }),
-            Start::Offset(at) => before.find(|id| {
+            ReadStart::Offset(at) => before.find(|id| {
                 let after = catalog.succession(*id);
                 let has_it = |(index, end): &(_, Offset)| {
                     at < end && partitions.is_none_or(|it| it.contains(index))
                 };
                 after.is_some_and(|after| after.ends.iter().any(has_it))
             }),
-            Start::Latest => None,
+            ReadStart::Latest => None,
         };
         self.by_id(id?)
     }

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use broker_api::error::{Outage, PublishError, TransactionError};
-use broker_api::{Acks, InTransaction, Receipt};
-use broker_partitions::replica::transactions::Permit;
+use broker_api::{Acks, Receipt, TransactionContext};
+use broker_partitions::replica::transactions::AdmissionPermit;
 use broker_partitions::replica::{Replica, deposed};
 use broker_partitions::topic::Topic;
 use broker_publish::chain::ChainAppend;
 use model::{PartitionId, ProducerId, TopicId};
-use transactions::{Enrol, Enrolment, Error, Participant, Reply, Request, Target};
+use transactions::{
+    EnrolMode, EnrolRequest, Error, Participant, ParticipantTarget, Reply, Request,
+};
 use wire::transaction::Serial;
 
 use crate::route::unavailable;
@@ -24,7 +26,7 @@ impl Transactions {
         &self,
         topic: &Arc<Topic>,
         mut append: ChainAppend<'_>,
-        transaction: &InTransaction,
+        transaction: &TransactionContext,
     ) -> Result<Option<Receipt>, TransactionError> {
         append.acks = Acks::Usual;
         let mut admissions = 0..ADMISSIONS_MAX;
@@ -45,23 +47,23 @@ impl Transactions {
     /// Asks the coordinator whether a transaction may write to a participant, and returns the transaction's serial.
     pub async fn enrol(
         &self,
-        transaction: &InTransaction,
+        transaction: &TransactionContext,
         participant: Participant,
         predecessors: Vec<TopicId>,
     ) -> Result<Serial, TransactionError> {
-        let enrol = Enrol {
+        let enrol = EnrolRequest {
             id: transaction.id.clone(),
             producer: transaction.producer,
             participants: vec![participant],
             enrolment: match transaction.enrols {
-                true => Enrolment::Add,
-                false => Enrolment::Verify { predecessors },
+                true => EnrolMode::Add,
+                false => EnrolMode::Verify { predecessors },
             },
         };
         self.enrol_all(enrol).await
     }
 
-    pub async fn enrol_all(&self, enrol: Enrol) -> Result<Serial, TransactionError> {
+    pub async fn enrol_all(&self, enrol: EnrolRequest) -> Result<Serial, TransactionError> {
         match self.call(Request::Enrol(enrol)).await? {
             Reply::Enrolled(serial) => Ok(serial),
             _ => Err(unavailable(Outage::UnexpectedOutcome)),
@@ -73,7 +75,7 @@ impl Transactions {
         &self,
         log: PartitionId,
         producer: ProducerId,
-        transaction: &InTransaction,
+        transaction: &TransactionContext,
     ) -> Result<(), TransactionError> {
         if let Some(replica) = self
             .topics
@@ -100,7 +102,7 @@ impl Transactions {
         &self,
         replica: &Arc<Replica>,
         producer: ProducerId,
-        transaction: &InTransaction,
+        transaction: &TransactionContext,
     ) -> Result<(), TransactionError> {
         self.topics.note_transactions(replica).await?;
         if replica.damaged_transactions().is_some() {
@@ -110,13 +112,13 @@ impl Transactions {
             .begin_admission(producer)
             .ok_or(Error::OutOfMemory)?;
         let (target, predecessors) = (
-            Target::Log(replica.id),
+            ParticipantTarget::Log(replica.id),
             self.node.catalog().before(replica.id.topic),
         );
         let serial = self
             .enrol(transaction, Participant { target, producer }, predecessors)
             .await?;
-        ticket.admit(Permit {
+        ticket.admit(AdmissionPermit {
             epoch: transaction.producer.epoch,
             serial,
             starts_epoch: transaction.enrols,

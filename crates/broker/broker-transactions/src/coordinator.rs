@@ -7,15 +7,15 @@ use std::sync::Arc;
 use broker_coordinator::{LogOwner, OrderedLog, PendingWrites, StateLog};
 use broker_partitions::node::Node;
 use broker_remote::PartitionEpoch;
-use memory::Share;
+use memory::PoolShare;
 use model::LeaderEpoch;
 use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::{Notify, SetOnce, mpsc, oneshot};
 use tokio::time::sleep;
 use transactions::{
-    CallId, CoordinatorLoader, Decision, Error, Input, Options, Output, Reply, Request, Room,
-    StateRecord, WriteId,
+    CallId, CoordinatorLoader, Decision, Error, GrowthAllowance, Input, Options, Output, Reply,
+    Request, StateRecord, WriteId,
 };
 
 use crate::pause::Pauses;
@@ -34,9 +34,9 @@ struct Machine {
     coordinator: transactions::Coordinator,
     answers: SortedMap<CallId, oneshot::Sender<Result<Reply, Error>>>,
     last_token: u64,
-    id_memory: Share,
+    id_memory: PoolShare,
     /// A share of its own, which stays small enough for the pool's reserve when ids fill the rest.
-    participant_memory: Share,
+    participant_memory: PoolShare,
     decisions: mpsc::UnboundedSender<Decision>,
 }
 
@@ -113,7 +113,7 @@ impl Coordinator {
             return Err(Box::new(request));
         }
         if !self.stopped.initialized() {
-            let room = Room {
+            let room = GrowthAllowance {
                 new_ids: self.node.budget.transactions.unreserved(),
                 participants: machine.participant_memory.room(),
             };

@@ -20,12 +20,14 @@ mod single;
 
 use std::sync::Arc;
 
-use broker_coordinator::{Driver, Host, Loading, Service, StateLog, StateTopic};
+use broker_coordinator::{
+    CoordinatedService, CoordinatorHost, CoordinatorTask, LoadFuture, StateLog, StateTopic,
+};
 use broker_groups::Groups;
 use broker_partitions::node::Node;
 use broker_partitions::revision::RevisionWatcher;
 use broker_publish::PublishService;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_replication::Replication;
 use broker_topics::Topics;
 use broker_topics::internal::TRANSACTIONS_ID;
@@ -43,25 +45,25 @@ static TRANSACTIONS: StateTopic = StateTopic {
 #[derive(Debug)]
 pub struct Transactions {
     node: Arc<Node>,
-    remote: Remote,
+    remote: RpcClient,
     topics: Arc<Topics>,
     replication: Arc<Replication>,
     publish: Arc<PublishService>,
     groups: Arc<Groups>,
-    coordinators: Arc<Host<Coordinator>>,
+    coordinators: Arc<CoordinatorHost<Coordinator>>,
     pauses: Pauses,
 }
 
 impl Transactions {
     pub fn new(
         node: Arc<Node>,
-        remote: Remote,
+        remote: RpcClient,
         topics: Arc<Topics>,
         replication: Arc<Replication>,
         publish: Arc<PublishService>,
         groups: Arc<Groups>,
     ) -> Arc<Self> {
-        let coordinators = Host::new(
+        let coordinators = CoordinatorHost::new(
             &TRANSACTIONS,
             node.clone(),
             topics.clone(),
@@ -88,15 +90,15 @@ impl Transactions {
     }
 }
 
-impl Service<Coordinator> for Transactions {
-    fn load(self: Arc<Self>, log: StateLog) -> Loading<Coordinator> {
+impl CoordinatedService<Coordinator> for Transactions {
+    fn load(self: Arc<Self>, log: StateLog) -> LoadFuture<Coordinator> {
         Box::pin(async move {
             let index = log.index();
             let (coordinator, writes, decisions) =
                 Coordinator::load(Arc::clone(&self.node), log).await?;
             self.coordinators.insert(index, &coordinator);
             let running = Arc::clone(&coordinator);
-            let driver: Driver = Box::pin(async move {
+            let driver: CoordinatorTask = Box::pin(async move {
                 tokio::select! {
                     biased;
                     () = running.until_stopped() => Ok(()),

@@ -20,7 +20,7 @@ use sorted::SortedMap;
 use tasks::join_all;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use transactions::{Decision, Input, Participant, Target};
+use transactions::{Decision, Input, Participant, ParticipantTarget};
 use wire::transaction::{Outcome, Serial, Transaction};
 
 use crate::coordinator::Coordinator;
@@ -74,8 +74,10 @@ impl Transactions {
         let (mut logs, mut groups) = (Vec::new(), Vec::new());
         for Participant { target, producer } in std::mem::take(&mut decision.participants) {
             match target {
-                Target::Log(log) => logs.push((log, producer)),
-                Target::Group(name) => groups.push(self.mark_group(name, producer, &decision)),
+                ParticipantTarget::Log(log) => logs.push((log, producer)),
+                ParticipantTarget::Group(name) => {
+                    groups.push(self.mark_group(name, producer, &decision))
+                }
             }
         }
         join(

@@ -15,7 +15,7 @@ use model::PartitionIndex;
 use sorted::{SortedMap, SortedSet};
 use tasks::join_all;
 use tokio::time::{sleep, timeout};
-use transactions::{Participant, Reply, Request, Target, coordinator_of};
+use transactions::{Participant, ParticipantTarget, Reply, Request, coordinator_of};
 use wire::transaction::Outcome;
 
 use crate::{TRANSACTIONS, Transactions};
@@ -131,9 +131,13 @@ impl Suspect {
     /// Returns the participant, and a number that tells its transactions apart.
     fn key(&self) -> (Participant, u64) {
         let (target, producer, number) = match self {
-            Self::Log(log, open) => (Target::Log(log.id), open.producer, open.first.get()),
+            Self::Log(log, open) => (
+                ParticipantTarget::Log(log.id),
+                open.producer,
+                open.first.get(),
+            ),
             Self::Group(group, it) => (
-                Target::Group(group.as_str().into()),
+                ParticipantTarget::Group(group.as_str().into()),
                 it.producer,
                 it.serial.0,
             ),

@@ -9,7 +9,7 @@ use broker_remote::unexpected_response;
 use model::{NodeId, PartitionIndex};
 use sorted::{Order as _, SortedMap, SortedSet};
 use tasks::join_all;
-use transactions::{Description, IdState, Target, TransactionalId};
+use transactions::{Description, ParticipantTarget, TransactionalId, TransactionalIdState};
 
 use crate::route::{failed, unavailable};
 use crate::{TRANSACTIONS, Transactions, rpc};
@@ -43,7 +43,7 @@ impl Transactions {
     /// Passes each id that this node coordinates to `visit`. Fails while a coordinator is loading.
     pub async fn visit_local_ids(
         &self,
-        mut visit: impl FnMut(&TransactionalId, &IdState),
+        mut visit: impl FnMut(&TransactionalId, &TransactionalIdState),
     ) -> Result<(), TransactionError> {
         for index in self.coordinators.led_partitions() {
             let coordinator = self.local_coordinator(index).await?;
@@ -163,12 +163,12 @@ impl Transactions {
         let (mut partitions, mut groups) = (Vec::new(), Vec::new());
         for participant in participants {
             match participant.target {
-                Target::Log(log) => partitions.extend(
+                ParticipantTarget::Log(log) => partitions.extend(
                     self.topics
                         .by_id(log.topic)
                         .map(|it| (it.name.clone(), log.index)),
                 ),
-                Target::Group(name) => groups.push(name.to_string()),
+                ParticipantTarget::Group(name) => groups.push(name.to_string()),
             }
         }
         TransactionDescription {

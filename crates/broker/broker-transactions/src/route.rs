@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{Outage, TopicError, TransactionError};
-use broker_coordinator::{Absence, Location};
+use broker_coordinator::{CoordinatorLocation, NoCoordinatorReason};
 use broker_partitions::node::until_catalog_change;
 use broker_remote::version::VERSION_OF_TRANSACTIONS;
 use broker_remote::{RpcError, unexpected_response};
@@ -111,7 +111,10 @@ impl Transactions {
         }
     }
 
-    pub(crate) fn locate(&self, index: PartitionIndex) -> Result<Location, TransactionError> {
+    pub(crate) fn locate(
+        &self,
+        index: PartitionIndex,
+    ) -> Result<CoordinatorLocation, TransactionError> {
         let location = TRANSACTIONS.locate_partition(&self.node.catalog(), index);
         location.ok_or(unavailable(Outage::NoLeader))
     }
@@ -151,10 +154,10 @@ impl Transactions {
             .await;
         found.map_err(|absence| {
             unavailable(match absence {
-                Absence::Stopping => Outage::Stopping,
-                Absence::NotLeader => Outage::TransactionsLoading,
-                Absence::StillLoading => self.why_not_running(),
-                Absence::Blocked(why) => why,
+                NoCoordinatorReason::Stopping => Outage::Stopping,
+                NoCoordinatorReason::NotLeader => Outage::TransactionsLoading,
+                NoCoordinatorReason::StillLoading => self.why_not_running(),
+                NoCoordinatorReason::Blocked(why) => why,
             })
         })
     }
@@ -169,7 +172,7 @@ impl Transactions {
 
     async fn call_remote(
         &self,
-        location: Location,
+        location: CoordinatorLocation,
         request: Request,
     ) -> Result<Reply, TransactionError> {
         let coordinator = location.partition;
@@ -190,7 +193,7 @@ impl Transactions {
 
     pub(crate) async fn request(
         &self,
-        to: Location,
+        to: CoordinatorLocation,
         request: rpc::Request,
     ) -> Result<rpc::Response, TransactionError> {
         let limit = self.remote.request_timeout(to.node) + transactions::limits::HOLD_MAX;

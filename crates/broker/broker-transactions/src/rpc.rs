@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use broker_api::error::TransactionError;
-use broker_api::{ActiveProducer, InTransaction, TransactionDescription, TransactionList};
+use broker_api::{ActiveProducer, TransactionContext, TransactionDescription, TransactionList};
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
 use model::{NodeId, PartitionIndex, ProducerId, TopicId};
 use transactions::TransactionalId;
@@ -31,7 +31,7 @@ pub enum Request {
         topic: TopicId,
         partition: PartitionEpoch,
         producer: ProducerId,
-        transaction: InTransaction,
+        transaction: TransactionContext,
     },
     Mark(Markers),
     Producers {
@@ -58,7 +58,7 @@ pub enum Response {
     Paused(bool),
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request {
         181 => Coordinator { coordinator, request },
         182 => Describe { coordinator, id },

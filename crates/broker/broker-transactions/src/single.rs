@@ -9,7 +9,9 @@ mod receipts;
 use std::sync::Arc;
 
 use broker_api::error::{Outage, TransactError, TransactionError};
-use broker_api::{Acks, InTransaction, Receipt, Transact, TransactInput, Transacted};
+use broker_api::{
+    Acks, Receipt, TransactInput, TransactRequest, TransactResponse, TransactionContext,
+};
 use broker_groups::message::staged::TransactionRequest;
 use broker_partitions::topic::Topic;
 use broker_publish::chain::ChainAppend;
@@ -22,7 +24,7 @@ use tasks::try_join_all;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use transactions::limits::{HOLD_MAX, REQUEST_TIMEOUT};
-use transactions::{Begin, Error, Reply, Request, Target, TransactionalId};
+use transactions::{BeginRequest, Error, ParticipantTarget, Reply, Request, TransactionalId};
 use wire::transaction::Transaction;
 
 use crate::Transactions;
@@ -48,23 +50,27 @@ impl Transactions {
     pub async fn transact(
         self: &Arc<Self>,
         id: TransactionalId,
-        request: Transact,
+        request: TransactRequest,
         topics: Vec<Arc<Topic>>,
-    ) -> Result<Transacted, TransactError> {
+    ) -> Result<TransactResponse, TransactError> {
         let (parts, digest) = (
             self.parts_of(&request, topics).await?,
             receipts::digest(&request),
         );
-        let Transact {
+        let TransactRequest {
             messages, input, ..
         } = request;
         drop(messages);
         self.prepare().await?;
         let logs = parts
             .iter()
-            .map(|it| Target::Log(it.topic.partition_id(it.partition)));
+            .map(|it| ParticipantTarget::Log(it.topic.partition_id(it.partition)));
         let targets = logs
-            .chain(input.as_ref().map(|it| Target::Group(it.group().into())))
+            .chain(
+                input
+                    .as_ref()
+                    .map(|it| ParticipantTarget::Group(it.group().into())),
+            )
             .collect();
         let mut attempt = Attempt {
             service: Arc::clone(self),
@@ -72,7 +78,7 @@ impl Transactions {
             number: u64::from_ne_bytes(self.node.random_bytes()),
             is_finished: false,
         };
-        let begin = Begin {
+        let begin = BeginRequest {
             id: id.clone(),
             digest,
             attempt: attempt.number,
@@ -84,7 +90,7 @@ impl Transactions {
                 attempt.is_finished = true;
                 let receipts =
                     receipts::decode(&stored).ok_or(unavailable(Outage::UnexpectedOutcome))?;
-                return Ok(Transacted {
+                return Ok(TransactResponse {
                     receipts,
                     is_repeat: true,
                 });
@@ -95,7 +101,7 @@ impl Transactions {
             producer: producer.id,
             serial,
         };
-        let transaction = InTransaction {
+        let transaction = TransactionContext {
             id,
             producer,
             enrols: false,
@@ -117,7 +123,7 @@ impl Transactions {
 
     async fn parts_of(
         &self,
-        request: &Transact,
+        request: &TransactRequest,
         topics: Vec<Arc<Topic>>,
     ) -> Result<Vec<Part>, TransactError> {
         let mut by_topic = sorted::SortedMap::<_, Vec<_>>::new();
@@ -144,7 +150,7 @@ impl Transactions {
     }
 
     /// Waits for an earlier attempt with the same id, which ends by its timeout at the latest.
-    async fn begin(&self, begin: Begin) -> Result<Reply, TransactError> {
+    async fn begin(&self, begin: BeginRequest) -> Result<Reply, TransactError> {
         let until = Instant::now() + REQUEST_TIMEOUT + HOLD_MAX;
         loop {
             match self.call(Request::Begin(begin.clone())).await {
@@ -157,7 +163,7 @@ impl Transactions {
     /// Returns a receipt for each message, in order.
     async fn write(
         &self,
-        transaction: &InTransaction,
+        transaction: &TransactionContext,
         parts: Vec<Part>,
         input: Option<(Transaction, TransactInput)>,
     ) -> Result<Vec<Receipt>, TransactError> {
@@ -185,7 +191,7 @@ impl Transactions {
 
     async fn append_part(
         &self,
-        transaction: &InTransaction,
+        transaction: &TransactionContext,
         part: Part,
     ) -> Result<Vec<(usize, Receipt)>, TransactionError> {
         let (mut receipts, placed) = (Vec::new(), Notify::new());
@@ -224,7 +230,7 @@ impl Transactions {
 }
 
 impl Attempt {
-    async fn commit(mut self, receipts: Vec<Receipt>) -> Result<Transacted, TransactError> {
+    async fn commit(mut self, receipts: Vec<Receipt>) -> Result<TransactResponse, TransactError> {
         let with_nodes = self
             .service
             .node
@@ -235,7 +241,7 @@ impl Attempt {
             .await
         {
             // The commit is on disk, and a partition that is slow to take its marker gets it later.
-            Ok(_) | Err(TransactionError::Refused(Error::Concurrent(_))) => Ok(Transacted {
+            Ok(_) | Err(TransactionError::Refused(Error::Concurrent(_))) => Ok(TransactResponse {
                 receipts,
                 is_repeat: false,
             }),

@@ -17,12 +17,12 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage, StoreFailure, TopicRef};
 use broker_api::{
-    ClientConnections, Extent, NodeStatus, PartitionCounts, PartitionDescription, ReadMode,
-    StoreStatus,
+    ClientConnections, NodeStatus, PartitionCounts, PartitionDescription, PartitionExtent,
+    ReadMode, StoreStatus,
 };
 use broker_gossip::Gossip;
 use broker_groups::Groups;
-use broker_nodes::directory::{Directory, with_node_names};
+use broker_nodes::directory::{NodeDirectory, with_node_names};
 use broker_nodes::watchdog::Watchdog;
 use broker_partitions::node::Node;
 use broker_partitions::partition::extent;
@@ -30,7 +30,7 @@ use broker_partitions::replica::Replica;
 use broker_partitions::topic::{Topic, partition_in};
 use broker_publish::PublishService;
 use broker_read::ReadService;
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_topics::Topics;
 use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicName};
 use seglog::StoreError;
@@ -43,8 +43,8 @@ const DELETE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub(crate) struct Admin {
     pub(crate) node: Arc<Node>,
-    pub(crate) remote: Remote,
-    pub(crate) directory: Arc<Directory>,
+    pub(crate) remote: RpcClient,
+    pub(crate) directory: Arc<NodeDirectory>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) gossip: Arc<Gossip>,
@@ -154,7 +154,7 @@ impl Admin {
         topic: &Topic,
         replica: Arc<Replica>,
         before: Offset,
-    ) -> Result<Extent, FetchError> {
+    ) -> Result<PartitionExtent, FetchError> {
         self.node.registration.check()?;
         let (start, end) = (replica.start(), replica.end());
         if before > end {

@@ -8,7 +8,7 @@ use broker_access::Principal;
 use broker_api::environment::{Clock, Cluster, Entropy};
 use broker_api::error::OpenError;
 use broker_api::{BrokerOptions, ClientConnections, LoginOptions};
-use broker_partitions::metadata::Metadata;
+use broker_partitions::metadata::MetadataDb;
 use broker_partitions::node::Environment;
 use broker_partitions::tasks::Tasks;
 use catalog::Command;
@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use seglog::Store;
 
 use crate::client::{Caller, Client, Monitor};
-use crate::rpc::Rpc;
+use crate::rpc::RpcDispatcher;
 use crate::services::Services;
 
 /// A running broker. Clones are cheap, and share it.
@@ -130,7 +130,7 @@ impl Broker {
             topics.save_producers().await;
             retention.save_all_ages().await;
             gossip.account_for_deletions().await;
-            let close = |db: &Metadata| {
+            let close = |db: &MetadataDb| {
                 let recorded = db.record_clean_stop();
                 db.close().and(recorded)
             };
@@ -141,8 +141,8 @@ impl Broker {
     }
 
     /// Returns the handler for calls from other nodes. The handle does not keep the broker running.
-    pub fn rpc(&self) -> Rpc {
-        Rpc(Arc::clone(&self.services))
+    pub fn rpc(&self) -> RpcDispatcher {
+        RpcDispatcher(Arc::clone(&self.services))
     }
 
     /// Returns an anonymous client for a door. The handle does not keep the broker running.

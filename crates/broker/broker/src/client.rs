@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_access::Principal;
-use broker_api::error::Denied;
+use broker_api::error::AccessDenied;
 use broker_api::{ReadMode, ReadRequest};
 pub use broker_publish::chain::ChainAppend;
 use futures_util::future::BoxFuture;
@@ -75,17 +75,20 @@ impl Caller {
     }
 }
 
-fn call<'a, S, T, E, F>(granted: Result<S, Denied>, run: impl FnOnce(S) -> F) -> Call<'a, T, E>
+fn call<'a, S, T, E, F>(
+    granted: Result<S, AccessDenied>,
+    run: impl FnOnce(S) -> F,
+) -> Call<'a, T, E>
 where
-    E: From<Denied>,
+    E: From<AccessDenied>,
     F: Future<Output = Result<T, E>> + Send + 'a,
 {
     call_boxed(granted, |services| Box::pin(run(services)))
 }
 
 /// Like [`call`], for an operation that is already boxed.
-fn call_boxed<'a, S, T, E: From<Denied>>(
-    granted: Result<S, Denied>,
+fn call_boxed<'a, S, T, E: From<AccessDenied>>(
+    granted: Result<S, AccessDenied>,
     run: impl FnOnce(S) -> Call<'a, T, E>,
 ) -> Call<'a, T, E> {
     match granted {

@@ -32,14 +32,16 @@ pub use broker_mqtt::{
 pub use broker_nodes::directory::{NodeNames, NodeSyntax, with_node_names};
 pub use broker_partitions::standalone::StandaloneCluster;
 pub use broker_partitions::storage_identity::bind;
-pub use broker_partitions::stored::{Omission, StoredTopic, Unreadable, stored_topics};
+pub use broker_partitions::stored::{
+    StoredTopic, UnreadableCause, UnreadablePartition, stored_topics,
+};
 pub use broker_publish::check::check_records;
 pub use broker_schedule::entry::reread_scheduled;
 pub use catalog::{Encryption, NodeState};
 pub use client::*;
 pub use login::{Operation, Resource};
 pub use mqtt::coordinator::SessionSummary as MqttSessionSummary;
-pub use rpc::Rpc;
+pub use rpc::RpcDispatcher;
 #[cfg(any(test, feature = "testing"))]
 pub use rpc::reread::reread;
 pub use seglog::{AppendWaits, DiskSpace, Health, WaitStats};

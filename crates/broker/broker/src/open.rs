@@ -11,30 +11,30 @@ use std::sync::atomic::Ordering;
 
 use broker_api::BrokerOptions;
 use broker_api::environment::{Clock, Cluster};
-use broker_api::error::{Corruption, ForeignData, OpenError};
+use broker_api::error::{Corruption, DatabaseMismatch, OpenError};
 use broker_api::settings::{check_settings, effective};
 use broker_backup::DataDirectory;
 use broker_groups::legacy_log;
 use broker_partitions::blocking::unblock;
-use broker_partitions::metadata::continuity::Boot;
+use broker_partitions::metadata::continuity::BootFacts;
 use broker_partitions::metadata::rows::SavedAges;
-use broker_partitions::metadata::{DatabaseOwner, Metadata, TopicRow, provisional};
+use broker_partitions::metadata::{DatabaseOwner, MetadataDb, TopicRow, provisional};
 use broker_partitions::node::Environment;
-use broker_partitions::node::registration::Registration;
+use broker_partitions::node::registration::RegistrationState;
 use broker_partitions::storage_identity::was_standalone;
-use broker_topics::applied::Inventory;
+use broker_topics::applied::StoreInventory;
 use broker_topics::internal::defaults_of;
 use model::{BootId, PartitionId, TopicId};
 use seglog::Store;
 use sorted::{SortedMap, SortedSet};
 
 pub(crate) struct RestoredState {
-    pub(crate) metadata: Metadata,
-    pub(crate) registration: Registration,
+    pub(crate) metadata: MetadataDb,
+    pub(crate) registration: RegistrationState,
     pub(crate) directory: DataDirectory,
-    pub(crate) inventory: Inventory,
+    pub(crate) inventory: StoreInventory,
     pub(crate) ages: SavedAges,
-    pub(crate) provisional: Vec<provisional::Entry>,
+    pub(crate) provisional: Vec<provisional::ProvisionalEntry>,
 }
 
 pub(crate) async fn restore(
@@ -64,7 +64,7 @@ struct Restorer {
 impl Restorer {
     /// Blocks on disk I/O.
     fn restore(&self, data: &Path) -> Result<RestoredState, OpenError> {
-        let metadata = Metadata::open(data, None)?;
+        let metadata = MetadataDb::open(data, None)?;
         let read = |what| move |source| OpenError::Control { what, source };
         let owner = metadata.owner().map_err(read("reading the identity"))?;
         let boot = self.check_owner(&owner)?;
@@ -91,7 +91,7 @@ impl Restorer {
         let continuity = metadata.record_boot(&self.boot(&owner, is_copy));
         let continuity = continuity.map_err(read("noting the start"))?;
         let registration =
-            Registration::new(Arc::clone(&self.cluster), owner.storage, boot, continuity);
+            RegistrationState::new(Arc::clone(&self.cluster), owner.storage, boot, continuity);
         registration
             .is_copy_unchecked
             .store(is_copy, Ordering::SeqCst);
@@ -101,7 +101,7 @@ impl Restorer {
             directory,
             ages,
             provisional,
-            inventory: Inventory {
+            inventory: StoreInventory {
                 rows,
                 saved_producers: saved.collect(),
                 id_windows,
@@ -112,9 +112,9 @@ impl Restorer {
         })
     }
 
-    fn boot(&self, owner: &DatabaseOwner, is_copy: bool) -> Boot {
+    fn boot(&self, owner: &DatabaseOwner, is_copy: bool) -> BootFacts {
         let catalog = self.cluster.catalog();
-        Boot {
+        BootFacts {
             at: self.clock.wall(),
             machine: self.clock.uptime().map(|it| it.boot),
             is_first: !owner.is_opened,
@@ -126,7 +126,7 @@ impl Restorer {
     }
 
     /// Checks that the boot which [`bind`](crate::bind) recorded in `hark.db` is the registered one, and returns its
-    /// id. While registration is pending, only the storage id is compared, and [`Registration`] checks the boot id
+    /// id. While registration is pending, only the storage id is compared, and [`RegistrationState`] checks the boot id
     /// before any write. Also rejects a newly created `hark.db` beside a store with records.
     fn check_owner(&self, owner: &DatabaseOwner) -> Result<BootId, OpenError> {
         // Check this before reading the catalog, so that "not waiting" implies that the catalog has this boot.
@@ -137,7 +137,7 @@ impl Restorer {
             me.is_some_and(|me| me.storage == owner.storage && (is_waiting || me.boot == boot))
         };
         let Some(boot) = owner.boot.filter(|boot| is_mine(*boot)) else {
-            return Err(OpenError::Foreign(ForeignData::Replaced));
+            return Err(OpenError::Foreign(DatabaseMismatch::Replaced));
         };
         let is_of_users = |id: &PartitionId| *id != legacy_log();
         if owner.is_opened || !self.store.partitions().iter().any(is_of_users) {
@@ -165,7 +165,7 @@ impl Restorer {
     fn apply_settings(
         &self,
         rows: &SortedMap<TopicId, TopicRow>,
-        metadata: &Metadata,
+        metadata: &MetadataDb,
     ) -> Result<(), OpenError> {
         let mut has_applied = false;
         for row in rows.values().filter(|row| !row.applied) {

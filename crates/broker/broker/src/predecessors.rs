@@ -7,10 +7,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::{COMPACTION_LAG, ReadRequest, Start, duration_property};
+use broker_api::{COMPACTION_LAG, ReadRequest, ReadStart, duration_property};
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
-use broker_topics::retention::{COMPACTED_SEGMENT_AGE, LaterKeys, segment_age};
+use broker_topics::retention::{COMPACTED_SEGMENT_AGE, SuccessorKeys, segment_age};
 use catalog::Catalog;
 use model::{Delivered, PartitionId, TopicId};
 use tokio::time::Instant;
@@ -88,12 +88,12 @@ impl Services {
         let too_new = lag
             .filter(|it| !it.is_zero())
             .map(|lag| self.node.time().before(lag));
-        let (mut keys, mut next) = (LaterKeys::default(), cursor.clone());
+        let (mut keys, mut next) = (SuccessorKeys::default(), cursor.clone());
         let (mut has_more, began) = (true, self.node.time());
         while has_more {
             let mut request = ReadRequest::new(
                 link.name.clone(),
-                Start::Cursor(next.clone()).into(),
+                ReadStart::Cursor(next.clone()).into(),
                 READ_WAIT,
             );
             request.is_repeated = true;

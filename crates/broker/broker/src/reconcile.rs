@@ -14,22 +14,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker_access::Access;
+use broker_access::AccessControl;
 use broker_api::TimestampRules;
 use broker_api::error::{Corruption, OpenError, TopicError};
 use broker_gossip::Gossip;
 use broker_groups::{Groups, legacy_log, migrate_legacy_groups};
 use broker_partitions::node::Node;
 use broker_partitions::revision::RevisionWatcher;
-use broker_partitions::topic::duplicates::{Duplicates, duplicates_id};
+use broker_partitions::topic::duplicates::{DuplicateTracker, duplicates_id};
 use broker_partitions::topic::gossiped::GossipState;
-use broker_partitions::topic::mode::TopicKind;
+use broker_partitions::topic::mode::ModeState;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_schedule::LOCAL_LOG;
 use broker_topics::Topics;
-use broker_topics::applied::Inventory;
+use broker_topics::applied::StoreInventory;
 use broker_topics::internal::{GROUPS_ID, defaults_of};
-use broker_topics::replicas::{Prefill, ReplicaOpenError};
+use broker_topics::replicas::{PrefillHook, ReplicaOpenError};
 use catalog::Catalog;
 use model::{NodeId, PartitionIndex, TopicId};
 use sorted::SortedSet;
@@ -41,7 +41,7 @@ const DRAIN_INTERVAL: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub(crate) struct Reconciler {
     pub(crate) node: Arc<Node>,
-    pub(crate) access: Arc<Access>,
+    pub(crate) access: Arc<AccessControl>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) gossip: Arc<Gossip>,
     pub(crate) groups: Arc<Groups>,
@@ -98,7 +98,7 @@ impl Reconciler {
     }
 
     /// Returns the topics that have changed or failed since the last pass, or all topics if the changes are unknown.
-    fn topics_due(&self, catalog: &Catalog, inventory: &Inventory) -> SortedSet<TopicId> {
+    fn topics_due(&self, catalog: &Catalog, inventory: &StoreInventory) -> SortedSet<TopicId> {
         let before = self.topics.applied.done.get();
         let touched = catalog.touched_since(before).filter(|_| before > 0);
         let mut due: SortedSet<TopicId> = match touched {
@@ -147,7 +147,7 @@ impl Reconciler {
         &self,
         catalog: &Catalog,
         due: &SortedSet<TopicId>,
-        inventory: &mut Inventory,
+        inventory: &mut StoreInventory,
     ) {
         let is_gone = |id: &&TopicId| catalog.topic_by_id(**id).is_none();
         for topic in due.iter().filter(is_gone) {
@@ -192,7 +192,7 @@ impl Reconciler {
     }
 
     /// Drops a deleted topic from `hark.db` and the store. Returns false if that must be retried.
-    async fn drop_topic(&self, id: TopicId, inventory: &mut Inventory) -> bool {
+    async fn drop_topic(&self, id: TopicId, inventory: &mut StoreInventory) -> bool {
         if let Err(error) = self.node.metadata.run(move |db| db.delete_topic(id)).await {
             tracing::warn!(%id, %error, "could not remove a deleted topic from hark.db; retrying");
             return false;
@@ -258,7 +258,7 @@ impl Reconciler {
     pub(super) async fn apply_topic(
         &self,
         agreed: &Arc<catalog::Topic>,
-        inventory: &mut Inventory,
+        inventory: &mut StoreInventory,
     ) -> Result<(), ReplicaOpenError> {
         let known = self.topics.any_by_id(agreed.id);
         if let Some(topic) = &known
@@ -292,7 +292,7 @@ impl Reconciler {
             Some(topic) => self.unopened_logs(topic, inventory),
             None => missing_replicas(&self.node.catalog(), &topic, me),
         };
-        let prefill = (topic.id == GROUPS_ID).then_some(migrate_legacy_groups as Prefill);
+        let prefill = (topic.id == GROUPS_ID).then_some(migrate_legacy_groups as PrefillHook);
         let opened = self
             .topics
             .open_replicas(&topic, agreed, &mine, inventory, prefill)
@@ -335,9 +335,13 @@ impl Reconciler {
         self.gossip.interests.changed.notify_one();
     }
 
-    fn new_topic(&self, agreed: &Arc<catalog::Topic>, inventory: &mut Inventory) -> Arc<Topic> {
+    fn new_topic(
+        &self,
+        agreed: &Arc<catalog::Topic>,
+        inventory: &mut StoreInventory,
+    ) -> Arc<Topic> {
         let saved = inventory.saved_producers.remove(&duplicates_id(agreed.id));
-        let duplicates = saved.and_then(|saved| Duplicates::decode(&saved.table));
+        let duplicates = saved.and_then(|saved| DuplicateTracker::decode(&saved.table));
         let name = self.node.catalog().public_name(agreed);
         let is_signed = self.node.catalog().is_signed(agreed.id);
         let memory = self.node.budget.duplicates.share();
@@ -345,14 +349,18 @@ impl Reconciler {
         Arc::new(Topic::new(
             Arc::clone(agreed),
             name,
-            TopicKind::new(agreed.mode, gossip),
+            ModeState::new(agreed.mode, gossip),
             self.node.id(),
             defaults_of(&agreed.name, &self.node.options),
             self.topics.shared.waiters(),
         ))
     }
 
-    fn unopened_logs(&self, topic: &GossipTopic, inventory: &Inventory) -> Vec<PartitionIndex> {
+    fn unopened_logs(
+        &self,
+        topic: &GossipTopic,
+        inventory: &StoreInventory,
+    ) -> Vec<PartitionIndex> {
         let slots = self.node.catalog().slots();
         let held = inventory.rows.get(&topic.id).map(|row| &row.held);
         let held: Vec<PartitionIndex> = held.into_iter().flatten().copied().collect();
@@ -367,7 +375,7 @@ impl Reconciler {
     }
 
     /// Grows each gossip topic to one partition per node slot.
-    fn add_slots(&self, inventory: &mut Inventory) {
+    fn add_slots(&self, inventory: &mut StoreInventory) {
         let slots = self.node.catalog().slots();
         if std::mem::replace(&mut inventory.slots, slots) == slots {
             return;

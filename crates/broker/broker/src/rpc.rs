@@ -43,7 +43,7 @@ static ROUTES_BY_TAG: LazyLock<Vec<Option<&dyn Route>>> = LazyLock::new(|| {
 });
 
 #[derive(Debug, Clone)]
-pub struct Rpc(pub(crate) Arc<Services>);
+pub struct RpcDispatcher(pub(crate) Arc<Services>);
 
 /// An [`RpcHandler`] without its types.
 trait Route: Sync {
@@ -72,7 +72,7 @@ struct AcceptedRequest<'a> {
     response: BoxFuture<'a, Result<Bytes, Rejection>>,
 }
 
-impl Rpc {
+impl RpcDispatcher {
     /// Handles a request. The caller must have authenticated `from`. Dropping the future cancels a long poll.
     pub fn answer(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let services = Arc::clone(&self.0);

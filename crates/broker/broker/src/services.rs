@@ -6,23 +6,23 @@ mod tests;
 use std::path::Path;
 use std::sync::Arc;
 
-use broker_access::Access;
+use broker_access::AccessControl;
 use broker_api::BrokerOptions;
 use broker_api::error::OpenError;
 use broker_backup::Backups;
 use broker_gossip::Gossip;
 use broker_groups::{Groups, QueueClient};
 use broker_mqtt::Mqtt;
-use broker_nodes::directory::Directory;
+use broker_nodes::directory::NodeDirectory;
 use broker_nodes::watchdog::Watchdog;
 use broker_partitions::node::{Environment, Node};
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::tasks::Tasks;
 use broker_publish::PublishService;
-use broker_publish::adoption::Adoption;
-use broker_publish::switching::Switching;
+use broker_publish::adoption::TopicAdopter;
+use broker_publish::switching::TopicSwitcher;
 use broker_read::{ReadService, SharedCalls};
-use broker_remote::Remote;
+use broker_remote::RpcClient;
 use broker_replication::Replication;
 use broker_schedule::Scheduler;
 use broker_topics::Topics;
@@ -39,16 +39,16 @@ use crate::trimming::Trimmer;
 #[derive(Debug)]
 pub(crate) struct Services {
     pub(crate) node: Arc<Node>,
-    pub(crate) remote: Arc<Remote>,
-    pub(crate) access: Arc<Access>,
-    pub(crate) directory: Arc<Directory>,
+    pub(crate) remote: Arc<RpcClient>,
+    pub(crate) access: Arc<AccessControl>,
+    pub(crate) directory: Arc<NodeDirectory>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) retention: Arc<Retention>,
     pub(crate) replication: Arc<Replication>,
     pub(crate) gossip: Arc<Gossip>,
     pub(crate) publish: Arc<PublishService>,
-    pub(crate) adoption: Arc<Adoption>,
+    pub(crate) adoption: Arc<TopicAdopter>,
     pub(crate) read: Arc<ReadService>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) queues: QueueClient,
@@ -77,9 +77,9 @@ impl Services {
         for entry in restored.provisional {
             node.provisional.put(entry);
         }
-        let remote = Remote::new(node.cluster.clone(), node.counts.clone());
-        let access = Access::new(node.clone(), remote.clone());
-        let directory = Directory::open(node.clone(), remote.clone()).await?;
+        let remote = RpcClient::new(node.cluster.clone(), node.counts.clone());
+        let access = AccessControl::new(node.clone(), remote.clone());
+        let directory = NodeDirectory::open(node.clone(), remote.clone()).await?;
         let topics = Topics::new(
             node.clone(),
             remote.clone(),
@@ -109,13 +109,13 @@ impl Services {
         );
         let publish =
             PublishService::new(node.clone(), remote.clone(), topics.clone(), gossip.clone());
-        let switching = Arc::new(Switching {
+        let switching = Arc::new(TopicSwitcher {
             node: node.clone(),
             topics: topics.clone(),
             gossip: gossip.clone(),
             publish: publish.clone(),
         });
-        let adoption = Arc::new(Adoption {
+        let adoption = Arc::new(TopicAdopter {
             node: node.clone(),
             remote: remote.clone(),
             topics: topics.clone(),
@@ -224,11 +224,11 @@ impl Services {
     fn start_tasks(
         self: &Arc<Self>,
         reconciler: &Arc<Reconciler>,
-        switching: &Arc<Switching>,
+        switching: &Arc<TopicSwitcher>,
     ) -> Tasks {
         let tasks = Tasks::default();
         tasks.spawn(self, Self::expire_regularly);
-        tasks.spawn(&self.remote, Remote::watch_suspects);
+        tasks.spawn(&self.remote, RpcClient::watch_suspects);
         tasks.spawn(&ChangeLog::new(self.node.cluster.clone()), ChangeLog::run);
         tasks.spawn(&self.watchdog, Watchdog::watch_clocks);
         tasks.spawn(&self.topics, Topics::save_regularly);
@@ -247,12 +247,12 @@ impl Services {
         tasks.spawn(&self.gossip, Gossip::spread_logs);
         tasks.spawn(&self.gossip, Gossip::attach_topics);
         tasks.spawn(&self.gossip, Gossip::exchange_edge_reports);
-        tasks.spawn(switching, Switching::close_predecessors);
-        tasks.spawn(&self.adoption, Adoption::announce_topics);
-        tasks.spawn(&self.adoption, Adoption::resolve_topics);
+        tasks.spawn(switching, TopicSwitcher::close_predecessors);
+        tasks.spawn(&self.adoption, TopicAdopter::announce_topics);
+        tasks.spawn(&self.adoption, TopicAdopter::resolve_topics);
         tasks.spawn(&self.gossip, Gossip::exchange_subscriptions);
-        tasks.spawn(&self.directory, Directory::share_profiles);
-        tasks.spawn(&self.directory, Directory::fetch_listeners);
+        tasks.spawn(&self.directory, NodeDirectory::share_profiles);
+        tasks.spawn(&self.directory, NodeDirectory::fetch_listeners);
         tasks.spawn(&self.gossip, Gossip::announce_key);
         tasks.spawn(&self.groups, Groups::run_coordinators);
         tasks.spawn(&self.groups, Groups::exchange_progress);

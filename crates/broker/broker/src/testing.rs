@@ -3,7 +3,7 @@
 use broker_gossip::interest;
 pub use broker_partitions::blocking::simulated::simulate_disk_time;
 use broker_partitions::replica::producers::ProducerTable;
-use broker_partitions::topic::duplicates::Duplicates;
+use broker_partitions::topic::duplicates::DuplicateTracker;
 use broker_partitions::transaction_table::TransactionTable;
 use bytes::Bytes;
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
@@ -19,7 +19,7 @@ pub fn reread_producers(bytes: &[u8]) -> Option<Bytes> {
 
 /// Decodes a duplicates table from `hark.db`, and encodes it again without its log ends.
 pub fn reread_duplicates(bytes: &[u8]) -> Option<Bytes> {
-    let duplicates = Duplicates::decode(bytes)?;
+    let duplicates = DuplicateTracker::decode(bytes)?;
     Some(duplicates.encode(std::iter::empty()).into())
 }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::Start;
+use broker_api::ReadStart;
 use broker_gossip::Gossip;
 use broker_groups::Groups;
 use broker_partitions::node::Node;
@@ -189,7 +189,10 @@ impl Trimmer {
                 .filter(|it| it.start() < it.end() && !it.serves());
             let followed = Vec::from_iter(followed);
             let indexes = Vec::from_iter(followed.iter().map(|it| it.id.index));
-            let starts = self.read.located(topic, &indexes, &Start::Earliest).await;
+            let starts = self
+                .read
+                .located(topic, &indexes, &ReadStart::Earliest)
+                .await;
             let starts = SortedMap::from_iter(starts.unwrap_or_default());
             cuts.extend(followed.into_iter().filter_map(|it| cut(it, &starts)));
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use archive::contents::{DelayedMessage, SavedSession};
-use archive::{Chunk, CopiedTopic, DataFile};
+use archive::{ChunkFile, CopiedTopic, DataFile};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, Record, Timestamp};
 use mqtt::{ClientId, StoredSession};
@@ -123,7 +123,7 @@ async fn check_topic(
 fn check_chunk(
     directory: &Directory,
     mut from: Offset,
-    chunk: &Chunk,
+    chunk: &ChunkFile,
     due: &Due,
 ) -> Outcome<Vec<String>> {
     let batches = directory.read_batches(&chunk.file)?;

@@ -15,7 +15,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use archive::{DataFile, Manifest, Progress, Versioned};
+use archive::{BackupProgress, DataFile, Manifest, Versioned};
 use bytes::Bytes;
 use seglog::seal::OpenError;
 use sorted::SortedSet;
@@ -133,7 +133,7 @@ impl Directory {
         first
     }
 
-    pub fn progress(&self) -> Outcome<Option<Opened<Progress>>> {
+    pub fn progress(&self) -> Outcome<Option<Opened<BackupProgress>>> {
         self.read_if_present(UNFINISHED)
     }
 
@@ -141,7 +141,7 @@ impl Directory {
         self.path.join(UNFINISHED).exists()
     }
 
-    pub fn save_progress(&self, progress: &Progress) -> Outcome {
+    pub fn save_progress(&self, progress: &BackupProgress) -> Outcome {
         self.write(UNFINISHED, progress).map(drop)
     }
 

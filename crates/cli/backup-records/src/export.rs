@@ -71,10 +71,10 @@ fn read(
             let index = missing.partition.index;
             let from = missing.from;
             let what = match missing.cause {
-                broker::Omission::Failed(why) => {
+                broker::UnreadableCause::Failed(why) => {
                     format!("messages from offset {from} on cannot be read: {why}")
                 }
-                broker::Omission::OpenTransaction => format!(
+                broker::UnreadableCause::OpenTransaction => format!(
                     "the transaction that began at offset {from} was still open, so its own messages are left out"
                 ),
             };

@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::contents::{Log, SavedTopic};
-use archive::{BatchPage, Chunk, CopiedLog, LogCut, Read, Request, Response};
+use archive::contents::{SavedLog, SavedTopic};
+use archive::{BatchPage, ChunkFile, CopiedLog, LogCut, ReadLogRequest, Request, Response};
 use futures_util::future::LocalBoxFuture;
 use hark_client::{CallError, Client};
 use model::{
@@ -60,7 +60,7 @@ pub struct Cut(pub SortedMap<PartitionId, LogCut>);
 pub struct LogPlan {
     topic: TopicName,
     id: PartitionId,
-    log: Log,
+    log: SavedLog,
     at: Timestamp,
     is_compacted: bool,
     /// The ends of all origin logs of a gossip link; `None` in leader mode.
@@ -111,11 +111,11 @@ impl LogCopier {
     pub fn copy_log(
         &self,
         plan: LogPlan,
-    ) -> LocalBoxFuture<'_, Result<(CopiedLog, Log), CopyError>> {
+    ) -> LocalBoxFuture<'_, Result<(CopiedLog, SavedLog), CopyError>> {
         Box::pin(self.copy(plan))
     }
 
-    async fn copy(&self, plan: LogPlan) -> Result<(CopiedLog, Log), CopyError> {
+    async fn copy(&self, plan: LogPlan) -> Result<(CopiedLog, SavedLog), CopyError> {
         let _turn = self
             .logs_at_once
             .acquire()
@@ -181,7 +181,7 @@ impl LogCopier {
         let holders = Vec::new();
         Ok((
             copying.log,
-            Log {
+            SavedLog {
                 start,
                 end,
                 holders,
@@ -272,7 +272,7 @@ impl LogCopier {
         from: Offset,
     ) -> Result<(BatchPage, Option<Offset>), CopyError> {
         let ends = plan.ends.as_deref().unwrap_or_default().to_vec();
-        let read = Read {
+        let read = ReadLogRequest {
             log: plan.id,
             from,
             holders: plan.log.holders.clone(),
@@ -312,7 +312,7 @@ impl LogCopier {
             .directory
             .run(move |it| it.add(&pending.batches))
             .await?;
-        copied.chunks.push(Chunk { file, end, records });
+        copied.chunks.push(ChunkFile { file, end, records });
         self.changed.borrow_mut().insert(copied.id, copied.clone());
         self.meter.add_bytes(file.bytes);
         Ok(())

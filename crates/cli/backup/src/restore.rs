@@ -8,7 +8,7 @@ mod topic;
 
 use std::path::PathBuf;
 
-use archive::contents::Access;
+use archive::contents::SavedAccess;
 use archive::{ClusterSummary, Manifest, Request, Response};
 use backup_records::calls::{call, describe_cluster, unexpected};
 use backup_records::check::{Delivered, check, check_sessions};
@@ -113,7 +113,7 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
     let access = if is_whole {
         manifest.access.clone()
     } else {
-        Access::default()
+        SavedAccess::default()
     };
     let selected = select::for_restore(&manifest, &args.topic, args.new_name)?;
     let cluster = describe_cluster(&client, !access.users.is_empty()).await?;
@@ -197,7 +197,7 @@ impl Run {
         manifest: &Manifest,
         cluster: &ClusterSummary,
         topics: Vec<(&Selected<'_>, &Delivered)>,
-        (access, is_whole): (Access, bool),
+        (access, is_whole): (SavedAccess, bool),
     ) -> Outcome<Summary> {
         // All names are reserved first, because a producer that connects early would create its topic.
         let begun = stream::iter(&topics).map(|(topic, _)| async move {
@@ -246,7 +246,7 @@ impl Run {
     }
 
     /// Reveals the topics. The users come with the last call, because they may lock this client out.
-    async fn finish(&self, topics: &[TopicId], mut access: Access) -> Outcome<Vec<String>> {
+    async fn finish(&self, topics: &[TopicId], mut access: SavedAccess) -> Outcome<Vec<String>> {
         let mut rest = topics;
         loop {
             let topics;
@@ -254,7 +254,7 @@ impl Run {
             let access = if rest.is_empty() {
                 std::mem::take(&mut access)
             } else {
-                Access::default()
+                SavedAccess::default()
             };
             match call(
                 &self.client,

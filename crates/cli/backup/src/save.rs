@@ -10,9 +10,9 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use archive::contents::Access;
+use archive::contents::SavedAccess;
 use archive::{
-    ClusterSummary, CopiedLog, CopiedTopic, DataFile, Manifest, Progress, Request, Response,
+    BackupProgress, ClusterSummary, CopiedLog, CopiedTopic, DataFile, Manifest, Request, Response,
 };
 use backup_records::calls::{call, describe_cluster, unexpected};
 use backup_records::directory::Directory;
@@ -221,7 +221,7 @@ impl Run {
     /// Blocks, so that no write of the file can outlive the run.
     fn save_progress(&self) -> Outcome {
         let logs = self.copier.changed.borrow().values().cloned().collect();
-        self.copier.directory.save_progress(&Progress {
+        self.copier.directory.save_progress(&BackupProgress {
             cluster: self.cluster,
             logs,
         })
@@ -257,7 +257,7 @@ impl Run {
         })
     }
 
-    async fn read_access(&self) -> Outcome<Access> {
+    async fn read_access(&self) -> Outcome<SavedAccess> {
         match call(&self.copier.client, &Request::ReadAccess).await? {
             Response::Access(access) => Ok(access),
             _ => Err(unexpected()),

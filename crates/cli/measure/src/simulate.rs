@@ -10,7 +10,7 @@ use clap::Args;
 use indicatif::ProgressBar;
 use overlay::Peer;
 use overlay::spread::Timings;
-use overlay::swarm::{GossipSimulation, Options, Outcome as Spreading};
+use overlay::swarm::{GossipSimulation, Options, SpreadMeasurements};
 use serde::Serialize;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Out, Table, note};
@@ -228,7 +228,7 @@ impl SimulateArgs {
 }
 
 impl Message {
-    fn new(from: Peer, spreading: &Spreading) -> Self {
+    fn new(from: Peer, spreading: &SpreadMeasurements) -> Self {
         Self {
             from: from.0,
             reached: spreading.deliveries(),

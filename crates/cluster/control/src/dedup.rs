@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use catalog::{Catalog, Outcome, Refusal};
+use catalog::{Catalog, CommandOutcome, Refusal};
 use model::{TopicId, limits};
 use sorted::SortedMap;
 use wire::codec::{Coded, DecodeError};
@@ -35,20 +35,20 @@ impl DedupCache {
         &self,
         id: &ProposalId,
         catalog: &Catalog,
-    ) -> Option<Result<Outcome, Refusal>> {
+    ) -> Option<Result<CommandOutcome, Refusal>> {
         match self.answers.get(id)? {
             CachedResult::Topic(topic) => {
                 let topic = catalog.topic_by_id(*topic).cloned();
-                Some(Ok(topic.map_or(Outcome::Done, Outcome::Topic)))
+                Some(Ok(topic.map_or(CommandOutcome::Done, CommandOutcome::Topic)))
             }
             CachedResult::Other(bytes) => catalog::decode_result(bytes).ok(),
         }
     }
 
     /// Caches a result, and evicts the oldest ones beyond the count and size limits.
-    pub(crate) fn remember(&mut self, id: ProposalId, answer: &Result<Outcome, Refusal>) {
+    pub(crate) fn remember(&mut self, id: ProposalId, answer: &Result<CommandOutcome, Refusal>) {
         let cached = match answer {
-            Ok(Outcome::Topic(topic)) => CachedResult::Topic(topic.id),
+            Ok(CommandOutcome::Topic(topic)) => CachedResult::Topic(topic.id),
             other => CachedResult::Other(catalog::encode_result(other).into()),
         };
         self.insert(id, cached);
@@ -124,14 +124,14 @@ mod tests {
     fn a_result_is_replayed_until_it_is_evicted() {
         let catalog = Catalog::default();
         let mut dedup = DedupCache::default();
-        let first = Ok(Outcome::ProducerIds { first: 7, count: 2 });
+        let first = Ok(CommandOutcome::ProducerIds { first: 7, count: 2 });
         dedup.remember(id(0), &first);
         dedup.remember(id(1), &Err(Refusal::NoPlace));
         assert_eq!(dedup.answer(&id(0), &catalog), Some(first));
         assert_eq!(dedup.answer(&id(1), &catalog), Some(Err(Refusal::NoPlace)));
         assert_eq!(dedup.answer(&id(2), &catalog), None);
         for n in 2..=limits::PROPOSALS_REMEMBERED_MAX as u32 {
-            dedup.remember(id(n), &Ok(Outcome::Done));
+            dedup.remember(id(n), &Ok(CommandOutcome::Done));
         }
         assert_eq!(dedup.answer(&id(0), &catalog), None);
         assert_eq!(dedup.answer(&id(1), &catalog), Some(Err(Refusal::NoPlace)));
@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn encoding_round_trips() {
         let mut dedup = DedupCache::default();
-        dedup.remember(id(5), &Ok(Outcome::Done));
+        dedup.remember(id(5), &Ok(CommandOutcome::Done));
         dedup.insert(id(3), CachedResult::Topic(TopicId::from_bytes([9; 16])));
         let bytes = Writer::encode(&dedup);
         assert_eq!(Reader::new(&bytes).last(), Ok(dedup));

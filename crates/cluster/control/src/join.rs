@@ -1,7 +1,7 @@
 //! Handles the registration requests that other nodes send through this member.
 
 use catalog::{
-    Command, Outcome, PeerIdentity, Refusal, Registration, VERSION_OF_EDGES, is_edge_boot,
+    Command, CommandOutcome, PeerIdentity, Refusal, Registration, VERSION_OF_EDGES, is_edge_boot,
 };
 use thiserror::Error;
 
@@ -17,7 +17,7 @@ pub struct JoiningNode<'a> {
 }
 
 /// The catalog's verdict on a registration, or the reason why there is none.
-pub type JoinResult = Result<Result<Outcome, Refusal>, JoinFailure>;
+pub type JoinResult = Result<Result<CommandOutcome, Refusal>, JoinFailure>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum JoinFailure {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{Catalog, Command, Outcome, RaftId, Refusal};
+use catalog::{Catalog, Command, CommandOutcome, RaftId, Refusal};
 use model::limits;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
@@ -21,7 +21,7 @@ impl Control {
     ///
     /// Internal retries are deduplicated, so the command takes effect at most once. It may still take effect after
     /// [`ProposeError::Unavailable`].
-    pub async fn propose(&self, command: Command) -> Result<Outcome, ProposeError> {
+    pub async fn propose(&self, command: Command) -> Result<CommandOutcome, ProposeError> {
         let encoded = command.encode();
         if encoded.len() > limits::COMMAND_BYTES_MAX {
             let max = limits::COMMAND_BYTES_MAX;

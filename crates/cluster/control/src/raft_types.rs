@@ -6,7 +6,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use catalog::{Outcome, Refusal};
+use catalog::{CommandOutcome, Refusal};
 use openraft::impls::{EmptyNode, leader_id_adv};
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
@@ -50,7 +50,7 @@ impl fmt::Display for Proposal {
 }
 
 /// The result of applying an entry; `None` for blank and membership entries.
-pub(crate) type ApplyResult = Option<Result<Outcome, Refusal>>;
+pub(crate) type ApplyResult = Option<Result<CommandOutcome, Refusal>>;
 
 const ENTRIES_PER_SNAPSHOT: u64 = 4096;
 /// The entries retained after a snapshot, so that a slightly lagging node does not need the snapshot.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use catalog::{Addresses, Command, Outcome, PeerIdentity, RaftId, Registration};
+use catalog::{Addresses, Command, CommandOutcome, PeerIdentity, RaftId, Registration};
 use model::{ClusterId, NodeId, Site};
 
 use crate::identity::{Identity, Member};
@@ -20,7 +20,7 @@ pub struct JoinSettings {
 
 impl Control {
     /// Creates a cluster with this node as its only member. The data directory must be new.
-    pub async fn found(&self, introduction: &JoinSettings) -> Result<Outcome, ControlError> {
+    pub async fn found(&self, introduction: &JoinSettings) -> Result<CommandOutcome, ControlError> {
         let _guard = self.inner.registration_lock.lock().await;
         let mut identity = self.identity();
         if identity.member.is_some() {
@@ -56,13 +56,16 @@ impl Control {
     }
 
     /// Persists the `outcome` of a successful registration. A new node becomes a member and starts Raft.
-    pub async fn joined(&self, outcome: &Outcome) -> Result<(), ControlError> {
+    pub async fn joined(&self, outcome: &CommandOutcome) -> Result<(), ControlError> {
         let _guard = self.inner.registration_lock.lock().await;
         self.confirm(outcome).await
     }
 
     /// Registers this boot of an existing member. Resumes an interrupted founding.
-    pub async fn register(&self, introduction: &JoinSettings) -> Result<Outcome, ControlError> {
+    pub async fn register(
+        &self,
+        introduction: &JoinSettings,
+    ) -> Result<CommandOutcome, ControlError> {
         let _guard = self.inner.registration_lock.lock().await;
         let identity = self.identity();
         let member = identity.member.ok_or(ControlError::NotMember)?;
@@ -77,7 +80,7 @@ impl Control {
         &self,
         member: Member,
         introduction: &JoinSettings,
-    ) -> Result<Outcome, ControlError> {
+    ) -> Result<CommandOutcome, ControlError> {
         let running = self.inner.engine.get().ok_or(ControlError::NotMember)?;
         let initialized = running.raft.is_initialized().await;
         if !initialized.map_err(|error| ControlError::Engine(error.to_string()))? {
@@ -101,7 +104,10 @@ impl Control {
         Ok(outcome)
     }
 
-    async fn register_here(&self, introduction: &JoinSettings) -> Result<Outcome, ControlError> {
+    async fn register_here(
+        &self,
+        introduction: &JoinSettings,
+    ) -> Result<CommandOutcome, ControlError> {
         let registration = self.prepare_registration(introduction).await?;
         self.enable_edges_for(&registration).await?;
         let outcome = self.propose(Command::Register(registration)).await?;
@@ -136,8 +142,8 @@ impl Control {
 
     /// Persists the registered boot. This precedes serving, so the node never acknowledges anything under a boot that
     /// its directory does not record.
-    async fn confirm(&self, outcome: &Outcome) -> Result<(), ControlError> {
-        let Outcome::Registered {
+    async fn confirm(&self, outcome: &CommandOutcome) -> Result<(), ControlError> {
+        let CommandOutcome::Registered {
             cluster,
             raft_id,
             incarnation,

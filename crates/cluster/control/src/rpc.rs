@@ -32,7 +32,7 @@
 //! | 12 | rollback | optional: time `u64`, node id `u16`, incarnation `u64` |
 
 use bytes::Bytes;
-use catalog::{Outcome, RaftId, Refusal, Rollback};
+use catalog::{CommandOutcome, RaftId, Refusal, Rollback};
 use model::{BootId, limits};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
@@ -81,7 +81,7 @@ pub(crate) enum Response {
     SnapshotNext(u64),
     SnapshotInstalled(Vote),
     TransferAccepted,
-    Proposed(u64, Result<Outcome, Refusal>),
+    Proposed(u64, Result<CommandOutcome, Refusal>),
     ReadIndex(u64),
     BootId(BootId),
     Status(Box<Status>),
@@ -181,7 +181,7 @@ impl Coded<RaftFormat> for TransferLeaderRequest<TypeConfig> {
 }
 
 /// Encoded as `bytes` in the catalog's format.
-impl Coded<RaftFormat> for Result<Outcome, Refusal> {
+impl Coded<RaftFormat> for Result<CommandOutcome, Refusal> {
     fn write(&self, to: &mut Writer) {
         to.sized(&catalog::encode_result(self));
     }

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::{Catalog, Command, NEWEST_VERSION, Outcome, Refusal};
+use catalog::{Catalog, Command, CommandOutcome, NEWEST_VERSION, Refusal};
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
@@ -108,7 +108,10 @@ impl StateMachine {
 
     /// Applies a command once. Fails on a command from a later release, because skipping it would make this replica
     /// diverge.
-    fn apply_proposal(&mut self, proposal: &Proposal) -> io::Result<Result<Outcome, Refusal>> {
+    fn apply_proposal(
+        &mut self,
+        proposal: &Proposal,
+    ) -> io::Result<Result<CommandOutcome, Refusal>> {
         if let Some(answer) = self.dedup.answer(&proposal.id, &self.catalog) {
             return Ok(answer);
         }

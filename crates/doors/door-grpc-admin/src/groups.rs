@@ -1,6 +1,6 @@
 //! The methods that list, describe, reset and delete groups.
 
-use broker::{GroupCommit, GroupDescription, GroupMember, ListOf};
+use broker::{GroupCommit, GroupDescription, GroupMember, ListKind};
 use door::Door;
 use door_grpc::error::GrpcError;
 use door_grpc::fields;
@@ -15,7 +15,7 @@ pub(crate) async fn list(
     door: &Door,
     _: ListGroupsRequest,
 ) -> Result<ListGroupsResponse, GrpcError> {
-    let _memory = door.client().reserve_list(ListOf::Groups).await;
+    let _memory = door.client().reserve_list(ListKind::Groups).await;
     let list = door.client().groups().await;
     let silent = list.silent.into_iter().map(|it| SilentCoordinator {
         node: it.node.map(fields::node),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker::{
     Delivered, GroupDescription, MessageQuery, MessageState, NewQueue, QueueSettingsChange,
-    Redriven, Start,
+    ReadStart, RedriveOutcome,
 };
 use door::{Door, millis};
 use door_grpc::error::GrpcError;
@@ -23,7 +23,7 @@ pub(crate) async fn create(door: &Door, request: CreateQueueRequest) -> Result<G
     let now = door.client().now();
     let start = non_empty(&request.start).map(|text| door::parse_start("start", text, now));
     let topic = match (non_empty(&request.topic), start.transpose()?) {
-        (Some(topic), start) => Some((topic_name(topic)?, start.unwrap_or(Start::Earliest))),
+        (Some(topic), start) => Some((topic_name(topic)?, start.unwrap_or(ReadStart::Earliest))),
         (None, Some(_)) => return Err(GrpcError::request("'start' needs 'topic'")),
         (None, None) => None,
     };
@@ -72,7 +72,7 @@ pub(crate) async fn redrive(
     request: RedriveRequest,
 ) -> Result<RedriveResponse, GrpcError> {
     let redriven = door.client().redrive(&request.group, request.max);
-    let Redriven { count, remaining } = redriven.await?;
+    let RedriveOutcome { count, remaining } = redriven.await?;
     Ok(RedriveResponse { count, remaining })
 }
 
@@ -80,7 +80,7 @@ pub(crate) async fn discard(
     door: &Door,
     request: GroupRequest,
 ) -> Result<RedriveResponse, GrpcError> {
-    let Redriven { count, remaining } = door.client().discard_failed(&request.group).await?;
+    let RedriveOutcome { count, remaining } = door.client().discard_failed(&request.group).await?;
     Ok(RedriveResponse { count, remaining })
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::{
-    ListOf, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, TopicChanges,
+    ListKind, NewTopic, PartitionDescription, Reconfiguration, ReplicationChanges, TopicChanges,
     TopicDescription, TopicKind, TopicSettings,
 };
 use door::{Door, millis};
@@ -46,7 +46,7 @@ pub(crate) async fn list(
     door: &Door,
     _: ListTopicsRequest,
 ) -> Result<ListTopicsResponse, GrpcError> {
-    let _memory = door.client().reserve_list(ListOf::Topics).await;
+    let _memory = door.client().reserve_list(ListKind::Topics).await;
     let topics = door.client().topics_detailed().await;
     let topics = topics.iter().map(summary).collect();
     Ok(ListTopicsResponse {

@@ -1,6 +1,6 @@
 //! Conversions of fields that several methods share. In protobuf, an empty string means that the field is not set.
 
-use broker::Start;
+use broker::ReadStart;
 use door::Door;
 use grpc_api::{Assignment, Header, NodeName};
 
@@ -18,7 +18,7 @@ pub fn topic_name(text: &str) -> Result<TopicName, GrpcError> {
 }
 
 /// Parses the field `start`. Returns `default` if it is not set.
-pub(crate) fn start(door: &Door, text: &str, default: Start) -> Result<Start, GrpcError> {
+pub(crate) fn start(door: &Door, text: &str, default: ReadStart) -> Result<ReadStart, GrpcError> {
     let parse = |text| door::parse_start("start", text, door.client().now());
     Ok(non_empty(text).map_or(Ok(default), parse)?)
 }

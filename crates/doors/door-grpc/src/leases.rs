@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{LeaseAnswer, Start, Take, Verdict};
+use broker::{LeaseAnswer, LeaseRequest, ReadStart, Verdict};
 use bytes::Bytes;
 use door::Door;
 use grpc_api::{
@@ -39,7 +39,7 @@ pub(crate) async fn answer(
 
 /// Runs a take. Gives back the records that would make the response too large: a client that rejects a response would
 /// use up their attempts without ever seeing them.
-pub(crate) async fn lease(door: &Door, take: Take) -> Result<TakeResponse, GrpcError> {
+pub(crate) async fn lease(door: &Door, take: LeaseRequest) -> Result<TakeResponse, GrpcError> {
     let group = take.group.clone();
     let taken = door.client().take(take).await?;
     let gaps = taken.gaps.into_iter().map(|it| gap(String::new(), it));
@@ -68,11 +68,11 @@ pub(crate) async fn lease(door: &Door, take: Take) -> Result<TakeResponse, GrpcE
     Ok(response)
 }
 
-pub(crate) fn take_of(door: &Door, request: TakeRequest) -> Result<Take, GrpcError> {
-    Ok(Take {
+pub(crate) fn take_of(door: &Door, request: TakeRequest) -> Result<LeaseRequest, GrpcError> {
+    Ok(LeaseRequest {
         max_records: door::take_limit(request.max.map(|max| max as usize))?,
         topic: fields::topic_name(&request.topic)?,
-        start: fields::start(door, &request.start, Start::Earliest)?,
+        start: fields::start(door, &request.start, ReadStart::Earliest)?,
         group: request.group,
         consumer: request.consumer,
         wait: door::wait_time(request.timeout_ms),

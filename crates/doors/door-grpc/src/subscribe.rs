@@ -3,8 +3,8 @@
 use std::pin::pin;
 
 use broker::{
-    Delivered, GapReason, MemberOptions, MultiCursor, MultiStart, Operation, Resource, Start,
-    TopicSelection,
+    Delivered, GapReason, MemberOptions, MultiCursor, MultiReadStart, Operation, ReadStart,
+    Resource, TopicSelection,
 };
 use door::{Delivery, Door, Encoding, MemberSettings, ReadOptions, Subscription};
 use grpc_api::{Gap, Record, SubscribeRequest, SubscribeResponse, Unavailable};
@@ -127,7 +127,7 @@ async fn alone(
     if cursor.is_some() && !request.start.is_empty() {
         return Err(GrpcError::request("give 'cursor' or 'start', not both"));
     }
-    let start = fields::start(door, &request.start, Start::Latest)?;
+    let start = fields::start(door, &request.start, ReadStart::Latest)?;
     let by_time = match request.order.as_str() {
         "" | "partition" => false,
         "hlc" => true,
@@ -139,7 +139,7 @@ async fn alone(
     let subscription = match topics.clone() {
         TopicSelection::One(topic) => {
             let cursor = cursor.map(door::parse_cursor).transpose()?;
-            let start = cursor.map_or(start, Start::Cursor);
+            let start = cursor.map_or(start, ReadStart::Cursor);
             Subscription::to_topic(door, slot, topic, partitions, start, options).await?
         }
         TopicSelection::Several(_) if partitions.is_some() => {
@@ -148,7 +148,7 @@ async fn alone(
         }
         TopicSelection::Several(topics) => {
             let cursor = cursor.map(str::parse::<MultiCursor>).transpose()?;
-            let start = cursor.map_or(MultiStart::At(start), MultiStart::After);
+            let start = cursor.map_or(MultiReadStart::At(start), MultiReadStart::After);
             Subscription::to_topics(door, slot, topics, start, options).await?
         }
     };
@@ -198,7 +198,7 @@ fn member(
     let topics = selection(&request)?;
     let member = MemberSettings {
         options,
-        start: fields::start(door, &request.start, Start::Earliest)?,
+        start: fields::start(door, &request.start, ReadStart::Earliest)?,
         session_timeout: door::session_timeout(request.session_timeout_ms),
         group: request.group,
         consumer: request.consumer,
@@ -301,7 +301,7 @@ pub(crate) fn gap(topic: String, gap: broker::Gap) -> Gap {
     }
 }
 
-pub(crate) fn unavailable(topic: Option<&TopicName>, away: broker::Unavailable) -> Unavailable {
+pub(crate) fn unavailable(topic: Option<&TopicName>, away: broker::PartitionOutage) -> Unavailable {
     Unavailable {
         topic: label(topic),
         partition: away.partition.0,

@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use broker::{LeaseAnswer, Operation, Resource, Take, Verdict};
+use broker::{LeaseAnswer, LeaseRequest, Operation, Resource, Verdict};
 use door::Door;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -33,7 +33,7 @@ struct WorkStream {
     door: Door,
     settings: TakeRequest,
     /// The pattern of the stream's takes.
-    take: Take,
+    take: LeaseRequest,
     /// The unused credit, including that of the take in progress.
     credit: AtomicUsize,
     credit_granted: Notify,
@@ -136,7 +136,7 @@ impl WorkStream {
             [answer] if can_take && answer.verdict == Verdict::Ack => answer.leases.clone(),
             _ => return None,
         };
-        let take = Take {
+        let take = LeaseRequest {
             max_records: round.credit,
             wait: Duration::ZERO,
             acks,
@@ -170,7 +170,7 @@ impl WorkStream {
             }
             // Leases would expire in the send buffer of a worker that does not read.
             self.outgoing.ready().await?;
-            let take = Take {
+            let take = LeaseRequest {
                 max_records: self.credit(),
                 // Ends before a heartbeat is due, so that an idle stream reports unavailable partitions.
                 wait: HEARTBEAT - Duration::from_millis(500),
@@ -213,7 +213,7 @@ impl WorkStream {
         Ok(())
     }
 
-    fn may_take(&self) -> Result<(), broker::Denied> {
+    fn may_take(&self) -> Result<(), broker::AccessDenied> {
         let check = |resource| self.door.client().check(Operation::Read, resource);
         check(Resource::Topic(&self.take.topic))?;
         check(Resource::Group(&self.take.group))

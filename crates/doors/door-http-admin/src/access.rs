@@ -40,7 +40,7 @@ pub(crate) fn allowed(client: &Client, resource: Resource<'_>) -> Vec<String> {
 }
 
 pub(crate) async fn users(door: Door, _: NoQuery) -> Reply {
-    let _memory = door.client().reserve_list(broker::ListOf::Users).await;
+    let _memory = door.client().reserve_list(broker::ListKind::Users).await;
     let users = door.client().users().into_iter().map(user_answer).collect();
     reply::ok(&UsersAnswer { users })
 }

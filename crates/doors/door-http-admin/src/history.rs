@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use broker::{Figures, HISTORY_STEP, HISTORY_STEPS, Subject};
+use broker::{HISTORY_STEP, HISTORY_STEPS, MetricScope, MetricValues};
 use door_http::door::Door;
 use door_http::error::HttpError;
 use door_http::input::{NoQuery, Query, topic_name};
@@ -29,9 +29,9 @@ pub(crate) struct HistoryQuery {
 
 pub(crate) async fn history(door: Door, Query(query): Query<HistoryQuery>) -> Reply {
     let subject = match (query.topic, query.group) {
-        (None, None) => Subject::Cluster,
-        (Some(topic), None) => Subject::Topic(door.client().topic(&topic_name(&topic)?)?.name),
-        (None, Some(group)) => Subject::Group(group),
+        (None, None) => MetricScope::Cluster,
+        (Some(topic), None) => MetricScope::Topic(door.client().topic(&topic_name(&topic)?)?.name),
+        (None, Some(group)) => MetricScope::Group(group),
         (Some(_), Some(_)) => {
             return Err(HttpError::invalid_query(
                 "give 'topic' or 'group', not both",
@@ -40,7 +40,7 @@ pub(crate) async fn history(door: Door, Query(query): Query<HistoryQuery>) -> Re
     };
     let (last, samples) = door.client().history(&subject).await?;
     let mut steps = SortedMap::<Timestamp, SampleAnswer>::new();
-    if matches!(subject, Subject::Topic(_)) {
+    if matches!(subject, MetricScope::Topic(_)) {
         // A topic has no sample of a step without traffic.
         let times = std::iter::successors(Some(last), |it| Some(it.before(HISTORY_STEP)));
         for time in times.take(HISTORY_STEPS) {
@@ -50,14 +50,14 @@ pub(crate) async fn history(door: Door, Query(query): Query<HistoryQuery>) -> Re
     for (node, sample) in samples.into_iter().filter(|(_, it)| it.time <= last) {
         let step = steps.entry(sample.time).or_default();
         match sample.figures {
-            Figures::Traffic { disk_used, .. } => {
+            MetricValues::Traffic { disk_used, .. } => {
                 add(step.rates.get_or_insert_default(), sample.figures);
                 step.disks.extend(disk_used.map(|it| DiskUseAnswer {
                     node: node.0,
                     used_percent: f64::from(it) / 10.0,
                 }));
             }
-            Figures::Progress { lag, acked, failed } => {
+            MetricValues::Progress { lag, acked, failed } => {
                 (step.lag, step.acked, step.failed) = (lag, Some(acked), Some(failed));
             }
         }
@@ -105,8 +105,8 @@ pub(crate) async fn connections(door: Door, _: NoQuery) -> Reply {
     reply::ok(&ConnectionsAnswer { connections })
 }
 
-fn add(rates: &mut RatesAnswer, figures: Figures) {
-    if let Figures::Traffic {
+fn add(rates: &mut RatesAnswer, figures: MetricValues) {
+    if let MetricValues::Traffic {
         published,
         delivered,
         ..

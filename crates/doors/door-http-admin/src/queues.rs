@@ -2,7 +2,8 @@
 
 use axum::extract::{FromRequest as _, Request};
 use broker::{
-    Delivered, Disposal, MessageQuery, MessageState, NewQueue, Redriven, Start, truncated_copy,
+    Delivered, Disposal, MessageQuery, MessageState, NewQueue, ReadStart, RedriveOutcome,
+    truncated_copy,
 };
 use door_http::convert::group_answer;
 use door_http::door::Door;
@@ -56,7 +57,7 @@ pub(crate) async fn create(
         .map(|it| parse_from(&it, door.client().now()))
         .transpose()?;
     let topic = match (request.topic, start) {
-        (Some(topic), start) => Some((topic_name(&topic)?, start.unwrap_or(Start::Earliest))),
+        (Some(topic), start) => Some((topic_name(&topic)?, start.unwrap_or(ReadStart::Earliest))),
         (None, Some(_)) => return invalid("'from' needs 'topic'"),
         (None, None) => None,
     };
@@ -174,7 +175,7 @@ pub(crate) async fn discard(door: Door, Group(group): Group) -> Reply {
     redriven(door.client().discard_failed(&group).await?)
 }
 
-fn redriven(Redriven { count, remaining }: Redriven) -> Reply {
+fn redriven(RedriveOutcome { count, remaining }: RedriveOutcome) -> Reply {
     reply::ok(&RedriveAnswer { count, remaining })
 }
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use broker::{Link, NodeStats};
+use broker::{NodeStats, PeerLinkStats};
 use door_http::door::Door;
 use door_http::input::NoQuery;
 use door_http::reply::{self, Reply};
@@ -38,7 +38,7 @@ fn node_answer(node: &NodeStats) -> NodeStatsAnswer {
     }
 }
 
-fn link_answer(link: &Link) -> LinkAnswer {
+fn link_answer(link: &PeerLinkStats) -> LinkAnswer {
     let micros = link.round_trip.map(|time| time.as_micros());
     LinkAnswer {
         node: link.node.0,

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use axum::http::StatusCode;
-use broker::{Condition, Counters, Health, NotReadyCause, PublishError};
+use broker::{Counters, Health, NotReadyCause, PublishError, StoreCondition};
 use door_http::door::Door;
 use door_http::error::HttpError;
 use door_http::input::{NoQuery, Query};
@@ -113,7 +113,7 @@ pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply
             Err(HttpError::new(ErrorCode::ClusterUnavailable, why))
         }
         None => reply::ok(&HealthAnswer {
-            status: Cow::Borrowed(Condition::from(&status.health).as_str()),
+            status: Cow::Borrowed(StoreCondition::from(&status.health).as_str()),
         }),
     }
 }

@@ -1,7 +1,7 @@
 //! The routes that create, describe, change and delete topics, and that show their replicas.
 
 use axum::extract::{FromRequest, Request};
-use broker::Deletion;
+use broker::DeletionReason;
 use door_http::convert::{mode_name, mode_of, node_names, numbers};
 use door_http::door::Door;
 use door_http::error::HttpError;
@@ -96,16 +96,18 @@ pub(crate) async fn preview(
 ) -> Reply {
     let deletions = door.client().preview(&topic, changes(&request)).await?;
     let warning = |deletion| match deletion {
-        Deletion::Expired => {
+        DeletionReason::Expired => {
             "Messages that are older than the new retention time will be deleted, even unread ones."
         }
-        Deletion::Excess => {
+        DeletionReason::Excess => {
             "The oldest messages of each partition above the new size limit will be deleted, even unread ones."
         }
-        Deletion::Superseded => {
+        DeletionReason::Superseded => {
             "Every message will be deleted that has a newer one with the same key."
         }
-        Deletion::Consumed => "Messages that all groups and queues have finished will be deleted.",
+        DeletionReason::Consumed => {
+            "Messages that all groups and queues have finished will be deleted."
+        }
     };
     reply::ok(&PreviewAnswer {
         warnings: deletions

@@ -1,6 +1,8 @@
 //! `/topics/{topic}/browse`: pages of a topic in either direction, searching, and following.
 
-use broker::{Browse, Browsed, BrowsedRecord, ReadAllowance, ReadMode, Search, SearchFields};
+use broker::{
+    BrowsePage, BrowseRequest, BrowsedRecord, ReadAllowance, ReadMode, SearchFields, SearchFilter,
+};
 use http_api::{
     BrowseAnswer, BrowsedRecordAnswer, Partitions, list_text_or_null, owned_text_or_null,
     record_answer,
@@ -73,7 +75,7 @@ pub(crate) async fn browse(
     Topic(topic): Topic,
     Params(query): Params<BrowseQuery>,
 ) -> Reply {
-    let request = Browse {
+    let request = BrowseRequest {
         max_bytes: door.share().clone(),
         ..request(topic.clone(), query, door.client().now())?
     };
@@ -96,13 +98,13 @@ pub(crate) fn request(
     topic: TopicName,
     query: BrowseQuery,
     now: Timestamp,
-) -> Result<Browse, HttpError> {
+) -> Result<BrowseRequest, HttpError> {
     if query.max == Some(0) {
         return Err(HttpError::invalid_query("'max' is at least 1"));
     }
     let max_records = query.max.unwrap_or(BROWSE_RECORDS_DEFAULT);
     let fields = query.search_in.as_deref().map(search_fields).transpose()?;
-    Ok(Browse {
+    Ok(BrowseRequest {
         topic,
         cursor: start(&query, now)?,
         partitions: query.partition.as_deref().map(partitions).transpose()?,
@@ -112,7 +114,7 @@ pub(crate) fn request(
                     "'search' has at most {SEARCH_BYTES_MAX} bytes"
                 )));
             }
-            text => text.map(|text| Search::new(&text, fields.unwrap_or(SearchFields::ALL))),
+            text => text.map(|text| SearchFilter::new(&text, fields.unwrap_or(SearchFields::ALL))),
         },
         max_records: max_records.min(BROWSE_RECORDS_MAX),
         max_bytes: ReadAllowance::default(),
@@ -209,7 +211,7 @@ fn search_fields(text: &str) -> Result<SearchFields, HttpError> {
     })
 }
 
-fn respond(door: &Door, topic: &TopicName, browsed: Browsed, truncate: Option<usize>) -> Reply {
+fn respond(door: &Door, topic: &TopicName, browsed: BrowsePage, truncate: Option<usize>) -> Reply {
     let mut answer = BrowseAnswer {
         records: Vec::new(),
         next: browsed.next.as_ref().map(BrowseCursor::encode),

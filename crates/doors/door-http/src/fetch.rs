@@ -4,7 +4,7 @@
 //! The response is one line of JSON, [`BatchesAnswer`], followed by the batches as they are stored.
 
 use axum::http::{HeaderValue, StatusCode, header};
-use broker::{Batches, PartitionBatches, Poll};
+use broker::{BatchesResponse, PartitionBatches, PollRequest};
 use door::ReadOptions;
 use http_api::{BatchesAnswer, BatchesPart, Partitions, list_text_or_null, owned_text_or_null};
 use model::TopicName;
@@ -44,7 +44,7 @@ pub(crate) async fn batches(
     reader: Reader,
     Params(query): Params<FetchQuery>,
 ) -> Reply {
-    let poll = Poll {
+    let poll = PollRequest {
         topic,
         partitions: query.partition.as_deref().map(partitions).transpose()?,
         start: start(
@@ -69,7 +69,7 @@ pub(crate) async fn batches(
     respond(&door, name, read.remove(0)?)
 }
 
-fn respond(door: &Door, topic: TopicName, polled: Batches) -> Reply {
+fn respond(door: &Door, topic: TopicName, polled: BatchesResponse) -> Reply {
     let head = BatchesAnswer {
         batches: polled.parts.iter().map(part).collect(),
         gaps: polled.gaps.iter().map(gap_answer).collect(),

@@ -1,6 +1,6 @@
 //! The routes with which a consumer joins a group, commits and leaves.
 
-use broker::{GroupSubscribe, TopicSelection};
+use broker::{GroupJoinRequest, TopicSelection};
 use http_api::{
     AssignmentAnswer, CommitAnswer, CommitRequest, NodeRef, SubscribeRequest, UnsubscribeRequest,
 };
@@ -28,7 +28,7 @@ pub(crate) async fn subscribe(
         TopicSelection::One(topic) => vec![topic],
         TopicSelection::Several(topics) => door.client().names_in(&topics)?,
     };
-    let subscribe = GroupSubscribe {
+    let subscribe = GroupJoinRequest {
         group: group.clone(),
         consumer: consumer.clone(),
         topics,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{LeaseAnswer, LeaseResult, LeasedRecord, Take, Verdict};
+use broker::{LeaseAnswer, LeaseRequest, LeaseResult, LeasedRecord, Verdict};
 use door::{millis, take_limit, wait_time};
 use http_api::{
     AckRequest, ExtendRequest, LeaseResultAnswer, LeasedRecordAnswer, LeasesAnswer, NackRequest,
@@ -45,7 +45,7 @@ pub(crate) async fn take(
         taken = door.wait_for_records(door.client().take(take.clone())) => taken??,
         // The worker has probably exited, so a message leased to it would use an attempt. If it still reads, it gets the
         // results of its acks and the messages that are ready.
-        () = closed, if !take.wait.is_zero() => door.client().take(Take { wait: Duration::ZERO, ..take.clone() }).await?,
+        () = closed, if !take.wait.is_zero() => door.client().take(LeaseRequest { wait: Duration::ZERO, ..take.clone() }).await?,
     };
     let mut answer = TakeAnswer {
         records: Vec::new(),
@@ -109,8 +109,8 @@ async fn answer(door: &Door, group: String, leases: Vec<String>, verdict: Verdic
     reply::ok(&LeasesAnswer { results })
 }
 
-fn take_of(request: TakeRequest, now: Timestamp) -> Result<Take, HttpError> {
-    Ok(Take {
+fn take_of(request: TakeRequest, now: Timestamp) -> Result<LeaseRequest, HttpError> {
+    Ok(LeaseRequest {
         max_records: take_limit(request.max)?,
         topic: topic_name(&request.topic)?,
         start: group_start(request.from.as_deref(), now)?,

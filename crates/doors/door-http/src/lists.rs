@@ -3,7 +3,7 @@
 //! Lists can be long, so this optimised crate also builds their handlers for the paths under `/admin`.
 
 use axum::routing::{MethodRouter, get};
-use broker::{GroupFilter, ListOf, NameFilter, TopicFilter};
+use broker::{GroupFilter, ListKind, NameFilter, TopicFilter};
 use http_api::{ModeName, TopicNamesAnswer, TopicsAnswer};
 use model::limits::LIST_ENTRIES_MAX;
 use serde::Deserialize;
@@ -84,7 +84,7 @@ pub fn groups_handler() -> MethodRouter {
 
 async fn topics(door: Door, Query(query): Query<TopicsQuery>) -> Reply {
     let _memory = match query.max {
-        None => door.client().reserve_list(ListOf::Topics).await,
+        None => door.client().reserve_list(ListKind::Topics).await,
         Some(_) => None,
     };
     let (topics, total, next) = if query == TopicsQuery::default() {
@@ -124,9 +124,9 @@ async fn groups(door: Door, Query(query): Query<GroupsQuery>) -> Reply {
     let _memory = door
         .client()
         .reserve_list(if is_page {
-            ListOf::GroupNames
+            ListKind::GroupNames
         } else {
-            ListOf::Groups
+            ListKind::Groups
         })
         .await;
     if query == GroupsQuery::default() {

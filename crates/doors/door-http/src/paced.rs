@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use broker::{
-    BrowsedRecord, Delivered, FetchError, LeasedRecord, PartitionBatches, Poll, ReadAllowance,
-    ReadMode, ReadRequest, Start,
+    BrowsedRecord, Delivered, FetchError, LeasedRecord, PartitionBatches, PollRequest,
+    ReadAllowance, ReadMode, ReadRequest, ReadStart,
 };
 use bytes::Bytes;
 use door::{Subscription, memory_cost, millis};
@@ -253,11 +253,11 @@ impl PacedResponse {
         let count = in_topic.take_while(follows).count();
         let wanted = self.locations.clone().take(count);
         let position = (first.partition, first.offset);
-        let poll = Poll {
+        let poll = PollRequest {
             topic: self.topic.clone(),
             partitions: Some(vec![first.partition]),
-            start: self.id.map_or(Start::Offset(first.offset), |id| {
-                Start::Cursor(Cursor::new(id, [position]))
+            start: self.id.map_or(ReadStart::Offset(first.offset), |id| {
+                ReadStart::Cursor(Cursor::new(id, [position]))
             }),
             max_records: count,
             wait: REREAD_TIMEOUT,
@@ -400,7 +400,7 @@ impl Items {
     }
 }
 
-async fn read_items(door: &Door, poll: Poll, form: Form) -> Result<Vec<Item>, FetchError> {
+async fn read_items(door: &Door, poll: PollRequest, form: Form) -> Result<Vec<Item>, FetchError> {
     let request = ReadRequest {
         max_bytes: ReadAllowance::new(HTTP_ANSWER_SHARE_MIN),
         is_repeated: true,

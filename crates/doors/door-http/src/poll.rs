@@ -3,7 +3,9 @@
 pub(crate) mod multi_topic;
 
 use axum::response::Response;
-use broker::{GroupPoll, MemberOptions, Poll, Polled, Start, TopicSelection};
+use broker::{
+    GroupPollRequest, MemberOptions, PollRequest, PollResponse, ReadStart, TopicSelection,
+};
 use door::{ReadOptions, session_timeout, wait_time};
 use http_api::{
     NodeRef, Partitions, PollAnswer, TopicTexts, list_text_or_null, owned_text_or_null,
@@ -182,9 +184,9 @@ pub(crate) fn plain_poll(
     topic: TopicName,
     query: PollQuery,
     now: Timestamp,
-) -> Result<Poll, HttpError> {
+) -> Result<PollRequest, HttpError> {
     check_plain_query(&query)?;
-    Ok(Poll {
+    Ok(PollRequest {
         topic,
         partitions: query.partition.as_deref().map(partitions).transpose()?,
         start: start(now, query.cursor.as_deref(), query.from.as_deref())?,
@@ -208,15 +210,15 @@ fn check_group_query(query: &PollQuery) -> Result<(), HttpError> {
     Err(HttpError::invalid_query(why))
 }
 
-pub(crate) fn group_start(from: Option<&str>, now: Timestamp) -> Result<Start, HttpError> {
-    from.map_or(Ok(Start::Earliest), |from| parse_from(from, now))
+pub(crate) fn group_start(from: Option<&str>, now: Timestamp) -> Result<ReadStart, HttpError> {
+    from.map_or(Ok(ReadStart::Earliest), |from| parse_from(from, now))
 }
 
 pub(crate) fn group_poll(
     topic: TopicName,
     query: PollQuery,
     now: Timestamp,
-) -> Result<(GroupPoll, MemberOptions), HttpError> {
+) -> Result<(GroupPollRequest, MemberOptions), HttpError> {
     check_group_query(&query)?;
     let never_commits = query.commit == Some(false);
     let (done, after) = query.group_cursors(cursor)?;
@@ -225,7 +227,7 @@ pub(crate) fn group_poll(
         never_commits,
         ..MemberOptions::default()
     };
-    let poll = GroupPoll {
+    let poll = GroupPollRequest {
         group: query.group.unwrap_or_default(),
         consumer: query.consumer.unwrap_or_default(),
         topic,
@@ -239,7 +241,7 @@ pub(crate) fn group_poll(
     Ok((poll, options))
 }
 
-async fn wait(door: &Door, reader: &Reader, poll: Poll, options: ReadOptions) -> Reply {
+async fn wait(door: &Door, reader: &Reader, poll: PollRequest, options: ReadOptions) -> Reply {
     let topic = poll.topic.clone();
     let polled = door.client().poll(options.request(door, poll));
     reader.connection.allow_parking();
@@ -250,7 +252,7 @@ async fn wait(door: &Door, reader: &Reader, poll: Poll, options: ReadOptions) ->
 async fn wait_in_group(
     door: &Door,
     reader: &Reader,
-    poll: GroupPoll,
+    poll: GroupPollRequest,
     options: MemberOptions,
 ) -> Reply {
     let topic = poll.topic.clone();
@@ -263,7 +265,7 @@ async fn wait_in_group(
 fn respond(
     door: &Door,
     topic: TopicName,
-    mut polled: Polled,
+    mut polled: PollResponse,
     given: Option<&broker::Assignment>,
 ) -> Result<Response, HttpError> {
     let from = given.map(|_| polled.start().encode());
@@ -288,14 +290,14 @@ pub(crate) fn start(
     now: Timestamp,
     at: Option<&str>,
     from: Option<&str>,
-) -> Result<Start, HttpError> {
+) -> Result<ReadStart, HttpError> {
     match (at, from) {
         (Some(_), Some(_)) => Err(HttpError::invalid_query(
             "give 'cursor' or 'from', not both",
         )),
-        (Some(text), None) => cursor(text).map(Start::Cursor),
+        (Some(text), None) => cursor(text).map(ReadStart::Cursor),
         (None, Some(text)) => parse_from(text, now),
-        (None, None) => Ok(Start::Latest),
+        (None, None) => Ok(ReadStart::Latest),
     }
 }
 

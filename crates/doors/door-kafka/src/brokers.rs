@@ -15,7 +15,7 @@
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
-use broker::{Denied, NodeRoute};
+use broker::{AccessDenied, NodeRoute};
 use kafka_protocol::protocol::StrBytes;
 use model::NodeId;
 
@@ -80,7 +80,7 @@ impl OwnHost {
 }
 
 /// Returns the nodes that have the Kafka door, ordered by id. Always includes this node.
-pub fn brokers(cx: &Context) -> Result<Vec<Broker>, Denied> {
+pub fn brokers(cx: &Context) -> Result<Vec<Broker>, AccessDenied> {
     let (client, used) = (cx.client(), &cx.session.used_address);
     let nodes = client.node_routes()?.nodes;
     let listeners = match cx.session.port {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use broker::{AccessError, Denied, FetchError, GroupError, PublishError, TopicError};
+use broker::{AccessDenied, AccessError, FetchError, GroupError, PublishError, TopicError};
 use door::Refusal;
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
@@ -56,7 +56,7 @@ pub enum Close {
     #[error("another request came during a SASL login")]
     LoginIncomplete,
     #[error(transparent)]
-    LoginEnded(Denied),
+    LoginEnded(AccessDenied),
 }
 
 impl KafkaError {
@@ -103,7 +103,7 @@ macro_rules! from_broker_errors {
 
 from_broker_errors!(
     AccessError,
-    Denied,
+    AccessDenied,
     FetchError,
     GroupError,
     PublishError,

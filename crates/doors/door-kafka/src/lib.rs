@@ -26,4 +26,4 @@ mod waiting;
 pub use apis::ApiTable;
 pub use brokers::OwnHost;
 pub use service::{KafkaDoor, KafkaService, Port};
-pub use waiting::WaitingService;
+pub use waiting::NotReadyService;

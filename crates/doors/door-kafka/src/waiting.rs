@@ -26,12 +26,12 @@ const FIELDS_MAX: usize = 1024;
 /// The door of a node that has not joined a cluster yet. It answers ApiVersions and Metadata, and closes the connection
 /// at any other request.
 #[derive(Debug)]
-pub struct WaitingService {
+pub struct NotReadyService {
     apis: ApiTable,
     closed: SetOnce<()>,
 }
 
-impl WaitingService {
+impl NotReadyService {
     pub fn new(apis: ApiTable) -> Self {
         Self {
             apis,
@@ -53,7 +53,7 @@ impl WaitingService {
     }
 }
 
-impl Service for WaitingService {
+impl Service for NotReadyService {
     async fn serve(self: Arc<Self>, mut stream: Stream, _connection: Connection) {
         self.answer(&mut stream).await;
     }
@@ -116,7 +116,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn connections_end_as_soon_as_the_waiting_service_closes() {
-        let service = WaitingService::new(ApiTable::with_admin(&[]));
+        let service = NotReadyService::new(ApiTable::with_admin(&[]));
         let (mut stream, _client) = tokio::io::duplex(64);
         let (began, opens_after) = (Instant::now(), LIFETIME / 4);
         let open = async {

@@ -11,7 +11,7 @@ use door::Door;
 use listener::{Connection, LimitError};
 use mqtt::coordinator::Disconnection;
 use mqtt::limits::RECEIVE_MAX;
-use mqtt::session::{Inbound, Outbound};
+use mqtt::session::{InboundPacket, OutboundPacket};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -275,7 +275,7 @@ impl Sending<'_> {
                 self.unanswered_pings -= 1;
                 ClientLimits::pong(&mut self.output.buffer);
             } else if let Some(packet) = self.session.next_packet() {
-                let Outbound::Publish(outgoing) = packet else {
+                let OutboundPacket::Publish(outgoing) = packet else {
                     self.limits.answer(&mut self.output.buffer, packet)?;
                     has_added = true;
                     continue;
@@ -287,7 +287,7 @@ impl Sending<'_> {
                 {
                     self.output.add_payload(outgoing.delivery.entry);
                 } else if let Some(id) = outgoing.id {
-                    self.session.receive(Inbound::TooLarge(id));
+                    self.session.receive(InboundPacket::TooLarge(id));
                 }
             } else {
                 break;

@@ -6,8 +6,8 @@ mod message;
 use bytes::BytesMut;
 use bytestring::ByteString;
 use mqtt::coordinator::Disconnection;
-use mqtt::session::{Inbound, RetainHandling, SubscriptionRequest};
-use mqtt::{Expiry, Filter, Share, SubscriptionOptions};
+use mqtt::session::{InboundPacket, RetainHandling, SubscriptionRequest};
+use mqtt::{Filter, SessionExpiry, SharedSubscription, SubscriptionOptions};
 use rmqtt_codec::{v3, v5};
 use tokio_util::codec::Decoder as _;
 
@@ -24,7 +24,7 @@ const DUP: u8 = 0x08;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Packet {
-    Session(Inbound),
+    Session(InboundPacket),
     Ping,
     Disconnect(Disconnection),
 }
@@ -64,7 +64,10 @@ impl Decoder {
         Self {
             version: packet.limits.version,
             is_bridge: packet.is_bridge,
-            is_persistent: packet.connect.expiry.is_none_or(Expiry::is_persistent),
+            is_persistent: packet
+                .connect
+                .expiry
+                .is_none_or(SessionExpiry::is_persistent),
             aliases: Aliases::default(),
         }
     }
@@ -114,13 +117,13 @@ impl Decoder {
     fn of_version_3(&mut self, packet: v3::Packet) -> Result<Packet, Fault> {
         Ok(Packet::Session(match packet {
             v3::Packet::Publish(publish) => self.aliases.publish(*publish)?,
-            v3::Packet::PublishAck { packet_id } => Inbound::PubAck(packet_id),
-            v3::Packet::PublishReceived { packet_id } => Inbound::PubRec {
+            v3::Packet::PublishAck { packet_id } => InboundPacket::PubAck(packet_id),
+            v3::Packet::PublishReceived { packet_id } => InboundPacket::PubRec {
                 id: packet_id,
                 is_accepted: true,
             },
-            v3::Packet::PublishRelease { packet_id } => Inbound::PubRel(packet_id),
-            v3::Packet::PublishComplete { packet_id } => Inbound::PubComp(packet_id),
+            v3::Packet::PublishRelease { packet_id } => InboundPacket::PubRel(packet_id),
+            v3::Packet::PublishComplete { packet_id } => InboundPacket::PubComp(packet_id),
             v3::Packet::Subscribe {
                 packet_id,
                 topic_filters,
@@ -135,12 +138,12 @@ impl Decoder {
                     };
                     subscription(text, options, None)
                 });
-                Inbound::Subscribe(packet_id, requests.collect::<Result<_, _>>()?)
+                InboundPacket::Subscribe(packet_id, requests.collect::<Result<_, _>>()?)
             }
             v3::Packet::Unsubscribe {
                 packet_id,
                 topic_filters,
-            } => Inbound::Unsubscribe(packet_id, filters(&topic_filters)?),
+            } => InboundPacket::Unsubscribe(packet_id, filters(&topic_filters)?),
             v3::Packet::PingRequest => return Ok(Packet::Ping),
             v3::Packet::Disconnect => return Ok(Packet::Disconnect(Disconnection::WITHOUT_WILL)),
             _ => return Err(unexpected()),
@@ -150,13 +153,13 @@ impl Decoder {
     fn of_version_5(&mut self, packet: v5::Packet) -> Result<Packet, Fault> {
         Ok(Packet::Session(match packet {
             v5::Packet::Publish(publish) => self.aliases.publish(*publish)?,
-            v5::Packet::PublishAck(ack) => Inbound::PubAck(ack.packet_id),
-            v5::Packet::PublishReceived(ack) => Inbound::PubRec {
+            v5::Packet::PublishAck(ack) => InboundPacket::PubAck(ack.packet_id),
+            v5::Packet::PublishReceived(ack) => InboundPacket::PubRec {
                 id: ack.packet_id,
                 is_accepted: u8::from(ack.reason_code) < 0x80,
             },
-            v5::Packet::PublishRelease(ack) => Inbound::PubRel(ack.packet_id),
-            v5::Packet::PublishComplete(ack) => Inbound::PubComp(ack.packet_id),
+            v5::Packet::PublishRelease(ack) => InboundPacket::PubRel(ack.packet_id),
+            v5::Packet::PublishComplete(ack) => InboundPacket::PubComp(ack.packet_id),
             v5::Packet::Subscribe(subscribe) => {
                 check_texts([], &subscribe.user_properties)?;
                 let id = subscribe.id.map(u32::from);
@@ -164,11 +167,14 @@ impl Decoder {
                     .topic_filters
                     .iter()
                     .map(|(text, options)| subscription(text, *options, id));
-                Inbound::Subscribe(subscribe.packet_id, requests.collect::<Result<_, _>>()?)
+                InboundPacket::Subscribe(subscribe.packet_id, requests.collect::<Result<_, _>>()?)
             }
             v5::Packet::Unsubscribe(unsubscribe) => {
                 check_texts([], &unsubscribe.user_properties)?;
-                Inbound::Unsubscribe(unsubscribe.packet_id, filters(&unsubscribe.topic_filters)?)
+                InboundPacket::Unsubscribe(
+                    unsubscribe.packet_id,
+                    filters(&unsubscribe.topic_filters)?,
+                )
             }
             v5::Packet::PingRequest => return Ok(Packet::Ping),
             v5::Packet::Disconnect(disconnect) => {
@@ -179,10 +185,10 @@ impl Decoder {
     }
 
     fn disconnection(&self, disconnect: &v5::Disconnect) -> Result<Disconnection, Fault> {
-        let expiry = disconnect.session_expiry_interval_secs.map(Expiry);
+        let expiry = disconnect.session_expiry_interval_secs.map(SessionExpiry);
         let text = "a session that began without an expiry interval cannot get one in DISCONNECT";
         Fault::unless(
-            self.is_persistent || !expiry.is_some_and(Expiry::is_persistent),
+            self.is_persistent || !expiry.is_some_and(SessionExpiry::is_persistent),
             PROTOCOL_ERROR,
             text,
         )?;
@@ -200,7 +206,7 @@ fn subscription(
     id: Option<u32>,
 ) -> Result<SubscriptionRequest, Fault> {
     let filter = filter(text)?;
-    let is_shared = Share::of(&filter)
+    let is_shared = SharedSubscription::of(&filter)
         .map_err(|it| Fault::new(INVALID_FILTER, it))?
         .is_some();
     Fault::unless(

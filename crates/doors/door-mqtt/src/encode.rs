@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 use model::Timestamp;
 use mqtt::limits::{ALIASES_MAX, RECEIVE_MAX};
-use mqtt::session::{Outbound, Outgoing};
+use mqtt::session::{OutboundPacket, OutboundPublish};
 use mqtt::{Delivery, PacketId, Qos, Refusal};
 use rmqtt_codec::types::{Publish, QoS};
 use rmqtt_codec::{v3, v5};
@@ -124,7 +124,7 @@ impl ClientLimits {
     pub(crate) fn publish_head(
         self,
         to: &mut BytesMut,
-        outgoing: &Outgoing,
+        outgoing: &OutboundPublish,
         time: Timestamp,
     ) -> bool {
         let (start, Delivery { entry, grant }) = (to.len(), &outgoing.delivery);
@@ -144,7 +144,7 @@ impl ClientLimits {
     }
 
     /// Bypasses the codec, which allocates for each packet (section 3.3.1).
-    fn put_plain_head(self, to: &mut BytesMut, outgoing: &Outgoing) {
+    fn put_plain_head(self, to: &mut BytesMut, outgoing: &OutboundPublish) {
         let Delivery { entry, grant } = &outgoing.delivery;
         let (name, id) = (
             &entry.message.name,
@@ -172,20 +172,20 @@ impl ClientLimits {
     }
 
     /// Writes any packet but PUBLISH. Fails for a refusal that the version cannot express, which must end the connection.
-    pub(crate) fn answer(self, to: &mut BytesMut, packet: Outbound) -> Result<(), Fault> {
+    pub(crate) fn answer(self, to: &mut BytesMut, packet: OutboundPacket) -> Result<(), Fault> {
         if self.version == Version::V5 {
             return self.answer_5(to, packet);
         }
         let packet = match packet {
-            Outbound::PubAck(packet_id, outcome) => {
+            OutboundPacket::PubAck(packet_id, outcome) => {
                 outcome.map(|()| v3::Packet::PublishAck { packet_id })?
             }
-            Outbound::PubRec(packet_id, outcome) => {
+            OutboundPacket::PubRec(packet_id, outcome) => {
                 outcome.map(|()| v3::Packet::PublishReceived { packet_id })?
             }
-            Outbound::PubRel { id, .. } => v3::Packet::PublishRelease { packet_id: id },
-            Outbound::PubComp { id, .. } => v3::Packet::PublishComplete { packet_id: id },
-            Outbound::SubAck(packet_id, granted) => {
+            OutboundPacket::PubRel { id, .. } => v3::Packet::PublishRelease { packet_id: id },
+            OutboundPacket::PubComp { id, .. } => v3::Packet::PublishComplete { packet_id: id },
+            OutboundPacket::SubAck(packet_id, granted) => {
                 let code = |it: Result<Qos, Refusal>| {
                     it.map_or(v3::SubscribeReturnCode::Failure, |it| {
                         v3::SubscribeReturnCode::Success(qos(it))
@@ -196,29 +196,29 @@ impl ClientLimits {
                     status: granted.into_iter().map(code).collect(),
                 }
             }
-            Outbound::UnsubAck(packet_id, _) => v3::Packet::UnsubscribeAck { packet_id },
-            Outbound::Disconnect(refusal) => return Err(refusal.into()),
-            Outbound::Publish(_) => return Ok(()),
+            OutboundPacket::UnsubAck(packet_id, _) => v3::Packet::UnsubscribeAck { packet_id },
+            OutboundPacket::Disconnect(refusal) => return Err(refusal.into()),
+            OutboundPacket::Publish(_) => return Ok(()),
         };
         put_3(to, packet);
         Ok(())
     }
 
-    fn answer_5(self, to: &mut BytesMut, packet: Outbound) -> Result<(), Fault> {
+    fn answer_5(self, to: &mut BytesMut, packet: OutboundPacket) -> Result<(), Fault> {
         match packet {
-            Outbound::PubAck(id, outcome) => {
+            OutboundPacket::PubAck(id, outcome) => {
                 self.put_outcome(to, id, outcome, v5::Packet::PublishAck);
             }
-            Outbound::PubRec(id, outcome) => {
+            OutboundPacket::PubRec(id, outcome) => {
                 self.put_outcome(to, id, outcome, v5::Packet::PublishReceived);
             }
-            Outbound::PubRel { id, is_known } => self.put_5(to, None, |_| {
+            OutboundPacket::PubRel { id, is_known } => self.put_5(to, None, |_| {
                 v5::Packet::PublishRelease(release(id, is_known))
             }),
-            Outbound::PubComp { id, is_known } => self.put_5(to, None, |_| {
+            OutboundPacket::PubComp { id, is_known } => self.put_5(to, None, |_| {
                 v5::Packet::PublishComplete(release(id, is_known))
             }),
-            Outbound::SubAck(packet_id, granted) => {
+            OutboundPacket::SubAck(packet_id, granted) => {
                 let granted = Vec::from_iter(granted.into_iter().map(|it| it.map_err(Fault::from)));
                 let code = |it: &Result<Qos, Fault>| {
                     it.as_ref().map_or_else(|it| it.code, |it| qos(*it).value())
@@ -242,7 +242,7 @@ impl ClientLimits {
                     })
                 });
             }
-            Outbound::UnsubAck(packet_id, existed) => self.put_5(to, None, |reason_string| {
+            OutboundPacket::UnsubAck(packet_id, existed) => self.put_5(to, None, |reason_string| {
                 use v5::UnsubscribeAckReason::{NoSubscriptionExisted, Success};
                 let status = existed
                     .iter()
@@ -255,8 +255,8 @@ impl ClientLimits {
                     status,
                 })
             }),
-            Outbound::Disconnect(refusal) => return Err(refusal.into()),
-            Outbound::Publish(_) => {}
+            OutboundPacket::Disconnect(refusal) => return Err(refusal.into()),
+            OutboundPacket::Publish(_) => {}
         }
         Ok(())
     }
@@ -311,7 +311,7 @@ impl ClientLimits {
 }
 
 /// Writes nothing if the codec refuses the packet.
-fn put_head_with_properties(to: &mut BytesMut, outgoing: &Outgoing, time: Timestamp) {
+fn put_head_with_properties(to: &mut BytesMut, outgoing: &OutboundPublish, time: Timestamp) {
     let Delivery { entry, grant } = &outgoing.delivery;
     let given = entry
         .message

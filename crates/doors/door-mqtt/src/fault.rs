@@ -3,7 +3,7 @@
 use std::fmt;
 
 use model::ErrorCode;
-use mqtt::{NameError, Reason, Refusal};
+use mqtt::{NameError, Refusal, RefusalReason};
 use rmqtt_codec::error::DecodeError;
 
 pub(crate) const MALFORMED: u8 = 0x81;
@@ -61,14 +61,14 @@ impl Fault {
 impl From<Refusal> for Fault {
     fn from(refusal: Refusal) -> Self {
         let code = match refusal.reason {
-            Reason::NotAuthorized => NOT_AUTHORIZED,
-            Reason::TooLarge => TOO_LARGE,
-            Reason::Quota => QUOTA_EXCEEDED,
-            Reason::Rejected => REJECTED,
-            Reason::Unavailable => UNAVAILABLE,
-            Reason::TakenOver => TAKEN_OVER,
-            Reason::Deleted => ADMINISTRATIVE_ACTION,
-            Reason::ReceiveMaximum => RECEIVE_MAXIMUM_EXCEEDED,
+            RefusalReason::NotAuthorized => NOT_AUTHORIZED,
+            RefusalReason::TooLarge => TOO_LARGE,
+            RefusalReason::Quota => QUOTA_EXCEEDED,
+            RefusalReason::Rejected => REJECTED,
+            RefusalReason::Unavailable => UNAVAILABLE,
+            RefusalReason::TakenOver => TAKEN_OVER,
+            RefusalReason::Deleted => ADMINISTRATIVE_ACTION,
+            RefusalReason::ReceiveMaximum => RECEIVE_MAXIMUM_EXCEEDED,
         };
         Self::new(code, refusal.text)
     }

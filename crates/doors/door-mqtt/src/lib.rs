@@ -18,4 +18,4 @@ mod service;
 
 #[doc(hidden)]
 pub use decode::decode_stream;
-pub use service::{MqttDoor, WaitingService};
+pub use service::{MqttDoor, NotReadyService};

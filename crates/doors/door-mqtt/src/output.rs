@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf as _, BytesMut};
-use mqtt::Entry;
+use mqtt::SharedMessage;
 use tokio::io::AsyncWrite;
 use tokio::time::Instant;
 
@@ -19,7 +19,7 @@ pub(crate) struct Output {
     /// Nothing may be added while a payload follows it.
     pub(crate) buffer: BytesMut,
     /// The message whose payload follows the buffer, and the bytes of it that are written.
-    payload: Option<(Arc<Entry>, usize)>,
+    payload: Option<(Arc<SharedMessage>, usize)>,
     needs_flush: bool,
     blocked_since: Option<Instant>,
 }
@@ -38,7 +38,7 @@ impl Output {
         self.payload.is_some()
     }
 
-    pub(crate) fn add_payload(&mut self, entry: Arc<Entry>) {
+    pub(crate) fn add_payload(&mut self, entry: Arc<SharedMessage>) {
         match entry.message.payload.len() < BUFFER_BYTES {
             true => self.buffer.extend_from_slice(&entry.message.payload),
             false => {

@@ -24,7 +24,7 @@ pub struct MqttDoor {
 
 /// The door of a node that has not joined a cluster yet. It responds to CONNECT with "server unavailable".
 #[derive(Debug)]
-pub struct WaitingService;
+pub struct NotReadyService;
 
 impl MqttDoor {
     pub fn new(door: Door) -> Arc<Self> {
@@ -79,7 +79,7 @@ impl Service for MqttDoor {
     }
 }
 
-impl Service for WaitingService {
+impl Service for NotReadyService {
     async fn serve(self: Arc<Self>, stream: Stream, connection: Connection) {
         self.refuse(stream, connection, LimitError::Starting).await;
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{MultiCursor, Start};
+use broker::{MultiCursor, ReadStart};
 use model::limits::{POLL_TIMEOUT_DEFAULT, POLL_TIMEOUT_MAX, SESSION_TIMEOUT_DEFAULT};
 use model::{ErrorCode, STARTS, Timestamp};
 use wire::cursor::{Cursor, CursorError};
@@ -21,10 +21,10 @@ pub fn parse_cursor(text: &str) -> Result<Cursor, Refusal> {
 }
 
 /// Parses the start position of a read, in one of the forms of [`STARTS`]. The error names the request's `field`.
-pub fn parse_start(field: &str, text: &str, now: Timestamp) -> Result<Start, Refusal> {
+pub fn parse_start(field: &str, text: &str, now: Timestamp) -> Result<ReadStart, Refusal> {
     let invalid = || Refusal::new(ErrorCode::InvalidFrom, format!("'{field}' is {STARTS}"));
     let start = model::parse_start(text, now);
-    start.map(Start::from).ok_or_else(invalid)
+    start.map(ReadStart::from).ok_or_else(invalid)
 }
 
 /// Returns the time for which a poll or a take waits.

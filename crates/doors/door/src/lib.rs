@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use broker::{
-    AccessError, Caller, Client, Commit, LeaseAnswer, LeaseResult, LoginMode, MultiCommit,
+    AccessError, Caller, Client, CursorCommit, LeaseAnswer, LeaseResult, LoginMode, MultiCommit,
     MultiCursor, Principal, ReadAllowance, ReadMode,
 };
 use futures_util::future::BoxFuture;
@@ -268,7 +268,7 @@ impl Door {
                 consumer,
                 cursor: cursor.parse()?,
             }),
-            false => self.client.commit(Commit {
+            false => self.client.commit(CursorCommit {
                 group,
                 consumer,
                 cursor: parse_cursor(cursor)?,

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use broker::{MultiPoll, MultiStart, NodeError, NodeSyntax, Order, Poll, ReadRequest, TopicSet};
+use broker::{
+    MultiPollRequest, MultiReadStart, NodeError, NodeSyntax, PollRequest, ReadOrder, ReadRequest,
+    TopicSet,
+};
 use model::NodeId;
 
 use crate::Door;
@@ -24,29 +27,34 @@ impl ReadOptions {
     }
 
     /// Builds the read request for `poll`. Its byte limit shrinks while response memory is short.
-    pub fn request(self, door: &Door, poll: Poll) -> ReadRequest {
+    pub fn request(self, door: &Door, poll: PollRequest) -> ReadRequest {
         let mut request = ReadRequest::from(poll);
         request.copy = self.copy;
         match self.by_time {
             // No byte limit here: merging by time needs a record from every partition.
-            true => request.order = Order::Time,
+            true => request.order = ReadOrder::Time,
             false => request.max_bytes = door.share().clone(),
         }
         request
     }
 
     /// Builds a poll of several topics that only resolves `start`. The caller sets the record limit and the wait.
-    pub fn multi_poll(self, door: &Door, topics: TopicSet, start: MultiStart) -> MultiPoll {
-        MultiPoll {
+    pub fn multi_poll(
+        self,
+        door: &Door,
+        topics: TopicSet,
+        start: MultiReadStart,
+    ) -> MultiPollRequest {
+        MultiPollRequest {
             topics,
             start,
             max_records: 0,
             max_bytes: door.share().clone(),
             wait: Duration::ZERO,
             order: if self.by_time {
-                Order::Time
+                ReadOrder::Time
             } else {
-                Order::Partition
+                ReadOrder::Partition
             },
             prefer: self.copy,
         }

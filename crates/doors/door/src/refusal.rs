@@ -1,7 +1,7 @@
 //! The protocol-neutral error of a request. Each door maps its code to a status of its own protocol.
 
 use broker::{
-    AccessError, BackupError, Denied, FetchError, GroupError, LeaseError, MqttError,
+    AccessDenied, AccessError, BackupError, FetchError, GroupError, LeaseError, MqttError,
     MultiCursorError, NodeError, PublishError, ScheduleError, SelectionError, TopicError,
     TransactError, TransactionError, lease_error_code,
 };
@@ -100,8 +100,8 @@ impl From<LeaseError> for Refusal {
     }
 }
 
-impl From<Denied> for Refusal {
-    fn from(denied: Denied) -> Self {
+impl From<AccessDenied> for Refusal {
+    fn from(denied: AccessDenied) -> Self {
         AccessError::from(denied).into()
     }
 }

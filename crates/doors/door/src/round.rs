@@ -2,7 +2,7 @@
 //! their order within each partition. Concurrent rounds would not, so a stream has one round in flight.
 
 use broker::{
-    Acks, Client, DelayedMessage, DeliveryTime, Publish, Published, Receipt, ScheduleReceipt,
+    Acks, Client, DelayedMessage, DeliveryTime, Publish, PublishOutcome, Receipt, ScheduleReceipt,
 };
 use futures_util::future::{BoxFuture, join};
 use model::{ErrorCode, Header, PartitionIndex, Record, TopicName};
@@ -178,25 +178,26 @@ impl Lane {
                 partition,
                 ..Publish::new(topic, part.to_vec())
             };
-            let Published { receipts, refusal } = match client.publish_each(publish, acks).await {
-                Ok(published) => published,
-                // The broker rejected the whole call and wrote nothing. Bisect, so that only the offending record
-                // fails.
-                Err(error)
-                    if matches!(
-                        error.code(),
-                        ErrorCode::MessageTooLarge | ErrorCode::InvalidBatch
-                    ) && part.len() > 1 =>
-                {
-                    let (first, second) = part.split_at(part.len() / 2);
-                    parts.extend([second, first]);
-                    continue;
-                }
-                Err(refusal) => Published {
-                    receipts: vec![None; part.len()],
-                    refusal: Some(refusal),
-                },
-            };
+            let PublishOutcome { receipts, refusal } =
+                match client.publish_each(publish, acks).await {
+                    Ok(published) => published,
+                    // The broker rejected the whole call and wrote nothing. Bisect, so that only the offending record
+                    // fails.
+                    Err(error)
+                        if matches!(
+                            error.code(),
+                            ErrorCode::MessageTooLarge | ErrorCode::InvalidBatch
+                        ) && part.len() > 1 =>
+                    {
+                        let (first, second) = part.split_at(part.len() / 2);
+                        parts.extend([second, first]);
+                        continue;
+                    }
+                    Err(refusal) => PublishOutcome {
+                        receipts: vec![None; part.len()],
+                        refusal: Some(refusal),
+                    },
+                };
             let refusal = refusal.map(Refusal::from);
             let refused = || refusal.clone().unwrap_or_else(no_receipt);
             let receipt = |it| MessageReceipt::Published(topic.clone(), it);

@@ -10,8 +10,8 @@ use std::future::pending;
 use std::time::Duration;
 
 use broker::{
-    Assignment, Delivered, FetchError, Gap, GroupError, MemberOptions, MultiStart, Poll, Start,
-    TopicSelection, TopicSet, Unavailable,
+    Assignment, Delivered, FetchError, Gap, GroupError, MemberOptions, MultiReadStart,
+    PartitionOutage, PollRequest, ReadStart, TopicSelection, TopicSet,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -78,7 +78,7 @@ pub struct MemberSettings {
     pub group: String,
     pub consumer: String,
     /// The start position for partitions without a committed offset.
-    pub start: Start,
+    pub start: ReadStart,
     /// The time for which the consumer stays a member after its stream has ended.
     pub session_timeout: Duration,
     /// The subscription overwrites `after` in these options.
@@ -90,7 +90,7 @@ pub enum Delivery {
     Record(Delivered),
     Gap(Gap),
     /// The full list of unavailable partitions, sent whenever it changes. Names the topics only if there are several.
-    Unavailable(Vec<(Option<TopicName>, Unavailable)>),
+    Unavailable(Vec<(Option<TopicName>, PartitionOutage)>),
 }
 
 impl Delivery {
@@ -124,14 +124,14 @@ impl Subscription {
         slot: ReaderSlot,
         topic: TopicName,
         partitions: Option<Vec<PartitionIndex>>,
-        start: Start,
+        start: ReadStart,
         options: ReadOptions,
     ) -> Result<Self, FetchError> {
         let mut cursor = door.client().resolve(&topic, &start).await?;
         if let Some(wanted) = &partitions {
             cursor = only(&cursor, &topic, wanted)?;
         }
-        let poll = Poll {
+        let poll = PollRequest {
             topic,
             partitions,
             start,
@@ -147,13 +147,13 @@ impl Subscription {
         door: &Door,
         slot: ReaderSlot,
         topics: TopicSet,
-        start: MultiStart,
+        start: MultiReadStart,
         options: ReadOptions,
     ) -> BoxFuture<'_, Result<Self, GroupError>> {
         let mut poll = Box::new(options.multi_poll(door, topics, start));
         Box::pin(async move {
             let resolved = door.client().poll_topics((*poll).clone()).await?;
-            poll.start = MultiStart::At(Start::Earliest);
+            poll.start = MultiReadStart::At(ReadStart::Earliest);
             let cursor = Position::several(resolved.cursor);
             Ok(Self::new(door, slot, Source::Topics(poll), cursor))
         })

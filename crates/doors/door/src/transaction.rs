@@ -1,6 +1,6 @@
 //! Runs the transaction of one request.
 
-use broker::{Receipt, Transact, TransactError, TransactInput, TransactMessage};
+use broker::{Receipt, TransactError, TransactInput, TransactMessage, TransactRequest};
 use model::TopicName;
 
 use crate::Door;
@@ -34,7 +34,7 @@ impl Door {
         let topics = Vec::from_iter(messages.iter().map(|it| it.topic.clone()));
         let transacted = self
             .client()
-            .transact(Transact {
+            .transact(TransactRequest {
                 id,
                 messages,
                 input,

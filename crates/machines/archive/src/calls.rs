@@ -11,7 +11,7 @@ use model::{
 };
 use wire::{Batch, BatchHeader};
 
-use crate::contents::{Access, DelayedMessage, SavedGroup, SavedSession, SavedTopic};
+use crate::contents::{DelayedMessage, SavedAccess, SavedGroup, SavedSession, SavedTopic};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
@@ -33,22 +33,22 @@ pub enum Request {
     },
     /// Describes a topic, with ends that include every record that was acknowledged before the call.
     DescribeTopic(TopicName),
-    Read(Read),
+    Read(ReadLogRequest),
     /// Pauses the commits of all transactions for a few seconds at most. Returns [`Response::Paused`], or [`Response::Done`]
     /// if the cluster has had no transaction, or has nodes that cannot pause.
     PauseCommits,
     /// Notes which transactions are committed, and ends the pause. Returns [`Response::Cut`].
-    Cut(Pause),
+    Cut(CommitPause),
     /// Like `DescribeTopic`, with ends beyond open transactions.
     DescribePastOpen(TopicName),
     /// Like `Read` in leader mode, with the batches of open transactions. Returns [`Response::BatchesPastOpen`].
-    ReadPastOpen(Read),
+    ReadPastOpen(ReadLogRequest),
     /// Creates a hidden topic with these links, or resumes the one that `backup` has begun.
     BeginTopic {
         topic: Box<SavedTopic>,
         backup: String,
     },
-    Append(Append),
+    Append(AppendLogRequest),
     /// Adds commits to a group, or replaces the state of a queue.
     PutGroup(Box<SavedGroup>),
     /// Stores sessions, each with those of its topics that are being restored. Returns [`Response::SessionsStored`].
@@ -61,7 +61,7 @@ pub enum Request {
     /// caller out.
     Finish {
         topics: Vec<TopicId>,
-        access: Access,
+        access: SavedAccess,
     },
 }
 
@@ -69,7 +69,7 @@ pub enum Request {
 pub enum Response {
     Done,
     Cluster(ClusterSummary),
-    Access(Access),
+    Access(SavedAccess),
     Groups {
         groups: Vec<SavedGroup>,
         has_more: bool,
@@ -94,7 +94,7 @@ pub enum Response {
     },
     Batches(BatchPage),
     /// `None` if a coordinator or an earlier commit was too slow.
-    Paused(Option<Pause>),
+    Paused(Option<CommitPause>),
     /// `None` if the pause has not lasted.
     Cut(Option<Vec<LogCut>>),
     /// In a log that has had a transaction, compaction has removed records only in favour of those before `superseding_end`.
@@ -128,7 +128,7 @@ pub struct ClusterSummary {
 
 /// Identifies a pause of commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Pause {
+pub struct CommitPause {
     pub id: u64,
     /// The sum of the coordinators' leader epochs.
     pub epochs: u64,
@@ -146,10 +146,10 @@ pub struct LogCut {
 
 /// A request for the batches of a log, starting with the one that contains `from`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Read {
+pub struct ReadLogRequest {
     pub log: PartitionId,
     pub from: Offset,
-    /// The [holders](crate::contents::Log::holders) of an origin log.
+    /// The [holders](crate::contents::SavedLog::holders) of an origin log.
     pub holders: Vec<NodeId>,
     /// The ends up to which the backup reads the origin logs of the link. Of a batch that two of them have before those
     /// ends, only the copy that groups read is returned.
@@ -170,7 +170,7 @@ pub struct BatchPage {
 
 /// A request to append batches at their original offsets to a topic that is being restored. Duplicates are skipped.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Append {
+pub struct AppendLogRequest {
     pub log: PartitionId,
     /// The end that the log must have reached. Otherwise nothing is appended.
     pub from: Offset,

@@ -15,28 +15,28 @@ use wire::Batch;
 use wire::codec::{Coded, DecodeError, Format};
 
 use crate::contents::{
-    Access, DelayedMessage, GroupState, Link, Log, SavedCommit, SavedGroup, SavedSession,
-    SavedTopic,
+    DelayedMessage, GroupState, SavedAccess, SavedCommit, SavedGroup, SavedLink, SavedLog,
+    SavedSession, SavedTopic,
 };
 use crate::{
-    Append, BatchPage, Chunk, ClusterSummary, CopiedLog, CopiedTopic, DataFile, LogCut, Manifest,
-    Pause, Progress, Read, Request, Response,
+    AppendLogRequest, BackupProgress, BatchPage, ChunkFile, ClusterSummary, CommitPause, CopiedLog,
+    CopiedTopic, DataFile, LogCut, Manifest, ReadLogRequest, Request, Response,
 };
 
 const VERSION: u8 = 1;
 const VERSION_OF_SESSIONS: u8 = 2;
 
 #[derive(Debug)]
-pub struct Archive;
+pub struct ArchiveFormat;
 
-impl Format for Archive {
+impl Format for ArchiveFormat {
     const NAME: &str = "the format of backups";
     const VARINTS: bool = true;
     const LIST_MAX: usize = 1 << 21;
 }
 
-type Reader<'a> = wire::codec::Reader<'a, Archive>;
-type Writer = wire::codec::Writer<Archive>;
+type Reader<'a> = wire::codec::Reader<'a, ArchiveFormat>;
+type Writer = wire::codec::Writer<ArchiveFormat>;
 
 /// A request, response or file that is encoded with a format version.
 pub trait Versioned: Sized {
@@ -53,7 +53,7 @@ pub fn decode<T: Versioned>(bytes: &Bytes) -> Result<T, DecodeError> {
     T::decode(bytes)
 }
 
-impl<T: Coded<Archive>> Versioned for T {
+impl<T: Coded<ArchiveFormat>> Versioned for T {
     fn encode(&self) -> Vec<u8> {
         Writer::default().u8(VERSION).put(self).finish()
     }
@@ -119,7 +119,7 @@ pub fn reread(bytes: &Bytes) -> Vec<(&'static str, Vec<u8>)> {
         ("request", again::<Request>(bytes)),
         ("response", again::<Response>(bytes)),
         ("manifest", again::<Manifest>(bytes)),
-        ("progress", again::<Progress>(bytes)),
+        ("progress", again::<BackupProgress>(bytes)),
         ("batches", again::<Vec<Batch>>(bytes)),
         ("delayed", again::<Vec<DelayedMessage>>(bytes)),
         ("sessions", again::<Vec<SavedSession>>(bytes)),
@@ -130,15 +130,15 @@ pub fn reread(bytes: &Bytes) -> Vec<(&'static str, Vec<u8>)> {
         .collect()
 }
 
-wire::coded! { Archive:
+wire::coded! { ArchiveFormat:
     struct SavedTopic {
         name, settings, replication, is_compacted, is_signed, properties, links => |it| !it.links.is_empty()
     }
-    struct Link {
+    struct SavedLink {
         id, mode, created, initial_partitions, logs
         => |it| (1..=PARTITIONS_PER_TOPIC_MAX as usize).contains(&it.logs.len())
     }
-    struct Log { start, end, holders }
+    struct SavedLog { start, end, holders }
     enum Mode { 0 => Leader, 1 => Gossip }
     struct TopicSettings { retention, retention_bytes, segment_bytes, max_message_bytes }
     struct ReplicationSettings { copies, in_sync_min }
@@ -149,7 +149,7 @@ wire::coded! { Archive:
     struct Record { key, value, headers, timestamp }
     struct Header { name, value }
     struct SavedSession { 0 }
-    struct Access { users, rules }
+    struct SavedAccess { users, rules }
     struct User { name, credential }
     struct AclEntry { principal, operation, resource, effect }
     enum Operation {
@@ -161,9 +161,9 @@ wire::coded! { Archive:
 
     struct CopiedTopic { topic, copied, is_deleted, logs, groups, delayed => Self::is_valid }
     struct CopiedLog { id, since, next, last, chunks }
-    struct Chunk { file, end, records }
+    struct ChunkFile { file, end, records }
     struct DataFile { name, bytes, checksum, key }
-    struct Progress { cluster, logs }
+    struct BackupProgress { cluster, logs }
 
     enum Request {
         1 => DescribeCluster,
@@ -201,16 +201,16 @@ wire::coded! { Archive:
         16 => Sessions { sessions, next },
         17 => SessionsStored(has_room),
     }
-    struct Pause { id, epochs }
+    struct CommitPause { id, epochs }
     struct LogCut { log, start, end, open }
     struct ClusterSummary { id, time, encrypts, topics, restoring, restored }
-    struct Read { log, from, holders, ends }
+    struct ReadLogRequest { log, from, holders, ends }
     struct BatchPage { start, end, batches, next, is_damaged }
-    struct Append { log, from, batches, until, start }
+    struct AppendLogRequest { log, from, batches, until, start }
 }
 
 /// Encoded as milliseconds.
-impl Coded<Archive> for Duration {
+impl Coded<ArchiveFormat> for Duration {
     fn write(&self, to: &mut Writer) {
         to.put(&u64::try_from(self.as_millis()).unwrap_or(u64::MAX));
     }
@@ -221,7 +221,7 @@ impl Coded<Archive> for Duration {
 }
 
 /// Encoded as bytes, and validated when it is read.
-impl Coded<Archive> for Batch {
+impl Coded<ArchiveFormat> for Batch {
     fn write(&self, to: &mut Writer) {
         to.put(self.bytes());
     }
@@ -232,7 +232,7 @@ impl Coded<Archive> for Batch {
 }
 
 /// Encoded as the list of the records of a snapshot, each as bytes.
-impl Coded<Archive> for SavedQueue {
+impl Coded<ArchiveFormat> for SavedQueue {
     fn write(&self, to: &mut Writer) {
         let records = self.to_records();
         to.put(&Vec::from_iter(

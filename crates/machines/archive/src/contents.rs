@@ -21,12 +21,12 @@ pub struct SavedTopic {
     pub is_signed: bool,
     pub properties: Vec<(String, String)>,
     /// The predecessors, oldest first, and then the topic itself. Never empty.
-    pub links: Vec<Link>,
+    pub links: Vec<SavedLink>,
 }
 
 /// A topic between two changes of its mode or partition count.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Link {
+pub struct SavedLink {
     pub id: TopicId,
     pub mode: Mode,
     /// The time from which the first offsets of a successor derive.
@@ -34,11 +34,11 @@ pub struct Link {
     /// The partition count at creation, if the link has gained partitions in place.
     pub initial_partitions: Option<u32>,
     /// The partitions or origin logs, by index. Never empty.
-    pub logs: Vec<Log>,
+    pub logs: Vec<SavedLog>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Log {
+pub struct SavedLog {
     pub start: Offset,
     pub end: Offset,
     /// The nodes that store an origin log, in the order in which to ask them. Empty in leader mode.
@@ -79,7 +79,7 @@ pub struct SavedSession(pub Bytes);
 
 /// The users, with the hashes of their passwords and tokens, and the rules.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Access {
+pub struct SavedAccess {
     pub users: Vec<User>,
     pub rules: Vec<AclEntry>,
 }
@@ -90,7 +90,7 @@ impl SavedTopic {
         Some(self.links.first()?.id)
     }
 
-    pub fn logs(&self) -> impl Iterator<Item = (PartitionId, &Log)> {
+    pub fn logs(&self) -> impl Iterator<Item = (PartitionId, &SavedLog)> {
         self.links.iter().flat_map(|link| {
             let id = |index| PartitionId {
                 topic: link.id,

@@ -12,6 +12,9 @@ mod codec;
 pub mod contents;
 mod manifest;
 
-pub use calls::{Append, BatchPage, ClusterSummary, LogCut, Pause, Read, Request, Response};
-pub use codec::{Archive, Versioned, decode, encode, reread};
-pub use manifest::{Chunk, CopiedLog, CopiedTopic, DataFile, Manifest, Progress};
+pub use calls::{
+    AppendLogRequest, BatchPage, ClusterSummary, CommitPause, LogCut, ReadLogRequest, Request,
+    Response,
+};
+pub use codec::{ArchiveFormat, Versioned, decode, encode, reread};
+pub use manifest::{BackupProgress, ChunkFile, CopiedLog, CopiedTopic, DataFile, Manifest};

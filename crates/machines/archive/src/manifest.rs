@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use model::{ClusterId, Offset, PartitionId, Timestamp};
 
-use crate::contents::{Access, SavedGroup, SavedTopic};
+use crate::contents::{SavedAccess, SavedGroup, SavedTopic};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
@@ -18,7 +18,7 @@ pub struct Manifest {
     pub topics: Vec<CopiedTopic>,
     /// The queues that read none of the topics.
     pub queues: Vec<SavedGroup>,
-    pub access: Access,
+    pub access: SavedAccess,
     /// Each file holds a list of [MQTT sessions](crate::contents::SavedSession).
     pub sessions: Vec<DataFile>,
 }
@@ -47,12 +47,12 @@ pub struct CopiedLog {
     pub next: Offset,
     /// The base offset and the CRC-32C of the last batch before `next`, which show whether the cluster still has the same history.
     pub last: Option<(Offset, u32)>,
-    pub chunks: Vec<Chunk>,
+    pub chunks: Vec<ChunkFile>,
 }
 
 /// A file with a list of batches, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Chunk {
+pub struct ChunkFile {
     pub file: DataFile,
     /// One past the offset of the last record.
     pub end: Offset,
@@ -73,7 +73,7 @@ pub struct DataFile {
 
 /// The logs that unfinished runs have copied.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Progress {
+pub struct BackupProgress {
     pub cluster: ClusterId,
     pub logs: Vec<CopiedLog>,
 }

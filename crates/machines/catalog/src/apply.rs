@@ -15,7 +15,7 @@ use alloc::{format, string::ToString};
 
 use model::{ClusterId, TopicId};
 
-use crate::{Catalog, Command, ExceededLimit, Outcome, Refusal, Set};
+use crate::{Catalog, Command, CommandOutcome, ExceededLimit, Refusal, Set};
 use switching::Successor;
 use topics::{NewTopic, Placement};
 
@@ -26,7 +26,7 @@ impl Catalog {
     /// [`Command::TakeProducerIds`] allocates again, because unused ids cost nothing. A [`Command::Guarded`] that
     /// changes the users or rules that authorized it is refused the second time.
     #[expect(clippy::too_many_lines, reason = "one arm for each command")]
-    pub fn apply(&mut self, command: &Command) -> Result<Outcome, Refusal> {
+    pub fn apply(&mut self, command: &Command) -> Result<CommandOutcome, Refusal> {
         if self.cluster.is_none() && !matches!(command, Command::Found { .. }) {
             return Err(Refusal::Founding);
         }
@@ -146,19 +146,19 @@ impl Catalog {
         }
     }
 
-    fn found(&mut self, cluster: ClusterId) -> Result<Outcome, Refusal> {
+    fn found(&mut self, cluster: ClusterId) -> Result<CommandOutcome, Refusal> {
         match self.cluster {
-            Some(present) if present == cluster => Ok(Outcome::Done),
+            Some(present) if present == cluster => Ok(CommandOutcome::Done),
             Some(_) => Err(Refusal::Founding),
             None => {
                 self.cluster = Some(cluster);
                 self.changed();
-                Ok(Outcome::Done)
+                Ok(CommandOutcome::Done)
             }
         }
     }
 
-    fn take_producer_ids(&mut self, count: u32) -> Result<Outcome, Refusal> {
+    fn take_producer_ids(&mut self, count: u32) -> Result<CommandOutcome, Refusal> {
         let first = self.next_producer_id;
         let next = first.checked_add(count.into());
         // The wire protocol encodes producer ids as signed integers.
@@ -171,7 +171,7 @@ impl Catalog {
         }
         self.next_producer_id = next;
         self.changed();
-        Ok(Outcome::ProducerIds { first, count })
+        Ok(CommandOutcome::ProducerIds { first, count })
     }
 
     const fn changed(&mut self) -> u64 {

@@ -33,7 +33,7 @@ use alloc::vec::Vec;
 use model::limits::{CATALOG_BYTES_MAX, COMMAND_BYTES_MAX};
 use wire::codec::{Coded, DecodeError, Format};
 
-use crate::{Catalog, Command, Outcome, Refusal};
+use crate::{Catalog, Command, CommandOutcome, Refusal};
 
 const VERSION: u8 = 1;
 const FORMAT_REPLICATION: u8 = 2;
@@ -68,11 +68,11 @@ impl Command {
     }
 }
 
-pub fn encode_result(result: &Result<Outcome, Refusal>) -> Vec<u8> {
+pub fn encode_result(result: &Result<CommandOutcome, Refusal>) -> Vec<u8> {
     encode(result)
 }
 
-pub fn decode_result(bytes: &[u8]) -> Result<Result<Outcome, Refusal>, DecodeError> {
+pub fn decode_result(bytes: &[u8]) -> Result<Result<CommandOutcome, Refusal>, DecodeError> {
     decode(bytes, CATALOG_BYTES_MAX)
 }
 

@@ -249,7 +249,7 @@ pub struct Registration {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
+pub enum CommandOutcome {
     Done,
     Registered {
         cluster: ClusterId,

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::codec::Writer;
 use crate::{ANONYMOUS, AclEntry, Catalog, Command, EVERYBODY, Effect};
-use crate::{Operation, Outcome, Refusal, Resource};
+use crate::{CommandOutcome, Operation, Refusal, Resource};
 
 /// The part of the users and rules that an authorization depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,7 +56,10 @@ impl Catalog {
         })
     }
 
-    pub(crate) fn apply_guarded(&mut self, guarded: &GuardedCommand) -> Result<Outcome, Refusal> {
+    pub(crate) fn apply_guarded(
+        &mut self,
+        guarded: &GuardedCommand,
+    ) -> Result<CommandOutcome, Refusal> {
         if self.digest(&guarded.basis) != guarded.digest {
             return Err(Refusal::AccessChanged);
         }

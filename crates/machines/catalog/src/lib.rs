@@ -46,7 +46,9 @@ pub use access::{
 };
 pub use admit::PeerIdentity;
 pub use codec::{decode_result, encode_result};
-pub use command::{Command, Outcome, PartitionChange, Registration, TopicDefinition, TopicUpdate};
+pub use command::{
+    Command, CommandOutcome, PartitionChange, Registration, TopicDefinition, TopicUpdate,
+};
 pub use deletions::{
     CONSUMED, EMPTIED_PROPERTY, RETENTION_POLICY, check_retention_policy, emptied_text,
     has_consumed_policy,

@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 
 use model::{Incarnation, NodeId, Timestamp, TopicId};
 
-use crate::{Catalog, Outcome, Topic};
+use crate::{Catalog, CommandOutcome, Topic};
 
 /// The prefix of the properties that clients neither see nor change.
 pub const OWN_PROPERTY_PREFIX: &str = "hark.";
@@ -65,13 +65,13 @@ impl Catalog {
         has_restarted && self.rolled_back_at() < Some(rollback.at)
     }
 
-    pub(crate) fn mark_rolled_back(&mut self, rollback: Rollback) -> Outcome {
+    pub(crate) fn mark_rolled_back(&mut self, rollback: Rollback) -> CommandOutcome {
         if self.rolled_back_at() < Some(rollback.at) {
             self.rolled_back = Some(rollback);
             self.skip_producer_ids();
             self.revision = self.revision.saturating_add(1);
         }
-        Outcome::Done
+        CommandOutcome::Done
     }
 
     pub(crate) fn skip_producer_ids(&mut self) {

@@ -14,9 +14,9 @@ use crate::outbox::Outbox;
 use crate::restore::StoredGroup;
 use crate::topics::Topics;
 use crate::{
-    CallId, Commit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, GroupTargets, Input,
-    Join, Leave, MemberEpoch, MemberId, Options, Output, Reconcile, Request, Room, StateRecord,
-    Timing, Transaction, WriteId,
+    CallId, Commit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, GroupTargets,
+    GrowthAllowance, Input, JoinRequest, LeaveRequest, MemberEpoch, MemberId, Options, Output,
+    ReconcileRequest, Request, StateRecord, TimingSetting, Transaction, WriteId,
 };
 
 /// Boxed, because the nodes of a B-tree may be half empty.
@@ -35,7 +35,7 @@ pub struct Coordinator {
     groups: Groups,
     /// The sum of [`Group::bytes`].
     bytes: usize,
-    room: Room,
+    room: GrowthAllowance,
     timers: SortedSet<(Instant, GroupName)>,
     out: Outbox,
 }
@@ -56,7 +56,7 @@ impl Coordinator {
             topics,
             groups: SortedMap::new(),
             bytes: 0,
-            room: Room::UNLIMITED,
+            room: GrowthAllowance::UNLIMITED,
             timers: SortedSet::new(),
             out: Outbox::default(),
         };
@@ -111,7 +111,7 @@ impl Coordinator {
         self.bytes
     }
 
-    pub const fn set_room(&mut self, room: Room) {
+    pub const fn set_room(&mut self, room: GrowthAllowance) {
         self.room = room;
     }
 
@@ -174,7 +174,7 @@ impl Coordinator {
     }
 
     /// Returns the settings that a group has stored.
-    pub fn timings(&self, group: &GroupName) -> Vec<(Timing, Duration)> {
+    pub fn timings(&self, group: &GroupName) -> Vec<(TimingSetting, Duration)> {
         self.groups
             .get(group)
             .into_iter()
@@ -273,7 +273,7 @@ impl Coordinator {
         }
     }
 
-    fn on_join(&mut self, token: CallId, join: Join) {
+    fn on_join(&mut self, token: CallId, join: JoinRequest) {
         let name = join.group.clone();
         if join.member.is_none()
             && let Err(error) = self.ensure_group(&name)
@@ -288,7 +288,7 @@ impl Coordinator {
     fn on_reconcile(
         &mut self,
         token: CallId,
-        request: &Reconcile,
+        request: &ReconcileRequest,
         handed_over: Option<&SortedSet<PartitionId>>,
     ) {
         if request.epoch == MemberEpoch::Joining
@@ -307,7 +307,7 @@ impl Coordinator {
         self.out.reply(token, Ok(group.fetch(fetch)));
     }
 
-    fn on_leave(&mut self, token: CallId, leave: Leave) {
+    fn on_leave(&mut self, token: CallId, leave: LeaveRequest) {
         if self.groups.contains_key(&leave.group) {
             let name = leave.group.clone();
             self.with_group(&name, |group, cx| group.leave(cx, token, leave));

@@ -27,11 +27,11 @@ use crate::member_records::MemberRecords;
 use crate::members::Members;
 use crate::name::MemberIds;
 use crate::outbox::Outbox;
-use crate::record::{Assigner, Membership};
+use crate::record::{AssignmentSource, Membership};
 use crate::topics::Topics;
 use crate::{
-    Description, Error, FetchCommits, GroupName, GroupReply, HeartbeatReply, MemberFence, MemberId,
-    Options, Room, StateName, Summary, WriteId,
+    Description, Error, FetchCommits, GroupName, GroupReply, GrowthAllowance, HeartbeatReply,
+    MemberFence, MemberId, Options, StateName, Summary, WriteId,
 };
 
 /// The memory of a group with its first commits, and its entries in the coordinator's maps.
@@ -44,7 +44,7 @@ pub(crate) struct Context<'a> {
     pub(crate) topics: &'a Topics,
     pub(crate) ids: &'a mut MemberIds,
     pub(crate) out: &'a mut Outbox,
-    pub(crate) room: &'a mut Room,
+    pub(crate) room: &'a mut GrowthAllowance,
 }
 
 #[derive(Debug)]
@@ -52,7 +52,7 @@ pub(crate) struct Group {
     name: GroupName,
     state: State,
     generation: u32,
-    assigner: Assigner,
+    assigner: AssignmentSource,
     protocol_type: Arc<str>,
     protocol: Option<Arc<str>>,
     leader: Option<MemberId>,
@@ -97,7 +97,7 @@ impl Group {
             name,
             state: State::Empty { since: now },
             generation: 0,
-            assigner: Assigner::None,
+            assigner: AssignmentSource::None,
             protocol_type: Arc::from(""),
             protocol: None,
             leader: None,
@@ -211,7 +211,10 @@ impl Group {
     }
 
     fn is_assigned_by_server(&self) -> bool {
-        matches!(self.assigner, Assigner::Coordinator | Assigner::Reconciler)
+        matches!(
+            self.assigner,
+            AssignmentSource::Coordinator | AssignmentSource::Reconciler
+        )
     }
 
     fn is_leading_client(&self, id: &MemberId) -> bool {

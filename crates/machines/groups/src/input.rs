@@ -11,7 +11,10 @@ use model::{PartitionId, TopicId, TopicName};
 use sorted::SortedSet;
 use wire::transaction::{Outcome, Transaction};
 
-use crate::{Commit, GroupName, InstanceId, MemberId, Reconcile, Rematch, Timing, WriteId};
+use crate::{
+    Commit, GroupName, InstanceId, MemberId, PatternUpdate, ReconcileRequest, TimingSetting,
+    WriteId,
+};
 
 /// A request id, which the reply carries back. It must be unique among pending requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,10 +44,10 @@ pub enum Input {
 #[derive(Debug, Clone)]
 pub enum Request {
     /// Joins the group or a rebalance. Returns [`Answer::Joined`](crate::GroupReply::Joined).
-    Join(Join),
+    Join(JoinRequest),
     /// Fetches the member's assignment; the leader also submits all assignments. Returns
     /// [`Answer::Synced`](crate::GroupReply::Synced).
-    Sync(Sync),
+    Sync(SyncRequest),
     /// Keeps the session alive. Returns [`Answer::Alive`](crate::GroupReply::Alive).
     Heartbeat {
         group: GroupName,
@@ -52,18 +55,18 @@ pub enum Request {
     },
     /// Returns [`Answer::Reconciled`](crate::GroupReply::Reconciled).
     Reconcile {
-        heartbeat: Box<Reconcile>,
+        heartbeat: Box<ReconcileRequest>,
         /// The only partitions that the member may gain, if the host restricts them. See
         /// [`Coordinator::pending_partitions`](crate::Coordinator::pending_partitions).
         handed_over: Option<SortedSet<PartitionId>>,
     },
     /// Returns [`Answer::Rematched`](crate::GroupReply::Rematched).
-    Rematch(Rematch),
+    Rematch(PatternUpdate),
     /// Stores settings, and deletes those given as `None`. Creates the group. Returns
     /// [`Answer::Configured`](crate::GroupReply::Configured).
-    SetTimings(GroupName, Vec<(Timing, Option<Duration>)>),
+    SetTimings(GroupName, Vec<(TimingSetting, Option<Duration>)>),
     /// Removes members. Returns [`Answer::Left`](crate::GroupReply::Left).
-    Leave(Leave),
+    Leave(LeaveRequest),
     /// Commits offsets. Returns [`Answer::Committed`](crate::GroupReply::Committed).
     Commit(CommitRequest),
     /// Sets initial offsets in partitions without a commit, including other members' partitions. Returns
@@ -92,7 +95,7 @@ pub enum Request {
 
 /// A request to join or rejoin a group (Kafka's `JoinGroup`).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Join {
+pub struct JoinRequest {
     /// The group is created if a new member joins it.
     pub group: GroupName,
     /// `None` for a process that is not a member yet.
@@ -114,7 +117,7 @@ pub struct Join {
     pub member_id_required: bool,
 }
 
-impl Join {
+impl JoinRequest {
     /// Returns the member's approximate size in the stored membership record.
     pub(crate) fn size(&self) -> usize {
         self.client.len() + self.host.len() + self.subscription.size()
@@ -217,7 +220,7 @@ pub struct MemberFence {
 
 /// A request for the member's assignment after a join (Kafka's `SyncGroup`).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sync {
+pub struct SyncRequest {
     pub group: GroupName,
     pub fence: MemberFence,
     /// The protocol type and name that the member expects, if it sent them.
@@ -228,7 +231,7 @@ pub struct Sync {
 
 /// A request to remove members (Kafka's `LeaveGroup`).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Leave {
+pub struct LeaveRequest {
     pub group: GroupName,
     /// The response has one result per member, in this order.
     pub members: Vec<LeavingMember>,

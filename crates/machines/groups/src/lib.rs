@@ -82,8 +82,8 @@ pub use deliveries::{
 };
 pub use error::Error;
 pub use input::{
-    CallId, CommitRequest, EndTransaction, FetchCommits, Input, Join, Leave, LeavingMember,
-    MemberFence, MemberSubscription, Request, Sync,
+    CallId, CommitRequest, EndTransaction, FetchCommits, Input, JoinRequest, LeaveRequest,
+    LeavingMember, MemberFence, MemberSubscription, Request, SyncRequest,
 };
 pub use name::{GroupName, InstanceId, MemberId, NameError};
 pub use options::Options;
@@ -92,10 +92,11 @@ pub use output::{
     MemberDescription, Output, StateName, Summary, SyncReply, WriteId,
 };
 pub use reconciling::{
-    Assignor, GroupTargets, HeldPartition, MemberEpoch, MemberTargets, PatternMatches, Reconcile,
-    ReconcileReply, ReconciliationState, ReconcilingMember, Rematch, Timing, TopicSelection,
+    Assignor, GroupTargets, HeldPartition, MemberEpoch, MemberTargets, PatternMatches,
+    PatternUpdate, ReconcileReply, ReconcileRequest, ReconciliationState, ReconcilingMember,
+    TimingSetting, TopicSelection,
 };
-pub use record::{Assigner, Membership, StateRecord, StoredMember};
+pub use record::{AssignmentSource, Membership, StateRecord, StoredMember};
 pub use restore::CoordinatorLoader;
-pub use room::Room;
+pub use room::GrowthAllowance;
 pub use wire::transaction::Transaction;

@@ -11,7 +11,7 @@ use sorted::SortedSet;
 use crate::insert::InsertAll;
 use crate::topics::Topics;
 use crate::{
-    Assignment, CallId, InstanceId, Join, MemberDescription, MemberId, MemberSubscription,
+    Assignment, CallId, InstanceId, JoinRequest, MemberDescription, MemberId, MemberSubscription,
     ReconcilingMember, StoredMember, WriteId,
 };
 
@@ -73,7 +73,7 @@ impl Waiting {
 }
 
 impl Member {
-    pub(crate) fn new(id: MemberId, join: Join) -> Self {
+    pub(crate) fn new(id: MemberId, join: JoinRequest) -> Self {
         Self {
             id,
             instance: join.instance,
@@ -194,7 +194,7 @@ impl Member {
         revoke_by.map_or(self.expires, |it| it.min(self.expires))
     }
 
-    /// Returns the approximate stored size, like [`Join::size`].
+    /// Returns the approximate stored size, like [`JoinRequest::size`].
     pub(crate) fn size(&self) -> usize {
         let texts = self.state().map_or(0, |it| {
             let pattern = it.selection.pattern.as_ref();

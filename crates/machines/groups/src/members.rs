@@ -9,7 +9,8 @@ use sorted::{Entry, SortedMap};
 use crate::consumer_protocol::is_standard_assignor;
 use crate::member::{Member, Waiting};
 use crate::{
-    Assignment, CallId, Error, InstanceId, Join, MemberId, MemberSubscription, ReconcilingMember,
+    Assignment, CallId, Error, InstanceId, JoinRequest, MemberId, MemberSubscription,
+    ReconcilingMember,
 };
 
 /// All members of a group. Every change goes through this type, which keeps the totals correct.
@@ -190,11 +191,11 @@ impl Members {
     }
 
     /// Updates a member from its rejoin request. Keeps its id, instance id and assignment.
-    pub(crate) fn update(&mut self, id: &MemberId, join: Join) {
+    pub(crate) fn update(&mut self, id: &MemberId, join: JoinRequest) {
         let Some(old) = self.remove(id) else { return };
         let mut member = Member::new(
             old.id,
-            Join {
+            JoinRequest {
                 instance: old.instance,
                 ..join
             },

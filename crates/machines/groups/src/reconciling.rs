@@ -16,7 +16,7 @@ use crate::{GroupName, InstanceId, MemberId};
 
 /// A reconciling member's heartbeat, with which it also joins and leaves (Kafka's `ConsumerGroupHeartbeat`).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Reconcile {
+pub struct ReconcileRequest {
     /// The group is created if a member joins it.
     pub group: GroupName,
     /// `None` lets the coordinator choose the id of a joining member.
@@ -59,7 +59,7 @@ pub enum Assignor {
 
 /// A setting of a group, which applies to its reconciling members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Timing {
+pub enum TimingSetting {
     SessionTimeout,
     /// Members get at most a third of the session timeout.
     HeartbeatInterval,
@@ -76,7 +76,7 @@ pub struct PatternMatches {
 
 /// New matches for the pattern of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rematch {
+pub struct PatternUpdate {
     pub group: GroupName,
     pub member: MemberId,
     pub matches: PatternMatches,
@@ -174,7 +174,7 @@ pub struct MemberTargets {
     pub target: Arc<[PartitionId]>,
 }
 
-impl Timing {
+impl TimingSetting {
     /// Returns the value in a group that has not set one. The interval is that of classic consumers.
     pub const fn default_value(self) -> Duration {
         match self {

@@ -47,7 +47,7 @@ use wire::codec::DecodeError;
 
 use crate::{
     Assignment, Commit, GroupName, InstanceId, MemberId, MemberSubscription, ReconcilingMember,
-    Timing, Transaction,
+    TimingSetting, Transaction,
 };
 
 /// A record of the internal topic. A `value` of `None` is a tombstone.
@@ -67,7 +67,7 @@ pub enum StateRecord {
     },
     Timing {
         group: GroupName,
-        timing: Timing,
+        timing: TimingSetting,
         value: Option<Duration>,
     },
     Member {
@@ -111,7 +111,7 @@ impl StateRecord {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Membership {
     pub generation: u32,
-    pub assigner: Assigner,
+    pub assigner: AssignmentSource,
     pub protocol_type: Arc<str>,
     pub protocol: Option<Arc<str>>,
     pub leader: Option<MemberId>,
@@ -121,7 +121,7 @@ pub struct Membership {
 
 /// The party that assigned the partitions of a generation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Assigner {
+pub enum AssignmentSource {
     /// The leader's assignment is still pending.
     None,
     Leader,

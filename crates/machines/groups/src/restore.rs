@@ -11,7 +11,7 @@ use crate::insert::InsertAll;
 use crate::topics::Topics;
 use crate::{
     Commit, Coordinator, GroupName, MemberId, Membership, Options, ReconcilingMember, StateRecord,
-    Timing, Transaction,
+    TimingSetting, Transaction,
 };
 
 /// Replays the stored records in log order, before the coordinator starts. It handles no requests, so no member gets
@@ -26,7 +26,7 @@ pub struct CoordinatorLoader {
 pub(crate) struct StoredGroup {
     pub(crate) membership: Option<Arc<Membership>>,
     pub(crate) reconciling: SortedMap<MemberId, Arc<ReconcilingMember>>,
-    pub(crate) timings: SortedMap<Timing, Duration>,
+    pub(crate) timings: SortedMap<TimingSetting, Duration>,
     pub(crate) commits: SortedMap<PartitionId, Commit>,
     pub(crate) staged: SortedMap<Transaction, SortedMap<PartitionId, Commit>>,
 }

@@ -4,7 +4,7 @@ use crate::Error;
 
 /// The amounts by which a coordinator may grow. The host renews them before each request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Room {
+pub struct GrowthAllowance {
     pub groups: usize,
     /// The bytes for a group that does not exist yet.
     pub new_group_bytes: usize,
@@ -12,7 +12,7 @@ pub struct Room {
     pub bytes: usize,
 }
 
-impl Room {
+impl GrowthAllowance {
     pub(crate) const UNLIMITED: Self = Self {
         groups: usize::MAX,
         new_group_bytes: usize::MAX,

@@ -15,11 +15,14 @@ use wire::Cursor;
 use wire::codec::{Coded, DecodeError, Format};
 use wire::mqtt::check_name;
 
-use crate::coordinator::{Connect, Disconnection, Reply, Request, SessionSummary, StateRecord};
+use crate::coordinator::{
+    ConnectRequest, Disconnection, Reply, Request, SessionSummary, StateRecord,
+};
 use crate::{
-    ClientId, ConnectionId, Edit, Expiry, Filter, Grant, InFlight, Intent, Message, MessageId,
-    Owner, PacketId, Position, Progress, Properties, Qos, Replay, SessionHeader, Stage,
-    StoredSession, Subscription, SubscriptionOptions, Update, Will,
+    ClientId, ConnectionId, DeliveryOptions, Filter, InFlightPublish, Message, MessageId, NodeRun,
+    PacketId, Position, Properties, PublishIntent, PublishStage, Qos, RetainedReplay,
+    SessionExpiry, SessionHeader, SessionProgress, SessionUpdate, StoredSession, Subscription,
+    SubscriptionChange, SubscriptionOptions, Will,
 };
 
 const VERSION: u8 = 1;
@@ -76,23 +79,23 @@ wire::coded! { SessionFormat:
         user, connection, connected_at, is_resumed, lineage, lacks_predecessor, revision, offline_since, expiry, will
     }
     struct ConnectionId { owner, number }
-    struct Owner { node, boot }
-    struct Expiry { 0 }
+    struct NodeRun { node, boot }
+    struct SessionExpiry { 0 }
     struct Will { message, delay_seconds }
     struct Message { name, payload, qos, retain, expiry_seconds, properties => |it| check_name(&it.name).is_ok() }
     struct Properties { content_type, response_topic, correlation_data, is_utf8, user }
     enum Qos { 0 => AtMostOnce, 1 => AtLeastOnce, 2 => ExactlyOnce }
     struct Subscription { filter, options, starts }
     struct SubscriptionOptions { qos, no_local, retain_as_published, id }
-    struct Update { revision, edits, progress }
-    enum Edit { 0 => Subscribe(subscription), 1 => Unsubscribe(filter) }
-    struct Progress { cursors, outgoing, last_packet_id, received, intents, replays }
-    struct InFlight { id, stage }
-    enum Stage { 0 => Published(position, grant), 1 => Released }
+    struct SessionUpdate { revision, edits, progress }
+    enum SubscriptionChange { 0 => Subscribe(subscription), 1 => Unsubscribe(filter) }
+    struct SessionProgress { cursors, outgoing, last_packet_id, received, intents, replays }
+    struct InFlightPublish { id, stage }
+    enum PublishStage { 0 => Published(position, grant), 1 => Released }
     struct Position { link, partition, offset }
-    struct Grant { qos, retain, subscription_ids }
-    struct Intent { packet, message, from }
-    struct Replay { filter, topic, after }
+    struct DeliveryOptions { qos, retain, subscription_ids }
+    struct PublishIntent { packet, message, from }
+    struct RetainedReplay { filter, topic, after }
 
     enum Request {
         1 => Connect(connect),
@@ -108,7 +111,7 @@ wire::coded! { SessionFormat:
         11 => Backup { after },
         12 => Restore { client, session, topics },
     }
-    struct Connect { client, user, connection, is_clean, expiry, will, evicted }
+    struct ConnectRequest { client, user, connection, is_clean, expiry, will, evicted }
     struct Disconnection { discards_will, expiry }
     struct SessionSummary { client, user, node, connected_at, offline_since, expiry, subscriptions }
     enum Reply {

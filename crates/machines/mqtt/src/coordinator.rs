@@ -23,10 +23,11 @@ pub use self::listing::SessionSummary;
 use self::liveness::Liveness;
 pub use self::liveness::{HEARTBEAT_INTERVAL, ROUND_INTERVAL, digest};
 pub use self::protocol::{
-    CallId, Connect, Disconnection, DueWill, Input, Output, Reply, Request, StateRecord, WriteId,
+    CallId, ConnectRequest, Disconnection, DueWill, Input, Output, Reply, Request, StateRecord,
+    WriteId,
 };
 pub use self::table::SessionTable;
-use crate::{ClientId, ConnectionId, Owner, SessionHeader};
+use crate::{ClientId, ConnectionId, NodeRun, SessionHeader};
 
 /// The number of logs over which a cluster spreads its sessions.
 pub const COORDINATORS: u32 = 8;
@@ -50,7 +51,7 @@ pub struct Coordinator {
 
 impl Coordinator {
     /// Starts with a replayed table, on the node `own`. The connections of its earlier boots are lost.
-    pub fn new(table: SessionTable, own: Owner, time: Timestamp) -> Self {
+    pub fn new(table: SessionTable, own: NodeRun, time: Timestamp) -> Self {
         let mut this = Self {
             table,
             liveness: Liveness::new(own),
@@ -65,7 +66,7 @@ impl Coordinator {
         };
         // The log may have had members that are gone since. Their queues were deleted then.
         this.table.take_vacated();
-        let is_earlier_boot = |it: &Owner| it.node == own.node && *it != own;
+        let is_earlier_boot = |it: &NodeRun| it.node == own.node && *it != own;
         let earlier = Vec::from_iter(this.table.owners().filter(is_earlier_boot));
         earlier.into_iter().for_each(|it| this.lose_owner(it));
         this.handle(time, Input::Tick);

@@ -21,20 +21,21 @@ pub struct Position {
     pub offset: Offset,
 }
 
-/// One copy of a stored message, which all its subscribers share. It counts against a [`Meter`] until it is dropped.
+/// One copy of a stored message, which all its subscribers share. It counts against a [`MemoryMeter`] until it is
+/// dropped.
 #[derive(Debug)]
-pub struct Entry {
+pub struct SharedMessage {
     pub position: Position,
     pub message: Message,
     pub expires: Option<Timestamp>,
     pub(crate) publisher: Option<Bytes>,
-    meter: Meter,
+    meter: MemoryMeter,
     size: usize,
 }
 
 /// The form in which one client gets a message, from all its matching subscriptions (section 3.3.4).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Grant {
+pub struct DeliveryOptions {
     pub qos: Qos,
     pub retain: bool,
     pub subscription_ids: Vec<u32>,
@@ -42,13 +43,13 @@ pub struct Grant {
 
 #[derive(Debug, Clone)]
 pub struct Delivery {
-    pub entry: Arc<Entry>,
-    pub grant: Grant,
+    pub entry: Arc<SharedMessage>,
+    pub grant: DeliveryOptions,
 }
 
 /// The memory of a node's entries, and of the references to them. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Meter {
+pub struct MemoryMeter {
     used: Arc<AtomicUsize>,
     capacity: usize,
 }
@@ -63,9 +64,9 @@ impl Position {
     }
 }
 
-impl Entry {
+impl SharedMessage {
     /// Returns `None` unless the record's key is a valid name.
-    pub fn of(link: TopicId, delivered: &Delivered, meter: &Meter) -> Option<Arc<Self>> {
+    pub fn of(link: TopicId, delivered: &Delivered, meter: &MemoryMeter) -> Option<Arc<Self>> {
         let parsed = ParsedRecord::of(&delivered.record)?;
         let publisher = parsed.publisher.as_ref().map_or(0, Bytes::len);
         let size =
@@ -96,13 +97,13 @@ impl Entry {
     }
 }
 
-impl Drop for Entry {
+impl Drop for SharedMessage {
     fn drop(&mut self) {
         self.meter.remove(self.size);
     }
 }
 
-impl Grant {
+impl DeliveryOptions {
     pub fn of(message: &Message, options: &SubscriptionOptions) -> Self {
         let mut grant = Self::default();
         grant.add(message, options);
@@ -116,7 +117,7 @@ impl Grant {
     }
 }
 
-impl Meter {
+impl MemoryMeter {
     pub fn new(capacity: usize) -> Self {
         let used = Arc::default();
         Self { used, capacity }
@@ -136,7 +137,7 @@ impl Meter {
     }
 
     /// Leaves out an entry that is already counted, which would otherwise keep itself from being delivered.
-    pub(crate) fn is_full_without(&self, entry: &Entry) -> bool {
+    pub(crate) fn is_full_without(&self, entry: &SharedMessage) -> bool {
         self.used().saturating_sub(entry.size) >= self.capacity
     }
 

@@ -1,9 +1,10 @@
 //! Distributes the records of one topic to the subscribers on one node.
 //!
 //! One *live* read follows the end of the topic. Each record is matched once, and its subscribers get references to one
-//! [`Entry`]. A subscriber whose inbox is full *lags*: it keeps only a cursor, which avoids both head-of-line blocking
-//! and message loss. A *catch-up* read serves all lagging subscribers that it passes, and they rejoin the live read when
-//! they have reached it. Subscribers that join far behind are *arrivals*: they wait until the host admits them together.
+//! [`SharedMessage`](crate::SharedMessage). A subscriber whose inbox is full *lags*: it keeps only a cursor, which
+//! avoids both head-of-line blocking and message loss. A *catch-up* read serves all lagging subscribers that it passes,
+//! and they rejoin the live read when they have reached it. Subscribers that join far behind are *arrivals*: they wait
+//! until the host admits them together.
 
 mod dispatch;
 mod subscriber;
@@ -21,7 +22,7 @@ pub use self::subscriber::has_reached;
 pub(crate) use self::subscriber::is_before;
 use self::subscriber::{Subscriber, advance};
 use self::tree::FilterTree;
-use crate::{ClientId, Delivery, Filter, Meter, Subscription};
+use crate::{ClientId, Delivery, Filter, MemoryMeter, Subscription};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SubscriberId(usize);
@@ -31,7 +32,7 @@ pub struct Fanout {
     topic: TopicName,
     /// Records with other keys are not delivered.
     claim: Option<Filter>,
-    meter: Meter,
+    meter: MemoryMeter,
     subscribers: Vec<Option<Subscriber>>,
     free: Vec<SubscriberId>,
     filters: FilterTree,
@@ -45,7 +46,7 @@ pub struct Fanout {
 
 /// The result of one read.
 #[derive(Debug)]
-pub struct Chunk<'a> {
+pub struct ReadChunk<'a> {
     /// The position that was asked for. The records may be from a successor of its topic.
     pub from: &'a Cursor,
     pub records: &'a [Delivered],
@@ -56,7 +57,7 @@ pub struct Chunk<'a> {
 
 /// The result of dispatching a chunk to the subscribers: the tasks to wake, and the follow-up work.
 #[derive(Debug, Default)]
-pub struct Dispatched {
+pub struct DispatchOutcome {
     pub wakers: Vec<Waker>,
     /// The records that have no valid name as their key.
     pub unnamed: u64,
@@ -68,7 +69,7 @@ pub struct Dispatched {
 
 /// The way in which a catch-up read chooses its start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CatchUp {
+pub enum CatchUpStrategy {
     /// The earliest position. One pass over the log serves a whole fleet.
     Sweep,
     /// The position of the subscriber that has waited longest, so that none waits for a long sweep.
@@ -76,7 +77,7 @@ pub enum CatchUp {
 }
 
 impl Fanout {
-    pub fn new(topic: TopicName, claim: Option<Filter>, meter: Meter) -> Self {
+    pub fn new(topic: TopicName, claim: Option<Filter>, meter: MemoryMeter) -> Self {
         Self {
             topic,
             claim,
@@ -209,14 +210,18 @@ impl Fanout {
     }
 
     /// Distributes the result of a live read.
-    pub fn on_live(&mut self, chunk: Chunk<'_>) -> Dispatched {
+    pub fn on_live(&mut self, chunk: ReadChunk<'_>) -> DispatchOutcome {
         let dispatched = self.dispatch(&chunk, None);
         self.live = Some(chunk.end);
         dispatched
     }
 
     /// Returns the start of the next catch-up read, if a subscriber waits for one. Skips `reading`, the start of another read.
-    pub fn next_catch_up(&mut self, kind: CatchUp, reading: Option<&Cursor>) -> Option<Cursor> {
+    pub fn next_catch_up(
+        &mut self,
+        kind: CatchUpStrategy,
+        reading: Option<&Cursor>,
+    ) -> Option<Cursor> {
         for id in Vec::from_iter(self.lagging.iter().copied()) {
             self.rejoin(id);
         }
@@ -229,13 +234,13 @@ impl Fanout {
         let waiting = waiting.filter(|(_, cursor)| Some(*cursor) != reading);
         let (_, first) = waiting.clone().min_by_key(|(last_read, _)| *last_read)?;
         Some(match kind {
-            CatchUp::Turn => first.clone(),
-            CatchUp::Sweep => earliest(first, waiting.map(|(_, cursor)| cursor)),
+            CatchUpStrategy::Turn => first.clone(),
+            CatchUpStrategy::Sweep => earliest(first, waiting.map(|(_, cursor)| cursor)),
         })
     }
 
     /// Distributes the result of a catch-up read, to the lagging subscribers that it does not skip records for.
-    pub fn on_catch_up(&mut self, chunk: &Chunk<'_>) -> Dispatched {
+    pub fn on_catch_up(&mut self, chunk: &ReadChunk<'_>) -> DispatchOutcome {
         self.sequence += 1;
         let mut members = Vec::new();
         for id in &self.lagging {

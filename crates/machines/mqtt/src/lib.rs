@@ -29,17 +29,20 @@ mod subscription;
 pub use bytestring::ByteString;
 pub use wire::mqtt::{DEFAULT_TOPIC, Filter, NameError, SHARE_PREFIX, check_name};
 
-pub use self::entry::{Delivery, Entry, Grant, Meter, Position};
+pub use self::entry::{Delivery, DeliveryOptions, MemoryMeter, Position, SharedMessage};
 pub use self::message::{Message, MessageId, Properties, Qos};
-pub use self::refusal::{Reason, Refusal};
+pub use self::refusal::{Refusal, RefusalReason};
 pub use self::relocation::RestoredTopics;
 pub use self::retained::{RetainedIndex, RetainedPage, RetainedSummary, RetainedView};
 pub use self::routes::{Routes, companion_of};
 pub use self::stored::{
-    ConnectionId, Edit, Expiry, InFlight, Intent, Owner, Progress, Replay, SessionHeader, Stage,
-    StoredSession, Update, Will,
+    ConnectionId, InFlightPublish, NodeRun, PublishIntent, PublishStage, RetainedReplay,
+    SessionExpiry, SessionHeader, SessionProgress, SessionUpdate, StoredSession,
+    SubscriptionChange, Will,
 };
-pub use self::subscription::{Share, ShareError, Starts, Subscription, SubscriptionOptions};
+pub use self::subscription::{
+    SharedSubscription, SharedSubscriptionError, StartCursors, Subscription, SubscriptionOptions,
+};
 
 pub type ClientId = alloc::sync::Arc<str>;
 pub type PacketId = core::num::NonZeroU16;

@@ -9,12 +9,12 @@ use thiserror::Error;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{text}")]
 pub struct Refusal {
-    pub reason: Reason,
+    pub reason: RefusalReason,
     pub text: Arc<str>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reason {
+pub enum RefusalReason {
     NotAuthorized,
     TooLarge,
     /// A limit or a memory budget is reached.
@@ -30,7 +30,7 @@ pub enum Reason {
 }
 
 impl Refusal {
-    pub fn new(reason: Reason, text: impl ToString) -> Self {
+    pub fn new(reason: RefusalReason, text: impl ToString) -> Self {
         let text = text.to_string().into();
         Self { reason, text }
     }

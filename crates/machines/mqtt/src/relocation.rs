@@ -8,7 +8,7 @@ use sorted::{Order as _, SortedMap};
 use wire::Cursor;
 
 use crate::subscription::without_fallback;
-use crate::{Stage, StoredSession};
+use crate::{PublishStage, StoredSession};
 
 #[derive(Debug, Default)]
 pub struct RestoredTopics {
@@ -45,7 +45,7 @@ impl RestoredTopics {
         }
         for open in &mut progress.outgoing {
             // A position beyond the backup keeps its old link, because a new message will get its offset.
-            if let Stage::Published(at, _) = &mut open.stage
+            if let PublishStage::Published(at, _) = &mut open.stage
                 && let Some((id, ends)) = self.links.get(&at.link)
                 && ends.get(at.partition.0 as usize) > Some(&at.offset)
             {

@@ -20,11 +20,11 @@ use wire::Cursor;
 use self::incoming::Receiver;
 use self::outgoing::Window;
 pub use self::protocol::{
-    Inbound, Input, LeaseId, Outbound, Outgoing, Output, Publication, RetainHandling,
-    SubscriptionRequest,
+    InboundPacket, Input, LeaseId, OutboundPacket, OutboundPublish, Output, Publication,
+    RetainHandling, SubscriptionRequest,
 };
 use self::saving::{Saver, Urgency};
-use crate::{Filter, Progress, Replay, StoredSession, Subscription, Update};
+use crate::{Filter, RetainedReplay, SessionProgress, SessionUpdate, StoredSession, Subscription};
 
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
@@ -39,7 +39,7 @@ pub struct Session {
     subscriptions: SortedMap<Filter, Arc<Subscription>>,
     subscription_bytes: usize,
     cursors: Vec<(TopicName, Cursor)>,
-    replays: VecDeque<Replay>,
+    replays: VecDeque<RetainedReplay>,
     /// True while the host reads retained messages, or messages to resend.
     is_reading: bool,
     /// True while the messages from the time offline are delivered. Retained ones wait, because they are newer.
@@ -126,7 +126,7 @@ impl Session {
         })
     }
 
-    pub fn poll_packet(&mut self) -> Option<Outbound> {
+    pub fn poll_packet(&mut self) -> Option<OutboundPacket> {
         self.saver.pop_packet()
     }
 
@@ -177,19 +177,19 @@ impl Session {
     }
 
     /// Returns the changes that are not known to be saved, for the request that ends the connection.
-    pub fn last_update(&mut self) -> Option<Update> {
+    pub fn last_update(&mut self) -> Option<SessionUpdate> {
         (self.saver.abandon_save() && self.is_persistent()).then(|| self.begin_update())
     }
 
-    fn on_packet(&mut self, packet: Inbound) {
+    fn on_packet(&mut self, packet: InboundPacket) {
         let saver = &mut self.saver;
         let settled = match packet {
-            Inbound::PubAck(id) => self.window.on_ack(id, saver),
-            Inbound::PubRec { id, is_accepted } => {
+            InboundPacket::PubAck(id) => self.window.on_ack(id, saver),
+            InboundPacket::PubRec { id, is_accepted } => {
                 return self.window.on_receipt(id, is_accepted, saver);
             }
-            Inbound::PubComp(id) => return self.window.on_completion(id, saver),
-            Inbound::TooLarge(id) => self.window.discard(id, saver),
+            InboundPacket::PubComp(id) => return self.window.on_completion(id, saver),
+            InboundPacket::TooLarge(id) => self.window.discard(id, saver),
             request => return self.receiver.push(request, saver),
         };
         self.outputs.extend(settled.map(Output::Settle));
@@ -216,7 +216,7 @@ impl Session {
         Some(read)
     }
 
-    fn next_replay(&self) -> Option<&Replay> {
+    fn next_replay(&self) -> Option<&RetainedReplay> {
         self.replays.front().filter(|_| !self.is_behind)
     }
 
@@ -228,16 +228,16 @@ impl Session {
         }
     }
 
-    fn begin_update(&mut self) -> Update {
+    fn begin_update(&mut self) -> SessionUpdate {
         let (revision, edits) = self.saver.begin_save();
-        let mut progress = Progress::default();
+        let mut progress = SessionProgress::default();
         if self.is_persistent() {
             (progress.outgoing, progress.last_packet_id) = self.window.snapshot();
             (progress.received, progress.intents) = self.receiver.snapshot();
             progress.cursors.clone_from(&self.cursors);
             progress.replays.extend(self.replays.iter().cloned());
         }
-        Update {
+        SessionUpdate {
             revision,
             edits,
             progress,

@@ -9,11 +9,11 @@ use model::{NodeId, Timestamp, TopicName};
 use sorted::SortedMap;
 use wire::Cursor;
 
-use crate::{Filter, Grant, Message, MessageId, PacketId, Position, Qos, Subscription};
+use crate::{DeliveryOptions, Filter, Message, MessageId, PacketId, Position, Qos, Subscription};
 
 /// Identifies one run of a node's process, which owns the connections that it accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Owner {
+pub struct NodeRun {
     pub node: NodeId,
     /// Random.
     pub boot: u64,
@@ -22,13 +22,13 @@ pub struct Owner {
 /// Identifies a connection in the cluster. Only a session's latest connection may change it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionId {
-    pub owner: Owner,
+    pub owner: NodeRun,
     pub number: u64,
 }
 
 /// The Session Expiry Interval, in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Expiry(pub u32);
+pub struct SessionExpiry(pub u32);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Will {
@@ -40,7 +40,7 @@ pub struct Will {
 pub struct StoredSession {
     pub header: SessionHeader,
     pub subscriptions: SortedMap<Filter, Arc<Subscription>>,
-    pub progress: Progress,
+    pub progress: SessionProgress,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,35 +59,35 @@ pub struct SessionHeader {
     /// The number of the connection's latest update.
     pub revision: u64,
     pub offline_since: Option<Timestamp>,
-    pub expiry: Expiry,
+    pub expiry: SessionExpiry,
     /// Stays until it is published or cancelled.
     pub will: Option<Arc<Will>>,
 }
 
 /// A consistent snapshot: each message before the cursors is acknowledged, or is in `outgoing`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Progress {
+pub struct SessionProgress {
     pub cursors: Vec<(TopicName, Cursor)>,
     /// In the order of sending.
-    pub outgoing: Vec<InFlight>,
+    pub outgoing: Vec<InFlightPublish>,
     pub last_packet_id: u16,
     /// The client's QoS 2 messages that are stored, and wait for PUBREL.
     pub received: Vec<PacketId>,
-    pub intents: Vec<Intent>,
-    pub replays: Vec<Replay>,
+    pub intents: Vec<PublishIntent>,
+    pub replays: Vec<RetainedReplay>,
 }
 
 /// A publish to the client that is not fully acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InFlight {
+pub struct InFlightPublish {
     pub id: PacketId,
-    pub stage: Stage,
+    pub stage: PublishStage,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Stage {
+pub enum PublishStage {
     /// Waits for PUBACK or PUBREC.
-    Published(Position, Grant),
+    Published(Position, DeliveryOptions),
     /// Waits for PUBCOMP.
     Released,
 }
@@ -95,7 +95,7 @@ pub enum Stage {
 /// A client's QoS 2 publish whose outcome is not known. If the message was stored, it has this id and lies after
 /// `from`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Intent {
+pub struct PublishIntent {
     pub packet: PacketId,
     pub message: MessageId,
     pub from: Arc<Cursor>,
@@ -103,7 +103,7 @@ pub struct Intent {
 
 /// The retained messages of one topic that a new subscription has yet to get: those after the name `after`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Replay {
+pub struct RetainedReplay {
     pub filter: Filter,
     pub topic: TopicName,
     pub after: Option<ByteString>,
@@ -111,14 +111,14 @@ pub struct Replay {
 
 /// The changes since a connection's previous update.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Update {
+pub struct SessionUpdate {
     pub revision: u64,
-    pub edits: Vec<Edit>,
-    pub progress: Progress,
+    pub edits: Vec<SubscriptionChange>,
+    pub progress: SessionProgress,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Edit {
+pub enum SubscriptionChange {
     Subscribe(Arc<Subscription>),
     Unsubscribe(Filter),
 }
@@ -135,7 +135,7 @@ impl ConnectionId {
     }
 }
 
-impl Expiry {
+impl SessionExpiry {
     /// The session ends with its connection.
     pub const AT_DISCONNECT: Self = Self(0);
     pub const NEVER: Self = Self(u32::MAX);
@@ -153,7 +153,7 @@ impl SessionHeader {
     /// Returns `None` while the client is connected, and for a session that never expires.
     pub fn ends_at(&self) -> Option<Timestamp> {
         self.offline_for(self.expiry.0)
-            .filter(|_| self.expiry != Expiry::NEVER)
+            .filter(|_| self.expiry != SessionExpiry::NEVER)
     }
 
     pub fn will_due_at(&self) -> Option<Timestamp> {
@@ -196,7 +196,7 @@ impl StoredSession {
     }
 }
 
-impl Progress {
+impl SessionProgress {
     pub(crate) fn has_cursor(&self, topic: &TopicName, cursor: &Cursor) -> bool {
         (self.cursors.iter()).any(|it| it.0 == *topic && it.1 == *cursor)
     }
@@ -209,7 +209,9 @@ impl Progress {
     /// Moves a cursor back to the first open publish of each partition.
     pub(crate) fn before_open(&self, cursor: &Cursor) -> Cursor {
         let open = self.outgoing.iter().filter_map(|it| match it.stage {
-            Stage::Published(at, _) if at.link == cursor.topic() => Some((at.partition, at.offset)),
+            PublishStage::Published(at, _) if at.link == cursor.topic() => {
+                Some((at.partition, at.offset))
+            }
             _ => None,
         });
         cursor.clone().before(open)
@@ -223,7 +225,7 @@ impl Progress {
             return;
         };
         self.outgoing.retain_mut(|it| match &it.stage {
-            Stage::Published(at, grant)
+            PublishStage::Published(at, grant)
                 if at.link == end.topic()
                     && at.offset >= end.position(at.partition).unwrap_or_default() =>
             {
@@ -232,7 +234,7 @@ impl Progress {
                     .before([(at.partition, at.offset)].into_iter());
                 // The client may hold the id of a QoS 2 message, and only a PUBREL frees it.
                 let is_kept = grant.qos == Qos::ExactlyOnce;
-                it.stage = Stage::Released;
+                it.stage = PublishStage::Released;
                 is_kept
             }
             _ => true,
@@ -247,8 +249,10 @@ impl Progress {
             .iter()
             .map(|it| size_of_val(it) + cursor(&it.1));
         let outgoing = self.outgoing.iter().map(|it| match &it.stage {
-            Stage::Published(_, grant) => size_of_val(it) + size_of_val(&*grant.subscription_ids),
-            Stage::Released => size_of_val(it),
+            PublishStage::Published(_, grant) => {
+                size_of_val(it) + size_of_val(&*grant.subscription_ids)
+            }
+            PublishStage::Released => size_of_val(it),
         });
         let intents = self
             .intents

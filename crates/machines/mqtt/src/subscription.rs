@@ -18,7 +18,7 @@ const START_OVERHEAD_BYTES: usize = 128;
 ///
 /// The default topic comes first. If other topics claim all the filter's names, it comes last instead, as the *fallback*: it is
 /// read only once a claim has ended.
-pub type Starts = Vec<(TopicName, Arc<Cursor>)>;
+pub type StartCursors = Vec<(TopicName, Arc<Cursor>)>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subscription {
@@ -26,7 +26,7 @@ pub struct Subscription {
     pub filter: Filter,
     pub options: SubscriptionOptions,
     /// Earlier messages are not delivered, also if the session has not passed them yet.
-    pub starts: Starts,
+    pub starts: StartCursors,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -39,16 +39,16 @@ pub struct SubscriptionOptions {
 
 /// The parts of `$share/GROUP/FILTER`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Share<'a> {
+pub struct SharedSubscription<'a> {
     pub group: &'a str,
     pub filter: Filter,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("a shared subscription is $share/GROUP/FILTER, with a group name that has no wildcard")]
-pub struct ShareError;
+pub struct SharedSubscriptionError;
 
-pub(crate) fn without_fallback(starts: &Starts) -> &[(TopicName, Arc<Cursor>)] {
+pub(crate) fn without_fallback(starts: &StartCursors) -> &[(TopicName, Arc<Cursor>)] {
     match starts.split_last() {
         Some(((last, _), read)) if !read.is_empty() && last.as_str() == DEFAULT_TOPIC => read,
         _ => starts,
@@ -57,7 +57,7 @@ pub(crate) fn without_fallback(starts: &Starts) -> &[(TopicName, Arc<Cursor>)] {
 
 impl Subscription {
     pub fn is_shared(&self) -> bool {
-        Share::is_prefix_of(&self.filter)
+        SharedSubscription::is_prefix_of(&self.filter)
     }
 
     pub fn start_in(&self, topic: &TopicName) -> Option<&Arc<Cursor>> {
@@ -81,17 +81,17 @@ impl Subscription {
     }
 }
 
-impl<'a> Share<'a> {
+impl<'a> SharedSubscription<'a> {
     /// Returns `None` for a filter that is not shared.
-    pub fn of(filter: &'a Filter) -> Result<Option<Self>, ShareError> {
+    pub fn of(filter: &'a Filter) -> Result<Option<Self>, SharedSubscriptionError> {
         let Some(rest) = filter.as_str().strip_prefix(SHARE_PREFIX) else {
             return Ok(None);
         };
-        let (group, filter) = rest.split_once('/').ok_or(ShareError)?;
+        let (group, filter) = rest.split_once('/').ok_or(SharedSubscriptionError)?;
         if group.is_empty() || group.contains(['+', '#']) {
-            return Err(ShareError);
+            return Err(SharedSubscriptionError);
         }
-        let filter = filter.parse().map_err(|_| ShareError)?;
+        let filter = filter.parse().map_err(|_| SharedSubscriptionError)?;
         Ok(Some(Self { group, filter }))
     }
 

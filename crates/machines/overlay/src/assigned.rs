@@ -7,20 +7,20 @@ use model::{NodeId, PartitionId, PartitionIndex, TopicId};
 use sorted::Order as _;
 
 use crate::hash;
-use crate::placement::Member;
+use crate::placement::PlacementNode;
 
 /// Picks `count` assigned replicas by rendezvous hashing, best first, and spread evenly over the racks. Every node
 /// computes the same result, and adding or removing one node changes at most one replica.
 pub fn assigned_replicas<'a>(
     topic: TopicId,
-    nodes: impl IntoIterator<Item = Member<'a>>,
+    nodes: impl IntoIterator<Item = PlacementNode<'a>>,
     count: usize,
 ) -> Vec<NodeId> {
     let index = PartitionIndex(0);
     let key = hash::of_partition(PartitionId { topic, index });
-    let mut nodes: Vec<Member<'_>> = nodes.into_iter().collect();
+    let mut nodes: Vec<PlacementNode<'_>> = nodes.into_iter().collect();
     nodes.order_by_key(|node| Reverse((hash::affinity(key, node.id), node.id)));
-    let mut chosen: Vec<Member<'_>> = Vec::new();
+    let mut chosen: Vec<PlacementNode<'_>> = Vec::new();
     while chosen.len() < count {
         let in_rack = |rack| chosen.iter().filter(|it| it.rack == Some(rack)).count();
         let crowding = nodes.iter().map(|node| node.rack.map_or(0, in_rack));
@@ -36,15 +36,15 @@ pub fn assigned_replicas<'a>(
 mod tests {
     use super::*;
 
-    fn rackless(id: u16) -> Member<'static> {
+    fn rackless(id: u16) -> PlacementNode<'static> {
         let id = NodeId(id);
-        Member { id, rack: None }
+        PlacementNode { id, rack: None }
     }
 
     #[test]
     fn replicas_are_spread_evenly_over_the_racks() {
         let racks = ["a", "a", "a", "a", "b", "b", "c"];
-        let nodes = (0..).zip(racks).map(|(id, rack)| Member {
+        let nodes = (0..).zip(racks).map(|(id, rack)| PlacementNode {
             rack: Some(rack),
             ..rackless(id)
         });

@@ -62,7 +62,7 @@ pub enum Output {
 }
 
 #[derive(Debug, Default)]
-pub struct Feeds {
+pub struct EdgeFeeds {
     feeds: SortedMap<TopicId, SortedMap<Peer, Feed>>,
     links: SortedMap<Peer, Link>,
     starts: u64,
@@ -94,7 +94,7 @@ struct Link {
     in_flight: Vec<(PushedRange, u64)>,
 }
 
-impl Feeds {
+impl EdgeFeeds {
     pub fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::Start {

@@ -4,7 +4,7 @@
 //!
 //! [`Cube`] holds the node ids. [`placement::place`] places a new topic's replicas, and [`placement::plan`] moves
 //! replicas when nodes join or leave. [`Members`] defines a gossip topic's broadcast tree, and [`spread::Disseminator`] is
-//! the state machine that each member runs. Edge nodes are outside the tree, and use [`feeds::Feeds`].
+//! the state machine that each member runs. Edge nodes are outside the tree, and use [`feeds::EdgeFeeds`].
 
 #![no_std]
 
@@ -22,4 +22,4 @@ pub mod swarm;
 pub use assigned::assigned_replicas;
 pub use cube::{Cube, distance, nearness};
 pub use hash::draw;
-pub use members::{Members, Peer, Route, SubcubeMembers};
+pub use members::{Members, Peer, SubcubeMembers, TreePosition};

@@ -36,7 +36,7 @@ pub struct Members(Vec<Peer>);
 
 /// A member's position in the broadcast tree of one origin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Route {
+pub struct TreePosition {
     /// The member that forwards records to this one.
     pub parent: Peer,
     /// The highest level to which this member forwards.
@@ -93,14 +93,14 @@ impl Members {
     }
 
     /// Returns the position of `to` in the tree rooted at `root`, assuming that all members are reachable.
-    pub fn place(&self, root: Peer, to: Peer) -> Option<Route> {
+    pub fn place(&self, root: Peer, to: Peer) -> Option<TreePosition> {
         let (mut parent, mut depth) = (root, 1);
         loop {
             let level = level_between(parent, to);
             let next = self.subcube(parent, level).next().filter(|_| level > 0)?;
             if next == to {
                 let scope = level - 1;
-                return Some(Route {
+                return Some(TreePosition {
                     parent,
                     scope,
                     depth,

@@ -35,7 +35,7 @@ use leader::LeaderPicker;
 pub use plan::{ReplicaMove, plan};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Member<'a> {
+pub struct PlacementNode<'a> {
     pub id: NodeId,
     /// The failure domain. A node without a rack counts as a rack of its own.
     pub rack: Option<&'a str>,
@@ -44,7 +44,7 @@ pub struct Member<'a> {
 /// A node that may get new replicas, with its current load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Candidate<'a> {
-    pub member: Member<'a>,
+    pub member: PlacementNode<'a>,
     /// The number of partitions whose preferred leader is this node.
     pub leads: usize,
     /// The number of replicas on this node, including those it leads.

@@ -28,7 +28,7 @@ pub struct Options {
 
 /// The measurements for one published record.
 #[derive(Debug, Clone, Default)]
-pub struct Outcome {
+pub struct SpreadMeasurements {
     /// The time from publishing until each node had the record, or `None` if it never arrived.
     pub reached: Vec<Option<Duration>>,
     /// For each node, the peer that sent it the record and the hop count.
@@ -47,7 +47,7 @@ pub struct GossipSimulation {
     now: Instant,
     nodes: Vec<Node>,
     events: Queue<Event>,
-    outcome: Outcome,
+    outcome: SpreadMeasurements,
     written: Instant,
 }
 
@@ -91,7 +91,7 @@ impl GossipSimulation {
             random,
             now: warmed_up,
             events: Queue::new(),
-            outcome: Outcome::default(),
+            outcome: SpreadMeasurements::default(),
             written: warmed_up,
             options,
         };
@@ -125,12 +125,12 @@ impl GossipSimulation {
     }
 
     /// Appends a record at `origin`, and runs until all live nodes have it or `timeout` has passed.
-    pub fn publish(&mut self, origin: Peer, timeout: Duration) -> Outcome {
+    pub fn publish(&mut self, origin: Peer, timeout: Duration) -> SpreadMeasurements {
         let count = self.nodes.len();
-        self.outcome = Outcome {
+        self.outcome = SpreadMeasurements {
             reached: alloc::vec![None; count],
             paths: alloc::vec![None; count],
-            ..Outcome::default()
+            ..SpreadMeasurements::default()
         };
         self.nodes.iter_mut().for_each(|node| node.sends = 0);
         self.written = self.now;
@@ -211,7 +211,7 @@ fn quiet_machine(
     machine
 }
 
-impl Outcome {
+impl SpreadMeasurements {
     /// Returns the number of nodes that received the record, excluding the origin.
     pub fn deliveries(&self) -> u64 {
         self.reached.iter().flatten().count() as u64

@@ -12,7 +12,8 @@ use wire::Cursor;
 use wire::transaction::{Outcome, Transaction};
 
 use crate::{
-    Gateway, Lease, Message, MessageNumber, SavedQueue, SessionId, SettingsChange, Sharing,
+    Lease, Message, MessageNumber, SavedQueue, SessionId, SettingsChange, ShareGateway,
+    ShareGroupConfig,
 };
 
 /// Maximum copies in a failed topic that were redriven or discarded singly while older ones remain.
@@ -79,7 +80,7 @@ pub enum Request {
         start: Cursor,
     },
     /// Waits for ready messages, and leases them.
-    Take(Take),
+    Take(TakeRequest),
     Answer {
         leases: Vec<Lease>,
         verdict: Verdict,
@@ -110,10 +111,10 @@ pub enum Request {
     },
     /// Closes all messages, and continues at this cursor.
     Reset(Cursor),
-    Seek(Seek),
+    Seek(SeekRequest),
     /// Closes all messages, and forgets the topic.
     Unbind,
-    Share(Sharing),
+    Share(ShareGroupConfig),
     /// Closes the messages before this cursor that are neither leased nor failed, and skips those that are not open yet.
     Purge(Cursor),
     /// Replaces the whole state. Fails if the queue reads another topic.
@@ -132,7 +133,7 @@ pub enum Disposal {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Take {
+pub struct TakeRequest {
     /// Random, and the same in a retry.
     pub id: u64,
     /// The number of earlier attempts of this take. A retry gets the messages that are leased to one of them.
@@ -142,14 +143,14 @@ pub struct Take {
     /// `None` uses the queue's setting.
     pub lease: Option<Duration>,
     /// `None` takes from all partitions.
-    pub selection: Option<Arc<Selection>>,
+    pub selection: Option<Arc<PartitionSelection>>,
     /// Set for a share consumer. Only the queue of a share group stores it.
-    pub gateway: Option<Gateway>,
+    pub gateway: Option<ShareGateway>,
 }
 
 /// The partitions from which a take accepts messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Selection {
+pub struct PartitionSelection {
     /// The queue's topic and its predecessors. A message of another topic is a redriven copy, which every take accepts
     /// until it is [misrouted](Input::Misrouted).
     pub links: Vec<TopicId>,
@@ -158,7 +159,7 @@ pub struct Selection {
     pub max_bytes: usize,
 }
 
-impl Selection {
+impl PartitionSelection {
     pub(crate) fn contains(&self, partition: PartitionId) -> bool {
         self.partitions.contains(&partition.index) || !self.links.contains(&partition.topic)
     }
@@ -166,7 +167,7 @@ impl Selection {
 
 /// A new position for some partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seek {
+pub struct SeekRequest {
     /// The partitions whose open messages are given up.
     pub moved: SortedSet<PartitionId>,
     pub cursor: Cursor,

@@ -20,10 +20,10 @@
 //!
 //! **Order by key.** Only the oldest unfinished message of a key can be ready, and only while the key has no lease. No
 //! key belongs to a worker, so nothing is ever rebalanced. A busy key does not fill the queue: its further messages are
-//! [parked](Parking), and read again when their turn is near.
+//! [parked](ParkingPolicy), and read again when their turn is near.
 //!
-//! **Share groups.** A take can [select](Selection) partitions, because Kafka's clients ask each node only for those that
-//! it leads. [`Members`] and [`Sharing`] hold the rest of a share group.
+//! **Share groups.** A take can [select](PartitionSelection) partitions, because Kafka's clients ask each node only for
+//! those that it leads. [`Members`] and [`ShareGroupConfig`] hold the rest of a share group.
 //!
 //! **Durability.** Every reply waits until the state that it reports is on disk, so a lease is stored before its message
 //! leaves. One write is in flight at a time, and the next one carries all changes since. [`Loader`] replays the writes.
@@ -50,17 +50,20 @@ mod sharing;
 
 pub use dense::{DenseKey, DenseMap};
 pub use input::{
-    CHOSEN_COPIES_MAX, CallId, Disposal, Input, Request, Seek, Selection, Take, Verdict,
+    CHOSEN_COPIES_MAX, CallId, Disposal, Input, PartitionSelection, Request, SeekRequest,
+    TakeRequest, Verdict,
 };
 pub use lease::{Lease, LeaseError};
 pub use loader::Loader;
 pub use members::{AssignedTopic, Heartbeat, Member, MemberError, MemberIdentity, Members};
-pub use message::{KeyHash, Message, MessageNumber, State};
-pub use open::{ParkedRange, Parking};
+pub use message::{KeyHash, Message, MessageNumber, MessageState};
+pub use open::{ParkedRange, ParkingPolicy};
 pub use output::{
     Error, GrantedLease, KeyBlocker, OpenMessage, Output, QueueReply, StateCounts, Summary, Totals,
 };
 pub use queue::{Queue, SavedQueue, SessionId};
 pub use record::{Record, reread};
 pub use settings::{InvalidSetting, Settings, SettingsChange, check_delay, check_lease};
-pub use sharing::{FAILED_KEPT_MAX, Gateway, ShareStart, Sharing, SharingChange};
+pub use sharing::{
+    FAILED_KEPT_MAX, ShareGateway, ShareGroupConfig, ShareGroupConfigChange, ShareStart,
+};

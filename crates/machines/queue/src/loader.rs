@@ -11,7 +11,7 @@ use wire::Cursor;
 use crate::message::Status;
 use crate::queue::{ChosenCopies, Cursors, Floors, Superseded};
 use crate::record::{Change, Definition};
-use crate::{Message, MessageNumber, ParkedRange, Queue, Record, Sharing, Totals};
+use crate::{Message, MessageNumber, ParkedRange, Queue, Record, ShareGroupConfig, Totals};
 
 /// Replays the records of one queue in log order.
 ///
@@ -29,7 +29,7 @@ pub struct Loader {
 pub(crate) struct Stored {
     pub(crate) write: u64,
     pub(crate) definition: Definition,
-    pub(crate) sharing: Option<Sharing>,
+    pub(crate) sharing: Option<ShareGroupConfig>,
     pub(crate) floors: Floors,
     pub(crate) next: MessageNumber,
     pub(crate) totals: Totals,

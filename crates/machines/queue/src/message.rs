@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use model::{Offset, PartitionId, Timestamp, mix};
 
-use crate::Gateway;
+use crate::ShareGateway;
 
 /// The reference counts of an `Arc`, and the allocator's overhead.
 const ARC_BYTES: usize = 32;
@@ -30,7 +30,7 @@ pub struct Message {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum State {
+pub enum MessageState {
     #[default]
     Ready,
     /// Behind another message with the same key.
@@ -43,7 +43,7 @@ pub enum State {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Status {
-    pub(crate) state: State,
+    pub(crate) state: MessageState,
     pub(crate) attempts: u32,
     /// The serial of the latest lease; 0 before the first.
     pub(crate) serial: u32,
@@ -62,7 +62,7 @@ pub(crate) struct Holder {
     pub(crate) consumer: Arc<str>,
     /// The id of the take, plus its number of retries.
     pub(crate) take: u64,
-    pub(crate) gateway: Option<Gateway>,
+    pub(crate) gateway: Option<ShareGateway>,
 }
 
 impl KeyHash {
@@ -75,7 +75,7 @@ impl KeyHash {
     }
 }
 
-impl State {
+impl MessageState {
     pub const ALL: [Self; 5] = [
         Self::Ready,
         Self::Blocked,
@@ -107,11 +107,11 @@ impl Status {
         self.holder.as_ref().map_or(0, |it| it.take)
     }
 
-    pub(crate) fn gateway(&self) -> Option<Gateway> {
+    pub(crate) fn gateway(&self) -> Option<ShareGateway> {
         self.holder.as_ref()?.gateway
     }
 
-    pub(crate) fn with_gateway(mut self, gateway: Option<Gateway>) -> Self {
+    pub(crate) fn with_gateway(mut self, gateway: Option<ShareGateway>) -> Self {
         if let Some(holder) = &mut self.holder {
             Arc::make_mut(holder).gateway = gateway;
         }

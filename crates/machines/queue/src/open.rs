@@ -17,11 +17,11 @@ use sorted::{SortedMap, SortedSet};
 
 use self::lanes::{Lanes, Locks};
 pub(crate) use self::parked::BLOCK;
-pub use self::parked::{ParkedRange, Parking};
+pub use self::parked::{ParkedRange, ParkingPolicy};
 use self::positions::Positions;
 use crate::dense::DenseSet;
 use crate::message::Status;
-use crate::{DenseMap, KeyHash, Message, MessageNumber, State, StateCounts};
+use crate::{DenseMap, KeyHash, Message, MessageNumber, MessageState, StateCounts};
 
 const FIRST: MessageNumber = MessageNumber(0);
 const LAST: MessageNumber = MessageNumber(u64::MAX);
@@ -293,7 +293,7 @@ impl OpenMessages {
             if let Some(entry) = self
                 .entries
                 .get(number)
-                .filter(|it| it.status.state == State::Ready)
+                .filter(|it| it.status.state == MessageState::Ready)
             {
                 self.index.remove_state(number, entry);
                 self.index.add_state(number, entry);
@@ -325,11 +325,11 @@ impl OpenMessages {
         let line = (key, Rank::Leased, FIRST)..=(key, Rank::Queued, LAST);
         let mut line = self.index.lines.range(line).map(|(_, _, number)| *number);
         let (head, second) = (line.next(), line.next());
-        self.switch(head, State::Blocked, State::Ready);
-        self.switch(second, State::Ready, State::Blocked);
+        self.switch(head, MessageState::Blocked, MessageState::Ready);
+        self.switch(second, MessageState::Ready, MessageState::Blocked);
     }
 
-    fn switch(&mut self, number: Option<MessageNumber>, from: State, to: State) {
+    fn switch(&mut self, number: Option<MessageNumber>, from: MessageState, to: MessageState) {
         if let Some(number) = number
             && let Some(entry) = self.entries.get_mut(number)
             && entry.status.state == from
@@ -345,8 +345,11 @@ impl Index {
     /// Indexes a message. One that joins a line is blocked until [`OpenMessages::advance_line`] finds it at the head.
     fn add(&mut self, number: MessageNumber, entry: &mut Entry) {
         let place = self.place(number, entry);
-        if matches!(entry.status.state, State::Ready | State::Blocked) {
-            entry.status.state = place.map_or(State::Ready, |_| State::Blocked);
+        if matches!(
+            entry.status.state,
+            MessageState::Ready | MessageState::Blocked
+        ) {
+            entry.status.state = place.map_or(MessageState::Ready, |_| MessageState::Blocked);
         }
         self.lines.extend(place);
         self.status_bytes += entry.status.heap_bytes();
@@ -397,16 +400,18 @@ impl Index {
     ) -> Option<(KeyHash, Rank, MessageNumber)> {
         let key = entry.message.key.filter(|_| self.key_order)?;
         match entry.status.state {
-            State::Leased => Some((key, Rank::Leased, number)),
-            State::Ready | State::Blocked | State::Waiting => Some((key, Rank::Queued, number)),
-            State::Failed => None,
+            MessageState::Leased => Some((key, Rank::Leased, number)),
+            MessageState::Ready | MessageState::Blocked | MessageState::Waiting => {
+                Some((key, Rank::Queued, number))
+            }
+            MessageState::Failed => None,
         }
     }
 
     fn add_state(&mut self, number: MessageNumber, entry: &Entry) {
         *self.counts.of_mut(entry.status.state) += 1;
         match entry.status.state {
-            State::Ready => {
+            MessageState::Ready => {
                 let unreadable = self.unreadable.get(&entry.message.partition);
                 if unreadable.is_none_or(|from| entry.message.offset < *from) {
                     self.ready.insert(number);
@@ -417,25 +422,25 @@ impl Index {
                         .for_each(|it| it.insert(number, entry));
                 }
             }
-            State::Leased => {
+            MessageState::Leased => {
                 self.leased.insert((entry.status.take(), number));
                 self.locks.iter_mut().for_each(|it| it.add(entry));
                 self.session_leases += usize::from(entry.status.gateway().is_some());
             }
-            State::Failed => drop(self.failed.insert(number)),
-            State::Blocked => entry
+            MessageState::Failed => drop(self.failed.insert(number)),
+            MessageState::Blocked => entry
                 .message
                 .key
                 .into_iter()
                 .for_each(|key| self.block(key, 1)),
-            State::Waiting => {}
+            MessageState::Waiting => {}
         }
     }
 
     fn remove_state(&mut self, number: MessageNumber, entry: &Entry) {
         *self.counts.of_mut(entry.status.state) -= 1;
         match entry.status.state {
-            State::Ready => {
+            MessageState::Ready => {
                 if self.ready.remove(number) {
                     self.ready_bytes -= entry.message.bytes as usize;
                     self.lanes
@@ -443,18 +448,18 @@ impl Index {
                         .for_each(|it| it.remove(number, entry));
                 }
             }
-            State::Leased => {
+            MessageState::Leased => {
                 self.leased.remove((entry.status.take(), number));
                 self.has_new_ready |= self.locks.as_mut().is_some_and(|it| it.remove(entry));
                 self.session_leases -= usize::from(entry.status.gateway().is_some());
             }
-            State::Failed => drop(self.failed.remove(&number)),
-            State::Blocked => entry
+            MessageState::Failed => drop(self.failed.remove(&number)),
+            MessageState::Blocked => entry
                 .message
                 .key
                 .into_iter()
                 .for_each(|key| self.unblock(key, 1)),
-            State::Waiting => {}
+            MessageState::Waiting => {}
         }
     }
 }

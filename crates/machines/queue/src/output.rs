@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use model::{Timestamp, TopicName};
 
-use crate::{CallId, InvalidSetting, Lease, LeaseError, Message, Record, Settings, State};
+use crate::{CallId, InvalidSetting, Lease, LeaseError, Message, MessageState, Record, Settings};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
@@ -106,7 +106,7 @@ pub struct OpenMessage {
     /// The latest lease. Its serial is 0 if the message was never delivered.
     pub lease: Lease,
     pub message: Message,
-    pub state: State,
+    pub state: MessageState,
     pub attempts: u32,
     pub consumer: Option<Arc<str>>,
     pub reason: Option<Arc<str>>,
@@ -115,7 +115,7 @@ pub struct OpenMessage {
 }
 
 impl StateCounts {
-    pub const fn of(mut self, state: State) -> u64 {
+    pub const fn of(mut self, state: MessageState) -> u64 {
         *self.of_mut(state)
     }
 
@@ -124,13 +124,13 @@ impl StateCounts {
         self.ready + self.blocked + self.leased + self.waiting
     }
 
-    pub(crate) const fn of_mut(&mut self, state: State) -> &mut u64 {
+    pub(crate) const fn of_mut(&mut self, state: MessageState) -> &mut u64 {
         match state {
-            State::Ready => &mut self.ready,
-            State::Blocked => &mut self.blocked,
-            State::Leased => &mut self.leased,
-            State::Waiting => &mut self.waiting,
-            State::Failed => &mut self.failed,
+            MessageState::Ready => &mut self.ready,
+            MessageState::Blocked => &mut self.blocked,
+            MessageState::Leased => &mut self.leased,
+            MessageState::Waiting => &mut self.waiting,
+            MessageState::Failed => &mut self.failed,
         }
     }
 }

@@ -27,8 +27,8 @@ use crate::message::Status;
 use crate::open::OpenMessages;
 use crate::record::{Definition, Source};
 use crate::{
-    CallId, Error, Input, Lease, Message, MessageNumber, Output, Parking, QueueReply, Request,
-    Settings, Sharing, State, Take, Totals,
+    CallId, Error, Input, Lease, Message, MessageNumber, MessageState, Output, ParkingPolicy,
+    QueueReply, Request, Settings, ShareGroupConfig, TakeRequest, Totals,
 };
 
 /// Beyond this, the oldest message is forgotten, and an ack with any of its leases counts as a repeat.
@@ -40,18 +40,18 @@ const SUPERSEDED_MAX: usize = 4096;
 pub struct Queue {
     now: Instant,
     definition: Definition,
-    sharing: Option<Sharing>,
+    sharing: Option<ShareGroupConfig>,
     cursors: Cursors,
     floors: Floors,
     /// The number of the next message to open.
     next: MessageNumber,
     open: OpenMessages,
-    parking: Parking,
+    parking: ParkingPolicy,
     chosen: ChosenCopies,
     superseded: Superseded,
     staged: StagedAcks,
     totals: Totals,
-    takes: SortedMap<CallId, Take>,
+    takes: SortedMap<CallId, TakeRequest>,
     /// The first take that has arrived since the takes were last served.
     first_unserved: Option<CallId>,
     storage: Storage,
@@ -68,7 +68,7 @@ pub(crate) struct Cursors {
 /// The copies beyond the cursor in the failed topic that were redriven or discarded singly.
 pub(crate) type ChosenCopies = SortedSet<(PartitionId, Offset)>;
 
-/// The offsets at which the queue begins the partitions of successors, after a [`Seek`](crate::Seek).
+/// The offsets at which the queue begins the partitions of successors, after a [`SeekRequest`](crate::SeekRequest).
 pub(crate) type Floors = SortedMap<PartitionId, Offset>;
 
 /// The lowest valid serial of recently closed messages. It distinguishes a repeated ack from a late one.
@@ -98,7 +98,7 @@ impl Queue {
             open.set_parked(number, Some(range));
         }
         for (number, (message, status)) in stored.messages {
-            let is_timed = matches!(status.state, State::Leased | State::Waiting)
+            let is_timed = matches!(status.state, MessageState::Leased | MessageState::Waiting)
                 && !stored.staged.contains_key(&number);
             open.insert(number, message, status);
             if is_timed {
@@ -120,7 +120,7 @@ impl Queue {
             floors: stored.floors,
             next: stored.next,
             open,
-            parking: Parking::OFF,
+            parking: ParkingPolicy::OFF,
             chosen: stored.chosen,
             superseded: stored.superseded,
             totals: stored.totals,
@@ -171,7 +171,8 @@ impl Queue {
             Input::Abandoned(sessions) => self.abandon(&sessions),
             Input::Missing(leases) => self.totals.lost += self.close_latest(&leases, |_| true),
             Input::Copied(leases) => {
-                self.totals.in_failed_topic += self.close_latest(&leases, |it| it == State::Failed);
+                self.totals.in_failed_topic +=
+                    self.close_latest(&leases, |it| it == MessageState::Failed);
             }
             Input::Trimmed(partition, start) => {
                 self.forget_failed_before(partition, start);
@@ -187,7 +188,7 @@ impl Queue {
     }
 
     /// Applies to the messages that are found from now on.
-    pub const fn set_parking(&mut self, parking: Parking) {
+    pub const fn set_parking(&mut self, parking: ParkingPolicy) {
         self.parking = parking;
     }
 
@@ -288,7 +289,7 @@ impl Queue {
     }
 
     /// Closes the messages that have had no lease since these. Returns their number.
-    fn close_latest(&mut self, leases: &[Lease], is_in: impl Fn(State) -> bool) -> u64 {
+    fn close_latest(&mut self, leases: &[Lease], is_in: impl Fn(MessageState) -> bool) -> u64 {
         let before = self.open.len();
         for lease in leases {
             let status = self.open.get(lease.number).map(|it| &it.status);
@@ -303,7 +304,9 @@ impl Queue {
     /// their keys.
     fn close_before(&mut self, partition: PartitionId, end: Offset) -> u64 {
         self.open.cut_parked(partition, end, true)
-            + self.close_before_if(partition, end, |status| status.state != State::Leased)
+            + self.close_before_if(partition, end, |status| {
+                status.state != MessageState::Leased
+            })
     }
 
     fn close_before_if(

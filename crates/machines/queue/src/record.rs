@@ -20,8 +20,8 @@ use self::runs::{NumberRun, OpenedRun, RunMessage};
 use crate::message::{Holder, Status};
 use crate::open::BLOCK;
 use crate::{
-    Gateway, KeyHash, Message, MessageNumber, ParkedRange, Settings, ShareStart, Sharing, State,
-    Totals,
+    KeyHash, Message, MessageNumber, MessageState, ParkedRange, Settings, ShareGateway,
+    ShareGroupConfig, ShareStart, Totals,
 };
 
 const VERSION: u8 = 1;
@@ -61,12 +61,12 @@ pub(crate) enum Change {
     /// Follows the status of a message whose ack is staged. From version 18 on.
     Staged(MessageNumber, Transaction),
     /// From version 19 on, like all that follow.
-    Sharing(Arc<Sharing>),
+    Sharing(Arc<ShareGroupConfig>),
     /// The offset at which the queue begins a partition of a successor.
     Floor(PartitionId, Offset),
     OpenedRun(OpenedRun),
     /// Also has the gateway of the holder, which the encoding of a status lacks.
-    StatusRun(NumberRun, Status, Option<Gateway>),
+    StatusRun(NumberRun, Status, Option<ShareGateway>),
     ClosedRun(NumberRun),
     /// Follows the sharing settings, whose encoding lacks it.
     MaxLocks(u32),
@@ -103,7 +103,7 @@ impl Record {
     pub fn aged(mut self, age: Duration) -> Self {
         for change in &mut self.changes {
             if let Change::Status(_, status) | Change::StatusRun(_, status, _) = change
-                && status.state == State::Waiting
+                && status.state == MessageState::Waiting
             {
                 status.set_period(status.period().saturating_sub(age));
             }
@@ -127,7 +127,7 @@ impl Record {
     }
 }
 
-impl Sharing {
+impl ShareGroupConfig {
     pub(crate) fn changes(&self) -> impl Iterator<Item = Change> {
         let limit = self.max_locks.map(Change::MaxLocks);
         core::iter::once(Change::Sharing(Arc::new(self.clone()))).chain(limit)
@@ -193,7 +193,7 @@ wire::coded! { RecordFormat:
     struct OpenedRun { first, partition, offset, messages }
     struct RunMessage { key, bytes, timestamp }
     struct NumberRun { first, count }
-    struct Sharing {
+    struct ShareGroupConfig {
         owner, caps_failed, start, session_timeout, heartbeat_interval, allows_renewal, failed_topic, texts;
         max_locks: None
     }
@@ -211,9 +211,9 @@ wire::coded! { RecordFormat:
     struct MessageNumber { 0 }
     struct Message { partition, offset, key, bytes, timestamp }
     struct Status { state, attempts, serial, period_ms, holder, has_expired, reason }
-    enum State { 0 => Ready, 1 => Blocked, 2 => Leased, 3 => Waiting, 4 => Failed }
+    enum MessageState { 0 => Ready, 1 => Blocked, 2 => Leased, 3 => Waiting, 4 => Failed }
     struct Holder { consumer, take; gateway: None }
-    struct Gateway { node, incarnation }
+    struct ShareGateway { node, incarnation }
     enum Source { 0 => Topic, 1 => FailedTopic }
 }
 

@@ -9,11 +9,11 @@ use model::{Incarnation, NodeId, TopicName};
 
 use crate::{Settings, SettingsChange};
 
-/// The number of failed messages that a queue keeps if it [caps](Sharing::caps_failed) them.
+/// The number of failed messages that a queue keeps if it [caps](ShareGroupConfig::caps_failed) them.
 pub const FAILED_KEPT_MAX: u32 = 1_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sharing {
+pub struct ShareGroupConfig {
     /// The share group for which this queue reads a further topic. `None` in the queue that has the group's name.
     pub owner: Option<Arc<str>>,
     /// True to give up the oldest failed messages while there is no failed topic, so that they cannot fill the queue.
@@ -41,14 +41,14 @@ pub enum ShareStart {
 
 /// The node through which a share consumer fetches, in one of its boots. Its share sessions end with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Gateway {
+pub struct ShareGateway {
     pub node: NodeId,
     pub incarnation: Incarnation,
 }
 
 /// A change of a share group's settings. `None` keeps a value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SharingChange {
+pub struct ShareGroupConfigChange {
     /// Applies to all queues of the group.
     pub queues: SettingsChange,
     pub start: Option<ShareStart>,
@@ -56,11 +56,11 @@ pub struct SharingChange {
     pub heartbeat_interval: Option<Duration>,
     pub allows_renewal: Option<bool>,
     pub max_locks: Option<Option<u32>>,
-    /// Sets or removes entries of [`Sharing::texts`].
+    /// Sets or removes entries of [`ShareGroupConfig::texts`].
     pub texts: Vec<(String, Option<String>)>,
 }
 
-impl Default for Sharing {
+impl Default for ShareGroupConfig {
     fn default() -> Self {
         Self {
             owner: None,
@@ -76,7 +76,7 @@ impl Default for Sharing {
     }
 }
 
-impl Sharing {
+impl ShareGroupConfig {
     /// Returns the part of the settings of the share group `owner` that applies to each of its further queues.
     #[must_use]
     pub fn for_further_queue(&self, owner: &str) -> Self {
@@ -90,7 +90,7 @@ impl Sharing {
     }
 
     #[must_use]
-    pub fn changed(mut self, change: &SharingChange) -> Self {
+    pub fn changed(mut self, change: &ShareGroupConfigChange) -> Self {
         self.start = change.start.unwrap_or(self.start);
         self.session_timeout = change.session_timeout.unwrap_or(self.session_timeout);
         self.heartbeat_interval = change.heartbeat_interval.unwrap_or(self.heartbeat_interval);

@@ -15,7 +15,7 @@ pub const FIRST_ORIGIN_EPOCH: LeaderEpoch = LeaderEpoch(1 << 24);
 
 /// The relation of a data directory to the node's previous boot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Directory {
+pub enum DirectoryState {
     /// The node stopped cleanly, or only its process died, or it never ran.
     Current,
     /// The machine went down under the running node. A restored snapshot of a running machine looks the same.
@@ -27,29 +27,29 @@ pub enum Directory {
 /// The latest boots at which a node suspected that its directory was outdated. It is stored in that directory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Continuity {
-    pub outdated: Option<Doubt>,
-    pub unconfirmed: Option<Doubt>,
+    pub outdated: Option<SuspectBoot>,
+    pub unconfirmed: Option<SuspectBoot>,
 }
 
 /// A boot at which the data directory may have been outdated, and the epoch that it started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Doubt {
+pub struct SuspectBoot {
     pub at: Timestamp,
     pub epoch: LeaderEpoch,
 }
 
 /// The state of an origin log before its first append in a boot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OwnLog {
+pub struct OwnLogState {
     /// A time before which no node can have written to the topic.
     pub created: Timestamp,
     pub last_epoch: Option<LeaderEpoch>,
-    pub replicas: Replicas,
+    pub replicas: ReplicaComparison,
 }
 
 /// The result of asking the other replicas for their end of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Replicas {
+pub enum ReplicaComparison {
     NoneAhead,
     SomeSilent,
     SomeAhead,
@@ -67,14 +67,14 @@ pub enum JumpCause {
 impl Continuity {
     /// Returns the state for a boot at `now`.
     #[must_use]
-    pub fn after_boot(mut self, directory: Directory, now: Timestamp) -> Self {
+    pub fn after_boot(mut self, directory: DirectoryState, now: Timestamp) -> Self {
         // The lost history has epochs too. Only the clock can exceed those.
         let by_clock = OriginEpoch::after(Offset::ZERO, now).get();
         let epoch = LeaderEpoch(self.epoch().0.max(by_clock).saturating_add(1));
         match directory {
-            Directory::Current => {}
-            Directory::Unconfirmed => self.unconfirmed = Some(Doubt { at: now, epoch }),
-            Directory::Outdated => self.outdated = Some(Doubt { at: now, epoch }),
+            DirectoryState::Current => {}
+            DirectoryState::Unconfirmed => self.unconfirmed = Some(SuspectBoot { at: now, epoch }),
+            DirectoryState::Outdated => self.outdated = Some(SuspectBoot { at: now, epoch }),
         }
         self
     }
@@ -86,15 +86,16 @@ impl Continuity {
     }
 
     /// Checks that no offset after the local end of a log was ever used.
-    pub fn check(&self, log: &OwnLog) -> Result<(), JumpCause> {
-        let applies = |boot: Doubt| log.created <= boot.at && log.last_epoch < Some(boot.epoch);
+    pub fn check(&self, log: &OwnLogState) -> Result<(), JumpCause> {
+        let applies =
+            |boot: SuspectBoot| log.created <= boot.at && log.last_epoch < Some(boot.epoch);
         match log.replicas {
-            Replicas::SomeAhead => Err(JumpCause::ReplicaAhead),
+            ReplicaComparison::SomeAhead => Err(JumpCause::ReplicaAhead),
             _ if self.outdated.is_some_and(applies) => Err(JumpCause::OutdatedDirectory),
-            Replicas::SomeSilent if self.unconfirmed.is_some_and(applies) => {
+            ReplicaComparison::SomeSilent if self.unconfirmed.is_some_and(applies) => {
                 Err(JumpCause::UnconfirmedDirectory)
             }
-            Replicas::SomeSilent | Replicas::NoneAhead => Ok(()),
+            ReplicaComparison::SomeSilent | ReplicaComparison::NoneAhead => Ok(()),
         }
     }
 }

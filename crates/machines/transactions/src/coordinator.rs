@@ -16,8 +16,8 @@ use self::requests::Handled;
 use crate::limits::{HOLD_MAX, ID_RETENTION, REQUEST_RETENTION};
 use crate::outbox::Outbox;
 use crate::{
-    CallId, Decision, Description, Error, IdState, Input, Output, Participant, Phase, Producer,
-    Request, SingleRequest, StateRecord, TransactionalId, WriteId, routed_like,
+    CallId, Decision, Description, Error, Input, Output, Participant, Phase, Producer, Request,
+    SingleRequest, StateRecord, TransactionalId, TransactionalIdState, WriteId, routed_like,
 };
 
 /// The memory of an id beside its text: its entry and its timer, in B-tree nodes that are two thirds full.
@@ -33,7 +33,7 @@ pub struct Options {
 
 /// The bytes by which a coordinator may grow. The host renews them before each request.
 #[derive(Debug, Clone, Copy)]
-pub struct Room {
+pub struct GrowthAllowance {
     pub new_ids: usize,
     /// More than `new_ids`, so that a flood of ids does not stop the transactions of the others.
     pub participants: usize,
@@ -58,13 +58,13 @@ pub struct Coordinator {
     held: VecDeque<HeldRequest>,
     id_bytes: usize,
     participant_bytes: usize,
-    room: Room,
+    room: GrowthAllowance,
     out: Outbox,
 }
 
 #[derive(Debug)]
 struct Entry {
-    state: IdState,
+    state: TransactionalIdState,
     /// The time at which the open transaction aborts, or the idle id is forgotten.
     timer: Option<Instant>,
     /// The write that holds `state`.
@@ -102,7 +102,7 @@ impl Coordinator {
             held: VecDeque::new(),
             id_bytes: 0,
             participant_bytes: 0,
-            room: Room {
+            room: GrowthAllowance {
                 new_ids: usize::MAX,
                 participants: usize::MAX,
             },
@@ -151,11 +151,13 @@ impl Coordinator {
         self.participant_bytes
     }
 
-    pub const fn set_room(&mut self, room: Room) {
+    pub const fn set_room(&mut self, room: GrowthAllowance) {
         self.room = room;
     }
 
-    pub fn states(&self) -> impl ExactSizeIterator<Item = (&TransactionalId, &IdState)> {
+    pub fn states(
+        &self,
+    ) -> impl ExactSizeIterator<Item = (&TransactionalId, &TransactionalIdState)> {
         self.ids.iter().map(|(id, entry)| (id, &entry.state))
     }
 
@@ -192,7 +194,7 @@ impl Coordinator {
     pub(crate) fn restore(
         &mut self,
         id: TransactionalId,
-        state: IdState,
+        state: TransactionalIdState,
         participants: SortedSet<Participant>,
     ) {
         self.set(&id, state);
@@ -224,7 +226,7 @@ impl Coordinator {
             return;
         };
         let phase = Phase::Ended(outcome);
-        self.store(id, IdState { phase, ..state }, &[]);
+        self.store(id, TransactionalIdState { phase, ..state }, &[]);
         if id.is_of_request() {
             self.release(id, state);
         }
@@ -258,8 +260,13 @@ impl Coordinator {
     }
 
     /// Aborts the open transaction and starts a new epoch. If the producer `may_continue`, it gets that epoch by asking.
-    fn abort_and_fence(&mut self, id: &TransactionalId, state: IdState, may_continue: bool) {
-        let fenced = IdState {
+    fn abort_and_fence(
+        &mut self,
+        id: &TransactionalId,
+        state: TransactionalIdState,
+        may_continue: bool,
+    ) {
+        let fenced = TransactionalIdState {
             producer: self.next_incarnation(state.producer),
             previous: may_continue.then_some(state.producer),
             ..state
@@ -267,9 +274,9 @@ impl Coordinator {
         self.decide(id, fenced, Outcome::Abort);
     }
 
-    fn decide(&mut self, id: &TransactionalId, state: IdState, outcome: Outcome) {
+    fn decide(&mut self, id: &TransactionalId, state: TransactionalIdState, outcome: Outcome) {
         let phase = Phase::Ending(outcome);
-        self.store(id, IdState { phase, ..state }, &[]);
+        self.store(id, TransactionalIdState { phase, ..state }, &[]);
         self.send_markers(id);
     }
 
@@ -305,7 +312,7 @@ impl Coordinator {
     }
 
     /// Changes an id's state, adds participants to its transaction, and writes both.
-    fn store(&mut self, id: &TransactionalId, state: IdState, added: &[Participant]) {
+    fn store(&mut self, id: &TransactionalId, state: TransactionalIdState, added: &[Participant]) {
         let mut records = core::mem::take(&mut self.unwritten);
         if self.state_of(id) != Some(state) {
             self.set(id, state);
@@ -322,7 +329,7 @@ impl Coordinator {
     }
 
     /// Changes an id's state in memory, and starts the timer of its phase.
-    fn set(&mut self, id: &TransactionalId, state: IdState) {
+    fn set(&mut self, id: &TransactionalId, state: TransactionalIdState) {
         // Share the text of the known key instead of the request's.
         let (id, written) = match self.remove(id) {
             Some((known, entry)) => (known, entry.written),
@@ -385,7 +392,7 @@ impl Coordinator {
             .collect()
     }
 
-    fn state_of(&self, id: &TransactionalId) -> Option<IdState> {
+    fn state_of(&self, id: &TransactionalId) -> Option<TransactionalIdState> {
         self.ids.get(id).map(|entry| entry.state)
     }
 }

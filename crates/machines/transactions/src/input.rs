@@ -6,7 +6,7 @@ use core::time::Duration;
 use model::{Timestamp, TopicId};
 use wire::transaction::{Outcome, Serial};
 
-use crate::{Participant, Producer, Target, TransactionalId, WriteId};
+use crate::{Participant, ParticipantTarget, Producer, TransactionalId, WriteId};
 
 /// A request id, which the reply carries back. It must be unique among pending requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,11 +38,11 @@ pub enum Request {
         current: Option<Producer>,
     },
     /// Returns [`Reply::Enrolled`](crate::Reply::Enrolled).
-    Enrol(Enrol),
+    Enrol(EnrolRequest),
     /// Returns the producer of the next transaction, as soon as the outcome is on disk.
-    End(End),
+    End(EndRequest),
     /// Begins the transaction of a single request, or returns the receipts of the one that it repeats.
-    Begin(Begin),
+    Begin(BeginRequest),
     /// Commits that transaction with its receipts, or aborts it without. Returns [`Reply::Committed`](crate::Reply::Committed)
     /// or [`Error::Fenced`](crate::Error::Fenced) when all participants have their markers, and
     /// [`Error::Concurrent`](crate::Error::Concurrent) if that takes long although the outcome is on disk.
@@ -58,7 +58,7 @@ pub enum Request {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Begin {
+pub struct BeginRequest {
     /// From [`TransactionalId::of_request`].
     pub id: TransactionalId,
     /// A hash of the request's contents.
@@ -66,20 +66,20 @@ pub struct Begin {
     /// Random, and different for each time that the client sends the request.
     pub attempt: u64,
     /// Without repeats.
-    pub targets: Vec<Target>,
+    pub targets: Vec<ParticipantTarget>,
 }
 
 /// A request for the permission to write to participants.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Enrol {
+pub struct EnrolRequest {
     pub id: TransactionalId,
     pub producer: Producer,
     pub participants: Vec<Participant>,
-    pub enrolment: Enrolment,
+    pub enrolment: EnrolMode,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Enrolment {
+pub enum EnrolMode {
     /// Adds the participants, and begins a transaction unless one is open.
     Add,
     /// Requires that the open transaction has the participants. A log in one of their `predecessors` will do, because the
@@ -88,7 +88,7 @@ pub enum Enrolment {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct End {
+pub struct EndRequest {
     pub id: TransactionalId,
     pub producer: Producer,
     pub outcome: Outcome,
@@ -108,7 +108,7 @@ impl Request {
     pub const fn is_commit(&self) -> bool {
         matches!(
             self,
-            Self::End(End {
+            Self::End(EndRequest {
                 outcome: Outcome::Commit,
                 ..
             }) | Self::Finish {
@@ -122,9 +122,9 @@ impl Request {
     pub const fn id(&self) -> Option<&TransactionalId> {
         match self {
             Self::Init { id, .. }
-            | Self::Enrol(Enrol { id, .. })
-            | Self::End(End { id, .. })
-            | Self::Begin(Begin { id, .. })
+            | Self::Enrol(EnrolRequest { id, .. })
+            | Self::End(EndRequest { id, .. })
+            | Self::Begin(BeginRequest { id, .. })
             | Self::Finish { id, .. }
             | Self::Abort(id) => Some(id),
             Self::Resolve(_) => None,

@@ -35,13 +35,15 @@ mod record;
 mod restore;
 mod state;
 
-pub use coordinator::{Coordinator, Options, Room};
+pub use coordinator::{Coordinator, GrowthAllowance, Options};
 pub use error::Error;
-pub use input::{Begin, CallId, End, EndProtocol, Enrol, Enrolment, Input, Request};
+pub use input::{
+    BeginRequest, CallId, EndProtocol, EndRequest, EnrolMode, EnrolRequest, Input, Request,
+};
 pub use output::{Decision, Description, Output, Reply, WriteId};
 pub use record::StateRecord;
 pub use restore::CoordinatorLoader;
 pub use state::{
-    COORDINATORS, IdState, InvalidId, Participant, Phase, Producer, SingleRequest, Target,
-    TransactionalId, coordinator_of, routed_like,
+    COORDINATORS, InvalidId, Participant, ParticipantTarget, Phase, Producer, SingleRequest,
+    TransactionalId, TransactionalIdState, coordinator_of, routed_like,
 };

@@ -4,7 +4,9 @@ use alloc::vec::Vec;
 
 use wire::transaction::{Outcome, Serial};
 
-use crate::{CallId, Error, IdState, Participant, Producer, StateRecord, TransactionalId};
+use crate::{
+    CallId, Error, Participant, Producer, StateRecord, TransactionalId, TransactionalIdState,
+};
 
 /// The id of a write. Counts up from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -48,7 +50,7 @@ pub struct Decision {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
     pub id: TransactionalId,
-    pub state: IdState,
+    pub state: TransactionalIdState,
     /// Empty unless the transaction is [unfinished](crate::Phase::is_unfinished).
     pub participants: Vec<Participant>,
 }

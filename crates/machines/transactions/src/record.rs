@@ -19,7 +19,10 @@ use core::time::Duration;
 
 use wire::codec::{Coded, DecodeError, Format};
 
-use crate::{IdState, Participant, Phase, Producer, SingleRequest, Target, TransactionalId};
+use crate::{
+    Participant, ParticipantTarget, Phase, Producer, SingleRequest, TransactionalId,
+    TransactionalIdState,
+};
 
 const VERSION: u8 = 1;
 /// Keeps a record far below the size of a batch.
@@ -30,7 +33,7 @@ pub enum StateRecord {
     /// Replaces an id's state. Its participants stay while the same transaction is unfinished.
     State {
         id: TransactionalId,
-        state: IdState,
+        state: TransactionalIdState,
     },
     /// Adds participants to an id's transaction.
     Enrolled {
@@ -87,11 +90,11 @@ wire::coded! { RecordFormat:
         5 => Request { id, request },
     }
     struct SingleRequest { digest, attempt, receipts }
-    struct IdState { producer, previous, timeout, serial, phase, started }
+    struct TransactionalIdState { producer, previous, timeout, serial, phase, started }
     struct Producer { id, epoch }
     enum Phase { 0 => Empty, 1 => Open, 2 => Ending(outcome), 3 => Ended(outcome) }
     struct Participant { target, producer }
-    enum Target { 1 => Log(partition), 2 => Group(name) }
+    enum ParticipantTarget { 1 => Log(partition), 2 => Group(name) }
 }
 
 impl<F: Format> Coded<F> for TransactionalId {

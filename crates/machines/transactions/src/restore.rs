@@ -4,13 +4,14 @@ use model::Instant;
 use sorted::{SortedMap, SortedSet};
 
 use crate::{
-    Coordinator, IdState, Options, Participant, SingleRequest, StateRecord, TransactionalId,
+    Coordinator, Options, Participant, SingleRequest, StateRecord, TransactionalId,
+    TransactionalIdState,
 };
 
 /// Replays the stored records in log order, before the coordinator starts.
 #[derive(Debug, Default)]
 pub struct CoordinatorLoader {
-    ids: SortedMap<TransactionalId, (IdState, SortedSet<Participant>)>,
+    ids: SortedMap<TransactionalId, (TransactionalIdState, SortedSet<Participant>)>,
     requests: SortedMap<TransactionalId, SingleRequest>,
 }
 

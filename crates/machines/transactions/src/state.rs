@@ -36,7 +36,7 @@ pub struct Producer {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct IdState {
+pub struct TransactionalIdState {
     pub producer: Producer,
     /// The incarnation that `producer` continues, whose holder may not have learned of the change.
     pub previous: Option<Producer>,
@@ -70,12 +70,12 @@ pub struct SingleRequest {
 /// A log, group or queue in a transaction, with the producer id under which it stores the transaction's data.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Participant {
-    pub target: Target,
+    pub target: ParticipantTarget,
     pub producer: ProducerId,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Target {
+pub enum ParticipantTarget {
     Log(PartitionId),
     Group(Arc<str>),
 }
@@ -167,8 +167,8 @@ impl Participant {
     /// Returns the memory in B-tree nodes that are half full.
     pub(crate) fn bytes(&self) -> usize {
         let name = match &self.target {
-            Target::Log(_) => 0,
-            Target::Group(name) => name.len() + size_of::<Arc<str>>(),
+            ParticipantTarget::Log(_) => 0,
+            ParticipantTarget::Group(name) => name.len() + size_of::<Arc<str>>(),
         };
         2 * size_of::<Self>() + name
     }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::environment::{
-    self, CallError, Cluster, ClusterError, ClusterOverview, NodeOverview, ProposeError, Role,
+    self, CallError, Cluster, ClusterError, ClusterOverview, NodeOverview, ProposeError, RaftRole,
 };
 use bytes::Bytes;
-use catalog::{Catalog, Command, Node, Outcome};
+use catalog::{Catalog, Command, CommandOutcome, Node};
 use control::{Control, Status};
 use futures_util::future::BoxFuture;
 use model::{Clock as _, NodeId, Timestamp};
@@ -75,7 +75,7 @@ impl Cluster for NodeCluster {
         })
     }
 
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandOutcome, ProposeError>> {
         Box::pin(async move {
             let outcome = self.await_controller(self.control.propose(command)).await;
             outcome.map_err(|error| match error {
@@ -416,12 +416,12 @@ fn call_error(error: &peer::CallError) -> CallError {
     }
 }
 
-fn role(node: &Node, status: &Status) -> Role {
+fn role(node: &Node, status: &Status) -> RaftRole {
     if status.voters.contains(&node.raft_id()) {
-        Role::Voter
+        RaftRole::Voter
     } else if status.learners.contains(&node.raft_id()) {
-        Role::Learner
+        RaftRole::Learner
     } else {
-        Role::None
+        RaftRole::None
     }
 }

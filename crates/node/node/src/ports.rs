@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::Addresses;
-use door_kafka::WaitingService;
+use door_kafka::NotReadyService;
 use tasks::join_all;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::timeout;
@@ -90,10 +90,10 @@ impl HttpPort {
         let http = door_http::waiting_handler(origins, plan.serves_console, waits_for.clone());
         let handler = door_grpc::waiting_handler(waits_for, http);
         // An HTTP or MQTT connection serves one request, so only Kafka clients could stay when the real doors take over.
-        let waiting = Arc::new(WaitingService::new(door_kafka_admin::APIS));
+        let waiting = Arc::new(NotReadyService::new(door_kafka_admin::APIS));
         let answer_on = |port| {
             let (tls, handler) = (plan.access.tls.clone(), Arc::clone(&handler));
-            let mqtt = Arc::new(door_mqtt::WaitingService);
+            let mqtt = Arc::new(door_mqtt::NotReadyService);
             door_http::serve_short_requests(port, tls, handler, Arc::clone(&waiting), mqtt)
         };
         let sockets = main.iter().chain(extra.sockets());

@@ -22,7 +22,7 @@ use model::{
     BootId, ClusterId, LeaderEpoch, Mode, NodeId, Offset, OriginEpoch, PartitionId, PartitionIndex,
     Rng, Site, StorageId, Timestamp, TopicId,
 };
-use replica::continuity::{Continuity, Directory, OwnLog, Replicas};
+use replica::continuity::{Continuity, DirectoryState, OwnLogState, ReplicaComparison};
 
 use crate::Violation;
 use crate::check::ensure;
@@ -84,9 +84,9 @@ pub fn run(seed: u64) -> Result<u32, Violation> {
             5 | 6 => world.replicate(link),
             7 => world.switch(),
             8 | 9 => world.close(link),
-            10 => world.boot(Directory::Current),
+            10 => world.boot(DirectoryState::Current),
             11 if has_absences => world.act_for_absent_node(link),
-            12 if has_disk_faults => world.boot(Directory::Unconfirmed),
+            12 if has_disk_faults => world.boot(DirectoryState::Unconfirmed),
             13 if has_disk_faults => world.restore(),
             _ => world.backup = world.disk,
         }
@@ -168,11 +168,11 @@ impl World {
         }
     }
 
-    fn boot(&mut self, directory: Directory) {
+    fn boot(&mut self, directory: DirectoryState) {
         self.disk.continuity = self.disk.continuity.after_boot(directory, self.now);
         for link in &mut self.links {
             link.is_open_in_this_boot = false;
-            link.may_jump |= directory != Directory::Current;
+            link.may_jump |= directory != DirectoryState::Current;
         }
     }
 
@@ -185,7 +185,7 @@ impl World {
             self.backup
         };
         if kind < 2 {
-            return self.boot(Directory::Outdated);
+            return self.boot(DirectoryState::Outdated);
         }
         // Nothing can tell of the records that no other node has.
         for (link, offsets) in &mut self.used {
@@ -196,7 +196,7 @@ impl World {
                     .unwrap_or_default(),
             );
         }
-        self.boot(Directory::Unconfirmed);
+        self.boot(DirectoryState::Unconfirmed);
     }
 
     /// Asks the reachable replicas for their ends. Returns the furthest end, and whether no later offset was used.
@@ -210,11 +210,11 @@ impl World {
             .map(|end| (self.random.below(3) > 0).then_some(end));
         let furthest = answers.into_iter().flatten().fold(end, Ord::max);
         let replicas = match answers.contains(&None) {
-            _ if furthest > end => Replicas::SomeAhead,
-            true => Replicas::SomeSilent,
-            false => Replicas::NoneAhead,
+            _ if furthest > end => ReplicaComparison::SomeAhead,
+            true => ReplicaComparison::SomeSilent,
+            false => ReplicaComparison::NoneAhead,
         };
-        let log = OwnLog {
+        let log = OwnLogState {
             created: link.created,
             last_epoch,
             replicas,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{Catalog, Command, Outcome, Refusal};
+use catalog::{Catalog, Command, CommandOutcome, Refusal};
 use futures_util::future::BoxFuture;
 use model::{ClusterId, NodeId, Timestamp};
 use thiserror::Error;
@@ -19,7 +19,7 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
     /// Performs a linearizable read: returns a catalog with every change acknowledged before this call.
     fn fresh(&self) -> BoxFuture<'_, Result<Arc<Catalog>, ClusterError>>;
     /// Commits a command through Raft. On success, [`catalog`](Self::catalog) on this node includes it.
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandOutcome, ProposeError>>;
     /// Returns true if a node is known to be down, so that calling it is pointless. By default, true for fenced nodes.
     fn is_down(&self, node: NodeId) -> bool {
         let catalog = self.catalog();
@@ -185,7 +185,7 @@ pub struct NodeOverview {
     pub release: Option<String>,
     /// The hypercube neighbours: registered nodes whose id differs in one bit.
     pub neighbours: Vec<NodeId>,
-    pub role: Role,
+    pub role: RaftRole,
     pub is_controller: bool,
 }
 
@@ -212,14 +212,14 @@ impl Liveness {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
+pub enum RaftRole {
     Voter,
     Learner,
     /// Not yet, or no longer, a member of the Raft group.
     None,
 }
 
-impl Role {
+impl RaftRole {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Voter => "voter",

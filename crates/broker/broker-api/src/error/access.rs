@@ -3,7 +3,7 @@
 use catalog::Refusal;
 use thiserror::Error;
 
-use super::{Limit, LoginError, NotRegistered, Outage, PermissionError};
+use super::{LimitExceeded, LoginError, Outage, PermissionError, RegistrationBlocker};
 use crate::environment::ProposeError;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -33,12 +33,12 @@ pub enum AccessError {
     #[error("there is no such rule; list them with `hark acl list`")]
     UnknownRule,
     #[error("{0} (the limit is fixed)")]
-    Limit(Limit),
+    Limit(LimitExceeded),
     /// The change may still have been applied.
     #[error("{}", .0.with_advice())]
     Unavailable(Outage),
     #[error("{}", .0.with_advice())]
-    NotRegistered(NotRegistered),
+    NotRegistered(RegistrationBlocker),
 }
 codes!(AccessError {
     Self::NoLogin(_) => NotAuthenticated;
@@ -62,7 +62,7 @@ impl From<ProposeError> for AccessError {
         match error {
             ProposeError::Refused(Refusal::LastUser) => Self::LastUser,
             ProposeError::Refused(Refusal::Limit(why)) => {
-                Self::Limit(Limit::Reported(why.to_string().into()))
+                Self::Limit(LimitExceeded::Reported(why.to_string().into()))
             }
             ProposeError::Refused(Refusal::Invalid(why)) => login::ValidationError(why).into(),
             error => Self::Unavailable(error.into()),

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::{Denied, FetchError, GroupError, PublishError, ScheduleError, TopicError};
+use super::{AccessDenied, FetchError, GroupError, PublishError, ScheduleError, TopicError};
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BackupError {
@@ -37,8 +37,8 @@ codes!(
     }
 );
 
-impl From<Denied> for BackupError {
-    fn from(denied: Denied) -> Self {
+impl From<AccessDenied> for BackupError {
+    fn from(denied: AccessDenied) -> Self {
         Self::Topic(denied.into())
     }
 }

@@ -96,7 +96,7 @@ pub enum InvalidGrowth {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Limit {
+pub enum LimitExceeded {
     #[error("a user has at most {TOKENS_PER_USER_MAX} tokens; revoke some")]
     Tokens,
     #[error(
@@ -162,7 +162,7 @@ impl StoreFailure {
 
 /// The reason why the cluster has not registered this boot of the node. The message continues "waiting for …".
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum NotRegistered {
+pub enum RegistrationBlocker {
     #[error("this node, whose place another process has taken")]
     Replaced,
     /// The pending step, as text from [`Cluster::waits_for`](crate::environment::Cluster::waits_for) or from another node.
@@ -170,7 +170,7 @@ pub enum NotRegistered {
     Reported(Box<str>),
 }
 
-impl NotRegistered {
+impl RegistrationBlocker {
     pub(super) fn with_advice(&self) -> String {
         format!(
             "this node only reads until its cluster has registered it: it waits for {self}; try again"

@@ -11,7 +11,7 @@ pub const COPY_SOURCES_MAX: usize = 256;
 
 /// A request that the client may not make. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Denied {
+pub enum AccessDenied {
     #[error(transparent)]
     Login(#[from] LoginError),
     #[error(transparent)]
@@ -122,7 +122,7 @@ pub enum OwnedResource {
     TransactionalId(String),
 }
 
-impl Denied {
+impl AccessDenied {
     /// Returns the error for a client that lacks a right. An anonymous client is asked to log in.
     pub fn lacking(user: Option<&str>, operation: Operation, resource: Resource<'_>) -> Self {
         let resource = match resource {

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::{Denied, FetchError, Outage};
+use super::{AccessDenied, FetchError, Outage};
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum MqttError {
@@ -23,8 +23,8 @@ codes!(MqttError, Self::Fetch(inner) => inner {
     Self::PageSize(_) | Self::TooLong => InvalidRequest;
 });
 
-impl From<Denied> for MqttError {
-    fn from(denied: Denied) -> Self {
+impl From<AccessDenied> for MqttError {
+    fn from(denied: AccessDenied) -> Self {
         Self::Fetch(denied.into())
     }
 }

@@ -4,7 +4,7 @@ use catalog::Refusal;
 use model::{NodeId, PartitionIndex, TopicName};
 use thiserror::Error;
 
-use super::{LoginError, NotRegistered, Outage, PermissionError, TopicError};
+use super::{LoginError, Outage, PermissionError, RegistrationBlocker, TopicError};
 use crate::environment::ProposeError;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -40,7 +40,7 @@ pub enum NodeError {
     #[error("{}", .0.with_advice())]
     Unavailable(Outage),
     #[error("{}", .0.with_advice())]
-    NotRegistered(NotRegistered),
+    NotRegistered(RegistrationBlocker),
     #[error("{0}")]
     NoLogin(LoginError),
     #[error("{0}")]
@@ -101,14 +101,14 @@ pub enum OpenError {
     #[error("defaults for topics: {0}")]
     Defaults(TopicError),
     #[error("{0}")]
-    Foreign(ForeignData),
+    Foreign(DatabaseMismatch),
     #[error("{0}")]
     Corrupt(Corruption),
 }
 
 /// The reason why `hark.db` does not belong to this boot of this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-pub enum ForeignData {
+pub enum DatabaseMismatch {
     #[error(
         "hark.db is missing or empty, but this node has run before, so acknowledged records would be lost; {RESTORE}"
     )]

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::{Denied, PublishError, TopicError};
+use super::{AccessDenied, PublishError, TopicError};
 
 /// The longest delay, in days.
 pub const DELAY_DAYS_MAX: u64 = 3_650;
@@ -57,8 +57,8 @@ impl From<TopicError> for ScheduleError {
     }
 }
 
-impl From<Denied> for ScheduleError {
-    fn from(denied: Denied) -> Self {
+impl From<AccessDenied> for ScheduleError {
+    fn from(denied: AccessDenied) -> Self {
         Self::Publish(denied.into())
     }
 }

@@ -6,7 +6,7 @@ use transactions::Error as Refusal;
 use model::limits::TRANSACTION_MESSAGES_MAX;
 use transactions::InvalidId;
 
-use super::{Denied, GroupError, Outage, PublishError};
+use super::{AccessDenied, GroupError, Outage, PublishError};
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TransactionError {
@@ -29,8 +29,8 @@ codes!(TransactionError, Self::Publish(inner) => inner {
     Self::Refused(Refusal::IdReused) => IdReused;
 });
 
-impl From<Denied> for TransactionError {
-    fn from(denied: Denied) -> Self {
+impl From<AccessDenied> for TransactionError {
+    fn from(denied: AccessDenied) -> Self {
         Self::Publish(denied.into())
     }
 }
@@ -68,8 +68,8 @@ codes!(TransactError, Self::Transaction(inner) => inner, Self::Group(inner) => i
     Self::OutcomeUnknown(_) => OutcomeUnknown;
 });
 
-impl From<Denied> for TransactError {
-    fn from(denied: Denied) -> Self {
+impl From<AccessDenied> for TransactError {
+    fn from(denied: AccessDenied) -> Self {
         Self::Transaction(denied.into())
     }
 }

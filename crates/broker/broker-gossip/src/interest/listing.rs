@@ -1,7 +1,7 @@
 //! Lists topics with their subscribed nodes, from local state.
 
 use broker_api::TopicSubscribers;
-use broker_nodes::directory::Profile;
+use broker_nodes::directory::NodeProfile;
 use broker_partitions::topic::Topic;
 use model::{NodeId, PartitionIndex, TopicName};
 use sorted::{SortedMap, SortedSet};
@@ -84,7 +84,7 @@ impl Gossip {
     }
 
     /// Returns the topics that a profile subscribes to, except deleted ones.
-    fn live_topics(&self, profile: &Profile) -> impl Iterator<Item = TopicName> {
+    fn live_topics(&self, profile: &NodeProfile) -> impl Iterator<Item = TopicName> {
         let all = profile.subscriptions.iter();
         let live = all.filter(|(_, id)| !self.is_deleted(**id));
         live.map(|(topic, _)| topic.clone())

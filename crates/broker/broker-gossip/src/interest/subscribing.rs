@@ -4,7 +4,7 @@
 //! node that accepted the request holds the subscription as pending and delivers it later.
 
 use broker_api::error::{InvalidSetting, Outage, TopicError, TopicRef};
-use broker_nodes::directory::Profile;
+use broker_nodes::directory::NodeProfile;
 use broker_nodes::directory::rpc::supports_profiles;
 use broker_topics::internal::SUBSCRIPTIONS_ID;
 use model::{NodeId, TopicId, TopicName};
@@ -169,7 +169,7 @@ impl Gossip {
         topics: &[TopicName],
         is_on: bool,
     ) -> Result<(), TopicError> {
-        let change = |own: &mut Profile| {
+        let change = |own: &mut NodeProfile| {
             for entry in topics.iter().map(|topic| (node, topic.clone())) {
                 match is_on {
                     true => own.pending.insert(entry),

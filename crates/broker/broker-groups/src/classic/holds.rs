@@ -2,7 +2,7 @@
 //!
 //! A *hold* is a commit at the start of a partition. Classic members do not see it, so they still choose where they begin.
 
-use broker_api::{ClassicError, Start};
+use broker_api::{ClassicError, ReadStart};
 use groups::consumer_protocol::TopicPartitions;
 use groups::{Commit, CommitRequest, GroupName, MemberFence, Request};
 
@@ -45,7 +45,7 @@ impl Groups {
         for oldest in chains.iter().filter_map(|chain| chain.links().first()) {
             let indexes = Vec::from_iter(oldest.indexes());
             let starts = self
-                .initial_offsets(oldest, &indexes, &Start::Earliest)
+                .initial_offsets(oldest, &indexes, &ReadStart::Earliest)
                 .await;
             // After a failure, the subscription still holds the topic while the group has members.
             offsets.extend(starts.into_iter().flatten().map(|(id, start)| {

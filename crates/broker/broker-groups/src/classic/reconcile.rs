@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use groups::{
-    Error, GroupName, GroupReply, InstanceId, MemberEpoch, MemberFence, MemberId, Reconcile,
-    Rematch, Request, Timing,
+    Error, GroupName, GroupReply, InstanceId, MemberEpoch, MemberFence, MemberId, PatternUpdate,
+    ReconcileRequest, Request, TimingSetting,
 };
 use model::PartitionId;
 use sorted::SortedSet;
@@ -20,7 +20,7 @@ impl Groups {
     pub(super) async fn reconcile(
         &self,
         coordinator: &Coordinator,
-        heartbeat: Box<Reconcile>,
+        heartbeat: Box<ReconcileRequest>,
     ) -> Served {
         let group = heartbeat.group.clone();
         if heartbeat.epoch == MemberEpoch::Joining {
@@ -57,7 +57,7 @@ impl Groups {
 }
 
 impl Coordinator {
-    pub(super) async fn rematch(&self, rematch: Rematch) -> Served {
+    pub(super) async fn rematch(&self, rematch: PatternUpdate) -> Served {
         let group = rematch.group.clone();
         let answer = self.call(Request::Rematch(rematch)).await;
         let GroupReply::Rematched { is_changed } = answer.ok_or_else(stopping)?? else {
@@ -72,7 +72,7 @@ impl Coordinator {
     pub(super) async fn timings(
         &self,
         group: GroupName,
-        changes: Vec<(Timing, Option<Duration>)>,
+        changes: Vec<(TimingSetting, Option<Duration>)>,
     ) -> Served {
         let timings = || self.machine.lock().coordinator.timings(&group);
         if changes.iter().any(|(_, it)| it.is_some())
@@ -94,7 +94,7 @@ impl Coordinator {
 
     /// Returns those of the partitions that the member waits for in which no member that reads through the coordinator has
     /// uncommitted records. Returns `None` if the group has no such members.
-    fn hand_over_pending(&self, heartbeat: &Reconcile) -> Option<SortedSet<PartitionId>> {
+    fn hand_over_pending(&self, heartbeat: &ReconcileRequest) -> Option<SortedSet<PartitionId>> {
         let group = &heartbeat.group;
         if !self.ledgers.has(group) {
             return None;

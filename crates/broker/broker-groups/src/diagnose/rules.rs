@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use broker_api::{Finding, GroupCommit, GroupDescription, GroupMember};
+use broker_api::{DiagnosticFinding, GroupCommit, GroupDescription, GroupMember};
 use model::limits::GROUP_STALL_TIME;
 use model::{PartitionIndex, Timestamp, TopicName};
 
@@ -39,7 +39,7 @@ type Owners<'a> = HashMap<(&'a TopicName, PartitionIndex), &'a GroupMember>;
 
 impl<'a> Evidence<'a> {
     /// Returns the findings, most important first.
-    pub(super) fn findings(mut self) -> Vec<Finding> {
+    pub(super) fn findings(mut self) -> Vec<DiagnosticFinding> {
         if let Some(queue) = &self.group.queue {
             let unavailable = self.partition_unavailable().into_iter();
             return unavailable.chain(queues::findings(queue)).collect();
@@ -91,25 +91,25 @@ impl<'a> Evidence<'a> {
         self.group.state == "stable"
     }
 
-    fn partition_unavailable(&self) -> Option<Finding> {
+    fn partition_unavailable(&self) -> Option<DiagnosticFinding> {
         let positions = self.group.positions();
         let mut unknown = positions.filter_map(|it| Some((it, it.reason.as_ref()?)));
         let (position, why) = unknown.next()?;
         let (place, more) = (place(position), others(unknown.count(), "partition"));
-        Some(Finding {
+        Some(DiagnosticFinding {
             reason: "partition_unavailable",
             message: format!("The group cannot read {place}{more}: {why}."),
             advice: "Start or reconnect the nodes with the partition's replicas.".to_owned(),
         })
     }
 
-    fn no_members(&self) -> Option<Finding> {
+    fn no_members(&self) -> Option<DiagnosticFinding> {
         if self.outside_commit > Some(self.now.before(OUTSIDE_COMMIT_INTERVAL_MAX)) {
             return None;
         }
         let topics = HashSet::<_>::from_iter(self.lagging.iter().map(|it| &it.position.topic));
         let (topic, more) = (topics.iter().min()?, others(topics.len() - 1, "topic"));
-        Some(Finding {
+        Some(DiagnosticFinding {
             reason: "no_members",
             message: format!(
                 "The group has unread messages in topic '{topic}'{more}, but no members."
@@ -120,7 +120,7 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    fn member_silent(&self, owners: &Owners<'_>) -> Option<Finding> {
+    fn member_silent(&self, owners: &Owners<'_>) -> Option<DiagnosticFinding> {
         let long_ago = self.now.before(GROUP_STALL_TIME);
         // A member in a long poll sends no requests either. It waits if its messages are new or another member holds them.
         let awaited = self.stalls.iter().filter(|stall| {
@@ -141,7 +141,7 @@ impl<'a> Evidence<'a> {
         }
         let (consumer, (position, heard)) = silent.iter().min_by_key(|(name, _)| **name)?;
         let silence = self.now.as_millis().abs_diff(heard.as_millis());
-        Some(Finding {
+        Some(DiagnosticFinding {
             reason: "member_silent",
             message: format!(
                 "Consumer '{consumer}'{} has not polled or committed for {}, while {} has unread messages.",
@@ -154,10 +154,10 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    fn not_committing(&self) -> Option<Finding> {
+    fn not_committing(&self) -> Option<DiagnosticFinding> {
         let mut stalls = self.stalls.iter().filter(|it| it.age >= GROUP_STALL_TIME);
         let stall = stalls.next()?;
-        Some(Finding {
+        Some(DiagnosticFinding {
             reason: "not_committing",
             message: format!(
                 "Consumer '{}' has not committed offset {} in partition {} of topic '{}', first delivered {} ago{}.",
@@ -173,10 +173,10 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    fn shared_name(&self) -> Option<Finding> {
+    fn shared_name(&self) -> Option<DiagnosticFinding> {
         let mut shared = self.group.members.iter().filter(|member| member.is_shared);
         let (consumer, more) = (name(shared.next()?), others(shared.count(), "name"));
-        Some(Finding {
+        Some(DiagnosticFinding {
             reason: "shared_name",
             message: format!(
                 "Two programs use the consumer name '{consumer}'{more}, so both get the same messages."
@@ -185,14 +185,14 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    fn rebalancing(&self) -> Option<Finding> {
+    fn rebalancing(&self) -> Option<DiagnosticFinding> {
         let members = self.group.members.iter().filter(|_| !self.is_stable());
         let heard = members.clone().filter(|member| member.heard.is_some());
         let slowest = match heard.min_by_key(|member| member.heard) {
             Some(member) => format!("; consumer '{}' has been silent longest", name(member)),
             None => members.map(|_| String::new()).next()?,
         };
-        Some(Finding {
+        Some(DiagnosticFinding {
             reason: "rebalancing",
             message: format!(
                 "The group is reassigning its partitions, and waits for every member to poll again{slowest}."
@@ -202,7 +202,7 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    fn waiting_for_handover(&self, owners: &Owners<'_>) -> Option<Finding> {
+    fn waiting_for_handover(&self, owners: &Owners<'_>) -> Option<DiagnosticFinding> {
         let awaited = self.stalls.iter().filter(|stall| stall.is_awaited);
         let mut waits = awaited.filter_map(|stall| {
             let owner = name(owners.get(&(&stall.topic, stall.partition))?);
@@ -210,7 +210,7 @@ impl<'a> Evidence<'a> {
         });
         let (owner, stall) = waits.next()?;
         let (holder, more) = (&stall.consumer, others(waits.count(), "partition"));
-        Some(Finding {
+        Some(DiagnosticFinding {
             reason: "waiting_for_handover",
             message: format!(
                 "Consumer '{owner}' waits for partition {} of topic '{}'{more}, in which '{holder}' has uncommitted messages.",
@@ -220,7 +220,7 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    fn waiting_for_predecessor(&self) -> Option<Finding> {
+    fn waiting_for_predecessor(&self) -> Option<DiagnosticFinding> {
         let current = self.lagging.iter().filter(|it| it.has_newer);
         let waiting = HashSet::<_>::from_iter(current.map(|it| &it.position.topic));
         let earlier = self
@@ -230,7 +230,7 @@ impl<'a> Evidence<'a> {
             .map(|it| it.position);
         let mut blocking = earlier.filter(|it| waiting.contains(&it.topic));
         let (place, more) = (place(blocking.next()?), blocking.count());
-        Some(Finding {
+        Some(DiagnosticFinding {
             reason: "waiting_for_predecessor",
             message: format!(
                 "Newer messages wait until the group commits those from before a change of mode or partitions in {place}{}.",
@@ -242,13 +242,13 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    fn unassigned(&self) -> Option<Finding> {
+    fn unassigned(&self) -> Option<DiagnosticFinding> {
         let held = self.group.members.iter().flat_map(|it| &it.partitions);
         let read = HashSet::<_>::from_iter(held.map(|(topic, _)| topic));
         let lagging = self.lagging.iter().map(|it| &it.position.topic);
         let topics = HashSet::<_>::from_iter(lagging.filter(|topic| !read.contains(topic)));
         let topic = topics.iter().min().filter(|_| self.is_stable())?;
-        Some(Finding {
+        Some(DiagnosticFinding {
             reason: "unassigned",
             message: format!(
                 "The group has unread messages in topic '{topic}'{}, which no member reads.",
@@ -258,14 +258,14 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    fn idle_members(&self) -> Option<Finding> {
+    fn idle_members(&self) -> Option<DiagnosticFinding> {
         let (idle, members) = (self.idle_members, self.group.members.len());
         // Any busy group has some lag, so only a backlog of old messages shows that more readers would help.
         let long_ago = self.now.before(GROUP_STALL_TIME);
         let mut lagging = self.lagging.iter().filter(|_| idle > 0 && self.is_stable());
         let behind = lagging.find(|it| it.oldest.is_none_or(|time| time <= long_ago))?;
         let topic = &behind.position.topic;
-        Some(Finding {
+        Some(DiagnosticFinding {
             reason: "idle_members",
             message: format!(
                 "Topic '{topic}' has unread messages, but too few partitions to give {idle} of the {members} members any."

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_api::{Finding, GroupCommit, GroupDescription, GroupMember, GroupReport};
+use broker_api::{DiagnosticFinding, GroupCommit, GroupDescription, GroupMember, GroupReport};
 use model::{Offset, PartitionIndex, Timestamp};
 
 use super::rules::{Evidence, LaggingPartition};
@@ -59,7 +59,7 @@ impl Case {
     }
 }
 
-fn findings(change: fn(&mut Case)) -> Vec<Finding> {
+fn findings(change: fn(&mut Case)) -> Vec<DiagnosticFinding> {
     let mut case = Case {
         group: GroupDescription {
             name: "g".to_owned(),

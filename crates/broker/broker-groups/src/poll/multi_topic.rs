@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError};
-use broker_api::{Order, Origin, Polled, ReadAllowance, deadline};
+use broker_api::{Origin, PollResponse, ReadAllowance, ReadOrder, deadline};
 use broker_partitions::node::budget::ResponseMemory;
-use broker_read::multi_topic::{Backoff, Lane, Round, UnavailablePartitions};
-use broker_read::{Decoder, Read, ReadPurpose, Scan};
+use broker_read::multi_topic::{ReadRound, TopicBackoff, TopicPositions, UnavailablePartitions};
+use broker_read::{ActiveRead, Decoder, ReadPurpose, Scan};
 use futures_util::future::ready;
 use groups::Delivery;
 use model::limits::FETCH_BYTES_MAX;
@@ -26,7 +26,7 @@ use super::{PREDECESSOR_WAIT_MAX, RECORD_OVERHEAD_BYTES, heartbeat_interval};
 use crate::Groups;
 use crate::coordinator::Coordinator;
 use crate::member::check_session_timeout;
-use crate::message::multi_topic::{TopicsPoll, TopicsPolled, TopicsRead};
+use crate::message::multi_topic::{TopicsPage, TopicsPollRequest, TopicsPollResponse};
 use crate::slot::{ConsumerSlot, Membership};
 
 /// The longest wait while the start of a topic is unknown. The next poll asks its leaders again.
@@ -36,7 +36,7 @@ const UNSTARTED_WAIT_MAX: Duration = Duration::from_secs(2);
 struct MemberPoll<'a> {
     coordinator: &'a Arc<Coordinator>,
     slot: Arc<ConsumerSlot>,
-    request: &'a TopicsPoll,
+    request: &'a TopicsPollRequest,
     /// The session timeout in effect, which pacing may have extended.
     session: Duration,
     origin: Origin,
@@ -47,7 +47,7 @@ struct MemberPoll<'a> {
 struct Reading {
     membership: Arc<Membership>,
     topics: Vec<MemberTopic>,
-    lanes: Vec<Lane>,
+    lanes: Vec<TopicPositions>,
     /// The partitions whose start is unknown.
     outages: UnavailablePartitions,
 }
@@ -56,9 +56,9 @@ impl Groups {
     pub(crate) async fn answer_topics_poll(
         &self,
         coordinator: &Arc<Coordinator>,
-        request: &TopicsPoll,
+        request: &TopicsPollRequest,
         memory: &mut ResponseMemory,
-    ) -> Result<TopicsPolled, GroupError> {
+    ) -> Result<TopicsPollResponse, GroupError> {
         let answer = pin!(self.poll_topics(coordinator, request, memory));
         match request.names.first() {
             Some(name) => {
@@ -72,9 +72,9 @@ impl Groups {
     async fn poll_topics(
         &self,
         coordinator: &Arc<Coordinator>,
-        request: &TopicsPoll,
+        request: &TopicsPollRequest,
         memory: &mut ResponseMemory,
-    ) -> Result<TopicsPolled, GroupError> {
+    ) -> Result<TopicsPollResponse, GroupError> {
         check_session_timeout(request.session_timeout)?;
         let deadline = deadline(request.wait);
         let known = coordinator.known_slot(&request.group, &request.consumer)?;
@@ -103,16 +103,16 @@ impl Groups {
             let is_current = std::mem::take(&mut is_current);
             let reading = match Box::pin(self.join_and_plan(&poll, is_current)).await? {
                 Joined::Member(reading) => reading,
-                Joined::Outdated(revision) => return Ok(TopicsPolled::Outdated(revision)),
+                Joined::Outdated(revision) => return Ok(TopicsPollResponse::Outdated(revision)),
                 Joined::Pending => break,
                 Joined::Changed => continue,
             };
             let read = self.read_topics(&poll, reading, std::mem::take(&mut may_wait), memory);
             if let Some(read) = read.await? {
-                return Ok(TopicsPolled::Read(read));
+                return Ok(TopicsPollResponse::Read(read));
             }
         }
-        Ok(TopicsPolled::Read(self.nothing_read(&poll)))
+        Ok(TopicsPollResponse::Read(self.nothing_read(&poll)))
     }
 
     /// Waits for records. Returns `None` if the member's readable partitions have changed or it must rejoin.
@@ -122,7 +122,7 @@ impl Groups {
         mut reading: Reading,
         may_wait: bool,
         memory: &mut ResponseMemory,
-    ) -> Result<Option<TopicsRead>, GroupError> {
+    ) -> Result<Option<TopicsPage>, GroupError> {
         let is_superseded = reading.lanes.iter().any(|it| it.topic.is_superseded());
         let wait_max = match () {
             () if !may_wait => Some(Duration::ZERO),
@@ -138,7 +138,7 @@ impl Groups {
             paced.fold(poll.request.max_records.max(1), usize::min),
             FETCH_BYTES_MAX,
         );
-        let (prefer, mut backoff) = (poll.request.options.prefer, Backoff::default());
+        let (prefer, mut backoff) = (poll.request.options.prefer, TopicBackoff::default());
         loop {
             let mut changed = None;
             let interrupt = async { changed = Some(poll.until_changed(&reading).await) };
@@ -149,7 +149,7 @@ impl Groups {
             if let Some(changed) = changed {
                 return changed.map(|()| None);
             }
-            let mut round = Round::new(&reading.lanes, &found.ready, limits);
+            let mut round = ReadRound::new(&reading.lanes, &found.ready, limits);
             if !found.ready.is_empty() {
                 let reserve = memory.take(&self.node.budget, FETCH_BYTES_MAX);
                 let reserved = timeout(heartbeat_interval(poll.session), reserve);
@@ -171,8 +171,8 @@ impl Groups {
         &self,
         poll: &MemberPoll<'_>,
         reading: &mut Reading,
-        round: &mut Round,
-        backoff: &mut Backoff,
+        round: &mut ReadRound,
+        backoff: &mut TopicBackoff,
     ) {
         while let Some((at, max_records, max_bytes)) = round.next_share()
             && let Some((lane, topic)) = reading.lanes.get_mut(at).zip(reading.topics.get(at))
@@ -207,14 +207,14 @@ impl Groups {
     async fn read_lane(
         &self,
         poll: &MemberPoll<'_>,
-        lane: &Lane,
+        lane: &TopicPositions,
         max_records: usize,
         max_bytes: ReadAllowance,
-    ) -> Result<Box<Read<Decoder>>, FetchError> {
+    ) -> Result<Box<ActiveRead<Decoder>>, FetchError> {
         let (topic, positions) = (Arc::clone(&lane.topic), lane.positions.clone());
-        let output = Decoder::new(max_records, Order::Partition);
+        let output = Decoder::new(max_records, ReadOrder::Partition);
         let scan = Scan::new(topic, positions, ReadPurpose::Group, max_bytes, output);
-        let mut read = Read::new(scan, Instant::now());
+        let mut read = ActiveRead::new(scan, Instant::now());
         let interval = heartbeat_interval(poll.session);
         read.first_response_wait = read.first_response_wait.min(interval);
         let is_answered = match poll.request.options.prefer {
@@ -238,14 +238,14 @@ impl Groups {
         &self,
         poll: &MemberPoll<'_>,
         reading: Reading,
-        round: Round,
+        round: ReadRound,
         outages: UnavailablePartitions,
-    ) -> TopicsRead {
+    ) -> TopicsPage {
         let (mut cursors, mut assignment) = (Vec::new(), self.assignment(&reading.membership));
         for (lane, topic) in reading.lanes.iter().zip(&reading.topics) {
-            let mut polled = Polled {
+            let mut polled = PollResponse {
                 cursor: topic.paused.clone().unwrap_or_else(|| lane.cursor()),
-                ..Polled::before_topic()
+                ..PollResponse::before_topic()
             };
             // Adds the reassigned partitions that the member has yet to finish.
             poll.deliver(topic, &mut polled);
@@ -264,7 +264,7 @@ impl Groups {
             cursors.push((lane.topic.name.clone(), polled.cursor));
         }
         poll.record_batch(&reading, &round);
-        TopicsRead {
+        TopicsPage {
             topics: round.found,
             cursors,
             unavailable: outages.merged(reading.outages).into_list(),
@@ -273,11 +273,11 @@ impl Groups {
         }
     }
 
-    fn nothing_read(&self, poll: &MemberPoll<'_>) -> TopicsRead {
-        TopicsRead {
+    fn nothing_read(&self, poll: &MemberPoll<'_>) -> TopicsPage {
+        TopicsPage {
             origin: poll.origin,
             revision: self.node.catalog().revision(),
-            ..TopicsRead::default()
+            ..TopicsPage::default()
         }
     }
 }
@@ -300,7 +300,7 @@ impl MemberPoll<'_> {
     }
 
     /// Records the delivery of one topic's records. Returns false if they must not be sent.
-    fn deliver(&self, topic: &MemberTopic, polled: &mut Polled) -> bool {
+    fn deliver(&self, topic: &MemberTopic, polled: &mut PollResponse) -> bool {
         let will_commit = !self.request.options.never_commits;
         let granted = (&self.claim(topic), &topic.grant);
         self.coordinator
@@ -308,7 +308,7 @@ impl MemberPoll<'_> {
     }
 
     /// Records the size of the whole response, by which the member's pace is measured. Any commit ends that batch.
-    fn record_batch(&self, reading: &Reading, round: &Round) {
+    fn record_batch(&self, reading: &Reading, round: &ReadRound) {
         let last = round.found.last().map(|found| found.id);
         let Some(topic) = reading.topics.iter().find(|it| Some(it.topic.id) == last) else {
             return;

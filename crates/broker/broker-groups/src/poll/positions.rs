@@ -1,7 +1,7 @@
 //! The offsets at which a member's read starts.
 
 use broker_api::error::GroupError;
-use broker_api::{Start, is_unresolved};
+use broker_api::{ReadStart, is_unresolved};
 use model::{Offset, PartitionIndex};
 use sorted::SortedMap;
 
@@ -20,7 +20,7 @@ impl Groups {
         let (granted, after) = (&attempt.grant.partitions, attempt.claim.after);
         let never_commits = attempt.options.never_commits;
         let mut commits = coordinator.commits(&slot.group, Some(granted.clone()));
-        let needs_commits = poll.start != Start::Earliest
+        let needs_commits = poll.start != ReadStart::Earliest
             || commits.is_empty() && self.keeps_records_for_groups(topic);
         if needs_commits && commits.len() < granted.len() && !never_commits {
             let start = &poll.start;
@@ -44,10 +44,16 @@ impl Groups {
         let is_first_read = never_commits && after.is_none();
         let (added, unknown): (Vec<_>, Vec<_>) =
             unknown.partition(|index| !is_first_read && self.topics.is_added(topic, *index));
-        positions.extend(self.read.positions(topic, &added, &Start::Earliest).await?);
+        positions.extend(
+            self.read
+                .positions(topic, &added, &ReadStart::Earliest)
+                .await?,
+        );
         let start = match &poll.start {
             start if is_first_read => start,
-            start if *start == Start::Earliest || topic.gains_partitions() => &Start::Earliest,
+            start if *start == ReadStart::Earliest || topic.gains_partitions() => {
+                &ReadStart::Earliest
+            }
             start if never_commits => start,
             // Skip these partitions until their leaders respond and the initial offsets can be committed.
             _ => return Ok(positions.into_iter().collect()),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_api::error::GroupError;
 use broker_partitions::node::budget::ResponseMemory;
-use broker_read::{Decoder, Output as _, Read};
+use broker_read::{ActiveRead, Decoder, ScanOutput as _};
 use futures_util::FutureExt as _;
 use futures_util::future::ready;
 use model::limits::HEARTBEAT_INTERVAL_MAX;
@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use super::PollAttempt;
 use crate::Groups;
 
-type GroupRead = Box<Read<Decoder>>;
+type GroupRead = Box<ActiveRead<Decoder>>;
 
 impl Groups {
     /// Waits for records. Returns `None` if the member's readable partitions have changed or it must rejoin.

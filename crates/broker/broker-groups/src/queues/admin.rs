@@ -5,14 +5,14 @@ use std::sync::atomic::Ordering;
 
 use broker_api::error::{FetchError, GroupError, Outage, QueueError};
 use broker_api::{
-    BlockingMessage, GroupCommit, GroupDescription, GroupReset, NewQueue, QueueDescription,
-    ReadMode, Start, Take, is_unresolved,
+    BlockingMessage, GroupCommit, GroupDescription, GroupReset, LeaseRequest, NewQueue,
+    QueueDescription, ReadMode, ReadStart, is_unresolved,
 };
 use broker_remote::version::VERSION_OF_QUEUES;
 use groups::GroupName;
 use model::limits::QUEUES_PER_NODE_MAX;
 use model::{Offset, PartitionIndex, TopicName};
-use queue::{Queue, Request, Settings, SettingsChange, Sharing};
+use queue::{Queue, Request, Settings, SettingsChange, ShareGroupConfig};
 use sorted::SortedMap;
 use wire::Cursor;
 
@@ -28,7 +28,7 @@ impl QueueService {
     pub(super) async fn queue_of_take(
         &self,
         coordinator: &Coordinator,
-        take: &Take,
+        take: &LeaseRequest,
     ) -> Result<Arc<QueueHost>, GroupError> {
         if self.topics.by_name(&take.topic).is_none() {
             Box::pin(self.topics.find_expected(&take.topic)).await?;
@@ -47,7 +47,7 @@ impl QueueService {
     async fn start_queue(
         &self,
         coordinator: &Coordinator,
-        take: &Take,
+        take: &LeaseRequest,
     ) -> Result<Arc<QueueHost>, GroupError> {
         let group = new_name(&take.group)?;
         let shared = self.progress.queue(&group);
@@ -75,7 +75,7 @@ impl QueueService {
     pub(super) async fn resolve(
         &self,
         topic: &TopicName,
-        start: Start,
+        start: ReadStart,
     ) -> Result<Cursor, FetchError> {
         self.read.resolve(topic, start, ReadMode::Subscribing).await
     }
@@ -84,7 +84,7 @@ impl QueueService {
     fn check_unknown_to_fallback(
         &self,
         group: &GroupName,
-        start: &Start,
+        start: &ReadStart,
     ) -> Result<(), GroupError> {
         let mut commits = SortedMap::new();
         self.progress.merge(group, None, &mut commits);
@@ -93,7 +93,7 @@ impl QueueService {
         }
         // The marks of a later start would make an existing queue skip messages.
         match start {
-            Start::Earliest => Ok(()),
+            ReadStart::Earliest => Ok(()),
             _ => Err(GroupError::CoordinatorUnavailable(Outage::NoMajority)),
         }
     }
@@ -131,7 +131,7 @@ impl QueueService {
         coordinator: &Coordinator,
         group: GroupName,
         settings: Settings,
-        sharing: Option<Sharing>,
+        sharing: Option<ShareGroupConfig>,
     ) -> Result<Arc<QueueHost>, GroupError> {
         let queues = &coordinator.queues;
         if let Some(host) = queues.get(&group) {

@@ -13,13 +13,16 @@ use super::failed::{SEARCH_TIME_MAX, count_of, first_page};
 use super::reader::message;
 use super::records::Lookup;
 use super::{QueueHost, copy};
-use crate::message::queues::{Choice, ChoiceOutcome};
+use crate::message::queues::{DisposalOutcome, DisposalRequest};
 
 type Positions = SortedSet<(PartitionIndex, Offset)>;
 
 impl QueueHost {
     /// Handles the open messages, and searches the failed topic for a few seconds.
-    pub(super) async fn dispose(&self, mut choice: Choice) -> Result<ChoiceOutcome, GroupError> {
+    pub(super) async fn dispose(
+        &self,
+        mut choice: DisposalRequest,
+    ) -> Result<DisposalOutcome, GroupError> {
         let _lock = self.failed_lock.lock().await;
         let mut wanted: Positions = SortedSet::from_iter(choice.messages.drain(..));
         let (open, start) = match &choice.after {
@@ -48,7 +51,7 @@ impl QueueHost {
         let count = self.submit_choice(choice.disposal, open, copies).await?;
         (choice.messages, choice.after) = (wanted.into_iter().collect(), Some(cursor.encode()));
         let rest = (!choice.messages.is_empty()).then_some(choice);
-        Ok(ChoiceOutcome {
+        Ok(DisposalOutcome {
             done: self.redriven(count),
             rest,
         })

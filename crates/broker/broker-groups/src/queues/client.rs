@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use broker_api::error::{GroupError, QueueError};
 use broker_api::{
-    LeaseAnswer, LeaseResult, MessagePage, MessageQuery, QueueDescription, Redriven, Take, Taken,
-    free_oversized,
+    LeaseAnswer, LeaseRequest, LeaseResponse, LeaseResult, MessagePage, MessageQuery,
+    QueueDescription, RedriveOutcome, free_oversized,
 };
 use groups::{GroupName, InstanceId};
 use model::limits::{REASON_BYTES_MAX, TAKE_RECORDS_MAX};
@@ -14,7 +14,7 @@ use queue::{LeaseError, Verdict, check_delay, check_lease};
 use crate::Groups;
 use crate::error::is_failover;
 use crate::member::{name, new_name};
-use crate::message::queues::{Choice, QueueRequest, QueueResponse, TakeId};
+use crate::message::queues::{DisposalRequest, QueueRequest, QueueResponse, TakeId};
 use crate::message::{GroupRequest, GroupResponse, wrong_response};
 
 /// The operations on queues, for clients of any node.
@@ -28,7 +28,7 @@ impl QueueClient {
         Self { groups }
     }
 
-    pub async fn take(&self, mut take: Take) -> Result<Taken, GroupError> {
+    pub async fn take(&self, mut take: LeaseRequest) -> Result<LeaseResponse, GroupError> {
         if !take.consumer.is_empty() {
             new_name::<InstanceId>(&take.consumer)?;
         }
@@ -81,14 +81,14 @@ impl QueueClient {
         }
     }
 
-    pub async fn redrive(&self, request: QueueRequest) -> Result<Redriven, GroupError> {
+    pub async fn redrive(&self, request: QueueRequest) -> Result<RedriveOutcome, GroupError> {
         match self.call(request).await? {
             QueueResponse::Redriven(redriven) => Ok(redriven),
             _ => Err(wrong_response()),
         }
     }
 
-    pub async fn dispose(&self, mut choice: Choice) -> Result<Redriven, GroupError> {
+    pub async fn dispose(&self, mut choice: DisposalRequest) -> Result<RedriveOutcome, GroupError> {
         if !(1..=TAKE_RECORDS_MAX).contains(&choice.messages.len()) {
             return Err(QueueError::InvalidChoice.into());
         }
@@ -102,7 +102,7 @@ impl QueueClient {
             match outcome.rest {
                 Some(rest) => choice = rest,
                 None => {
-                    return Ok(Redriven {
+                    return Ok(RedriveOutcome {
                         count,
                         ..outcome.done
                     });

@@ -10,14 +10,14 @@ use tasks::join_all;
 use wire::Cursor;
 
 use super::{QueueHost, QueueTable};
-use crate::message::survey::Consumption;
+use crate::message::survey::ConsumptionProgress;
 
 impl QueueTable {
     /// Adds the queues to the readers of these topics, and waits until their progress is on disk.
     pub(crate) async fn add_consumption(
         &self,
         chains: &SortedMap<TopicId, Chain>,
-        found: &mut SortedMap<TopicId, Consumption>,
+        found: &mut SortedMap<TopicId, ConsumptionProgress>,
     ) -> Result<(), GroupError> {
         let mut hosts = self.running().ok_or_else(crate::error::stopping)?;
         hosts.retain(|host| host.add_consumption(chains, found));
@@ -39,7 +39,7 @@ impl QueueHost {
     fn add_consumption(
         &self,
         chains: &SortedMap<TopicId, Chain>,
-        found: &mut SortedMap<TopicId, Consumption>,
+        found: &mut SortedMap<TopicId, ConsumptionProgress>,
     ) -> bool {
         let queue = &self.state.lock().queue;
         let chain_of =

@@ -1,10 +1,10 @@
 //! The rules that explain why a queue does not advance.
 
-use broker_api::{Finding, QueueDescription};
+use broker_api::{DiagnosticFinding, QueueDescription};
 use model::limits::GROUP_STALL_TIME;
 
 /// Returns the findings, most important first.
-pub(crate) fn findings(queue: &QueueDescription) -> impl Iterator<Item = Finding> {
+pub(crate) fn findings(queue: &QueueDescription) -> impl Iterator<Item = DiagnosticFinding> {
     let all = [
         paused(queue),
         full(queue),
@@ -15,15 +15,15 @@ pub(crate) fn findings(queue: &QueueDescription) -> impl Iterator<Item = Finding
     all.into_iter().flatten()
 }
 
-fn paused(queue: &QueueDescription) -> Option<Finding> {
-    queue.settings.paused.then(|| Finding {
+fn paused(queue: &QueueDescription) -> Option<DiagnosticFinding> {
+    queue.settings.paused.then(|| DiagnosticFinding {
         reason: "paused",
         message: "The queue is paused, so it delivers no messages.".to_owned(),
         advice: "Set paused to false when its workers can continue.".to_owned(),
     })
 }
 
-fn full(queue: &QueueDescription) -> Option<Finding> {
+fn full(queue: &QueueDescription) -> Option<DiagnosticFinding> {
     let open = queue.open;
     if !queue.is_full || open.ready > 0 {
         return None;
@@ -50,7 +50,7 @@ fn full(queue: &QueueDescription) -> Option<Finding> {
             "Answer for the open messages, or raise the limit.",
         ),
     };
-    Some(Finding {
+    Some(DiagnosticFinding {
         reason: "queue_full",
         message: format!(
             "The queue reads no further in some or all partitions, because {limit} allows no more than its {count} open messages.{cause}"
@@ -59,10 +59,10 @@ fn full(queue: &QueueDescription) -> Option<Finding> {
     })
 }
 
-fn no_workers(queue: &QueueDescription) -> Option<Finding> {
+fn no_workers(queue: &QueueDescription) -> Option<DiagnosticFinding> {
     let is_unattended =
         queue.waiting_takes + queue.open.leased == 0 && queue.idle >= GROUP_STALL_TIME;
-    (is_unattended && queue.open.ready > 0 && !queue.settings.paused).then(|| Finding {
+    (is_unattended && queue.open.ready > 0 && !queue.settings.paused).then(|| DiagnosticFinding {
         reason: "no_workers",
         message: format!(
             "The queue has messages, but no worker has taken one for {} seconds.",
@@ -72,12 +72,12 @@ fn no_workers(queue: &QueueDescription) -> Option<Finding> {
     })
 }
 
-fn copy_refused(queue: &QueueDescription) -> Option<Finding> {
+fn copy_refused(queue: &QueueDescription) -> Option<DiagnosticFinding> {
     let why = queue
         .copy_error
         .as_ref()
         .filter(|_| queue.open.failed > 0)?;
-    Some(Finding {
+    Some(DiagnosticFinding {
         reason: "failed_topic_refuses",
         message: format!(
             "Failed messages stay in the queue, because they cannot be copied: {why}."
@@ -86,14 +86,14 @@ fn copy_refused(queue: &QueueDescription) -> Option<Finding> {
     })
 }
 
-fn failed(queue: &QueueDescription) -> Option<Finding> {
+fn failed(queue: &QueueDescription) -> Option<DiagnosticFinding> {
     let count = queue.failed();
     let subject = if count == 1 {
         "message has"
     } else {
         "messages have"
     };
-    (count > 0).then(|| Finding {
+    (count > 0).then(|| DiagnosticFinding {
         reason: "failed_messages",
         message: format!("{count} {subject} failed."),
         advice: "Read the reasons and fix the cause; then redrive or discard the messages."

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{FetchError, GroupError, Outage, PublishError, QueueError};
-use broker_api::{Acks, Polled, Publish, Redriven, Start, is_unresolved};
+use broker_api::{Acks, PollResponse, Publish, ReadStart, RedriveOutcome, is_unresolved};
 use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use model::{PartitionId, Record, TopicName};
 use queue::{Input, Lease, MessageNumber, OpenMessage, QueueReply, Request, Verdict};
@@ -43,7 +43,7 @@ impl QueueHost {
         }
     }
 
-    pub(super) async fn redrive(&self, max: u64) -> Result<Redriven, GroupError> {
+    pub(super) async fn redrive(&self, max: u64) -> Result<RedriveOutcome, GroupError> {
         let _lock = self.failed_lock.lock().await;
         // After a failover, the first failed messages may have copies already. Copying them again closes them.
         let _ = Box::pin(self.copy_some(MessageNumber::default())).await;
@@ -74,7 +74,7 @@ impl QueueHost {
         Ok(self.redriven(count))
     }
 
-    pub(super) async fn discard_failed(&self) -> Result<Redriven, GroupError> {
+    pub(super) async fn discard_failed(&self) -> Result<RedriveOutcome, GroupError> {
         let _lock = self.failed_lock.lock().await;
         let topic = self.state.lock().queue.settings().failed_topic.clone();
         let cursor = self.services.end_of(topic.as_ref()).await?;
@@ -88,7 +88,7 @@ impl QueueHost {
         &self,
         cursor: &Cursor,
         max: usize,
-    ) -> Result<Option<(Polled, bool)>, FetchError> {
+    ) -> Result<Option<(PollResponse, bool)>, FetchError> {
         let Some((own, failed)) = self.topics().filter(|_| max > 0) else {
             return Ok(None);
         };
@@ -126,10 +126,10 @@ impl QueueHost {
         queue.topic().cloned().zip(failed)
     }
 
-    pub(super) fn redriven(&self, count: u64) -> Redriven {
+    pub(super) fn redriven(&self, count: u64) -> RedriveOutcome {
         let summary = self.state.lock().queue.summary();
         let remaining = summary.open.failed + summary.totals.in_failed_topic;
-        Redriven { count, remaining }
+        RedriveOutcome { count, remaining }
     }
 
     /// Copies one batch of failed messages, from `first` on. Also returns the start of the next batch, if there is one.
@@ -217,7 +217,7 @@ impl QueueService {
         let Some(topic) = topic else {
             return Ok(Cursor::awaiting());
         };
-        let end = self.resolve(topic, Start::Latest).await?;
+        let end = self.resolve(topic, ReadStart::Latest).await?;
         match end.positions().iter().any(|(_, at)| is_unresolved(*at)) {
             true => Err(FetchError::LeaderUnavailable(Outage::NoLeader)),
             false => Ok(end),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_api::error::{GroupError, QueueError};
 use groups::GroupName;
-use memory::Share;
+use memory::PoolShare;
 use model::{Instant, Offset, PartitionId};
 use parking_lot::Mutex;
 use queue::{
@@ -79,7 +79,7 @@ pub(super) struct HostState {
     /// The first message that could not be read, in each partition that takes pass over.
     pub(super) unreadable: SortedMap<PartitionId, Message>,
     /// The estimated memory of the open messages, cached records and members. `None` once the queue has stopped.
-    memory: Option<Share>,
+    memory: Option<PoolShare>,
 }
 
 #[derive(Debug)]
@@ -233,7 +233,7 @@ impl HostState {
     }
 
     pub(super) fn free_bytes(&self) -> usize {
-        self.memory.as_ref().map_or(0, Share::room)
+        self.memory.as_ref().map_or(0, PoolShare::room)
     }
 
     fn account(&mut self) {

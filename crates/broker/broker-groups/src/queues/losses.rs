@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_api::{Gap, GapReason, Start, is_unresolved};
+use broker_api::{Gap, GapReason, ReadStart, is_unresolved};
 use model::{OFFSETS_PER_EPOCH, PartitionId, PartitionIndex, TopicId};
 use queue::Input;
 use sorted::SortedMap;
@@ -61,10 +61,10 @@ impl QueueHost {
                 let Some(link) = self.services.topics.by_id(topic) else {
                     continue;
                 };
-                let starts = self
-                    .services
-                    .read
-                    .all_positions(&link, &indexes, &Start::Earliest);
+                let starts =
+                    self.services
+                        .read
+                        .all_positions(&link, &indexes, &ReadStart::Earliest);
                 for (index, start) in Box::pin(starts).await.unwrap_or_default() {
                     let id = PartitionId { topic, index };
                     if !is_unresolved(start) && done.get(&id).is_some_and(|done| *done < start) {

@@ -9,7 +9,7 @@ use broker_api::error::FetchError;
 use broker_remote::version::VERSION_OF_PARKING;
 use model::Offset;
 use model::limits::TAKE_RECORDS_MAX;
-use queue::{Input, MessageNumber, ParkedRange, Parking};
+use queue::{Input, MessageNumber, ParkedRange, ParkingPolicy};
 use tasks::join_all;
 use tokio::time::sleep;
 use wire::Cursor;
@@ -26,13 +26,13 @@ const READS_AT_ONCE: usize = 4;
 
 impl QueueHost {
     /// Returns the conditions for parking, if room is short and a key is busy enough.
-    pub(super) fn wanted_parking(&self, state: &HostState) -> Option<Parking> {
+    pub(super) fn wanted_parking(&self, state: &HostState) -> Option<ParkingPolicy> {
         let (open, room) = (state.queue.open_count(), state.room());
         let blocked_min = ((open + room) / BUSY_SHARE).max(BLOCKED_MIN) as u64;
         let is_needed = open >= room
             && state.queue.counts().blocked >= blocked_min
             && state.queue.most_blocked() >= blocked_min;
-        is_needed.then(|| Parking {
+        is_needed.then(|| ParkingPolicy {
             blocked_min,
             is_ordered_by_partition: self
                 .services

@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, Gap, Polled, Unavailable};
-use broker_partitions::revision::Revision;
+use broker_api::{Delivered, Gap, PartitionOutage, PollResponse};
+use broker_partitions::revision::RevisionCounter;
 use broker_read::detached;
 use model::limits::TAKE_RECORDS_MAX;
 use model::{Instant, PartitionId, PartitionIndex, Record, TopicId, TopicName};
-use queue::{Input, KeyHash, Message, Parking};
+use queue::{Input, KeyHash, Message, ParkingPolicy};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use wire::Cursor;
@@ -39,7 +39,7 @@ const CACHE_HEADROOM_BYTES: usize = 4 << 20;
 pub(super) struct ReaderSignals {
     wake: Notify,
     /// The number of catch-up requests that are complete.
-    caught_up: Revision,
+    caught_up: RevisionCounter,
 }
 
 #[derive(Debug)]
@@ -60,7 +60,7 @@ pub(super) struct ReaderState {
     /// Gaps that no worker has received yet.
     pub(super) gaps: Vec<Gap>,
     /// The outcome of the latest read.
-    pub(super) unavailable: Result<Vec<Unavailable>, FetchError>,
+    pub(super) unavailable: Result<Vec<PartitionOutage>, FetchError>,
 }
 
 struct PlannedRead {
@@ -71,7 +71,7 @@ struct PlannedRead {
     max_records: usize,
     /// The catch-up requests that this read serves, if any.
     catch_up: Option<u64>,
-    parking: Option<Parking>,
+    parking: Option<ParkingPolicy>,
 }
 
 /// The result of a read. It is prepared outside the queue's lock, which all takes and answers need.
@@ -80,7 +80,7 @@ struct Found {
     /// Copies of the messages' records for the cache, unless they are too large or memory is short.
     records: Vec<Option<Record>>,
     gaps: Vec<Gap>,
-    unavailable: Vec<Unavailable>,
+    unavailable: Vec<PartitionOutage>,
     cursor: Cursor,
 }
 
@@ -139,7 +139,7 @@ impl QueueHost {
             let found = polled.map(|it| self.prepare(it));
             let parking = match read.parking {
                 Some(parking) if self.may_park().await => parking,
-                _ => Parking::OFF,
+                _ => ParkingPolicy::OFF,
             };
             self.update(|state| {
                 state.queue.set_parking(parking);
@@ -260,7 +260,7 @@ impl QueueHost {
         })
     }
 
-    fn prepare(&self, mut polled: Polled) -> Found {
+    fn prepare(&self, mut polled: PollResponse) -> Found {
         if let Some(filter) = key_filter(self.name.as_str()) {
             let matches = |key: &[u8]| name_of(key).is_some_and(|it| filter.matches(it));
             polled
@@ -327,7 +327,7 @@ impl QueueHost {
 
 /// Adds the positions that a read of some partitions has left out. If the read has entered a successor, although the other
 /// partitions are unread, discards it and returns false.
-fn complete_cursor(polled: &mut Polled, before: &Cursor) -> bool {
+fn complete_cursor(polled: &mut PollResponse, before: &Cursor) -> bool {
     let after = std::mem::replace(&mut polled.cursor, before.clone());
     if after.topic() != before.topic() {
         (polled.records, polled.gaps) = (Vec::new(), Vec::new());

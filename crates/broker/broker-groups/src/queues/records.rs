@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, Order, Polled, Positions, ReadAllowance, ReadRequest, Start};
+use broker_api::{
+    Delivered, PollResponse, ReadAllowance, ReadOrder, ReadPositions, ReadRequest, ReadStart,
+};
 use broker_read::detached;
 use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use model::{Offset, PartitionId, PartitionIndex, Record, TopicId, TopicName};
@@ -35,7 +37,7 @@ impl QueueHost {
         partitions: Option<Vec<PartitionIndex>>,
         max_records: usize,
         wait: Duration,
-    ) -> Result<Polled, FetchError> {
+    ) -> Result<PollResponse, FetchError> {
         let is_partial = partitions.is_some();
         let (key_order, is_draining) = {
             let state = self.state.lock();
@@ -43,13 +45,13 @@ impl QueueHost {
             (state.queue.settings().key_order, is_draining)
         };
         let merges = !is_partial && key_order && self.has_grown(cursor.topic());
-        let start = Start::Cursor(cursor.clone());
-        let positions = Positions::Start { start, partitions };
+        let start = ReadStart::Cursor(cursor.clone());
+        let positions = ReadPositions::Start { start, partitions };
         let request = ReadRequest {
             order: if merges {
-                Order::StoredTime
+                ReadOrder::StoredTime
             } else {
-                Order::Partition
+                ReadOrder::Partition
             },
             max_records,
             max_bytes: ReadAllowance::new(READ_BYTES),
@@ -64,7 +66,7 @@ impl QueueHost {
             self.services.node.catalog().succession(cursor.topic()),
         ) {
             // The read has finished these partitions, and the successor has fewer.
-            (Err(FetchError::Partition { .. }), Some(after)) if is_partial => Ok(Polled {
+            (Err(FetchError::Partition { .. }), Some(after)) if is_partial => Ok(PollResponse {
                 records: Vec::new(),
                 gaps: Vec::new(),
                 unavailable: Vec::new(),

@@ -12,7 +12,7 @@ mod sessions;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError, QueueError};
-use broker_api::{ShareSettings, ShareStart, SharingChange, Start};
+use broker_api::{ReadStart, ShareGroupConfigChange, ShareSettings, ShareStart};
 use broker_remote::version::VERSION_OF_SHARE_GROUPS;
 use groups::GroupName;
 use model::TopicName;
@@ -70,7 +70,7 @@ impl QueueService {
         &self,
         coordinator: &Coordinator,
         group: &str,
-        change: SharingChange,
+        change: ShareGroupConfigChange,
     ) -> Result<(), GroupError> {
         let sets_nothing = change.texts.iter().all(|(_, text)| text.is_none());
         if sets_nothing && coordinator.queues.get(&name(group)?).is_none() {
@@ -165,16 +165,16 @@ impl QueueService {
         coordinator: &Coordinator,
         main: &Arc<QueueHost>,
         topic: &TopicName,
-        start: Option<Start>,
+        start: Option<ReadStart>,
     ) -> Result<Arc<QueueHost>, GroupError> {
         let _lock = main.group_lock.lock().await;
         if let Some(host) = coordinator.queues.of_topic(main, topic) {
             return Ok(host);
         }
         let start = start.unwrap_or_else(|| match main.share_settings().sharing.start {
-            ShareStart::Earliest => Start::Earliest,
-            ShareStart::Latest => Start::Latest,
-            ShareStart::Ago(age) => Start::Time(self.node.clock.wall().before(age)),
+            ShareStart::Earliest => ReadStart::Earliest,
+            ShareStart::Latest => ReadStart::Latest,
+            ShareStart::Ago(age) => ReadStart::Time(self.node.clock.wall().before(age)),
         });
         let start = self.resolve(topic, start).await?;
         let host = match main.topic() {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::GroupError;
-use broker_api::{Delivered, LeaseResult, LeasedRecord, Take, Taken};
+use broker_api::{Delivered, LeaseRequest, LeaseResponse, LeaseResult, LeasedRecord};
 use broker_partitions::node::budget::ResponseMemory;
 use queue::{CallId, GrantedLease, Input, Lease, LeaseError, QueueReply, Request, Verdict};
 use tokio::time::{Instant, timeout_at};
@@ -36,16 +36,16 @@ struct PendingAnswer {
 impl QueueHost {
     pub(super) async fn take(
         &self,
-        take: &Take,
+        take: &LeaseRequest,
         id: TakeId,
         until: Instant,
         memory: &mut ResponseMemory,
-    ) -> Result<Taken, GroupError> {
+    ) -> Result<LeaseResponse, GroupError> {
         let (mut running, must_catch_up) = self.begin_take(take);
         if must_catch_up {
             self.catch_up().await;
         }
-        let request = queue::Take {
+        let request = queue::TakeRequest {
             id: id.random,
             retries: id.retries,
             consumer: Arc::from(take.consumer.as_str()),
@@ -60,7 +60,7 @@ impl QueueHost {
             running.waiting = Some(self.submit(state, Request::Take(request.clone())));
             acks
         });
-        let mut taken = Taken::default();
+        let mut taken = LeaseResponse::default();
         if let Some(acks) = acks {
             taken.acks = acks.results().await?;
         }
@@ -96,7 +96,7 @@ impl QueueHost {
     }
 
     /// Registers a take. Also returns whether the reader may lack records that the take should get.
-    fn begin_take(&self, take: &Take) -> (RunningTake<'_>, bool) {
+    fn begin_take(&self, take: &LeaseRequest) -> (RunningTake<'_>, bool) {
         self.update(|state| {
             let is_first = !state.reader.has_workers(self.services.node.now());
             let running = self.register_take(state);
@@ -119,7 +119,7 @@ impl QueueHost {
         }
     }
 
-    fn finish_take(&self, mut taken: Taken) -> Result<Taken, GroupError> {
+    fn finish_take(&self, mut taken: LeaseResponse) -> Result<LeaseResponse, GroupError> {
         let mut state = self.state.lock();
         match &state.reader.unavailable {
             Ok(unavailable) => taken.unavailable.clone_from(unavailable),

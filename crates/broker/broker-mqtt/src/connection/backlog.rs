@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use model::{Instant, TopicName};
-use mqtt::Starts;
+use mqtt::StartCursors;
 use mqtt::fanout::has_reached;
 use mqtt::session::Input;
 use wire::Cursor;
@@ -27,7 +27,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub(super) fn new(ends: &Starts, now: Instant) -> Self {
+    pub(super) fn new(ends: &StartCursors, now: Instant) -> Self {
         Self {
             last_delivery: (!ends.is_empty()).then_some(now),
             before_claims: None,

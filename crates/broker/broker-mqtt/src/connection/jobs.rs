@@ -9,7 +9,8 @@ use model::TopicName;
 use mqtt::coordinator::{Reply, Request};
 use mqtt::session::{Input, Output};
 use mqtt::{
-    ByteString, Entry, Filter, PacketId, Position, Reason, Refusal, Replay, Share, Starts, Update,
+    ByteString, Filter, PacketId, Position, Refusal, RefusalReason, RetainedReplay, SessionUpdate,
+    SharedMessage, SharedSubscription, StartCursors,
 };
 use wire::Cursor;
 
@@ -97,7 +98,7 @@ impl MqttConnection {
 
 impl Mqtt {
     async fn find_ends(&self, names: &[ByteString]) -> Result<Vec<Arc<Cursor>>, Refusal> {
-        let (routes, mut known, mut ends) = (self.routes(), Starts::new(), Vec::new());
+        let (routes, mut known, mut ends) = (self.routes(), StartCursors::new(), Vec::new());
         for name in names {
             let topic = routes.topic_of(name);
             ends.push(match self.topics.by_name(topic) {
@@ -113,11 +114,13 @@ impl Mqtt {
         rights: &Rights,
         filters: &[Filter],
         mut room: Room,
-    ) -> Result<Vec<Result<Starts, Refusal>>, Refusal> {
-        let (mut known, mut located) = (Starts::new(), Vec::new());
+    ) -> Result<Vec<Result<StartCursors, Refusal>>, Refusal> {
+        let (mut known, mut located) = (StartCursors::new(), Vec::new());
         for filter in filters {
             match self.locate_one(rights, filter, &mut room, &mut known).await {
-                Err(refusal) if refusal.reason == Reason::Unavailable => return Err(refusal),
+                Err(refusal) if refusal.reason == RefusalReason::Unavailable => {
+                    return Err(refusal);
+                }
                 starts => located.push(starts),
             }
         }
@@ -138,11 +141,11 @@ impl Mqtt {
         rights: &Rights,
         filter: &Filter,
         room: &mut Room,
-        known: &mut Starts,
-    ) -> Result<Starts, Refusal> {
+        known: &mut StartCursors,
+    ) -> Result<StartCursors, Refusal> {
         let routes = self.routes();
         rights.check_subscription(&routes, filter)?;
-        let share = Share::of(filter).ok().flatten();
+        let share = SharedSubscription::of(filter).ok().flatten();
         let names = share.as_ref().map_or(filter, |it| &it.filter);
         let topics = Vec::from_iter(
             routes
@@ -153,7 +156,7 @@ impl Mqtt {
             .bytes
             .checked_sub(topics.len() * attached_size(filter))
             .ok_or_else(memory_exhausted)?;
-        let mut starts = Starts::new();
+        let mut starts = StartCursors::new();
         for name in topics {
             if known.iter().all(|it| it.0 != *name) {
                 let topic = self.topic_to_use(name).await?;
@@ -175,7 +178,7 @@ impl Mqtt {
     async fn shared_end(
         &self,
         topic: &TopicName,
-        known: &mut Starts,
+        known: &mut StartCursors,
     ) -> Result<Arc<Cursor>, Refusal> {
         if let Some((_, end)) = known.iter().find(|it| it.0 == *topic) {
             return Ok(Arc::clone(end));
@@ -194,15 +197,21 @@ impl Mqtt {
             .read_at(&Vec::from_iter(open.iter().map(|(_, at)| *at)))
             .await?;
         let routes = self.routes();
-        let may_read =
-            |it: &Arc<Entry>| rights.may_read(routes.topic_of(&it.message.name), &it.message.name);
+        let may_read = |it: &Arc<SharedMessage>| {
+            rights.may_read(routes.topic_of(&it.message.name), &it.message.name)
+        };
         let entries = open
             .iter()
             .map_while(|(id, at)| Some((*id, found.get(at)?.clone().filter(may_read))));
         Ok(Input::Reread(entries.collect()))
     }
 
-    async fn replay(&self, rights: &Rights, replay: Replay, max: usize) -> Result<Input, Refusal> {
+    async fn replay(
+        &self,
+        rights: &Rights,
+        replay: RetainedReplay,
+        max: usize,
+    ) -> Result<Input, Refusal> {
         let (entries, after) = self.read_retained(rights, &replay, max).await?;
         Ok(Input::Retained {
             replay,
@@ -211,7 +220,7 @@ impl Mqtt {
         })
     }
 
-    async fn save(&self, handle: &Handle, update: Update) -> Result<Input, Refusal> {
+    async fn save(&self, handle: &Handle, update: SessionUpdate) -> Result<Input, Refusal> {
         let request = Request::Save {
             client: handle.client.clone(),
             connection: handle.id,

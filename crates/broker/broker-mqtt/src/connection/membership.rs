@@ -7,12 +7,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use broker_api::{LeaseAnswer, LeasedRecord, Start, Take, Verdict};
+use broker_api::{LeaseAnswer, LeaseRequest, LeasedRecord, ReadStart, Verdict};
 use futures_util::future::BoxFuture;
 use model::limits::TAKE_RECORDS_MAX;
 use model::{Instant, TopicName};
 use mqtt::session::{Input, LeaseId};
-use mqtt::{Delivery, Entry, Filter, Grant, Reason, Refusal, Share, Subscription};
+use mqtt::{
+    Delivery, DeliveryOptions, Filter, Refusal, RefusalReason, SharedMessage, SharedSubscription,
+    Subscription,
+};
 use sorted::SortedMap;
 use tasks::join_all;
 use tokio::time::{sleep, timeout};
@@ -60,13 +63,13 @@ struct Member {
     topic: TopicName,
     queue: Arc<str>,
     /// The start of the queue, if it must be created again.
-    start: Start,
+    start: ReadStart,
     taking: Option<BoxFuture<'static, Vec<LeasedRecord>>>,
 }
 
 pub(super) fn too_many() -> Refusal {
     Refusal::new(
-        Reason::Quota,
+        RefusalReason::Quota,
         format_args!(
             "a session has at most {SHARES_MAX} shared subscriptions (the limit is fixed)"
         ),
@@ -159,7 +162,7 @@ impl fmt::Debug for Memberships {
 impl MqttConnection {
     pub(super) fn join_share(&mut self, subscription: &Arc<Subscription>) {
         let (routes, rights) = (self.service().routes(), &self.publisher.rights);
-        let Ok(Some(share)) = Share::of(&subscription.filter) else {
+        let Ok(Some(share)) = SharedSubscription::of(&subscription.filter) else {
             return;
         };
         let is_allowed = rights
@@ -178,7 +181,7 @@ impl MqttConnection {
             match members.iter_mut().find(|it| it.queue == queue) {
                 Some(member) => member.subscription = Arc::clone(subscription),
                 None => members.push(Member {
-                    start: Start::Cursor(start_of(subscription, &topic)),
+                    start: ReadStart::Cursor(start_of(subscription, &topic)),
                     subscription: Arc::clone(subscription),
                     topic,
                     queue,
@@ -225,7 +228,7 @@ impl MqttConnection {
             (member.taking, has_progressed) = (None, true);
             for record in records {
                 // Only the position of a message that may be resent needs its topic.
-                let entry = Entry::of(
+                let entry = SharedMessage::of(
                     Cursor::awaiting().topic(),
                     &record.delivered,
                     &service.meter,
@@ -239,7 +242,7 @@ impl MqttConnection {
                 };
                 all.last_lease += 1;
                 let (grant, id) = (
-                    Grant::of(&entry.message, &member.subscription.options),
+                    DeliveryOptions::of(&entry.message, &member.subscription.options),
                     LeaseId(all.last_lease),
                 );
                 all.held.insert(id, lease);
@@ -259,7 +262,7 @@ impl Member {
     ) -> BoxFuture<'static, Vec<LeasedRecord>> {
         let (service, queue) = (Arc::clone(service), Arc::clone(&self.queue));
         let (consumer, _) = client.split_at(client.floor_char_boundary(128));
-        let take = Take {
+        let take = LeaseRequest {
             group: queue.to_string(),
             consumer: consumer.replace(char::is_control, "?"),
             topic: self.topic.clone(),

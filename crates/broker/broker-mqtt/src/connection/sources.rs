@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::task::Waker;
 
-use memory::Share;
+use memory::PoolShare;
 use model::TopicName;
 use mqtt::fanout::SubscriberId;
 use mqtt::session::Input;
-use mqtt::{Filter, Routes, Starts, Subscription};
+use mqtt::{Filter, Routes, StartCursors, Subscription};
 use wire::Cursor;
 
 use super::MqttConnection;
@@ -25,11 +25,11 @@ pub(super) struct Sources {
     service: Arc<Mqtt>,
     pub(super) routes: Arc<Routes>,
     /// The ends of the topics at the time of the connect.
-    pub(super) online_since: Starts,
+    pub(super) online_since: StartCursors,
     /// Rotated, so that no topic starves the others.
     pub(super) feeds: Vec<(Arc<Feed>, SubscriberId)>,
     pub(super) backlog: Backlog,
-    memory: Share,
+    memory: PoolShare,
     bytes: usize,
 }
 
@@ -45,7 +45,7 @@ pub(super) fn start_of(subscription: &Subscription, topic: &TopicName) -> Cursor
 }
 
 impl Sources {
-    pub(super) fn new(service: &Arc<Mqtt>, online_since: Starts) -> Self {
+    pub(super) fn new(service: &Arc<Mqtt>, online_since: StartCursors) -> Self {
         Self {
             service: Arc::clone(service),
             routes: service.routes(),

@@ -16,7 +16,7 @@ use sorted::SortedMap;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::{Directory, rpc};
+use super::{NodeDirectory, rpc};
 
 /// Interval between checks for restarted nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -32,7 +32,7 @@ pub(super) struct Listeners {
     others: Mutex<HashMap<NodeId, (Incarnation, Addresses)>>,
 }
 
-impl Directory {
+impl NodeDirectory {
     pub fn advertise_listeners(&self, addresses: Addresses) {
         self.listeners.own.send_replace(Some(addresses));
     }

@@ -1,6 +1,6 @@
 //! The profile of a node: its name and its subscriptions.
 
-use broker_remote::codec::{Reader, Rpc, Writer};
+use broker_remote::codec::{Reader, RpcFormat, Writer};
 use model::{NodeId, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
 use wire::codec::{Coded, DecodeError};
@@ -10,7 +10,7 @@ const STORED_FORMAT: u8 = 1;
 
 /// A node's description of itself. Only that node changes it; the other nodes store copies.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Profile {
+pub struct NodeProfile {
     pub node: NodeId,
     /// Increases with each change. Version 0 is the empty profile, which is neither stored nor sent.
     pub version: u64,
@@ -21,7 +21,7 @@ pub struct Profile {
     pub pending: SortedSet<(NodeId, TopicName)>,
 }
 
-impl Profile {
+impl NodeProfile {
     pub const fn empty(node: NodeId) -> Self {
         Self {
             node,
@@ -54,7 +54,7 @@ impl Profile {
     }
 }
 
-impl Coded<Rpc> for Profile {
+impl Coded<RpcFormat> for NodeProfile {
     fn write(&self, to: &mut Writer) {
         to.put(&self.node).put(&self.version).put(&self.name);
         to.count(self.subscriptions.len());
@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn stored_profiles_keep_their_meaning() {
         test_support::check_golden("profiles", |_, bytes| {
-            let profile = Profile::from_stored(bytes).unwrap();
+            let profile = NodeProfile::from_stored(bytes).unwrap();
             let awaited = profile
                 .awaited()
                 .map(|(node, topic)| format!("{node}:{topic}"));

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_remote::version::VERSION_OF_REPLICA_SETTINGS;
-use broker_remote::{Rejection, Remote, Reply, RpcHandler, RpcRequest, unexpected};
+use broker_remote::{Rejection, Reply, RpcClient, RpcHandler, RpcRequest, unexpected};
 use model::NodeId;
 
-use super::{Directory, Profile};
+use super::{NodeDirectory, NodeProfile};
 
 const VERSION_OF_PROFILES: u8 = 10;
 /// Covers a round trip and a write to `hark.db`.
@@ -19,7 +19,7 @@ pub const PROFILE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub enum Request {
     /// Stores node profiles, unless the receiver has newer ones.
-    Profiles { profiles: Vec<Profile> },
+    Profiles { profiles: Vec<NodeProfile> },
     /// Returns the advertised addresses of the receiver's extra client ports.
     Listeners,
 }
@@ -30,7 +30,7 @@ pub enum Response {
     Listeners(Vec<Option<String>>),
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request { 40 => Profiles { profiles }, 110 => Listeners }
     enum Response { 15 => Done, 110 => Listeners(addresses) }
 }
@@ -43,7 +43,7 @@ impl RpcRequest for Request {
     }
 }
 
-impl RpcHandler for Directory {
+impl RpcHandler for NodeDirectory {
     type Request = Request;
 
     fn handle<'a>(
@@ -69,7 +69,7 @@ impl RpcHandler for Directory {
 }
 
 /// Returns true if a node's release supports profiles. Fails if the node does not respond.
-pub async fn supports_profiles(remote: &Remote, node: NodeId) -> Result<bool, Outage> {
+pub async fn supports_profiles(remote: &RpcClient, node: NodeId) -> Result<bool, Outage> {
     match remote.is_older(node, VERSION_OF_PROFILES).await {
         Some(false) => Ok(true),
         // A node that is shutting down refuses every version, so check one that all releases accept.
@@ -81,9 +81,9 @@ pub async fn supports_profiles(remote: &Remote, node: NodeId) -> Result<bool, Ou
 }
 
 pub(super) async fn send_profiles(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
-    profiles: Vec<Profile>,
+    profiles: Vec<NodeProfile>,
 ) -> Result<(), Outage> {
     let request = Request::Profiles { profiles };
     match remote.request(node, 0, request, PROFILE_TIMEOUT).await {
@@ -94,7 +94,7 @@ pub(super) async fn send_profiles(
 
 /// Returns the advertised address of each extra client port of a node. The node must have announced the Kafka door.
 pub(super) async fn listeners(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
 ) -> Result<Vec<Option<String>>, Outage> {
     let request = Request::Listeners;

@@ -14,7 +14,7 @@ use model::{Incarnation, Instant, NodeId};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::{Directory, Profile, rpc};
+use super::{NodeDirectory, NodeProfile, rpc};
 
 /// Interval between checks for restarted nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -43,10 +43,10 @@ pub(super) struct Peer {
 struct Delivery {
     to: NodeId,
     incarnation: Incarnation,
-    profiles: Vec<Arc<Profile>>,
+    profiles: Vec<Arc<NodeProfile>>,
 }
 
-impl Directory {
+impl NodeDirectory {
     pub async fn share_profiles(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut calls = JoinSet::new();
         loop {
@@ -173,7 +173,7 @@ impl Directory {
         if is_known != Some(true) && !rpc::supports_profiles(&self.remote, *to).await? {
             return Ok(false);
         }
-        let profiles = profiles.iter().map(|it| Profile::clone(it)).collect();
+        let profiles = profiles.iter().map(|it| NodeProfile::clone(it)).collect();
         rpc::send_profiles(&self.remote, *to, profiles).await?;
         Ok(true)
     }
@@ -183,8 +183,8 @@ impl Peer {
     /// Returns the profiles that the node lacks, as many as fit in one message.
     fn unacknowledged<'a>(
         &self,
-        profiles: impl Iterator<Item = &'a Arc<Profile>>,
-    ) -> Vec<Arc<Profile>> {
+        profiles: impl Iterator<Item = &'a Arc<NodeProfile>>,
+    ) -> Vec<Arc<NodeProfile>> {
         let mut entries = 0;
         let lacking = profiles.filter(|it| self.acknowledged.get(&it.node) < Some(&it.version));
         let fitting = lacking.take_while(|profile| {

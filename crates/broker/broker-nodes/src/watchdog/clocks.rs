@@ -33,7 +33,7 @@ const QUERIED_NODES_MAX: usize = 8;
 const SKEW_MIN_MS: i64 = 1_000;
 
 #[derive(Debug, Default)]
-pub struct Clocks {
+pub struct ClockSkewMonitor {
     known: Mutex<ClockState>,
 }
 
@@ -50,7 +50,7 @@ struct ClockState {
     logged_skew: i64,
 }
 
-impl Clocks {
+impl ClockSkewMonitor {
     /// Returns bounds on the cluster time at which this process started, when its monotonic clock was 0.
     pub fn began(&self) -> TimeBounds {
         let known = self.known.lock();
@@ -111,7 +111,7 @@ impl Watchdog {
     }
 
     /// Returns the earliest and the latest value that the cluster's time may have now, or `None` if too few clocks have
-    /// been compared. Unlike [`Clocks::began`], it accepts a jump of the local clock that lasts.
+    /// been compared. Unlike [`ClockSkewMonitor::began`], it accepts a jump of the local clock that lasts.
     pub fn cluster_time(&self) -> Option<(Timestamp, Timestamp)> {
         let (now, wall) = (self.node.now(), self.node.clock.wall());
         let elapsed = millis(now);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_api::Condition;
+use broker_api::StoreCondition;
 use model::Instant;
 
 /// The time for which the disk must have room before that is logged, so that a nearly full disk cannot flood the log.
@@ -23,21 +23,21 @@ pub(super) struct DiskEvents {
 }
 
 impl DiskEvents {
-    pub(super) fn next(&mut self, condition: Condition, now: Instant) -> Option<DiskEvent> {
+    pub(super) fn next(&mut self, condition: StoreCondition, now: Instant) -> Option<DiskEvent> {
         match condition {
-            Condition::DiskFull => {
+            StoreCondition::DiskFull => {
                 self.healthy_since = None;
                 let is_new = !std::mem::replace(&mut self.is_full, true);
                 is_new.then_some(DiskEvent::IsFull)
             }
-            Condition::Ok if self.is_full => {
+            StoreCondition::Ok if self.is_full => {
                 let since = *self.healthy_since.get_or_insert(now);
                 let is_over = now.since(since) >= HAS_SPACE_FOR;
                 self.is_full = !is_over;
                 is_over.then_some(DiskEvent::HasSpace)
             }
             // A stopped store logs its own error.
-            Condition::Ok | Condition::Stopped | Condition::DiskSlow => None,
+            StoreCondition::Ok | StoreCondition::Stopped | StoreCondition::DiskSlow => None,
         }
     }
 }
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn each_change_of_disk_state_is_reported_once_and_flapping_is_debounced() {
-        use Condition::{DiskFull, Ok, Stopped};
+        use StoreCondition::{DiskFull, Ok, Stopped};
         let mut events = DiskEvents::default();
         let steps = [
             (0, Ok, None),

@@ -6,8 +6,8 @@ use std::time::Duration;
 use broker_api::NodeHealth;
 use broker_api::error::Outage;
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::codec::Rpc;
-use broker_remote::{CALL_TIMEOUT, Remote, Reply, RpcHandler, RpcRequest, unexpected};
+use broker_remote::codec::RpcFormat;
+use broker_remote::{CALL_TIMEOUT, Reply, RpcClient, RpcHandler, RpcRequest, unexpected};
 use model::{Incarnation, NodeId, Timestamp};
 
 use super::Watchdog;
@@ -35,7 +35,7 @@ pub enum Response {
     Health(NodeHealth),
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request { 10 => NodeExited { node, incarnation }, 30 => Time, 33 => Health(health) }
     enum Response { 15 => Done, 30 => Time(time), 33 => Health(health) }
 }
@@ -70,7 +70,7 @@ impl RpcHandler for Watchdog {
     }
 }
 
-pub async fn time(remote: &Remote, node: NodeId) -> Option<Timestamp> {
+pub async fn time(remote: &RpcClient, node: NodeId) -> Option<Timestamp> {
     match remote.request(node, 0, Request::Time, TIME_TIMEOUT).await {
         Ok(Response::Time(time)) => Some(time),
         _ => None,
@@ -79,7 +79,7 @@ pub async fn time(remote: &Remote, node: NodeId) -> Option<Timestamp> {
 
 /// Exchanges health with a node. Returns `None` if its release does not support the request.
 pub(super) async fn exchange_health(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
     health: NodeHealth,
 ) -> Result<Option<NodeHealth>, Outage> {
@@ -92,7 +92,7 @@ pub(super) async fn exchange_health(
 }
 
 pub(super) async fn report_exit(
-    remote: &Remote,
+    remote: &RpcClient,
     to: NodeId,
     node: NodeId,
     incarnation: Incarnation,

@@ -21,7 +21,7 @@ pub struct RunTimePoint(pub i64);
 
 /// A node's total run time, and the pauses between its runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Lifetime {
+pub struct RunTimeHistory {
     begun: RunTimePoint,
     /// The clocks as last saved by the previous run.
     last_reading: ClockReading,
@@ -58,7 +58,7 @@ struct Pause {
     millis: i64,
 }
 
-impl Lifetime {
+impl RunTimeHistory {
     pub(crate) const fn new() -> Self {
         Self {
             begun: RunTimePoint(1),
@@ -203,12 +203,12 @@ mod tests {
     }
 
     /// Returns the lifetime after one-hour runs that start at these times.
-    fn after(runs: &[i64]) -> Lifetime {
-        let mut lifetime = Lifetime::new();
+    fn after(runs: &[i64]) -> RunTimeHistory {
+        let mut lifetime = RunTimeHistory::new();
         for begins in runs {
             lifetime.began_at(&time(*begins));
             let end = lifetime.at(Instant::ZERO.after(Duration::from_secs(3600)));
-            lifetime = Lifetime::resume(&lifetime.encode(end, &time(begins + HOUR))).unwrap();
+            lifetime = RunTimeHistory::resume(&lifetime.encode(end, &time(begins + HOUR))).unwrap();
         }
         lifetime
     }
@@ -271,8 +271,8 @@ mod tests {
             (time(107 * HOUR), 7),
         ] {
             let end = RunTimePoint(HOUR);
-            let saved = Lifetime::new().encode(end, &seen(1, 10, 100));
-            let mut lifetime = Lifetime::resume(&saved).unwrap();
+            let saved = RunTimeHistory::new().encode(end, &seen(1, 10, 100));
+            let mut lifetime = RunTimeHistory::resume(&saved).unwrap();
             lifetime.began_at(&began);
             let now = lifetime.at(Instant::ZERO);
             assert_eq!(lifetime.age(end, now), away * HOUR + 1, "{began:?}");
@@ -297,11 +297,11 @@ mod tests {
     #[test]
     fn a_damaged_saved_lifetime_is_rejected() {
         let bytes = after(&[0, 2 * HOUR]).encode(RunTimePoint(9 * HOUR), &time(5));
-        assert!(Lifetime::resume(&bytes).is_some());
-        assert!(Lifetime::resume(&bytes[..15]).is_none());
-        assert!(Lifetime::resume(&bytes[..17]).is_none());
+        assert!(RunTimeHistory::resume(&bytes).is_some());
+        assert!(RunTimeHistory::resume(&bytes[..15]).is_none());
+        assert!(RunTimeHistory::resume(&bytes[..17]).is_none());
         let mut later = bytes;
         later[0] = 0x80;
-        assert!(Lifetime::resume(&later).is_none());
+        assert!(RunTimeHistory::resume(&later).is_none());
     }
 }

@@ -2,10 +2,10 @@
 //! The first boot of a release that knows the table creates it.
 
 use model::{LeaderEpoch, Timestamp};
-use replica::continuity::{Continuity, Directory, Doubt};
+use replica::continuity::{Continuity, DirectoryState, SuspectBoot};
 use rusqlite::{Row, params};
 
-use super::Metadata;
+use super::MetadataDb;
 
 /// `machine` identifies the boot of the operating system on which the node runs. It is empty if that is unknown, and NULL
 /// after a clean stop.
@@ -22,7 +22,7 @@ CREATE TABLE IF NOT EXISTS continuity (
 
 /// The facts about a boot that decide whether it trusts its directory.
 #[derive(Debug, Clone, Copy)]
-pub struct Boot {
+pub struct BootFacts {
     pub at: Timestamp,
     /// The boot id of the operating system.
     pub machine: Option<[u8; 16]>,
@@ -32,17 +32,19 @@ pub struct Boot {
     pub has_lost_disk: bool,
 }
 
-impl Metadata {
+impl MetadataDb {
     /// Records that the node runs, and returns the continuity of its origin logs.
-    pub fn record_boot(&self, boot: &Boot) -> rusqlite::Result<Continuity> {
+    pub fn record_boot(&self, boot: &BootFacts) -> rusqlite::Result<Continuity> {
         let saved = self.saved_continuity()?;
         let machine = boot.machine.map(Vec::from);
         let directory = match &saved {
-            _ if boot.is_copy => Directory::Outdated,
-            None if boot.has_lost_disk => Directory::Outdated,
-            None if boot.is_first => Directory::Current,
-            Some((_, previous)) if previous.is_none() || *previous == machine => Directory::Current,
-            _ => Directory::Unconfirmed,
+            _ if boot.is_copy => DirectoryState::Outdated,
+            None if boot.has_lost_disk => DirectoryState::Outdated,
+            None if boot.is_first => DirectoryState::Current,
+            Some((_, previous)) if previous.is_none() || *previous == machine => {
+                DirectoryState::Current
+            }
+            _ => DirectoryState::Unconfirmed,
         };
         let continuity = saved.unwrap_or_default().0.after_boot(directory, boot.at);
         let [outdated, unconfirmed] = [continuity.outdated, continuity.unconfirmed];
@@ -84,10 +86,10 @@ impl Metadata {
     }
 }
 
-fn suspect_boot(row: &Row<'_>, column: usize) -> rusqlite::Result<Option<Doubt>> {
+fn suspect_boot(row: &Row<'_>, column: usize) -> rusqlite::Result<Option<SuspectBoot>> {
     let at = row
         .get::<_, Option<i64>>(column)?
         .and_then(Timestamp::from_millis);
     let epoch = row.get::<_, Option<u32>>(column + 1)?.map(LeaderEpoch);
-    Ok(at.zip(epoch).map(|(at, epoch)| Doubt { at, epoch }))
+    Ok(at.zip(epoch).map(|(at, epoch)| SuspectBoot { at, epoch }))
 }

@@ -4,7 +4,7 @@ use broker_api::EdgeReport;
 use model::{NodeId, Timestamp};
 use rusqlite::params;
 
-use super::Metadata;
+use super::MetadataDb;
 
 const TABLE: &str = "
 CREATE TABLE IF NOT EXISTS edge_reports (
@@ -15,7 +15,7 @@ CREATE TABLE IF NOT EXISTS edge_reports (
 DELETE FROM edge_reports;
 ";
 
-impl Metadata {
+impl MetadataDb {
     pub fn edge_reports(&self) -> rusqlite::Result<Vec<(NodeId, EdgeReport)>> {
         if !self.has_table("edge_reports")? {
             return Ok(Vec::new());

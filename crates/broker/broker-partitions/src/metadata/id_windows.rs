@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use model::{Offset, PartitionId};
 
-use super::{Metadata, rows};
+use super::{MetadataDb, rows};
 
-impl Metadata {
+impl MetadataDb {
     pub fn id_windows(&self) -> rusqlite::Result<HashMap<PartitionId, Offset>> {
         let query = "SELECT topic, partition, start FROM id_windows";
         self.select(query, [], |row| {

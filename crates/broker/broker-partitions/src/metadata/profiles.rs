@@ -6,7 +6,7 @@
 use model::{NodeId, TopicName};
 use rusqlite::params;
 
-use super::Metadata;
+use super::MetadataDb;
 use super::rows::topic_name;
 
 const TABLES: &str = "
@@ -21,7 +21,7 @@ CREATE TABLE IF NOT EXISTS awaited (
 ) STRICT, WITHOUT ROWID;
 ";
 
-impl Metadata {
+impl MetadataDb {
     pub fn profiles(&self) -> rusqlite::Result<Vec<Vec<u8>>> {
         if !self.has_table("profiles")? {
             return Ok(Vec::new());

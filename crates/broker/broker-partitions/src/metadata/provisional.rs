@@ -5,7 +5,7 @@ use catalog::ProvisionalTopic;
 use model::{Timestamp, TopicId};
 use rusqlite::{Params, Row, params};
 
-use super::Metadata;
+use super::MetadataDb;
 use super::rows::topic_name;
 
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS provisional (
@@ -16,7 +16,7 @@ const TABLE: &str = "CREATE TABLE IF NOT EXISTS provisional (
 ) STRICT, WITHOUT ROWID";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
+pub struct ProvisionalEntry {
     pub topic: ProvisionalTopic,
     pub stage: AdoptionStage,
 }
@@ -30,9 +30,9 @@ pub enum AdoptionStage {
     Merged,
 }
 
-impl Metadata {
+impl MetadataDb {
     /// Returns the open topics, and the merged ones whose logs are still on this node.
-    pub fn unresolved_provisional(&self) -> rusqlite::Result<Vec<Entry>> {
+    pub fn unresolved_provisional(&self) -> rusqlite::Result<Vec<ProvisionalEntry>> {
         let filter = "stage = 0 OR stage = 2 AND id IN (SELECT id FROM topics)";
         self.select_provisional(filter, [])
     }
@@ -43,7 +43,10 @@ impl Metadata {
         Ok(entries.first().map(|entry| entry.stage))
     }
 
-    pub fn put_provisional(&self, Entry { topic, stage }: &Entry) -> rusqlite::Result<()> {
+    pub fn put_provisional(
+        &self,
+        ProvisionalEntry { topic, stage }: &ProvisionalEntry,
+    ) -> rusqlite::Result<()> {
         let stage: u8 = match stage {
             AdoptionStage::Open => 0,
             AdoptionStage::Adopted => 1,
@@ -62,7 +65,7 @@ impl Metadata {
         &self,
         filter: &str,
         values: impl Params,
-    ) -> rusqlite::Result<Vec<Entry>> {
+    ) -> rusqlite::Result<Vec<ProvisionalEntry>> {
         if !self.has_table("provisional")? {
             return Ok(Vec::new());
         }
@@ -71,7 +74,7 @@ impl Metadata {
     }
 }
 
-fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
+fn entry(row: &Row<'_>) -> rusqlite::Result<ProvisionalEntry> {
     let topic = ProvisionalTopic {
         id: TopicId::from_bytes(row.get(0)?),
         name: topic_name(row, 1)?,
@@ -82,5 +85,5 @@ fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
         1 => AdoptionStage::Adopted,
         _ => AdoptionStage::Merged,
     };
-    Ok(Entry { topic, stage })
+    Ok(ProvisionalEntry { topic, stage })
 }

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use model::{Offset, PartitionId, PartitionIndex};
 
-use super::{Metadata, rows};
+use super::{MetadataDb, rows};
 
-impl Metadata {
+impl MetadataDb {
     /// Returns the ends of the logs with this index. The end is `None` for a log that is older than the table.
     pub fn replicated_ends(
         &self,

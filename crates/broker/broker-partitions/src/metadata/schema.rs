@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use broker_api::error::{Corruption, ForeignData, OpenError};
+use broker_api::error::{Corruption, DatabaseMismatch, OpenError};
 use rusqlite::{Connection, Transaction};
 use statedb::StateDb;
 
@@ -144,7 +144,7 @@ pub(super) fn open(path: &Path, new_identity: Option<[u8; 16]>) -> Result<StateD
     let version = with_step("reading its version", version_of(database.connection()))?;
     match version {
         0 => {
-            let identity = new_identity.ok_or(OpenError::Foreign(ForeignData::Missing))?;
+            let identity = new_identity.ok_or(OpenError::Foreign(DatabaseMismatch::Missing))?;
             let created = create_tables(&mut database, identity);
             with_step("creating its tables", created)?;
         }

@@ -20,13 +20,13 @@ fn row(name: &str) -> TopicRow {
     }
 }
 
-fn created() -> (tempfile::TempDir, Metadata) {
+fn created() -> (tempfile::TempDir, MetadataDb) {
     let dir = tempfile::tempdir().unwrap();
-    let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
+    let metadata = MetadataDb::open(dir.path(), [1; 16]).unwrap();
     (dir, metadata)
 }
 
-fn rows(metadata: &Metadata) -> Vec<TopicRow> {
+fn rows(metadata: &MetadataDb) -> Vec<TopicRow> {
     metadata.topics().unwrap().into_values().collect()
 }
 
@@ -49,7 +49,7 @@ fn topics_survive_a_reopen() {
     metadata.close().unwrap();
     drop(metadata);
 
-    let metadata = Metadata::open(dir.path(), [2; 16]).unwrap();
+    let metadata = MetadataDb::open(dir.path(), [2; 16]).unwrap();
     let expected = TopicRow {
         settings: changed,
         applied: false,
@@ -92,7 +92,7 @@ fn the_next_producer_id_never_decreases() {
     metadata.raise_next_producer_id(2000).unwrap();
     metadata.raise_next_producer_id(1000).unwrap();
     drop(metadata);
-    let metadata = Metadata::open(dir.path(), [1; 16]).unwrap();
+    let metadata = MetadataDb::open(dir.path(), [1; 16]).unwrap();
     assert_eq!(metadata.next_producer_id().unwrap(), 2000);
 }
 
@@ -215,7 +215,7 @@ fn older_databases_are_migrated() {
         raw.execute_batch(more).unwrap();
         raw.pragma_update(None, "user_version", version).unwrap();
         drop(raw);
-        let metadata = Metadata::open(dir.path(), None).unwrap();
+        let metadata = MetadataDb::open(dir.path(), None).unwrap();
         metadata
             .set_topic_defaults(&TopicSettings::default())
             .unwrap();
@@ -232,7 +232,7 @@ fn older_databases_are_migrated() {
         expected.held = [0, 1, 2].map(PartitionIndex).into();
         assert_eq!(rows(&metadata), [expected], "version {version}");
         drop(metadata);
-        Metadata::open(dir.path(), None).unwrap();
+        MetadataDb::open(dir.path(), None).unwrap();
     }
 }
 
@@ -244,7 +244,7 @@ fn version_3_is_migrated_without_a_boot_id() {
         .unwrap();
     raw.pragma_update(None, "user_version", 3).unwrap();
     drop(raw);
-    let owner = Metadata::open(dir.path(), None).unwrap().owner().unwrap();
+    let owner = MetadataDb::open(dir.path(), None).unwrap().owner().unwrap();
     assert_eq!((owner.boot, owner.is_opened), (None, true));
 }
 
@@ -254,6 +254,8 @@ fn a_newer_schema_is_refused() {
     let raw = Connection::open(dir.path().join("hark.db")).unwrap();
     raw.pragma_update(None, "user_version", 99).unwrap();
     drop(raw);
-    let refused = Metadata::open(dir.path(), [1; 16]).unwrap_err().to_string();
+    let refused = MetadataDb::open(dir.path(), [1; 16])
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("version 99"), "{refused}");
 }

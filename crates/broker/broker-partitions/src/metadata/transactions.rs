@@ -5,10 +5,10 @@ use std::ops::Range;
 use model::{Offset, PartitionId, ProducerId};
 use rusqlite::{Connection, OptionalExtension as _, params};
 
-use super::Metadata;
-use crate::transaction_table::{AbortedRange, RunBlock, SavedTransactions, TransactionTable};
+use super::MetadataDb;
+use crate::transaction_table::{AbortedRange, HiddenRunBlock, SavedTransactions, TransactionTable};
 
-impl Metadata {
+impl MetadataDb {
     /// Returns `None` if the partition has never had a transaction, and an empty table if its snapshot is unusable.
     pub fn transactions(&self, id: PartitionId) -> rusqlite::Result<Option<TransactionTable>> {
         let (database, key) = (self.database.lock(), (id.topic.as_bytes(), id.index.0));
@@ -103,7 +103,7 @@ fn save_blocks(database: &Connection, saved: &SavedTransactions) -> rusqlite::Re
             .take()
             .into_iter()
             .chain([block])
-            .reduce(RunBlock::joined);
+            .reduce(HiddenRunBlock::joined);
     })?;
     delete.execute(params![topic, index, 0, saved.compacted.to_wire()])?;
     for it in joined.iter().chain(&saved.blocks) {
@@ -131,7 +131,7 @@ fn visit_blocks(
     database: &Connection,
     id: PartitionId,
     formed: Range<Offset>,
-    mut visit: impl FnMut(RunBlock),
+    mut visit: impl FnMut(HiddenRunBlock),
 ) -> rusqlite::Result<()> {
     if formed.is_empty() {
         return Ok(());
@@ -147,7 +147,7 @@ fn visit_blocks(
         formed.end.to_wire()
     ])?;
     while let Some(row) = rows.next()? {
-        visit(RunBlock {
+        visit(HiddenRunBlock {
             formed_at: offset(row.get(0)?),
             first: offset(row.get(1)?),
             end: offset(row.get(2)?),

@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const DISK_READS_PER_BROWSE: usize = 8;
 
 #[derive(Debug)]
-pub struct Budget {
+pub struct NodeBudget {
     local: Arc<Semaphore>,
     local_bytes: usize,
     remote: PeerBudget,
@@ -68,7 +68,7 @@ pub struct ResponseMemory {
     taken: Option<PeerPermit>,
 }
 
-impl Budget {
+impl NodeBudget {
     pub(crate) fn new(plan: &MemoryPlan) -> Self {
         Self {
             local: Arc::new(Semaphore::new(plan.appends)),
@@ -208,7 +208,7 @@ impl ResponseMemory {
 
     /// Reserves `bytes`, unless the response is local or already has a reservation. Call it before reading the data, and
     /// while holding no other reservation: a holder then waits only for the peer, which rules out deadlock.
-    pub async fn take(&mut self, of: &Budget, bytes: usize) {
+    pub async fn take(&mut self, of: &NodeBudget, bytes: usize) {
         if let Some(to) = self.to.filter(|_| self.taken.is_none()) {
             self.taken = match self.is_replication {
                 true => of.answers.take(to, bytes).await,
@@ -247,7 +247,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn one_peer_cannot_exhaust_the_budget() {
-        let budget = Budget::new(&MemoryPlan::default());
+        let budget = NodeBudget::new(&MemoryPlan::default());
         let reserve = |node, bytes| budget.answers.take(NodeId(node), bytes);
         let first = reserve(1, usize::MAX).await.unwrap();
         let mut waiting = Box::pin(reserve(1, 1));
@@ -269,7 +269,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn replication_passes_the_readers_that_wait_for_memory() {
-        let budget = Budget::new(&MemoryPlan::default());
+        let budget = NodeBudget::new(&MemoryPlan::default());
         let reserve = |bytes| Box::pin(budget.reserve_for_reader(NodeId(1), bytes));
         let sending = reserve(usize::MAX).await;
         let mut readers = Vec::from_iter((0..50).map(|_| reserve(1 << 20)));
@@ -285,7 +285,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn shrinking_a_reservation_releases_its_surplus() {
-        let budget = Budget::new(&MemoryPlan::default());
+        let budget = NodeBudget::new(&MemoryPlan::default());
         let mut memory = budget.reserve_remote(NodeId(1), 1000).await.unwrap();
         memory.shrink_to(2000);
         assert_eq!(budget.in_flight(), 1000);

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use crate::writes::WriteCounter;
 
 #[derive(Debug, Default)]
-pub struct Count(AtomicU64);
+pub struct Counter(AtomicU64);
 
-impl Count {
+impl Counter {
     pub fn add(&self, by: u64) {
         self.0.fetch_add(by, Ordering::Relaxed);
     }
@@ -27,22 +27,22 @@ impl Count {
 }
 
 #[derive(Debug, Default)]
-pub struct Counts {
+pub struct NodeCounters {
     published: TrafficCount,
-    pub publishes_failed: Count,
+    pub publishes_failed: Counter,
     delivered: TrafficCount,
-    pub(crate) polls_waiting: Count,
-    pub commits: Count,
-    pub logins_failed: Count,
+    pub(crate) polls_waiting: Counter,
+    pub commits: Counter,
+    pub logins_failed: Counter,
     /// Acknowledged gossip messages that were deleted before any other node had them.
-    pub discarded: Count,
-    pub scrubbed_bytes: Count,
-    pub repairs: Count,
-    pub repairs_failed: Count,
+    pub discarded: Counter,
+    pub scrubbed_bytes: Counter,
+    pub repairs: Counter,
+    pub repairs_failed: Counter,
     pub calls: CallCounts,
     pub transactions: TransactionCounts,
-    pub(crate) bytes_copied: Count,
-    pub(crate) bytes_copied_again: Count,
+    pub(crate) bytes_copied: Counter,
+    pub(crate) bytes_copied_again: Counter,
     pub(crate) appends: WriteCounter,
     /// The topics with traffic since [`Self::take_active_topics`], so that idle ones need no scan.
     active_topics: Mutex<Vec<Arc<TopicCounts>>>,
@@ -51,14 +51,14 @@ pub struct Counts {
 /// The transactions that this node has finished as their coordinator, or aborted in a log for lack of one.
 #[derive(Debug, Default)]
 pub struct TransactionCounts {
-    pub committed: Count,
-    pub aborted: Count,
-    pub orphaned: Count,
+    pub committed: Counter,
+    pub aborted: Counter,
+    pub orphaned: Counter,
 }
 
 /// Counts a reader as waiting until it is dropped.
 #[derive(Debug)]
-pub struct WaitingReader<'a>(&'a Count);
+pub struct WaitingReader<'a>(&'a Counter);
 
 impl Drop for WaitingReader<'_> {
     fn drop(&mut self) {
@@ -77,18 +77,18 @@ pub struct TopicCounts {
 
 #[derive(Debug, Default)]
 struct TrafficCount {
-    records: Count,
-    bytes: Count,
+    records: Counter,
+    bytes: Counter,
 }
 
 #[derive(Debug, Default)]
 pub struct CallCounts {
-    pub sent: Count,
-    pub failed: Count,
-    pub answered: Count,
+    pub sent: Counter,
+    pub failed: Counter,
+    pub answered: Counter,
 }
 
-impl Counts {
+impl NodeCounters {
     pub(crate) fn add_published(&self, topic: &Arc<TopicCounts>, records: u64, bytes: u64) {
         self.published.add(records, bytes);
         topic.published.add(records, bytes);

@@ -10,7 +10,7 @@ use seglog::{AppendError, DiskSpace, Store};
 
 /// Tracks the free space between two measurements, by the bytes that are appended.
 #[derive(Debug)]
-pub struct Headroom {
+pub struct DiskHeadroom {
     /// The total size of the batches that were admitted, and of those whose append has ended.
     admitted: AtomicU64,
     settled: AtomicU64,
@@ -21,9 +21,9 @@ pub struct Headroom {
 
 /// Counts a batch as in flight until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Admission(Arc<Headroom>, u64);
+pub(crate) struct Admission(Arc<DiskHeadroom>, u64);
 
-impl Headroom {
+impl DiskHeadroom {
     /// Returns true while users' records are refused.
     pub fn is_reached(&self) -> bool {
         self.is_reached.load(SeqCst)
@@ -55,7 +55,7 @@ impl Headroom {
     }
 }
 
-impl Default for Headroom {
+impl Default for DiskHeadroom {
     fn default() -> Self {
         Self {
             admitted: AtomicU64::new(0),

@@ -11,8 +11,8 @@ use model::{TopicId, TopicName};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 
-use crate::metadata::provisional::{AdoptionStage, Entry};
-use crate::revision::{Revision, RevisionWatcher};
+use crate::metadata::provisional::{AdoptionStage, ProvisionalEntry};
+use crate::revision::{RevisionCounter, RevisionWatcher};
 
 /// The provisional topics for which this node still has work to do.
 #[derive(Debug, Default)]
@@ -20,12 +20,12 @@ pub struct ProvisionalTopics {
     /// Lets catalog readers skip the lock while there are no entries.
     has_entries: AtomicBool,
     state: Mutex<State>,
-    changes: Revision,
+    changes: RevisionCounter,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    entries: SortedMap<TopicId, Entry>,
+    entries: SortedMap<TopicId, ProvisionalEntry>,
     cached: Option<CachedView>,
 }
 
@@ -59,7 +59,7 @@ impl ProvisionalTopics {
         view
     }
 
-    pub fn put(&self, entry: Entry) {
+    pub fn put(&self, entry: ProvisionalEntry) {
         let mut state = self.state.lock();
         if let Some(cached) = &mut state.cached {
             entry.apply_to(Arc::make_mut(&mut cached.view));
@@ -82,7 +82,7 @@ impl ProvisionalTopics {
         self.changes.advance();
     }
 
-    pub fn entries(&self) -> Vec<Entry> {
+    pub fn entries(&self) -> Vec<ProvisionalEntry> {
         self.state.lock().entries.values().cloned().collect()
     }
 
@@ -100,7 +100,7 @@ impl ProvisionalTopics {
 
     /// Returns true while this node has messages to merge into the topic `id` of this name.
     pub fn has_to_merge(&self, name: &TopicName, id: TopicId) -> bool {
-        let is_unmerged = |it: &Entry| {
+        let is_unmerged = |it: &ProvisionalEntry| {
             it.stage == AdoptionStage::Open && it.topic.name == *name && it.topic.id != id
         };
         self.state.lock().entries.values().any(is_unmerged)
@@ -111,7 +111,7 @@ impl ProvisionalTopics {
     }
 }
 
-impl Entry {
+impl ProvisionalEntry {
     fn apply_to(&self, view: &mut Catalog) {
         match self.stage {
             AdoptionStage::Open | AdoptionStage::Adopted => view.anticipate(&self.topic),

@@ -12,19 +12,19 @@ use tokio::time::{Instant, sleep_until};
 const TRANSFERS_PER_SECOND: u64 = 4;
 
 #[derive(Debug)]
-pub struct Rebuild {
+pub struct RebuildState {
     /// The time at which this node first saw each node down. A restart begins the wait again.
     down_since: Mutex<SortedMap<NodeId, Instant>>,
     lost: Mutex<Arc<SortedSet<NodeId>>>,
     /// The time at which a node was last added to `lost`.
     began: Mutex<Instant>,
-    room: Mutex<Room>,
-    pub pacer: Pacer,
+    room: Mutex<RebuildSpace>,
+    pub pacer: ByteRateLimiter,
 }
 
 /// The space on a disk for the replicas of a lost node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Room {
+pub enum RebuildSpace {
     Ample,
     /// Enough to finish the copies that have begun.
     Scarce,
@@ -33,19 +33,19 @@ pub enum Room {
 
 /// A rate limit in bytes per second, shared by all callers.
 #[derive(Debug)]
-pub struct Pacer {
+pub struct ByteRateLimiter {
     bytes_per_second: u64,
     next: Mutex<Option<Instant>>,
 }
 
-impl Rebuild {
+impl RebuildState {
     pub(super) fn new(bytes_per_second: u64) -> Self {
         Self {
             down_since: Mutex::default(),
             lost: Mutex::default(),
             began: Mutex::new(Instant::now()),
-            room: Mutex::new(Room::Ample),
-            pacer: Pacer::new(bytes_per_second),
+            room: Mutex::new(RebuildSpace::Ample),
+            pacer: ByteRateLimiter::new(bytes_per_second),
         }
     }
 
@@ -78,16 +78,16 @@ impl Rebuild {
         }
     }
 
-    pub fn room(&self) -> Room {
+    pub fn room(&self) -> RebuildSpace {
         *self.room.lock()
     }
 
-    pub fn set_room(&self, room: Room) {
+    pub fn set_room(&self, room: RebuildSpace) {
         *self.room.lock() = room;
     }
 }
 
-impl Pacer {
+impl ByteRateLimiter {
     pub fn new(bytes_per_second: u64) -> Self {
         Self {
             bytes_per_second: bytes_per_second.max(TRANSFERS_PER_SECOND),

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker_api::environment::Cluster;
-use broker_api::error::NotRegistered;
+use broker_api::error::RegistrationBlocker;
 use model::{BootId, StorageId};
 use replica::continuity::Continuity;
 
 #[derive(Debug)]
-pub struct Registration {
+pub struct RegistrationState {
     cluster: Arc<dyn Cluster>,
     /// The identity of this boot, as recorded in `hark.db`.
     pub start: (StorageId, BootId),
@@ -24,7 +24,7 @@ pub struct Registration {
     pub is_copy_unchecked: AtomicBool,
 }
 
-impl Registration {
+impl RegistrationState {
     pub fn new(
         cluster: Arc<dyn Cluster>,
         storage: StorageId,
@@ -47,7 +47,7 @@ impl Registration {
 
     /// Checks registration for writes that need no majority. Passes while registration is pending, and fails only if
     /// another process has replaced this one.
-    pub fn check_not_replaced(&self) -> Result<(), NotRegistered> {
+    pub fn check_not_replaced(&self) -> Result<(), RegistrationBlocker> {
         match self.cluster.waits_for() {
             Some(_) => Ok(()),
             None => self.check_boot(),
@@ -55,31 +55,31 @@ impl Registration {
     }
 
     /// Checks that this boot is registered. Call it before accepting any write that will be acknowledged.
-    pub fn check(&self) -> Result<(), NotRegistered> {
+    pub fn check(&self) -> Result<(), RegistrationBlocker> {
         if self.is_registered.load(Ordering::Relaxed) {
             return Ok(());
         }
         self.check_boot()?;
         if self.is_copy_unchecked.load(Ordering::SeqCst) {
             let what = "the check whether the whole cluster was restored from copies";
-            return Err(NotRegistered::Reported(what.into()));
+            return Err(RegistrationBlocker::Reported(what.into()));
         }
         self.is_registered.store(true, Ordering::Relaxed);
         Ok(())
     }
 
     /// Checks only that the catalog lists this boot.
-    pub fn check_boot(&self) -> Result<(), NotRegistered> {
+    pub fn check_boot(&self) -> Result<(), RegistrationBlocker> {
         if self.is_registered.load(Ordering::Relaxed) {
             return Ok(());
         }
         if let Some(why) = self.cluster.waits_for() {
-            return Err(NotRegistered::Reported(why.into()));
+            return Err(RegistrationBlocker::Reported(why.into()));
         }
         let catalog = self.cluster.catalog();
         let me = catalog.node(self.cluster.me());
         if me.map(|node| (node.storage, node.boot)) != Some(self.start) {
-            return Err(NotRegistered::Replaced);
+            return Err(RegistrationBlocker::Replaced);
         }
         Ok(())
     }

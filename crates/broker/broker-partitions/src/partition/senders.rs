@@ -23,9 +23,9 @@ struct IdState {
     in_flight: usize,
 }
 
-/// A guard for the producer id of a batch in flight. Dropping it without [`IdLease::placed`] retires the id.
+/// A guard for the producer id of a batch in flight. Dropping it without [`ProducerIdLease::placed`] retires the id.
 #[derive(Debug)]
-pub struct IdLease<'a> {
+pub struct ProducerIdLease<'a> {
     senders: &'a ForwardingIds,
     id: ProducerId,
     is_placed: bool,
@@ -37,7 +37,7 @@ impl ForwardingIds {
         &self,
         batch: Batch,
         new_id: impl FnOnce() -> Option<ProducerId>,
-    ) -> (Batch, Option<IdLease<'_>>) {
+    ) -> (Batch, Option<ProducerIdLease<'_>>) {
         let header = batch.header();
         if header.producer.is_some() {
             return (batch, None);
@@ -65,7 +65,7 @@ impl ForwardingIds {
         sender.next = sender.next.wrapping_add(header.record_count);
         sender.in_flight += 1;
         drop(senders);
-        let sent = IdLease {
+        let sent = ProducerIdLease {
             senders: self,
             id,
             is_placed: false,
@@ -74,14 +74,14 @@ impl ForwardingIds {
     }
 }
 
-impl IdLease<'_> {
+impl ProducerIdLease<'_> {
     /// Records that the leader has appended the batch.
     pub fn placed(mut self) {
         self.is_placed = true;
     }
 }
 
-impl Drop for IdLease<'_> {
+impl Drop for ProducerIdLease<'_> {
     fn drop(&mut self) {
         let mut senders = self.senders.0.lock();
         // A lost batch leaves a sequence gap, so the leader would reject all later batches of this id.

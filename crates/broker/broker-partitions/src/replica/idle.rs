@@ -29,7 +29,7 @@ pub struct SessionSignal {
 
 /// A follower's replica that is caught up, so that fetches skip it.
 #[derive(Debug)]
-pub struct Sleeper {
+pub struct SleepingReplica {
     pub session: Arc<SessionSignal>,
     /// The index in the session.
     pub place: usize,
@@ -47,7 +47,7 @@ pub struct UnsettledPartitions(Mutex<SortedSet<PartitionId>>);
 #[derive(Debug, Default)]
 pub(super) struct Idle {
     /// Each with the latest fetch that the state machine knows of.
-    sleepers: Vec<(Sleeper, Instant)>,
+    sleepers: Vec<(SleepingReplica, Instant)>,
     is_settled: bool,
 }
 
@@ -92,7 +92,7 @@ impl UnsettledPartitions {
 
 impl Replica {
     /// Puts a follower to sleep, unless it lacks anything. The caller has just reported its position.
-    pub fn sleep(&self, sleeper: Sleeper) -> bool {
+    pub fn sleep(&self, sleeper: SleepingReplica) -> bool {
         let mut outcomes = self.outcomes.lock();
         let has_all = outcomes.replica.leads()
             && self.leader_epoch() == sleeper.epoch
@@ -124,7 +124,7 @@ impl Replica {
         outcomes
             .idle
             .sleepers
-            .retain(|(Sleeper { session, place, .. }, _)| {
+            .retain(|(SleepingReplica { session, place, .. }, _)| {
                 let stays = follower.is_some_and(|it| it != session.follower);
                 if !stays {
                     session.woken.lock().push(*place);
@@ -183,7 +183,7 @@ mod tests {
             SessionSignal::new(NodeId(1), began),
             &replica.context.unsettled,
         );
-        let sleeper = |end| Sleeper {
+        let sleeper = |end| SleepingReplica {
             session: Arc::clone(&session),
             place: 7,
             epoch: agreed.leader_epoch,

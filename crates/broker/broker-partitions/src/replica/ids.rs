@@ -1,8 +1,8 @@
 //! Deduplication by message id.
 //!
 //! A published record with an id gets a [marked](marker) batch of its own. Every replica adds the marked batches of its
-//! log to its [`IdTable`], so a new leader already knows the ids. `hark.db` holds the offset from which a restart
-//! rebuilds the table.
+//! log to its [`MessageIdTable`], so a new leader already knows the ids. `hark.db` holds the offset from which a
+//! restart rebuilds the table.
 
 pub mod marker;
 mod table;
@@ -13,7 +13,7 @@ use broker_api::error::PublishError;
 use model::Offset;
 use tokio::sync::oneshot;
 
-pub use self::table::{IdPool, IdTable};
+pub use self::table::{MessageIdPool, MessageIdTable};
 use super::{AppendOutcome, Replica};
 
 impl Replica {

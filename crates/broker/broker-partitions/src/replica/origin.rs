@@ -20,7 +20,7 @@ use super::signer::Signer;
 use super::{AppendOutcome, Log, Replica, SkippedOffsets};
 
 #[derive(Debug)]
-pub struct Origin {
+pub struct OriginLogState {
     pub skipped: SkippedOffsets,
     /// Set on this node's own log if the topic is signed.
     pub signer: OnceLock<Arc<Signer>>,

@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 use wire::BatchBuilder;
 use wire::batch::Producer;
 
-use super::ids::{IdPool, IdTable};
+use super::ids::{MessageIdPool, MessageIdTable};
 use super::partial::PartialBatchCache;
 use super::tail::TailCache;
 use super::*;
@@ -69,7 +69,7 @@ pub fn replica(id: PartitionId, mode: Mode, end: Offset) -> Replica {
         },
         bytes: 0,
         producers: None,
-        ids: IdTable::new(IdPool::new(Arc::new(StoppedClock), 0)),
+        ids: MessageIdTable::new(MessageIdPool::new(Arc::new(StoppedClock), 0)),
         id_window_start: None,
         skipped: Default::default(),
         marks: Default::default(),

@@ -16,16 +16,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use broker_api::{Isolation, Watermarks};
-use memory::Share;
+use memory::PoolShare;
 use model::{Offset, ProducerId};
 use parking_lot::Mutex;
 use wire::{Batch, BatchHeader};
 
 use self::admission::Admissions;
-pub use self::admission::{AdmissionTicket, Permit};
+pub use self::admission::{AdmissionPermit, AdmissionTicket};
 pub use self::compaction::OutcomePin;
 use super::Replica;
-use crate::log_reader::Visibility;
+use crate::log_reader::BatchVisibility;
 use crate::transaction_table::{OpenTransaction, TransactionTable};
 
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub(super) struct Transactions {
 struct State {
     table: TransactionTable,
     admissions: Admissions,
-    memory: Share,
+    memory: PoolShare,
     /// Each reader that is between reading batches and filtering them has a clone.
     pins: Arc<()>,
     /// Compaction has removed no record in favour of one at or after this offset.
@@ -47,7 +47,7 @@ struct State {
 
 impl Replica {
     /// Begins to track transactions, unless the replica already does. `hark.db` must have a snapshot to replay from.
-    pub fn track_transactions(&self, table: TransactionTable, mut memory: Share) {
+    pub fn track_transactions(&self, table: TransactionTable, mut memory: PoolShare) {
         memory.set(table.bytes());
         let state = State {
             superseding_end: table.held_from().unwrap_or_else(|| self.synced_end()),
@@ -107,7 +107,7 @@ impl Replica {
 
     /// Returns true if a committed read delivers the records of a batch.
     pub fn delivers(&self, header: &BatchHeader) -> bool {
-        Visibility::Published.includes(header) && !self.withholds(header)
+        BatchVisibility::Published.includes(header) && !self.withholds(header)
     }
 
     /// Returns the offset before which the markers are known, and the producer and first offset of each transaction that has
@@ -145,7 +145,7 @@ impl Replica {
     }
 
     /// Like [`Self::offsets_without_messages`], with the right length from each offset that `hark.db` has
-    /// [counted](crate::metadata::Metadata::count_hidden) in the current snapshot.
+    /// [counted](crate::metadata::MetadataDb::count_hidden) in the current snapshot.
     pub fn offsets_without_messages_from(
         &self,
         counted: &[(Offset, u64)],

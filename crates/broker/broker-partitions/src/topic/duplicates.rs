@@ -9,7 +9,7 @@ mod codec;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use memory::Share;
+use memory::PoolShare;
 use model::{Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use parking_lot::Mutex;
 use seglog::{Bounds, ReadError, Store};
@@ -17,7 +17,7 @@ use sorted::SortedMap;
 use wire::BatchHeader;
 use wire::batch::Producer;
 
-use crate::log_reader::{LogReader, Visibility};
+use crate::log_reader::{BatchVisibility, LogReader};
 
 const PRODUCERS_MAX: usize = 10_000;
 /// The number of batches that can be paired before they are on disk.
@@ -36,7 +36,7 @@ pub(crate) type Spot = (PartitionIndex, Offset);
 
 /// One topic's sequence ranges per producer and log, and its known pairs of duplicates.
 #[derive(Debug, Default)]
-pub struct Duplicates {
+pub struct DuplicateTracker {
     known: Mutex<DuplicateTable>,
     /// Lets readers skip the lock in the usual case.
     has_pairs: AtomicBool,
@@ -52,7 +52,7 @@ struct DuplicateTable {
     recent: VecDeque<(Producer, Spot)>,
     /// The end offset of each log when the table was saved.
     ends: SortedMap<PartitionIndex, Offset>,
-    memory: Option<Share>,
+    memory: Option<PoolShare>,
 }
 
 /// A contiguous range of one producer's sequence numbers in one log.
@@ -94,7 +94,7 @@ impl DuplicateTable {
         self.pairs.insert(a, b);
         self.pairs.insert(b, a);
         while self.pairs.len() > PAIRS_MAX
-            || self.is_short(Share::is_overdrawn) && self.pairs.len() > 2
+            || self.is_short(PoolShare::is_overdrawn) && self.pairs.len() > 2
         {
             self.pairs.pop_first();
         }
@@ -105,11 +105,11 @@ impl DuplicateTable {
         if self.runs.len() >= PRODUCERS_MAX || self.is_short(|it| it.room() == 0) {
             self.runs.pop_first();
         }
-        while self.is_short(Share::is_overdrawn) && self.runs.pop_first().is_some() {}
+        while self.is_short(PoolShare::is_overdrawn) && self.runs.pop_first().is_some() {}
     }
 
     /// Updates the table's share of the budget, and applies `test` to it.
-    fn is_short(&mut self, test: fn(&Share) -> bool) -> bool {
+    fn is_short(&mut self, test: fn(&PoolShare) -> bool) -> bool {
         let bytes = self.runs.len() * PRODUCER_BYTES + self.pairs.len() * PAIR_BYTES;
         self.memory.as_mut().is_some_and(|memory| {
             memory.set(bytes);
@@ -118,13 +118,13 @@ impl DuplicateTable {
     }
 }
 
-impl Duplicates {
+impl DuplicateTracker {
     /// Makes the table count towards a budget, and evict producers when that is used up.
     #[must_use]
-    pub fn within(mut self, memory: Share) -> Self {
+    pub fn within(mut self, memory: PoolShare) -> Self {
         let known = self.known.get_mut();
         known.memory = Some(memory);
-        while known.is_short(Share::is_overdrawn) && known.runs.pop_first().is_some() {}
+        while known.is_short(PoolShare::is_overdrawn) && known.runs.pop_first().is_some() {}
         self
     }
 
@@ -203,7 +203,7 @@ impl Duplicates {
     ) -> Result<(), ReadError> {
         let saved = self.known.lock().ends.get(&id.index).copied();
         let since = saved.unwrap_or_default().max(bounds.start)..bounds.end;
-        LogReader::new(store, id, since, Visibility::Stored).replay(|batch| {
+        LogReader::new(store, id, since, BatchVisibility::Stored).replay(|batch| {
             let header = batch.header();
             if let Some(other) = self.note(id.index, &header) {
                 self.find_and_pair(store, id, other, &header);
@@ -235,7 +235,7 @@ pub fn find(
 ) -> Option<Offset> {
     let id = PartitionId { topic, index: log };
     let start = store.find_time(id, wanted.max_timestamp).ok()??;
-    let batches = LogReader::new(store, id, start..Offset::MAX, Visibility::Stored);
+    let batches = LogReader::new(store, id, start..Offset::MAX, BatchVisibility::Stored);
     let mut headers = batches
         .limit_reads(READS_MAX)
         .map_while(|it| Some(it.ok()?.header()));
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn only_a_batch_in_another_log_is_a_duplicate() {
-        let (duplicates, [a, b]) = (Duplicates::default(), [0, 1].map(PartitionIndex));
+        let (duplicates, [a, b]) = (DuplicateTracker::default(), [0, 1].map(PartitionIndex));
         for (case, log, batch, expected) in [
             ("the first batch", a, produced(7, 0, 3), None),
             ("the next batch", a, produced(7, 3, 2), None),
@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn the_tables_of_all_topics_stay_within_their_budget() {
         let (pool, [a, b]) = (memory::FairPool::new(1 << 20), [0, 1].map(PartitionIndex));
-        let topics = [(); 20].map(|()| Duplicates::default().within(pool.share()));
+        let topics = [(); 20].map(|()| DuplicateTracker::default().within(pool.share()));
         for id in 0..3_000 {
             let batch = produced(id, 0, 1);
             assert!(topics.iter().all(|it| it.note(a, &batch).is_none()));
@@ -290,7 +290,7 @@ mod tests {
 
     #[test]
     fn a_reader_skips_batches_it_has_read_in_another_log() {
-        let (duplicates, [a, b]) = (Duplicates::default(), [0, 1].map(PartitionIndex));
+        let (duplicates, [a, b]) = (DuplicateTracker::default(), [0, 1].map(PartitionIndex));
         duplicates.pair((a, at(10)), (b, at(70)));
         for (spot, positions, is_passed) in [
             ((a, at(10)), [(a, at(10)), (b, at(70))], false),
@@ -316,16 +316,16 @@ mod tests {
 
     #[test]
     fn the_duplicates_table_round_trips() {
-        let (duplicates, [a, b]) = (Duplicates::default(), [0, 1].map(PartitionIndex));
+        let (duplicates, [a, b]) = (DuplicateTracker::default(), [0, 1].map(PartitionIndex));
         duplicates.note(a, &produced(7, 0, 3));
         duplicates.pair((a, at(10)), (b, at(70)));
         let bytes = duplicates.encode([(a, at(13))].into_iter());
-        let back = Duplicates::decode(&bytes).unwrap();
+        let back = DuplicateTracker::decode(&bytes).unwrap();
         assert_eq!(back.note(b, &produced(7, 0, 3)), Some(a));
         assert!(back.is_passed((a, at(10)), &[(b, at(71))]));
         assert_eq!(back.known.lock().ends, SortedMap::from([(a, at(13))]));
         for end in 0..bytes.len() {
-            assert!(Duplicates::decode(&bytes[..end]).is_none(), "{end}");
+            assert!(DuplicateTracker::decode(&bytes[..end]).is_none(), "{end}");
         }
     }
 }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use wire::Batch;
 
 use super::Topic;
-use super::duplicates::Duplicates;
+use super::duplicates::DuplicateTracker;
 use crate::partition::Partition;
 use crate::replica::Replica;
 
@@ -32,7 +32,7 @@ pub struct GossipState {
     pub(super) is_signed: bool,
     /// The index of this node's origin log, once it is open for writing.
     own: OnceLock<PartitionIndex>,
-    pub duplicates: Arc<Duplicates>,
+    pub duplicates: Arc<DuplicateTracker>,
     pub demand: ImplicitSubscription,
     /// True if the topic has an assigned replica on another node.
     pub has_other_replicas: AtomicBool,
@@ -89,7 +89,7 @@ impl ImplicitSubscription {
 }
 
 impl GossipState {
-    pub fn new(is_signed: bool, duplicates: Duplicates) -> Self {
+    pub fn new(is_signed: bool, duplicates: DuplicateTracker) -> Self {
         Self {
             is_signed,
             duplicates: Arc::new(duplicates),

@@ -12,7 +12,7 @@ use seglog::{ReadError, Store};
 use wire::{Batch, EpochStart};
 
 use super::Topic;
-use crate::log_reader::{LogReader, Visibility, batch_at};
+use crate::log_reader::{BatchVisibility, LogReader, batch_at};
 use crate::replica::Replica;
 
 /// The bytes that one round of a search reads before it yields to other reads.
@@ -129,7 +129,7 @@ fn look_through(
         bytes: 0,
     };
     let _pin = replica.pin_outcomes();
-    for batch in LogReader::new(store, replica.id, range.clone(), Visibility::Stored) {
+    for batch in LogReader::new(store, replica.id, range.clone(), BatchVisibility::Stored) {
         let batch = batch.map_err(|error| read_failed(error, topic, replica))?;
         let header = batch.header();
         // Skip the unused offsets between two epochs.
@@ -198,7 +198,8 @@ pub fn find_time(
 pub fn timestamp_at(store: &dyn Store, replica: &Replica, at: Offset) -> Option<Timestamp> {
     let offsets = at.max(replica.start())..replica.end();
     let (_pin, start) = (replica.pin_outcomes(), offsets.start);
-    for batch in LogReader::new(store, replica.id, offsets, Visibility::Published).unbuffered() {
+    for batch in LogReader::new(store, replica.id, offsets, BatchVisibility::Published).unbuffered()
+    {
         let batch = batch.ok()?;
         if replica.withholds(&batch.header()) && batch.header().base_offset < replica.stable_end() {
             continue;

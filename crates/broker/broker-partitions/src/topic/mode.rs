@@ -9,19 +9,19 @@ use model::{Mode, Offset, PartitionIndex};
 use wire::batch::SIGNATURE_BYTES;
 
 use super::Topic;
-use super::duplicates::Duplicates;
+use super::duplicates::DuplicateTracker;
 use super::gossiped::{GossipState, GossipTopic};
 use crate::partition::Partition;
 
 #[derive(Debug)]
-pub enum TopicKind {
+pub enum ModeState {
     /// A fixed number of partitions, each with a leader.
     Led,
     /// One origin log per publishing node. Every node reads its local replicas.
     Gossip(Arc<GossipState>),
 }
 
-impl TopicKind {
+impl ModeState {
     pub fn new(mode: Mode, gossip: impl FnOnce() -> GossipState) -> Self {
         match mode {
             Mode::Leader => Self::Led,
@@ -33,8 +33,8 @@ impl TopicKind {
 impl Topic {
     pub const fn mode(&self) -> Mode {
         match self.kind {
-            TopicKind::Led => Mode::Leader,
-            TopicKind::Gossip(_) => Mode::Gossip,
+            ModeState::Led => Mode::Leader,
+            ModeState::Gossip(_) => Mode::Gossip,
         }
     }
 
@@ -45,20 +45,20 @@ impl Topic {
 
     /// Returns true if partitions are read from their leader, and are unavailable without one.
     pub const fn needs_leaders(&self) -> bool {
-        matches!(self.kind, TopicKind::Led)
+        matches!(self.kind, ModeState::Led)
     }
 
     /// Returns true if partitions appear as nodes join. Readers read such a partition from its start.
     pub const fn gains_partitions(&self) -> bool {
-        matches!(self.kind, TopicKind::Gossip(_))
+        matches!(self.kind, ModeState::Gossip(_))
     }
 
     /// Returns true if a key determines its partition. Otherwise its records may be in any log.
     pub const fn places_keys(&self) -> bool {
-        matches!(self.kind, TopicKind::Led)
+        matches!(self.kind, ModeState::Led)
     }
 
-    pub fn duplicates(&self) -> Option<&Arc<Duplicates>> {
+    pub fn duplicates(&self) -> Option<&Arc<DuplicateTracker>> {
         self.gossip_state().map(|state| &state.duplicates)
     }
 
@@ -77,8 +77,8 @@ impl Topic {
     /// Returns the number of partitions that this node leads. In a gossip topic, only its own origin log counts.
     pub fn led_count(&self) -> usize {
         match &self.kind {
-            TopicKind::Led => self.partitions.iter().filter_map(Partition::led).count(),
-            TopicKind::Gossip(state) => usize::from(state.own().is_some()),
+            ModeState::Led => self.partitions.iter().filter_map(Partition::led).count(),
+            ModeState::Gossip(state) => usize::from(state.own().is_some()),
         }
     }
 
@@ -111,8 +111,8 @@ impl Topic {
 
     const fn gossip_state(&self) -> Option<&Arc<GossipState>> {
         match &self.kind {
-            TopicKind::Led => None,
-            TopicKind::Gossip(state) => Some(state),
+            ModeState::Led => None,
+            ModeState::Gossip(state) => Some(state),
         }
     }
 }

@@ -18,13 +18,13 @@ const BLOCK_BYTES: usize = 256;
 pub(crate) struct HiddenOffsets {
     pub(super) recent: OffsetRuns,
     /// The blocks that `hark.db` lacks, oldest first.
-    pub(super) unsaved: Vec<RunBlock>,
-    pub(crate) saved: SavedCount,
+    pub(super) unsaved: Vec<HiddenRunBlock>,
+    pub(crate) saved: SavedHiddenCount,
 }
 
 /// The number of hidden offsets at or after a given offset, according to the blocks in `hark.db`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct SavedCount {
+pub struct SavedHiddenCount {
     pub from: Offset,
     pub count: u64,
     /// The end of the last run in any block.
@@ -32,7 +32,7 @@ pub struct SavedCount {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RunBlock {
+pub struct HiddenRunBlock {
     /// The last committed offset when the block was formed. The snapshots after it lack its runs.
     pub formed_at: Offset,
     pub first: Offset,
@@ -60,7 +60,7 @@ impl HiddenOffsets {
             self.unsaved.extend(
                 older
                     .chunks(BLOCK_RUNS)
-                    .map(|it| RunBlock::new(formed_at, it)),
+                    .map(|it| HiddenRunBlock::new(formed_at, it)),
             );
             runs.shrink_to(2 * BLOCK_RUNS);
         }
@@ -74,7 +74,7 @@ impl HiddenOffsets {
             self.unsaved.extend(
                 older
                     .into_iter()
-                    .reduce(RunBlock::joined)
+                    .reduce(HiddenRunBlock::joined)
                     .into_iter()
                     .chain(newer),
             );
@@ -116,7 +116,7 @@ impl HiddenOffsets {
     }
 }
 
-impl RunBlock {
+impl HiddenRunBlock {
     fn new(formed_at: Offset, runs: &[(Offset, Offset)]) -> Self {
         let end = runs.last().map(|(_, end)| *end).unwrap_or_default();
         let relative = Vec::from_iter(

@@ -1,7 +1,7 @@
 //! Takes snapshots of a transaction table, and rebuilds it from a snapshot and the batches after that.
 //!
-//! `hark.db` has a row for each aborted range and [block of hidden offsets](RunBlock), and the rest of the table in one value.
-//! Integers are big-endian:
+//! `hark.db` has a row for each aborted range and [block of hidden offsets](HiddenRunBlock), and the rest of the table
+//! in one value. Integers are big-endian:
 //!
 //! ```text
 //! state  version: u8 (1) · list of open · hidden: list of run
@@ -16,8 +16,8 @@ use wire::codec::Format;
 use wire::transaction::Marker;
 
 use super::runs::OffsetRuns;
-use super::{AbortedRange, Damage, Open, RunBlock, TransactionTable};
-use crate::log_reader::{LogReader, Visibility};
+use super::{AbortedRange, Damage, HiddenRunBlock, Open, TransactionTable};
+use crate::log_reader::{BatchVisibility, LogReader};
 
 const VERSION: u8 = 1;
 /// The number of markers that a replay keeps ready to be rolled back. A deeper truncation replays the log again.
@@ -35,7 +35,7 @@ pub struct SavedTransactions {
     /// The saved ranges before this offset are obsolete, because compaction has removed their batches.
     pub compacted: Offset,
     pub aborted: Vec<AbortedRange>,
-    pub blocks: Vec<RunBlock>,
+    pub blocks: Vec<HiddenRunBlock>,
 }
 
 #[derive(Debug)]
@@ -144,7 +144,12 @@ pub fn replay(
     let mut table = snapshot.unwrap_or_else(|| TransactionTable::empty_until(bounds.start));
     table.forget_before(bounds.start);
     let mut uncertain = SortedSet::new();
-    for batch in LogReader::new(store, id, table.settled..bounds.end, Visibility::Stored) {
+    for batch in LogReader::new(
+        store,
+        id,
+        table.settled..bounds.end,
+        BatchVisibility::Stored,
+    ) {
         match batch {
             Ok(batch) => {
                 if let Some(marker) =

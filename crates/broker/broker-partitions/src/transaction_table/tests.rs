@@ -9,7 +9,7 @@ use wire::batch::Producer;
 use wire::transaction::{Marker, Outcome};
 use wire::{Batch, BatchBuilder};
 
-use super::{AbortedRange, RunBlock, TransactionTable};
+use super::{AbortedRange, HiddenRunBlock, TransactionTable};
 
 const PARTITION: PartitionId = PartitionId {
     topic: TopicId::from_bytes([7; 16]),
@@ -196,7 +196,7 @@ fn markers_and_states_of_version_1_stay_readable() {
         }
         "runs" => {
             let (formed_at, first, end) = (offset(30), offset(2), offset(20));
-            let block = RunBlock {
+            let block = HiddenRunBlock {
                 formed_at,
                 first,
                 end,

@@ -12,11 +12,11 @@ use model::{NodeId, TopicId, TopicName};
 use tasks::join_all;
 use tokio::time::sleep;
 
-use super::{Adoption, RETRY_INTERVAL, rpc};
+use super::{RETRY_INTERVAL, TopicAdopter, rpc};
 
 type Announcements = HashSet<(NodeId, TopicId)>;
 
-impl Adoption {
+impl TopicAdopter {
     /// Announces each provisional topic once to each hub, until shutdown.
     pub async fn announce_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut changes = self.node.provisional.changes();

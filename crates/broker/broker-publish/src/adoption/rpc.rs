@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use broker_partitions::metadata::provisional::AdoptionStage;
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::codec::Rpc;
-use broker_remote::{Rejection, Remote, Reply, RpcError, RpcHandler, RpcRequest};
+use broker_remote::codec::RpcFormat;
+use broker_remote::{Rejection, Reply, RpcClient, RpcError, RpcHandler, RpcRequest};
 use catalog::ProvisionalTopic;
 use model::{NodeId, TopicId, TopicName};
 
-use super::Adoption;
+use super::TopicAdopter;
 
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -25,7 +25,7 @@ pub enum Response {
     Stage(Option<AdoptionStage>),
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request { 45 => AnnounceTopic { topic, name } }
     enum Response { 45 => Stage(stage) }
 }
@@ -38,7 +38,7 @@ impl RpcRequest for Request {
     }
 }
 
-impl RpcHandler for Adoption {
+impl RpcHandler for TopicAdopter {
     type Request = Request;
 
     fn handle<'a>(
@@ -56,7 +56,7 @@ impl RpcHandler for Adoption {
 }
 
 pub(super) async fn announce(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
     revision: u64,
     topic: &ProvisionalTopic,

@@ -8,7 +8,7 @@ use broker_partitions::replica::AppendOutcome;
 use broker_remote::version::{
     VERSION_OF_FINDING_MESSAGES, VERSION_OF_MONITORING, VERSION_OF_PUBLISHERS,
 };
-use broker_remote::{PartitionEpoch, Remote, RpcError, unexpected_response};
+use broker_remote::{PartitionEpoch, RpcClient, RpcError, unexpected_response};
 use model::{Mode, NodeId, PartitionId, PartitionIndex, TopicId};
 use tokio::time::timeout;
 use wire::Batch;
@@ -21,7 +21,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Appends batches to a partition of `leader`, and returns one outcome per batch.
 pub(crate) async fn append(
-    remote: &Remote,
+    remote: &RpcClient,
     leader: NodeId,
     revision: u64,
     (topic, partition): (TopicId, PartitionEpoch),
@@ -66,7 +66,7 @@ pub(crate) async fn append(
 
 /// Appends a batch to the origin log of `node`, on behalf of this drained node.
 pub(crate) async fn append_for_drained(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
     revision: u64,
     topic: TopicId,
@@ -91,7 +91,7 @@ pub(crate) async fn append_for_drained(
 }
 
 /// Returns a topic's recent publishers on a node. Empty if the node does not respond or support the request.
-pub(crate) async fn publishers(remote: &Remote, node: NodeId, topic: TopicId) -> Vec<Publisher> {
+pub(crate) async fn publishers(remote: &RpcClient, node: NodeId, topic: TopicId) -> Vec<Publisher> {
     let request = Request::Publishers { topic };
     let limit = QUERY_TIMEOUT + remote.cluster.failure_grace();
     // The limit also covers the version probe.
@@ -107,7 +107,7 @@ pub(crate) async fn publishers(remote: &Remote, node: NodeId, topic: TopicId) ->
 
 /// Asks a partition's leader which of these messages it has. Returns `None` if it cannot tell.
 pub(crate) async fn find_messages(
-    remote: &Remote,
+    remote: &RpcClient,
     id: PartitionId,
     messages: Vec<[u8; 16]>,
 ) -> Option<Vec<bool>> {
@@ -129,7 +129,7 @@ pub(crate) async fn find_messages(
 
 /// Asks the leaders of a successor's partitions for the sequence numbers of these producers. Fails unless all respond.
 pub(crate) async fn stored_runs(
-    remote: &Remote,
+    remote: &RpcClient,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
     late: &LateProducers,

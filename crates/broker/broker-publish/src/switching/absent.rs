@@ -12,14 +12,14 @@ use catalog::{Command, FinalOffset};
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
 
 use super::late::end_before_late;
-use super::{PROPOSE_TIMEOUT, Switching};
+use super::{PROPOSE_TIMEOUT, TopicSwitcher};
 
 /// The time that a node which is down has to return. Shorter than the time for which the successor holds back publishes.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time that a node which seems to be up has to close its partition. Long enough for a failover.
 const SILENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-impl Switching {
+impl TopicSwitcher {
     /// `waited` is the time for which this node has waited for the superseded `topic` to close.
     pub(super) async fn act_for_absent(&self, topic: &Arc<Topic>, waited: Duration) {
         let Some(after) = self.topics.succession(topic) else {

@@ -16,7 +16,7 @@ use model::Offset;
 use overlay::spread::Input;
 use sorted::SortedSet;
 
-use super::{Switching, WaitingFor};
+use super::{TopicSwitcher, WaitingFor};
 
 /// Returns the end of a log without its jumps past `limit`. `skipped` has the offsets that each jump has left out.
 pub(super) fn end_before_late(end: Offset, skipped: &[(Offset, Offset)], limit: Offset) -> Offset {
@@ -28,7 +28,7 @@ fn first_late_jump(skipped: &[(Offset, Offset)], limit: Offset) -> Option<Range<
     late.min().map(|&(from, to)| from..to)
 }
 
-impl Switching {
+impl TopicSwitcher {
     /// Republishes a log's late messages where earlier releases expect that to happen before it is closed. A successor that
     /// continues the log's offsets cannot take them yet.
     pub(super) async fn move_late_before_close(

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker_api::error::FetchError;
 use broker_api::{
-    Browse, Browsed, Order, ReadAllowance, UNRESOLVED_END, UNRESOLVED_START, deadline,
+    BrowsePage, BrowseRequest, ReadAllowance, ReadOrder, UNRESOLVED_END, UNRESOLVED_START, deadline,
 };
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
@@ -22,7 +22,7 @@ use super::lane::Lane;
 use super::merge::Page;
 use super::survey::Survey;
 use super::{not_stored, selected, unfinished, updated};
-use crate::{Decoder, Read, ReadPurpose, ReadService, Scan};
+use crate::{ActiveRead, Decoder, ReadPurpose, ReadService, Scan};
 
 /// The interval at which a waiting request looks for records that do not wake it: those in a predecessor, in a new
 /// origin log, or in a partition that was unavailable.
@@ -32,7 +32,10 @@ const SURVEY_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 impl ReadService {
     /// Waits until there are records after the request's head, whether they match its search or not.
-    pub(super) async fn follow(&self, mut request: Browse) -> Result<Browsed, FetchError> {
+    pub(super) async fn follow(
+        &self,
+        mut request: BrowseRequest,
+    ) -> Result<BrowsePage, FetchError> {
         let until = deadline(request.wait);
         loop {
             let (current, chain) = self.generations(&request).await?;
@@ -55,7 +58,7 @@ impl ReadService {
     /// Returns the current end of the topic, and the surveys from which it was taken.
     pub(super) async fn first_head(
         &self,
-        request: &Browse,
+        request: &BrowseRequest,
         current: &Topic,
         chain: &[Arc<Topic>],
     ) -> (BrowseCursor, SortedMap<TopicId, Survey>) {
@@ -90,10 +93,10 @@ impl ReadService {
 
     async fn after_head(
         &self,
-        request: &Browse,
+        request: &BrowseRequest,
         current: &Topic,
         chain: &[Arc<Topic>],
-    ) -> Result<Browsed, FetchError> {
+    ) -> Result<BrowsePage, FetchError> {
         let (mut page, mut generations) = (Page::new(request), Vec::new());
         for (topic, before) in unfinished(chain, &request.cursor).into_iter().rev() {
             let survey = self.subscribe_and_survey(request, topic).await;
@@ -146,9 +149,9 @@ impl ReadService {
     /// Waits until an available partition of the current generation has a record after the head of `last`.
     async fn wait_for_record(
         &self,
-        request: &Browse,
+        request: &BrowseRequest,
         current: Arc<Topic>,
-        last: &Browsed,
+        last: &BrowsePage,
         until: Instant,
     ) {
         let ends = last.head.generations.last();
@@ -161,7 +164,7 @@ impl ReadService {
         };
         let positions = selected(request, &current).into_iter().filter(is_available);
         let positions = positions.map(|index| (index, at(index).unwrap_or(UNRESOLVED_START)));
-        let (positions, output) = (positions.collect(), Decoder::new(1, Order::Partition));
+        let (positions, output) = (positions.collect(), Decoder::new(1, ReadOrder::Partition));
         let scan = Scan::new(
             current,
             positions,
@@ -171,7 +174,11 @@ impl ReadService {
         );
         let (mut memory, never) = (ResponseMemory::default(), pin!(pending().fuse()));
         // The next survey finds the record, or reports the failure.
-        let _ = timeout_at(until, self.wait(Read::new(scan, until), &mut memory, never)).await;
+        let _ = timeout_at(
+            until,
+            self.wait(ActiveRead::new(scan, until), &mut memory, never),
+        )
+        .await;
     }
 }
 

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{Browse, Browsed, BrowsedRecord, Gap, GapReason, Start, Unavailable};
+use broker_api::{
+    BrowsePage, BrowseRequest, BrowsedRecord, Gap, GapReason, PartitionOutage, ReadStart,
+};
 use broker_partitions::topic::Topic;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -34,10 +36,10 @@ const FIRST_SEARCH_WINDOW: u64 = 64;
 
 /// A response that is being built, and the work done for it.
 pub(super) struct Page<'a> {
-    pub(super) request: &'a Browse,
+    pub(super) request: &'a BrowseRequest,
     records: Vec<BrowsedRecord>,
     gaps: Vec<Gap>,
-    unavailable: SortedMap<PartitionIndex, Unavailable>,
+    unavailable: SortedMap<PartitionIndex, PartitionOutage>,
     /// The leaders that failed during this request, and are not asked again.
     failed_leaders: SortedMap<NodeId, Outage>,
     scanned: u64,
@@ -111,7 +113,7 @@ impl ReadService {
         let lanes = SortedMap::from_iter(lanes.map(|(slot, it)| (it.partition, (slot, it.offset))));
         let unread_from = async |indexes: Vec<PartitionIndex>, time| {
             let mut found = self
-                .located(topic, &indexes, &Start::Time(time))
+                .located(topic, &indexes, &ReadStart::Time(time))
                 .await
                 .ok()?;
             found.retain(|(index, at)| lanes.get(index).is_some_and(|(_, end)| at < end));
@@ -227,7 +229,7 @@ impl<'a> Merge<'a> {
 }
 
 impl<'a> Page<'a> {
-    pub(super) const fn new(request: &'a Browse) -> Self {
+    pub(super) const fn new(request: &'a BrowseRequest) -> Self {
         Self {
             request,
             records: Vec::new(),
@@ -243,8 +245,8 @@ impl<'a> Page<'a> {
     }
 
     /// Returns the response, without a next page.
-    pub(super) fn into_browsed(self, head: BrowseCursor) -> Browsed {
-        Browsed {
+    pub(super) fn into_browsed(self, head: BrowseCursor) -> BrowsePage {
+        BrowsePage {
             records: self.records,
             next: None,
             head,
@@ -256,7 +258,10 @@ impl<'a> Page<'a> {
         }
     }
 
-    pub(super) fn add_unavailable(&mut self, partitions: impl IntoIterator<Item = Unavailable>) {
+    pub(super) fn add_unavailable(
+        &mut self,
+        partitions: impl IntoIterator<Item = PartitionOutage>,
+    ) {
         let by_index = partitions.into_iter().map(|it| (it.partition, it));
         self.unavailable.extend(by_index);
     }

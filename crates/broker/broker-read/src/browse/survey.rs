@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::Outage;
-use broker_api::{Browse, Unavailable};
+use broker_api::{BrowseRequest, PartitionOutage};
 use broker_partitions::topic::Topic;
 use model::{Offset, PartitionIndex};
 use sorted::{Order as _, SortedMap, SortedSet};
@@ -16,7 +16,7 @@ use crate::{ReadService, rpc};
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     pub(super) logs: SortedMap<PartitionIndex, LogBounds>,
-    pub(super) unavailable: Vec<Unavailable>,
+    pub(super) unavailable: Vec<PartitionOutage>,
 }
 
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(super) struct LogBounds {
 impl ReadService {
     pub(super) async fn subscribe_and_survey(
         &self,
-        request: &Browse,
+        request: &BrowseRequest,
         topic: &Arc<Topic>,
     ) -> Survey {
         let topic = self
@@ -39,7 +39,7 @@ impl ReadService {
         self.survey(request, &topic).await
     }
 
-    pub(super) async fn survey(&self, request: &Browse, topic: &Arc<Topic>) -> Survey {
+    pub(super) async fn survey(&self, request: &BrowseRequest, topic: &Arc<Topic>) -> Survey {
         let mut survey = Survey::default();
         let mut remote = SortedSet::new();
         for index in selected(request, topic) {
@@ -72,7 +72,7 @@ impl ReadService {
                     let (start, end, holes) = (offsets.start, offsets.end, Vec::new());
                     survey.logs.insert(index, LogBounds { start, end, holes });
                 }
-                Some(Err(reason)) => survey.unavailable.push(Unavailable {
+                Some(Err(reason)) => survey.unavailable.push(PartitionOutage {
                     reason,
                     ..topic.unavailable(index, &Outage::LeaderTimeout)
                 }),

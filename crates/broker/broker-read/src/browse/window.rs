@@ -6,7 +6,9 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, Outage, StoreFailure};
-use broker_api::{Browse, BrowsedRecord, Gap, GapReason, Order, Polled, ReadAllowance};
+use broker_api::{
+    BrowseRequest, BrowsedRecord, Gap, GapReason, PollResponse, ReadAllowance, ReadOrder,
+};
 use broker_partitions::blocking::unblock;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
@@ -17,7 +19,7 @@ use sorted::Order as _;
 use tokio::time::Instant;
 use wire::cursor::BrowseKind;
 
-use crate::{Decoder, Read, ReadPurpose, ReadService, Scan};
+use crate::{ActiveRead, Decoder, ReadPurpose, ReadService, Scan};
 
 const READ_BYTES: usize = 512 * 1024;
 /// The bytes of records after which a window that is still incomplete is made smaller.
@@ -51,7 +53,7 @@ impl ReadService {
     /// Reads `offsets`, or only the part that comes first in reading order if their records are too large.
     pub(super) async fn read_window(
         &self,
-        request: &Browse,
+        request: &BrowseRequest,
         topic: &Arc<Topic>,
         index: PartitionIndex,
         mut offsets: Range<Offset>,
@@ -79,7 +81,7 @@ impl ReadService {
     /// Reads from the start of `offsets` until their end or a limit. Always passes at least one offset.
     async fn read_prefix(
         &self,
-        request: &Browse,
+        request: &BrowseRequest,
         topic: &Arc<Topic>,
         index: PartitionIndex,
         offsets: &Range<Offset>,
@@ -113,16 +115,19 @@ impl ReadService {
         topic: &Arc<Topic>,
         index: PartitionIndex,
         offsets: Range<Offset>,
-    ) -> Result<Polled, FetchError> {
+    ) -> Result<PollResponse, FetchError> {
         let records = usize::try_from(offsets.end.since(offsets.start)).unwrap_or(usize::MAX);
         let scan = Scan::new(
             Arc::clone(topic),
             vec![(index, offsets.start)],
             ReadPurpose::Cursor,
             ReadAllowance::new(READ_BYTES),
-            Decoder::new(records, Order::Partition),
+            Decoder::new(records, ReadOrder::Partition),
         );
-        let (read, never) = (Read::new(scan, Instant::now()), pin!(pending().fuse()));
+        let (read, never) = (
+            ActiveRead::new(scan, Instant::now()),
+            pin!(pending().fuse()),
+        );
         let read = self
             .wait(read, &mut ResponseMemory::default(), never)
             .await?;
@@ -160,7 +165,7 @@ impl Entry {
 
 /// Searches the records and copies the matches. Large amounts are handled on the blocking pool.
 async fn examine(
-    request: &Browse,
+    request: &BrowseRequest,
     topic: TopicId,
     records: Vec<Delivered>,
 ) -> Result<Vec<Entry>, FetchError> {

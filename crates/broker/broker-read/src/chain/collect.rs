@@ -14,8 +14,8 @@ use sorted::SortedMap;
 use wire::Batch;
 
 use crate::FetchSize;
-use crate::output::{BatchSource, Output, Policy};
-use crate::scan::Span;
+use crate::output::{BatchSource, OutputPolicy, ScanOutput};
+use crate::scan::ScanRange;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
@@ -135,14 +135,14 @@ impl Collector {
     }
 }
 
-impl Output for Collector {
-    const POLICY: Policy = Policy::BATCHES;
+impl ScanOutput for Collector {
+    const POLICY: OutputPolicy = OutputPolicy::BATCHES;
 
     fn begin(&mut self, _left: usize, max_bytes: usize) {
         self.max_bytes = max_bytes.min(self.size.limits.max_bytes);
     }
 
-    fn wanted(&self, span: &Span<'_>) -> Option<usize> {
+    fn wanted(&self, span: &ScanRange<'_>) -> Option<usize> {
         let slot = self.slots.get(span.slot)?;
         let left = self.max_bytes.saturating_sub(self.size.bytes.load(Relaxed));
         (!slot.is_closed && !self.size.is_full()).then(|| left.min(slot.bytes_left).max(1))
@@ -150,7 +150,7 @@ impl Output for Collector {
 
     fn take(
         &mut self,
-        span: &mut Span<'_>,
+        span: &mut ScanRange<'_>,
         batches: &[impl Borrow<DecodedBatch>],
         source: BatchSource<'_>,
     ) {
@@ -193,7 +193,7 @@ impl Output for Collector {
     }
 
     /// Never called: an exact read sees missing records as errors.
-    fn gap(&mut self, _span: &mut Span<'_>, _to: Offset, _reason: GapReason) {}
+    fn gap(&mut self, _span: &mut ScanRange<'_>, _to: Offset, _reason: GapReason) {}
 
     fn fail(&mut self, slot: usize, error: FetchError) -> Result<(), FetchError> {
         if let Some(slot) = self.slots.get_mut(slot) {

@@ -23,7 +23,7 @@ use wire::Batch;
 
 use super::collect::{Collector, ResponseSize, Slot};
 use crate::stored::unanswered;
-use crate::{Interrupt, Read, ReadPurpose, ReadService, Scan};
+use crate::{ActiveRead, Interrupt, ReadPurpose, ReadService, Scan};
 
 /// The number of links that the first pass fetches from other nodes at once. Each may return a full response.
 const FORWARDED_AT_ONCE_MAX: usize = 8;
@@ -34,7 +34,7 @@ const FIRST_RESPONSE_WAIT_MIN: Duration = Duration::from_secs(1);
 /// The read of some partitions of one link.
 pub(super) struct LinkRead {
     /// `None` while the read loop has it.
-    read: Option<Result<Box<Read<Collector>>, FetchError>>,
+    read: Option<Result<Box<ActiveRead<Collector>>, FetchError>>,
     partitions: usize,
     is_forwarded: bool,
     has_run: bool,
@@ -66,7 +66,7 @@ impl LinkRead {
         scan.isolation = isolation;
         let is_forwarded = !scan.remote_partitions().is_empty();
         Self {
-            read: Some(Ok(Read::new(scan, until))),
+            read: Some(Ok(ActiveRead::new(scan, until))),
             partitions,
             is_forwarded,
             has_run: false,

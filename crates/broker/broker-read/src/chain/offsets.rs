@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::FetchError;
-use broker_api::{FoundOffset, Isolation, OffsetQuery, ReadAllowance, ReadMode, Start};
+use broker_api::{FoundOffset, Isolation, OffsetQuery, ReadAllowance, ReadMode, ReadStart};
 use broker_topics::chain::{Chain, ChainLog};
 use model::{Offset, PartitionIndex, Timestamp};
 use tasks::join_all;
@@ -188,7 +188,7 @@ impl ReadService {
         if end <= offsets.start {
             return Ok(None);
         }
-        let (partitions, start) = ([log.index], Start::Time(time));
+        let (partitions, start) = ([log.index], ReadStart::Time(time));
         let found = self.positions_anywhere(&log.topic, &partitions, &start);
         let found = found.await?.remove(&log.index).transpose()?;
         Ok(found.filter(|at| *at < end))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{ChainPart, ChainPosition, Isolation, is_unresolved};
+use broker_api::{ChainPosition, ChainReadResult, Isolation, is_unresolved};
 use broker_topics::chain::{Chain, ChainLog};
 use model::Offset;
 use wire::Batch;
@@ -124,7 +124,7 @@ impl PartitionReader {
         last.filter(|log| has_bounds && log.end.is_none())
     }
 
-    pub(super) fn into_part(self, bounds: &Bounds) -> Result<ChainPart, FetchError> {
+    pub(super) fn into_part(self, bounds: &Bounds) -> Result<ChainReadResult, FetchError> {
         let start = bounds.start_at_least(&self.logs);
         let end = match self.logs.last().map(|last| (last, bounds.end(last))) {
             Some((_, Ok(end))) => Ok(end),
@@ -162,7 +162,7 @@ impl PartitionReader {
                     Some(at) if bounds.isolation == Isolation::Committed => at.max(next),
                     held_from => held_from.unwrap_or(stable_end),
                 };
-                Ok(ChainPart {
+                Ok(ChainReadResult {
                     batches: batches.into_iter().map(Batch::without_signature).collect(),
                     next,
                     start,

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use wire::cursor::Cursor;
 
 use super::watches::{Remote, Watches};
-use super::{Backoff, UnavailablePartitions};
+use super::{TopicBackoff, UnavailablePartitions};
 use crate::{ReadService, SLOW_LEADER_WAIT};
 
 /// The time after which a leader that has not sent its first response counts as unavailable.
@@ -27,7 +27,7 @@ const UNAVAILABLE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A reader's positions in one of its topics.
 #[derive(Debug)]
-pub struct Lane {
+pub struct TopicPositions {
     pub topic: Arc<Topic>,
     /// Sorted by partition.
     pub positions: Vec<(PartitionIndex, Offset)>,
@@ -36,7 +36,7 @@ pub struct Lane {
 }
 
 #[derive(Debug, Default)]
-pub struct Readiness {
+pub struct ReadyTopics {
     /// The topics in which a read may make progress.
     pub ready: SortedSet<TopicId>,
     pub outages: UnavailablePartitions,
@@ -45,11 +45,11 @@ pub struct Readiness {
 /// The positions to watch, by the node that has them.
 #[derive(Default)]
 struct Plan<'a> {
-    local: Vec<(&'a Lane, Vec<(PartitionIndex, Offset)>)>,
+    local: Vec<(&'a TopicPositions, Vec<(PartitionIndex, Offset)>)>,
     remote: Remote<'a>,
 }
 
-impl Lane {
+impl TopicPositions {
     /// Creates a lane for some of a topic's partitions.
     pub const fn new(topic: Arc<Topic>, positions: Vec<(PartitionIndex, Offset)>) -> Self {
         Self {
@@ -72,13 +72,13 @@ impl ReadService {
     /// so that the caller tries again.
     pub async fn until_ready(
         &self,
-        lanes: &[Lane],
+        lanes: &[TopicPositions],
         prefer: Option<NodeId>,
-        backoff: &mut Backoff,
+        backoff: &mut TopicBackoff,
         mut until: Instant,
         interrupt: impl Future<Output = ()>,
-    ) -> Readiness {
-        let (began, mut found) = (Instant::now(), Readiness::default());
+    ) -> ReadyTopics {
+        let (began, mut found) = (Instant::now(), ReadyTopics::default());
         let reads_followers = prefer == Some(self.node.id());
         until = until.min(backoff.resume_at().unwrap_or(until));
         let active = lanes.iter().filter(|it| !backoff.is_paused(it.topic.id));
@@ -156,7 +156,7 @@ impl ReadService {
 
     fn plan<'a>(
         &self,
-        lanes: impl Iterator<Item = &'a Lane>,
+        lanes: impl Iterator<Item = &'a TopicPositions>,
         reads_followers: bool,
         outages: &mut UnavailablePartitions,
     ) -> Plan<'a> {
@@ -186,7 +186,12 @@ impl ReadService {
     }
 
     /// Returns true if the lane has records at its `local` positions, or its topic has changed.
-    fn is_ready(&self, lane: &Lane, local: &[(PartitionIndex, Offset)], followers: bool) -> bool {
+    fn is_ready(
+        &self,
+        lane: &TopicPositions,
+        local: &[(PartitionIndex, Offset)],
+        followers: bool,
+    ) -> bool {
         let topic = &lane.topic;
         let is_outgrown = |count| {
             count != topic.partition_count()

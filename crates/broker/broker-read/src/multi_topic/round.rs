@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{Polled, ReadAllowance, TopicRecords, Unavailable};
+use broker_api::{PartitionOutage, PollResponse, ReadAllowance, TopicRecords};
 use broker_partitions::topic::Topic;
 use model::limits::POLL_RECORDS_MAX;
 use model::{PartitionIndex, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
-use super::Lane;
+use super::TopicPositions;
 use crate::SLOW_LEADER_WAIT;
 use crate::decode::detached;
 
@@ -25,7 +25,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// One pass over the ready topics, which fills one response. Topics are read one at a time, so that the limits hold for
 /// the response as a whole.
 #[derive(Debug)]
-pub struct Round {
+pub struct ReadRound {
     pub found: Vec<TopicRecords>,
     /// The indexes of the lanes to read, the next one last.
     due: Vec<usize>,
@@ -39,7 +39,7 @@ pub struct Round {
 
 /// The topics that looked ready but returned no records. They are left out for a while, so that the read does not spin.
 #[derive(Debug, Default)]
-pub struct Backoff {
+pub struct TopicBackoff {
     paused: SortedSet<TopicId>,
     /// The partitions that looked ready, but could not be read.
     pub outages: UnavailablePartitions,
@@ -49,11 +49,15 @@ pub struct Backoff {
 
 /// The unavailable partitions of several topics.
 #[derive(Debug, Clone, Default)]
-pub struct UnavailablePartitions(SortedMap<(TopicName, PartitionIndex), Unavailable>);
+pub struct UnavailablePartitions(SortedMap<(TopicName, PartitionIndex), PartitionOutage>);
 
-impl Round {
-    pub fn new(lanes: &[Lane], ready: &SortedSet<TopicId>, limits: (usize, usize)) -> Self {
-        let is_ready = |(_, lane): &(usize, &Lane)| ready.contains(&lane.topic.id);
+impl ReadRound {
+    pub fn new(
+        lanes: &[TopicPositions],
+        ready: &SortedSet<TopicId>,
+        limits: (usize, usize),
+    ) -> Self {
+        let is_ready = |(_, lane): &(usize, &TopicPositions)| ready.contains(&lane.topic.id);
         let due = lanes.iter().enumerate().filter(is_ready);
         let mut due: Vec<usize> = due.map(|(at, _)| at).collect();
         if let Some(lane) = due.first().and_then(|at| lanes.get(*at)) {
@@ -94,7 +98,7 @@ impl Round {
     }
 
     /// Moves the records and gaps of `polled` into the response. Returns false if there are none.
-    pub fn take(&mut self, name: &TopicName, polled: &mut Polled) -> bool {
+    pub fn take(&mut self, name: &TopicName, polled: &mut PollResponse) -> bool {
         if polled.records.is_empty() && polled.gaps.is_empty() {
             return false;
         }
@@ -114,7 +118,7 @@ impl Round {
     }
 }
 
-impl Backoff {
+impl TopicBackoff {
     pub fn pause(&mut self, topic: TopicId) {
         self.paused.insert(topic);
         if self.until.is_none() {
@@ -124,7 +128,7 @@ impl Backoff {
     }
 
     /// Pauses a topic whose read has failed. The error becomes the reason why its partitions are unavailable.
-    pub fn fail(&mut self, lane: &Lane, error: FetchError) {
+    pub fn fail(&mut self, lane: &TopicPositions, error: FetchError) {
         self.pause(lane.topic.id);
         if !lane.topic.is_deleted() {
             let partitions = lane.positions.iter().map(|(index, _)| *index);
@@ -156,7 +160,7 @@ impl UnavailablePartitions {
         self.extend(&topic.name, partitions.map(|it| topic.unavailable(it, why)));
     }
 
-    pub fn extend(&mut self, name: &TopicName, more: impl IntoIterator<Item = Unavailable>) {
+    pub fn extend(&mut self, name: &TopicName, more: impl IntoIterator<Item = PartitionOutage>) {
         let more = more.into_iter();
         self.0
             .extend(more.map(|it| ((name.clone(), it.partition), it)));
@@ -171,7 +175,7 @@ impl UnavailablePartitions {
         self.0.is_empty()
     }
 
-    pub fn into_list(self) -> Vec<(TopicName, Unavailable)> {
+    pub fn into_list(self) -> Vec<(TopicName, PartitionOutage)> {
         let entries = self.0.into_iter();
         entries.map(|((name, _), it)| (name, it)).collect()
     }

@@ -14,12 +14,12 @@ use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 use wire::cursor::Cursor;
 
-use super::ready::{Lane, Readiness};
+use super::ready::{ReadyTopics, TopicPositions};
 use crate::SharedCalls;
 use crate::progress::FIRST_RESPONSE_WAIT;
 
 /// The positions to watch at each leader.
-pub(super) type Remote<'a> = SortedMap<NodeId, Vec<(&'a Lane, Cursor)>>;
+pub(super) type Remote<'a> = SortedMap<NodeId, Vec<(&'a TopicPositions, Cursor)>>;
 /// A leader, whether the call was a long poll, and the ready topics.
 type Response = (NodeId, bool, Result<Vec<TopicId>, Outage>);
 
@@ -73,7 +73,7 @@ impl<'a> Watches<'a> {
         &mut self,
         (node, has_waited, ready): Response,
         until: Instant,
-        found: &mut Readiness,
+        found: &mut ReadyTopics,
     ) {
         if !has_waited {
             self.silent.remove(&node);
@@ -90,7 +90,7 @@ impl<'a> Watches<'a> {
     }
 
     /// Reports the leaders that have not responded. A joined long poll says nothing about its leader, so membership does.
-    pub(super) fn report_silent(&self, found: &mut Readiness) {
+    pub(super) fn report_silent(&self, found: &mut ReadyTopics) {
         for node in &self.silent {
             self.report(*node, &Outage::LeaderTimeout, found);
         }
@@ -117,7 +117,7 @@ impl<'a> Watches<'a> {
         watched.map(|(_, cursor)| cursor.clone()).collect()
     }
 
-    fn report(&self, node: NodeId, why: &Outage, found: &mut Readiness) {
+    fn report(&self, node: NodeId, why: &Outage, found: &mut ReadyTopics) {
         for (lane, cursor) in self.remote.get(&node).into_iter().flatten() {
             let partitions = cursor.positions().iter().map(|(index, _)| *index);
             found.outages.add(&lane.topic, partitions, why);

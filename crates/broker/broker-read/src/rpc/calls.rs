@@ -5,12 +5,15 @@ use std::ops::Range;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{Delivered, Extent, FetchedPartition, Isolation, Poll, Polled, Start, Watermarks};
+use broker_api::{
+    Delivered, FetchedPartition, Isolation, PartitionExtent, PollRequest, PollResponse, ReadStart,
+    Watermarks,
+};
 use broker_partitions::topic::lookup::SearchResult;
 use broker_remote::version::{
     VERSION_OF_BACKUPS, VERSION_OF_OUTCOMES, VERSION_OF_QUEUES, VERSION_OF_TRANSACTIONS,
 };
-use broker_remote::{PartitionEpoch, Remote, RpcError, unexpected, unexpected_response};
+use broker_remote::{PartitionEpoch, RpcClient, RpcError, unexpected, unexpected_response};
 use broker_topics::log_extent::LogExtent;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
@@ -28,7 +31,7 @@ pub const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The log of each partition, or the reason why its leader did not describe it.
 pub type LogExtents = SortedMap<PartitionIndex, Result<LogExtent, String>>;
 
-pub(crate) async fn fetch(remote: &Remote, fetch: LeaderFetch) -> FetchResult {
+pub(crate) async fn fetch(remote: &RpcClient, fetch: LeaderFetch) -> FetchResult {
     let LeaderFetch { leader, size, .. } = fetch;
     let link_bytes = remote.cluster.link_speed(leader).receive_bytes;
     let request = LogFetch {
@@ -63,10 +66,10 @@ pub(crate) async fn fetch(remote: &Remote, fetch: LeaderFetch) -> FetchResult {
 
 /// Returns the log bounds of each partition, or the reason why its leader did not report them.
 pub fn extents(
-    remote: &Remote,
+    remote: &RpcClient,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
-) -> BoxFuture<'_, SortedMap<PartitionIndex, Result<Extent, String>>> {
+) -> BoxFuture<'_, SortedMap<PartitionIndex, Result<PartitionExtent, String>>> {
     let request = move |partitions| Request::Extents { topic, partitions };
     let read = |response| match response {
         Response::Extents(extents) => Some(extents),
@@ -77,7 +80,7 @@ pub fn extents(
 
 /// Returns the offsets that a read can get of each partition, and its watermarks if a transaction is open.
 pub(crate) async fn visible_offsets(
-    remote: &Remote,
+    remote: &RpcClient,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
     isolation: Isolation,
@@ -96,14 +99,14 @@ pub(crate) async fn visible_offsets(
                 .map(|(index, log)| (index, log.map(|it| it.extent)))
                 .collect()
         } else if has_transactions && isolation == Isolation::Committed {
-            let stable = resolve(remote, topic, partitions.clone(), &Start::Latest);
+            let stable = resolve(remote, topic, partitions.clone(), &ReadStart::Latest);
             let extents;
             (extents, held) = join(self::extents(remote, topic, partitions), stable).await;
             extents
         } else {
             extents(remote, topic, partitions).await
         };
-    let mut visible = |index, Extent { start, end, .. }| {
+    let mut visible = |index, PartitionExtent { start, end, .. }| {
         let stable = held
             .remove(&index)
             .transpose()
@@ -122,13 +125,13 @@ pub(crate) async fn visible_offsets(
 }
 
 /// Returns true if any log may hold a transaction.
-pub(crate) fn has_transactions(remote: &Remote) -> bool {
+pub(crate) fn has_transactions(remote: &RpcClient) -> bool {
     remote.cluster.catalog().version() >= VERSION_OF_TRANSACTIONS
 }
 
 /// Like [`extents`], with the offsets that each log skips.
 pub fn log_extents(
-    remote: &Remote,
+    remote: &RpcClient,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
 ) -> BoxFuture<'_, LogExtents> {
@@ -137,7 +140,7 @@ pub fn log_extents(
 
 /// Like [`log_extents`], with exact counts from these offsets.
 pub(crate) fn log_extents_from<'a>(
-    remote: &'a Remote,
+    remote: &'a RpcClient,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
     offsets: &'a [(PartitionIndex, Offset)],
@@ -163,7 +166,7 @@ pub(crate) fn log_extents_from<'a>(
 
 /// Asks the leaders of these partitions. Returns each partition's description, or the reason why its leader sent none.
 async fn describe<T>(
-    remote: &Remote,
+    remote: &RpcClient,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
     request: impl Fn(Vec<PartitionEpoch>) -> Request + Sync,
@@ -182,15 +185,16 @@ async fn describe<T>(
 
 /// Makes another call to the leaders of logs that may contain a jump or a transaction.
 fn log_extents_of_older_nodes(
-    remote: &Remote,
+    remote: &RpcClient,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
 ) -> BoxFuture<'_, LogExtents> {
     Box::pin(async move {
         let extents = extents(remote, topic, partitions).await;
         let block = |offset: Offset| offset.get().div_ceil(OFFSETS_PER_EPOCH);
-        let is_wide =
-            |it: &Extent| has_transactions(remote) || block(it.start).max(1) < block(it.end);
+        let is_wide = |it: &PartitionExtent| {
+            has_transactions(remote) || block(it.start).max(1) < block(it.end)
+        };
         let wide = extents
             .iter()
             .filter(|(_, it)| it.as_ref().is_ok_and(is_wide));
@@ -218,7 +222,7 @@ fn log_extents_of_older_nodes(
 
 /// Describes a node's replicas of a topic.
 pub async fn logs(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
     topic: TopicId,
 ) -> Result<Vec<LogExtent>, RpcError> {
@@ -238,10 +242,10 @@ pub async fn logs(
 
 /// Resolves a start position, which must not be a cursor, to an offset in each partition.
 pub(crate) fn resolve<'a>(
-    remote: &'a Remote,
+    remote: &'a RpcClient,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
-    start: &'a Start,
+    start: &'a ReadStart,
 ) -> BoxFuture<'a, SortedMap<PartitionIndex, Result<Offset, FetchError>>> {
     let request = move |partitions| Request::Resolve {
         topic,
@@ -268,7 +272,7 @@ pub(crate) fn resolve<'a>(
 
 /// Returns the last record of each leader of these partitions.
 pub(crate) async fn last(
-    remote: &Remote,
+    remote: &RpcClient,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
 ) -> Result<Vec<Delivered>, FetchError> {
@@ -287,7 +291,7 @@ pub(crate) async fn last(
 }
 
 pub(crate) async fn search_key(
-    remote: &Remote,
+    remote: &RpcClient,
     of: PartitionId,
     key: &Bytes,
     before: Offset,
@@ -310,10 +314,10 @@ pub(crate) async fn search_key(
 
 /// Forwards a poll to a node that reads its own replicas. Returns `None` if the node does not respond.
 pub(crate) async fn poll(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
-    poll: Poll,
-) -> Option<Result<Polled, FetchError>> {
+    poll: PollRequest,
+) -> Option<Result<PollResponse, FetchError>> {
     let limit = poll.wait.min(POLL_TIMEOUT_MAX) + remote.request_timeout(node);
     let (revision, request) = (remote.cluster.catalog().revision(), Request::Poll(poll));
     match remote.request(node, revision, request, limit).await {
@@ -326,7 +330,7 @@ pub(crate) async fn poll(
 /// Waits up to `wait` for records after any of `cursors`, and returns the topics that have some. For a node of an
 /// earlier release it returns all topics, so that the caller polls them.
 pub(crate) async fn watch(
-    remote: &Remote,
+    remote: &RpcClient,
     leader: NodeId,
     cursors: Vec<Cursor>,
     wait: Duration,

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use broker_api::environment::Liveness;
 use broker_api::{
-    Acks, Assignment, ClientConnection, Commit, Condition, Counters, Delivered, Extent,
-    FetchedPartition, Figures, Gap, GapReason, GroupCommit, GroupDescription, GroupMember,
-    GroupPoll, GroupPolled, GroupReset, GroupSubscribe, Lag, Link, MemberOptions, NodeHealth,
-    NodeSet, NodeStats, Origin, Poll, Polled, Publisher, Receipt, RpcCounters, Sample,
-    ScheduledMessage, Start, Subject, TopicRecords, TopicSet, Traffic,
+    Acks, Assignment, ClientConnection, Counters, CursorCommit, Delivered, FetchedPartition, Gap,
+    GapReason, GroupCommit, GroupDescription, GroupJoinRequest, GroupMember, GroupPollRequest,
+    GroupPollResponse, GroupReset, Lag, MemberOptions, MetricSample, MetricScope, MetricValues,
+    NodeHealth, NodeSet, NodeStats, Origin, PartitionExtent, PeerLinkStats, PollRequest,
+    PollResponse, Publisher, ReadStart, Receipt, RpcCounters, ScheduledMessage, StoreCondition,
+    TopicRecords, TopicSet, Traffic,
 };
 use broker_partitions::metadata::provisional::AdoptionStage;
 use model::{Header, Mode, NodeId, Offset, PartitionIndex, Record};
@@ -17,9 +18,9 @@ use wire::codec::{Coded, DecodeError};
 use wire::cursor::Cursor;
 use wire::{Batch, coded};
 
-use super::{Reader, Rpc, Writer};
+use super::{Reader, RpcFormat, Writer};
 
-coded! { Rpc:
+coded! { RpcFormat:
     enum Acks {
         0 => None,
         1 => Leader,
@@ -27,14 +28,14 @@ coded! { Rpc:
         3 => Usual,
         4 => Copies(count),
     }
-    enum Condition { 0 => Ok, 1 => DiskFull, 2 => Stopped, 3 => DiskSlow }
-    enum Subject { 1 => Cluster, 2 => Topic(name), 3 => Group(name) }
-    struct Sample { time, figures }
-    enum Figures { 1 => Traffic { published, delivered, disk_used }, 2 => Progress { lag, acked, failed } }
+    enum StoreCondition { 0 => Ok, 1 => DiskFull, 2 => Stopped, 3 => DiskSlow }
+    enum MetricScope { 1 => Cluster, 2 => Topic(name), 3 => Group(name) }
+    struct MetricSample { time, figures }
+    enum MetricValues { 1 => Traffic { published, delivered, disk_used }, 2 => Progress { lag, acked, failed } }
     struct ClientConnection { client, protocol, user, agent, is_encrypted, age, bytes_received, bytes_sent }
     struct DiskSpace { used_bytes, free_bytes }
     struct NodeHealth { condition, disk }
-    enum Start {
+    enum ReadStart {
         0 => Earliest,
         1 => Latest,
         2 => Offset(at),
@@ -44,16 +45,16 @@ coded! { Rpc:
     struct Delivered { partition, offset, record }
     enum GapReason { 0 => Deleted, 1 => Damaged }
     struct Gap { partition, from, to, reason }
-    struct Extent { start, end, bytes }
+    struct PartitionExtent { start, end, bytes }
     struct FetchedPartition { index, start, end, batches; watermarks: None }
-    struct GroupSubscribe { group, consumer, topics, session_timeout }
+    struct GroupJoinRequest { group, consumer, topics, session_timeout }
     struct GroupReset { group, topic, start, partition, is_dry_run }
-    struct GroupPoll { group, consumer, topic, done, start, auto_commit, max_records, wait, session_timeout }
+    struct GroupPollRequest { group, consumer, topic, done, start, auto_commit, max_records, wait, session_timeout }
     struct MemberOptions { after, prefer, never_commits, max_uncommitted }
-    struct Poll { topic, partitions, start, max_records, wait }
-    struct Commit { group, consumer, cursor }
+    struct PollRequest { topic, partitions, start, max_records, wait }
+    struct CursorCommit { group, consumer, cursor }
     struct Assignment { generation, partitions }
-    struct GroupPolled { polled, assignment }
+    struct GroupPollResponse { polled, assignment }
     struct Publisher { client, agent, producer, silent, records }
     struct ScheduledMessage { id, deliver_at, partition, record }
     struct Header { name, value }
@@ -66,7 +67,7 @@ coded! { Rpc:
         => |it| it.copies == it.nodes.copies()
     }
     struct NodeStats { id, uptime, connections, partitions_led, counters, links }
-    struct Link { node, liveness, round_trip, is_relayed }
+    struct PeerLinkStats { node, liveness, round_trip, is_relayed }
     enum Liveness { 0 => Alive, 1 => Suspect, 2 => Down, 3 => Away }
     struct Traffic { records, bytes }
     struct RpcCounters { sent, failed, answered }
@@ -78,7 +79,7 @@ coded! { Rpc:
     enum AdoptionStage { 0 => Open, 1 => Adopted, 2 => Merged }
 
     // The node that serves the client fills in the skipped fields.
-    struct Polled { records, gaps, cursor; unavailable: Vec::new() }
+    struct PollResponse { records, gaps, cursor; unavailable: Vec::new() }
     struct GroupMember { member_id, consumer, partitions; client: None, heard: None, is_shared: false }
     struct GroupCommit { topic, partition, offset, lag; end: None, reason: None, is_held: false }
 }
@@ -93,7 +94,7 @@ const STATES: [&str; 4] = [
 /// Added to the state's tag if the description of a queue follows.
 const QUEUE_FLAG: u8 = 0x80;
 
-impl Coded<Rpc> for GroupDescription {
+impl Coded<RpcFormat> for GroupDescription {
     fn write(&self, to: &mut Writer) {
         let state = STATES.iter().position(|state| *state == self.state);
         to.put(&self.name)
@@ -121,7 +122,7 @@ impl Coded<Rpc> for GroupDescription {
 }
 
 /// Encoded as microseconds.
-impl Coded<Rpc> for Duration {
+impl Coded<RpcFormat> for Duration {
     fn write(&self, to: &mut Writer) {
         to.put(&u64::try_from(self.as_micros()).unwrap_or(u64::MAX));
     }
@@ -132,7 +133,7 @@ impl Coded<Rpc> for Duration {
 }
 
 /// Encoded as on disk, and validated again when decoded.
-impl Coded<Rpc> for Batch {
+impl Coded<RpcFormat> for Batch {
     fn write(&self, to: &mut Writer) {
         to.sized(self.bytes());
     }
@@ -143,7 +144,7 @@ impl Coded<Rpc> for Batch {
 }
 
 /// Encoded as the topic id and the positions, sorted by partition.
-impl Coded<Rpc> for Cursor {
+impl Coded<RpcFormat> for Cursor {
     fn write(&self, to: &mut Writer) {
         to.put(&self.topic()).list(self.positions().iter());
     }
@@ -156,7 +157,7 @@ impl Coded<Rpc> for Cursor {
 }
 
 /// Encoded as the list of its texts.
-impl Coded<Rpc> for TopicSet {
+impl Coded<RpcFormat> for TopicSet {
     fn write(&self, to: &mut Writer) {
         to.put(&self.texts());
     }
@@ -170,7 +171,7 @@ impl Coded<Rpc> for TopicSet {
 }
 
 /// Encoded as a 16-bit count and the ids in ascending order.
-impl Coded<Rpc> for NodeSet {
+impl Coded<RpcFormat> for NodeSet {
     fn write(&self, to: &mut Writer) {
         to.put(&self.copies()).items(self.iter());
     }

@@ -4,24 +4,24 @@ use std::sync::Arc;
 
 use broker_api::{CommittedOffset, OffsetError, PartitionMap};
 use groups::{
-    Assignment, CandidateMember, Description, Error, GroupName, InstanceId, Join, JoinReply, Leave,
-    LeavingMember, MemberDescription, MemberFence, MemberId, MemberSubscription, NameError,
-    StateName, SyncReply,
+    Assignment, CandidateMember, Description, Error, GroupName, InstanceId, JoinReply, JoinRequest,
+    LeaveRequest, LeavingMember, MemberDescription, MemberFence, MemberId, MemberSubscription,
+    NameError, StateName, SyncReply,
 };
 use model::{PartitionId, PartitionIndex, TopicName};
 use sorted::{SortedMap, SortedSet};
 use wire::codec::{Coded, DecodeError};
 
-use super::{Reader, Rpc, Writer};
+use super::{Reader, RpcFormat, Writer};
 
-wire::coded! { Rpc:
-    struct Join {
+wire::coded! { RpcFormat:
+    struct JoinRequest {
         group, member, instance, client, host, session_timeout, rebalance_timeout, subscription, member_id_required,
     }
     enum MemberSubscription { 1 => ByClient { protocol_type, protocols, topics }, 2 => ByServer { topics } }
-    struct groups::Sync { group, fence, protocol, assignments }
+    struct groups::SyncRequest { group, fence, protocol, assignments }
     struct MemberFence { member, instance, generation }
-    struct Leave { group, members }
+    struct LeaveRequest { group, members }
     struct LeavingMember { member, instance }
     struct CommittedOffset { offset, leader_epoch, metadata }
     struct JoinReply { member, generation, protocol_type, protocol, leader, members, skip_assignment; partitions: None }
@@ -60,7 +60,7 @@ wire::coded! { Rpc:
 
 macro_rules! name {
     ($($name:ty),+) => { $(
-        impl Coded<Rpc> for $name {
+        impl Coded<RpcFormat> for $name {
             fn write(&self, to: &mut Writer) {
                 to.sized(self.as_str().as_bytes());
             }
@@ -73,7 +73,7 @@ macro_rules! name {
 }
 name!(GroupName, InstanceId, MemberId);
 
-impl Coded<Rpc> for Arc<[PartitionId]> {
+impl Coded<RpcFormat> for Arc<[PartitionId]> {
     fn write(&self, to: &mut Writer) {
         to.list(self.iter());
     }
@@ -84,7 +84,7 @@ impl Coded<Rpc> for Arc<[PartitionId]> {
 }
 
 /// Takes no bytes, so it must not be the whole item of a list.
-impl Coded<Rpc> for () {
+impl Coded<RpcFormat> for () {
     fn write(&self, _: &mut Writer) {}
 
     fn read(_: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -93,7 +93,7 @@ impl Coded<Rpc> for () {
 }
 
 /// Encoded as a sorted list of topics, each with a sorted list of partitions and their values.
-impl<T: Coded<Rpc>> Coded<Rpc> for PartitionMap<T> {
+impl<T: Coded<RpcFormat>> Coded<RpcFormat> for PartitionMap<T> {
     fn write(&self, to: &mut Writer) {
         to.count(self.0.len());
         for (topic, partitions) in &self.0 {

@@ -4,12 +4,12 @@
 //! `Reported`. This is the only place that inspects the text of an error.
 
 use broker_api::error::{
-    InvalidSetting, Limit, LoginError, NotRegistered, Outage, PermissionError, StoreFailure,
-    TopicRef,
+    InvalidSetting, LimitExceeded, LoginError, Outage, PermissionError, RegistrationBlocker,
+    StoreFailure, TopicRef,
 };
 use wire::codec::{Coded, DecodeError};
 
-use super::{Reader, Rpc, Writer};
+use super::{Reader, RpcFormat, Writer};
 
 /// Released nodes compare these two texts to decide whether to retry elsewhere, so they must never change.
 const DEPOSED: &str = "it no longer leads the partition";
@@ -26,7 +26,7 @@ pub(crate) fn parse_outage(text: &str) -> Outage {
     }
 }
 
-impl Coded<Rpc> for Outage {
+impl Coded<RpcFormat> for Outage {
     fn write(&self, to: &mut Writer) {
         to.put(&match self {
             Self::Deposed => DEPOSED.to_owned(),
@@ -42,7 +42,7 @@ impl Coded<Rpc> for Outage {
 
 macro_rules! coded_as_text {
     ($($name:ty => $parse:expr,)*) => {$(
-        impl Coded<Rpc> for $name {
+        impl Coded<RpcFormat> for $name {
             fn write(&self, to: &mut Writer) {
                 to.put(&self.to_string());
             }
@@ -57,9 +57,9 @@ macro_rules! coded_as_text {
 coded_as_text! {
     TopicRef => std::convert::identity,
     InvalidSetting => Self::Reported,
-    Limit => Self::Reported,
+    LimitExceeded => Self::Reported,
     StoreFailure => Self::Reported,
-    NotRegistered => Self::Reported,
+    RegistrationBlocker => Self::Reported,
     LoginError => Self::Reported,
     PermissionError => Self::Reported,
 }

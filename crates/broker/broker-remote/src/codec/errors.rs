@@ -6,9 +6,9 @@ use broker_api::error::{
 use wire::BatchError;
 use wire::batch::RecordFault;
 
-use super::Rpc;
+use super::RpcFormat;
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum TopicError {
         1 => Unknown(name),
         2 => Exists(name),

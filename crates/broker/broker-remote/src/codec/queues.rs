@@ -2,18 +2,19 @@
 
 use broker_api::error::QueueError;
 use broker_api::{
-    BlockingMessage, Disposal, Lease, LeaseAnswer, LeaseError, LeasedRecord, MessagePage,
-    MessageQuery, MessageState, NewQueue, QueueCounts, QueueDescription, QueueMessage,
-    QueueSettings, QueueSettingsChange, QueueTotals, Redriven, Take, Taken, Unavailable, Verdict,
+    BlockingMessage, Disposal, Lease, LeaseAnswer, LeaseError, LeaseRequest, LeaseResponse,
+    LeasedRecord, MessagePage, MessageQuery, MessageState, NewQueue, PartitionOutage, QueueCounts,
+    QueueDescription, QueueMessage, QueueSettings, QueueSettingsChange, QueueTotals,
+    RedriveOutcome, Verdict,
 };
 use queue::{InvalidSetting, MessageNumber};
 
-use super::Rpc;
+use super::RpcFormat;
 
-wire::coded! { Rpc:
-    struct Take { group, consumer, topic, start, max_records, wait, lease, acks, skips_catch_up }
-    struct Taken { records, gaps, unavailable, acks }
-    struct Unavailable { partition, node, reason }
+wire::coded! { RpcFormat:
+    struct LeaseRequest { group, consumer, topic, start, max_records, wait, lease, acks, skips_catch_up }
+    struct LeaseResponse { records, gaps, unavailable, acks }
+    struct PartitionOutage { partition, node, reason }
     struct LeasedRecord { delivered, lease, duration, attempt }
     struct Lease { queue, number, serial }
     struct MessageNumber { 0 }
@@ -41,7 +42,7 @@ wire::coded! { Rpc:
     }
     enum MessageState { 0 => Ready, 1 => Blocked, 2 => Leased, 3 => Waiting, 4 => Failed }
     enum Disposal { 1 => Redrive, 2 => Discard }
-    struct Redriven { count, remaining }
+    struct RedriveOutcome { count, remaining }
     enum QueueError {
         1 => IsQueue,
         2 => NotQueue,

@@ -1,21 +1,21 @@
 //! The encoding of the types in the requests of reconciling group members.
 
 use groups::{
-    Assignor, GroupTargets, MemberEpoch, MemberTargets, PatternMatches, Reconcile, ReconcileReply,
-    ReconciliationState, Rematch, Timing,
+    Assignor, GroupTargets, MemberEpoch, MemberTargets, PatternMatches, PatternUpdate,
+    ReconcileReply, ReconcileRequest, ReconciliationState, TimingSetting,
 };
 
-use super::Rpc;
+use super::RpcFormat;
 
-wire::coded! { Rpc:
-    struct Reconcile {
+wire::coded! { RpcFormat:
+    struct ReconcileRequest {
         group, member, instance, epoch, client, host, rebalance_timeout, rack, assignor, names, pattern, owned,
     }
     struct PatternMatches { pattern, topics, revision }
     enum MemberEpoch { 0 => Joining, 1 => Current(epoch), 2 => Leaving, 3 => Restarting }
-    enum Timing { 0 => SessionTimeout, 1 => HeartbeatInterval }
+    enum TimingSetting { 0 => SessionTimeout, 1 => HeartbeatInterval }
     enum Assignor { 0 => Uniform, 1 => Range }
-    struct Rematch { group, member, matches }
+    struct PatternUpdate { group, member, matches }
     struct ReconcileReply { member, epoch, partitions, has_gained, is_settled, interval, pattern }
     enum ReconciliationState { 0 => Empty, 1 => Assigning, 2 => Reconciling, 3 => Stable }
     struct GroupTargets { state, generation, assignor, members }

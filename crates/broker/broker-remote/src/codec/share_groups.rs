@@ -1,15 +1,15 @@
 //! The encoding of the API's types for share groups.
 
 use broker_api::{
-    AssignedTopic, ShareAssignment, ShareFetch, ShareFetchTopic, ShareFetched, ShareFetchedTopic,
-    ShareGateway, ShareGroupDescription, ShareHeartbeat, ShareMember, ShareMemberError,
-    ShareMemberIdentity, SharePosition, ShareProgress, ShareSettings, ShareStart, Sharing,
-    SharingChange,
+    AssignedTopic, ShareAssignment, ShareFetch, ShareFetchOutcome, ShareFetchTopic, ShareGateway,
+    ShareGroupConfig, ShareGroupConfigChange, ShareGroupDescription, ShareHeartbeat, ShareMember,
+    ShareMemberError, ShareMemberIdentity, SharePosition, ShareProgress, ShareSettings, ShareStart,
+    ShareTopicOutcome,
 };
 
-use super::Rpc;
+use super::RpcFormat;
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     struct ShareHeartbeat { identity, epoch, topics }
     struct ShareMemberIdentity { id, client, host, rack }
     enum ShareMemberError { 1 => Unknown, 2 => Fenced, 3 => GroupFull }
@@ -18,16 +18,16 @@ wire::coded! { Rpc:
     struct ShareFetch { group, member, topics, max_records, max_bytes, wait }
     struct ShareGateway { node, incarnation }
     struct ShareFetchTopic { name, partitions, answers }
-    struct ShareFetched { topics, lease }
-    struct ShareFetchedTopic { refused, records }
+    struct ShareFetchOutcome { topics, lease }
+    struct ShareTopicOutcome { refused, records }
     struct ShareGroupDescription { epoch, members }
     struct ShareMember { identity, epoch, topics, assignment }
     struct ShareProgress { name, id, partitions }
     struct SharePosition { start, lag }
     struct ShareSettings { queue, sharing }
-    struct Sharing {
+    struct ShareGroupConfig {
         owner, caps_failed, start, session_timeout, heartbeat_interval, allows_renewal, failed_topic, texts, max_locks,
     }
-    struct SharingChange { queues, start, session_timeout, heartbeat_interval, allows_renewal, texts, max_locks }
+    struct ShareGroupConfigChange { queues, start, session_timeout, heartbeat_interval, allows_renewal, texts, max_locks }
     enum ShareStart { 0 => Earliest, 1 => Latest, 2 => Ago(age) }
 }

@@ -2,17 +2,17 @@
 
 use broker_api::error::TransactionError;
 use broker_api::{
-    ActiveProducer, InTransaction, Isolation, TransactInput, TransactionDescription,
+    ActiveProducer, Isolation, TransactInput, TransactionContext, TransactionDescription,
     TransactionList, Watermarks,
 };
 use transactions::{
-    Begin, End, EndProtocol, Enrol, Enrolment, Error, Participant, Phase, Producer, Reply, Request,
-    Target,
+    BeginRequest, EndProtocol, EndRequest, EnrolMode, EnrolRequest, Error, Participant,
+    ParticipantTarget, Phase, Producer, Reply, Request,
 };
 
-use super::Rpc;
+use super::RpcFormat;
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Isolation { 0 => Committed, 1 => Uncommitted }
     struct Watermarks { stable, high }
     enum Request {
@@ -25,14 +25,14 @@ wire::coded! { Rpc:
         7 => Finish { id, attempt, receipts },
     }
     enum Reply { 1 => Producer(producer), 2 => Enrolled(serial), 3 => Orphans(participants), 4 => Begun(producer, serial), 5 => Committed(receipts) }
-    struct Begin { id, digest, attempt, targets }
-    struct Enrol { id, producer, participants, enrolment }
-    enum Enrolment { 1 => Add, 2 => Verify { predecessors } }
-    struct End { id, producer, outcome, protocol }
+    struct BeginRequest { id, digest, attempt, targets }
+    struct EnrolRequest { id, producer, participants, enrolment }
+    enum EnrolMode { 1 => Add, 2 => Verify { predecessors } }
+    struct EndRequest { id, producer, outcome, protocol }
     enum EndProtocol { 1 => SameEpoch(serial), 2 => NextEpoch }
     struct Producer { id, epoch }
     struct Participant { target, producer }
-    enum Target { 1 => Log(partition), 2 => Group(name) }
+    enum ParticipantTarget { 1 => Log(partition), 2 => Group(name) }
     enum Phase { 0 => Empty, 1 => Open, 2 => Ending(outcome), 3 => Ended(outcome) }
     enum Error {
         1 => Fenced,
@@ -47,7 +47,7 @@ wire::coded! { Rpc:
     }
     enum TransactionError { 1 => Refused(error), 2 => CoordinatorUnavailable(why), 3 => Publish(error) }
     enum TransactInput { 1 => Commit { group, from, cursor }, 2 => Ack { group, leases } }
-    struct InTransaction { id, producer, enrols }
+    struct TransactionContext { id, producer, enrols }
     struct TransactionDescription { id, producer, phase, timeout, started, partitions, groups }
     struct TransactionList { transactions, is_incomplete }
     struct ActiveProducer { id, epoch, next_sequence, last_timestamp, open_since }

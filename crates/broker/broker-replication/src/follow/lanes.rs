@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_partitions::partition::Partition;
-use broker_partitions::revision::{Revision, RevisionWatcher};
+use broker_partitions::revision::{RevisionCounter, RevisionWatcher};
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_GROWING_SESSIONS;
-use broker_topics::followed::FollowedWatcher;
+use broker_topics::followed::FollowedTopicWatcher;
 use model::{LeaderEpoch, NodeId, TopicId};
 use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::{FULL_RETRY_INTERVAL, FollowerReplica, RETRY_INTERVAL};
 use crate::Replication;
-use crate::message::Lane;
+use crate::message::FetchLane;
 
 /// The minimum interval between two listings of all replicas, per replica. A few times the cost of listing one.
 const LIST_INTERVAL_PER_REPLICA: Duration = Duration::from_micros(10);
@@ -28,13 +28,13 @@ const DELETED_KEPT_PER_REPLICA: Duration = Duration::from_millis(1);
 /// A shorter interval is skipped, because it is below the timer's resolution.
 const LIST_INTERVAL_MIN: Duration = Duration::from_millis(2);
 
-type Source = (NodeId, Lane);
+type Source = (NodeId, FetchLane);
 
 /// The replicas of a lane, by their index in its sessions. The list only grows.
 #[derive(Debug, Default)]
 pub(super) struct LaneReplicas {
     all: Mutex<Arc<Vec<FollowerReplica>>>,
-    count: Revision,
+    count: RevisionCounter,
 }
 
 impl LaneReplicas {
@@ -112,7 +112,7 @@ impl Replication {
                 () = self.until_headroom_is_free(), if is_full => continue,
                 why = self.fetch_until_failure(leader, lane, &list) => why,
             };
-            tracing::debug!(%leader, catching_up = lane == Lane::CatchUp, why, "replication fetch failed");
+            tracing::debug!(%leader, catching_up = lane == FetchLane::CatchUp, why, "replication fetch failed");
             if self.node.can_write_state() {
                 self.watchdog.check_alive(leader).await;
                 let replicas = list.all();
@@ -127,7 +127,7 @@ impl Replication {
     async fn until_outdated(
         &self,
         source: Source,
-        mut changes: FollowedWatcher<'_>,
+        mut changes: FollowedTopicWatcher<'_>,
         mut known: SortedMap<TopicId, Vec<FollowerReplica>>,
         list: &LaneReplicas,
         is_full: bool,
@@ -210,8 +210,8 @@ fn source_of(partition: &Partition, me: NodeId) -> Option<(Source, LeaderEpoch)>
             .leader
             .filter(|it| *it != me && agreed.is_held_by(me))?;
         let lane = match agreed.isr.contains(&me) {
-            true => Lane::Live,
-            false => Lane::CatchUp,
+            true => FetchLane::Live,
+            false => FetchLane::CatchUp,
         };
         Some(((leader, lane), agreed.leader_epoch))
     })

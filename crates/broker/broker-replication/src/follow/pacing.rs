@@ -1,6 +1,6 @@
 //! Limits the rate at which a follower copies the replicas of a lost node, and stops before its disk is full.
 
-use broker_partitions::node::rebuild::Room;
+use broker_partitions::node::rebuild::RebuildSpace;
 use model::{Offset, PartitionId};
 use sorted::SortedMap;
 use tokio::time::sleep;
@@ -24,7 +24,7 @@ impl Replication {
                 .filter(|it| it.bytes() > 0)
                 .filter_map(|it| replicas.get(it.place as usize))
         };
-        while self.node.rebuild.room() == Room::None
+        while self.node.rebuild.room() == RebuildSpace::None
             && copies().any(|it| self.is_substitute(it.replica.id))
         {
             sleep(FULL_RETRY_INTERVAL).await;

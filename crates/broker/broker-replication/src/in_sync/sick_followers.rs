@@ -1,6 +1,6 @@
 //! Keeps followers that report a bad disk out of the ISR, so that publishes need not wait until they lag.
 
-use broker_api::Condition;
+use broker_api::StoreCondition;
 use broker_nodes::watchdog::Watchdog;
 use broker_partitions::replica::Replica;
 use catalog::PartitionState;
@@ -23,10 +23,14 @@ impl SickFollowers {
                 .health_of(node)
                 .is_some_and(|it| it.is_in_headroom());
             match condition {
-                Condition::DiskFull if is_in_headroom => this.in_headroom.insert(node),
-                Condition::DiskFull | Condition::Stopped => this.unable_to_write.insert(node),
-                Condition::DiskSlow if watchdog.can_be_relieved(node) => this.slow.insert(node),
-                Condition::DiskSlow | Condition::Ok => continue,
+                StoreCondition::DiskFull if is_in_headroom => this.in_headroom.insert(node),
+                StoreCondition::DiskFull | StoreCondition::Stopped => {
+                    this.unable_to_write.insert(node)
+                }
+                StoreCondition::DiskSlow if watchdog.can_be_relieved(node) => {
+                    this.slow.insert(node)
+                }
+                StoreCondition::DiskSlow | StoreCondition::Ok => continue,
             };
         }
         this

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_partitions::replica::Replica;
-use broker_partitions::replica::idle::{SessionSignal, Sleeper};
+use broker_partitions::replica::idle::{SessionSignal, SleepingReplica};
 use model::{Instant, NodeId, Offset};
 use parking_lot::Mutex;
 use seglog::ReadError;
@@ -15,7 +15,8 @@ use wire::Batch;
 
 use super::StoreRead;
 use crate::message::{
-    ChangedReplica, FollowedReplica, FollowerLog, Lane, NextStep, ReplicaUpdate, Session,
+    ChangedReplica, FetchLane, FetchSessionId, FollowedReplica, FollowerAction, FollowerLog,
+    ReplicaUpdate,
 };
 
 /// The interval at which fetches refresh the follower's liveness for unchanged replicas.
@@ -27,7 +28,7 @@ pub(crate) struct Followers(Mutex<Sessions>);
 #[derive(Debug, Default)]
 struct Sessions {
     /// Each with the last fetch after which it was reported as silent.
-    latest: SortedMap<(NodeId, Lane), (Arc<FetchSession>, Option<Instant>)>,
+    latest: SortedMap<(NodeId, FetchLane), (Arc<FetchSession>, Option<Instant>)>,
     has_replaced: bool,
 }
 
@@ -45,7 +46,7 @@ impl Followers {
     pub(super) fn session(
         &self,
         node: NodeId,
-        session: Session,
+        session: FetchSessionId,
         copies: Vec<FollowedReplica>,
         now: Instant,
     ) -> Option<Arc<FetchSession>> {
@@ -85,7 +86,7 @@ impl Followers {
     pub(crate) fn extend(
         &self,
         node: NodeId,
-        session: Session,
+        session: FetchSessionId,
         first: u32,
         replicas: Vec<FollowedReplica>,
     ) -> bool {
@@ -219,7 +220,7 @@ impl SessionReplicas {
                 .as_ref()
                 .is_some_and(|it| it.end() > entry.last_sent.1)
             {
-                parts.extend(entry.part(*place, NextStep::Batches(Vec::new())));
+                parts.extend(entry.part(*place, FollowerAction::Batches(Vec::new())));
             }
             entry.last_sent.1 < entry.asked.extent.end
         });
@@ -262,7 +263,7 @@ impl SessionReplica {
     fn sleep(&self, session: &Arc<SessionSignal>, place: usize) -> bool {
         let replica = self.replica.as_ref().filter(|_| self.fits);
         replica.is_some_and(|it| {
-            it.sleep(Sleeper {
+            it.sleep(SleepingReplica {
                 session: Arc::clone(session),
                 place,
                 epoch: self.asked.partition.epoch,
@@ -326,7 +327,9 @@ impl SessionReplica {
                 if is_new {
                     self.acknowledge(node, now);
                 }
-                let updates = self.has_new_start().then(|| NextStep::Batches(Vec::new()));
+                let updates = self
+                    .has_new_start()
+                    .then(|| FollowerAction::Batches(Vec::new()));
                 self.part(place, next.or(updates)?)
             }
             // The topic was deleted.
@@ -343,7 +346,7 @@ impl SessionReplica {
         }
     }
 
-    pub(super) fn part(&mut self, place: usize, next: NextStep) -> Option<ReplicaUpdate> {
+    pub(super) fn part(&mut self, place: usize, next: FollowerAction) -> Option<ReplicaUpdate> {
         // Checked after the read: batches of a later epoch may not continue the follower's log.
         let epoch = self.asked.partition.epoch;
         let replica = self

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use catalog::{Catalog, Node, NodeState, PartitionChange, PartitionState};
 use model::{NodeId, PartitionId, PartitionIndex};
-use overlay::placement::{Member, plan};
+use overlay::placement::{PlacementNode, plan};
 use sorted::SortedMap;
 
 /// The maximum number of concurrent moves. Repairs of under-replicated partitions do not count.
@@ -29,8 +29,8 @@ pub(crate) fn wanted(catalog: &Catalog, topic: &catalog::Topic, default_copies: 
 /// Returns the changes to propose now. Empty if all replicas are in place or already moving.
 pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<PartitionChange> {
     let members = catalog.hubs().filter(|node| may_hold(node));
-    let members: Vec<Member<'_>> = members
-        .map(|node| Member {
+    let members: Vec<PlacementNode<'_>> = members
+        .map(|node| PlacementNode {
             id: node.id,
             rack: node.rack.as_deref(),
         })

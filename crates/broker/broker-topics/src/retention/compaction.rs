@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use wire::mqtt::RETAINED_SUFFIX;
 
 use self::offset_map::OffsetMap;
-pub use self::predecessor::LaterKeys;
+pub use self::predecessor::SuccessorKeys;
 use self::survivors::{ExpiryOffsets, RecordFilter, Survivors};
 use super::Retention;
 

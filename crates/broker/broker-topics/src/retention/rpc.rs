@@ -6,9 +6,9 @@ use std::time::Duration;
 use broker_api::error::Outage;
 use broker_nodes::watchdog::rpc::TIME_TIMEOUT;
 use broker_partitions::node::budget::ResponseMemory;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_remote::version::VERSION_OF_AGES;
-use broker_remote::{Remote, Reply, RpcError, RpcHandler, RpcRequest};
+use broker_remote::{Reply, RpcClient, RpcError, RpcHandler, RpcRequest};
 use model::{NodeId, Offset, PartitionId};
 
 use super::Retention;
@@ -25,7 +25,7 @@ pub enum Response {
     Ages(Vec<Vec<(Offset, Duration)>>),
 }
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request { 31 => Ages { logs } }
     enum Response { 31 => Ages(ages) }
 }
@@ -55,7 +55,7 @@ impl RpcHandler for Retention {
 }
 
 pub(super) async fn ages(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
     logs: Vec<PartitionId>,
 ) -> Result<Vec<Vec<(Offset, Duration)>>, Outage> {

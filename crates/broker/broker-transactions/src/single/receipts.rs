@@ -3,7 +3,7 @@
 //! Receipts are a version byte (2), a count and, for each message, partition, offset, timestamp, leader epoch and copies, in
 //! the encoding of [`wire::codec`] with varints. A list with the nodes of each follows, which version 1 lacks.
 
-use broker_api::{Receipt, Transact, TransactInput};
+use broker_api::{Receipt, TransactInput, TransactRequest};
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp};
 use ring::digest::{Context, SHA256};
 use wire::codec::{Format, Reader, Writer};
@@ -74,7 +74,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Receipt>> {
 }
 
 /// Hashes what a request means, so that it is recognised through any door. As with message ids, timestamps do not count.
-pub(super) fn digest(request: &Transact) -> [u8; 16] {
+pub(super) fn digest(request: &TransactRequest) -> [u8; 16] {
     let mut hash = Context::new(&SHA256);
     let mut add = |field: Option<&[u8]>| {
         hash.update(&field.map_or(u64::MAX, |it| it.len() as u64).to_be_bytes());

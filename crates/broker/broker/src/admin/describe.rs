@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_api::error::TopicError;
-use broker_api::{Condition, Lag, PartitionDescription, Predecessor, TopicDescription};
+use broker_api::{Lag, PartitionDescription, Predecessor, StoreCondition, TopicDescription};
 use broker_nodes::directory::NodeNames;
 use broker_partitions::partition::Partition;
 use broker_partitions::topic::gossiped::origin_of;
@@ -185,7 +185,7 @@ impl Admin {
 
     fn has_full_disk(&self, node: NodeId) -> bool {
         let health = self.watchdog.health_of(node);
-        health.is_some_and(|health| health.condition == Condition::DiskFull)
+        health.is_some_and(|health| health.condition == StoreCondition::DiskFull)
     }
 
     pub(crate) fn local_lags(

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, TopicError};
-use broker_api::{Emptied, Start};
+use broker_api::{EmptyTopicOutcome, ReadStart};
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_CONSUMPTION;
 use broker_topics::chain::Chain;
@@ -19,12 +19,12 @@ use super::logs::TRIMMED_AT_ONCE;
 use super::{Admin, rpc};
 
 impl Admin {
-    pub(crate) async fn empty(&self, name: &TopicName) -> Result<Emptied, FetchError> {
+    pub(crate) async fn empty(&self, name: &TopicName) -> Result<EmptyTopicOutcome, FetchError> {
         self.topics.refresh().await?;
         let chain = self.topics.chain(&self.topics.topic(name)?);
         // All ends are known before the first deletion, so that an unavailable partition deletes nothing.
         let (mut led, mut logs) = (Vec::new(), SortedMap::new());
-        let mut emptied = Emptied::default();
+        let mut emptied = EmptyTopicOutcome::default();
         for link in chain.links() {
             if link.needs_leaders() {
                 let ends = self.led_ends(&chain, link).await?;
@@ -73,7 +73,7 @@ impl Admin {
     ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
         let indexes = Vec::from_iter((0..chain.partitions_in(link)).map(PartitionIndex));
         self.read
-            .all_positions(link, &indexes, &Start::Latest)
+            .all_positions(link, &indexes, &ReadStart::Latest)
             .await
     }
 
@@ -82,7 +82,7 @@ impl Admin {
         &self,
         link: &Topic,
         ends: &[(PartitionIndex, Offset)],
-        emptied: &mut Emptied,
+        emptied: &mut EmptyTopicOutcome,
     ) {
         let logs = self.read.exact_extents(link, ends.to_vec()).await;
         for (index, end) in ends {

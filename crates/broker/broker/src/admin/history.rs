@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::{
-    Counters, Figures, GroupDescription, HISTORY_STEP, HISTORY_STEPS, Sample, Subject, Traffic,
+    Counters, GroupDescription, HISTORY_STEP, HISTORY_STEPS, MetricSample, MetricScope,
+    MetricValues, Traffic,
 };
 use broker_partitions::revision::RevisionWatcher;
 use model::{NodeId, Timestamp, TopicName};
@@ -31,13 +32,13 @@ pub(crate) struct History(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    series: SortedMap<Subject, VecDeque<Sample>>,
+    series: SortedMap<MetricScope, VecDeque<MetricSample>>,
     /// The samples of all topics in the last two steps, even of those without a history.
-    latest: VecDeque<Vec<(TopicName, Sample)>>,
+    latest: VecDeque<Vec<(TopicName, MetricSample)>>,
 }
 
 impl History {
-    pub(super) fn of(&self, subject: &Subject) -> Vec<Sample> {
+    pub(super) fn of(&self, subject: &MetricScope) -> Vec<MetricSample> {
         self.0
             .lock()
             .series
@@ -48,7 +49,7 @@ impl History {
             .collect()
     }
 
-    pub(super) fn topics_at(&self, time: Timestamp) -> Vec<(TopicName, Sample)> {
+    pub(super) fn topics_at(&self, time: Timestamp) -> Vec<(TopicName, MetricSample)> {
         let state = self.0.lock();
         state
             .latest
@@ -59,7 +60,7 @@ impl History {
             .collect()
     }
 
-    fn add(&self, time: Timestamp, samples: impl IntoIterator<Item = (Subject, Figures)>) {
+    fn add(&self, time: Timestamp, samples: impl IntoIterator<Item = (MetricScope, MetricValues)>) {
         let series = &mut self.0.lock().series;
         series.retain(|_, samples| {
             samples.retain(|it| it.time > time.before(LENGTH) && it.time <= time);
@@ -67,9 +68,9 @@ impl History {
         });
         let series_max = SAMPLES_MAX / HISTORY_STEPS;
         // Half of the room is for each kind, so that many groups do not crowd out the topics.
-        let mut groups = series.range(Subject::Group(String::new())..).count();
+        let mut groups = series.range(MetricScope::Group(String::new())..).count();
         for (subject, figures) in samples {
-            let is_group = matches!(subject, Subject::Group(_));
+            let is_group = matches!(subject, MetricScope::Group(_));
             if !series.contains_key(&subject) {
                 let (known, max) = match is_group {
                     true => (groups, series_max * STEPS_PER_GROUP_SAMPLE as usize / 2),
@@ -83,7 +84,7 @@ impl History {
             series
                 .entry(subject)
                 .or_default()
-                .push_back(Sample { time, figures });
+                .push_back(MetricSample { time, figures });
         }
     }
 }
@@ -117,7 +118,7 @@ impl Admin {
                     time,
                     groups
                         .iter()
-                        .map(|it| (Subject::Group(it.name.clone()), progress_of(it))),
+                        .map(|it| (MetricScope::Group(it.name.clone()), progress_of(it))),
                 );
             }
         }
@@ -129,7 +130,7 @@ impl Admin {
     }
 
     /// Returns the samples of every hub that responds, oldest first.
-    pub(crate) async fn history_of(&self, subject: &Subject) -> Vec<(NodeId, Sample)> {
+    pub(crate) async fn history_of(&self, subject: &MetricScope) -> Vec<(NodeId, MetricSample)> {
         let others = self.node.other_hubs().into_iter();
         let asked = others.map(async |node| {
             (
@@ -146,7 +147,7 @@ impl Admin {
     }
 
     /// Returns every hub's samples of all topics in one step.
-    pub(crate) async fn topic_samples(&self, time: Timestamp) -> Vec<(TopicName, Sample)> {
+    pub(crate) async fn topic_samples(&self, time: Timestamp) -> Vec<(TopicName, MetricSample)> {
         let others = self.node.other_hubs().into_iter();
         let all = join_all(others.map(|node| rpc::topic_samples(&self.remote, node, time))).await;
         all.into_iter()
@@ -166,7 +167,7 @@ impl Admin {
             records: now.records - before.records,
             bytes: now.bytes - before.bytes,
         };
-        let of_node = Figures::Traffic {
+        let of_node = MetricValues::Traffic {
             published: since(now.published, before.published),
             delivered: since(now.delivered, before.delivered),
             disk_used: disk.map(|it| {
@@ -176,21 +177,23 @@ impl Admin {
         *before = now;
         let topics = self.node.counts.take_active_topics().into_iter().map(
             |(name, [published, delivered])| {
-                let figures = Figures::Traffic {
+                let figures = MetricValues::Traffic {
                     published,
                     delivered,
                     disk_used: None,
                 };
-                (name, Sample { time, figures })
+                (name, MetricSample { time, figures })
             },
         );
         let topics = Vec::from_iter(topics);
         let of_topics = topics
             .iter()
-            .map(|(name, it)| (Subject::Topic(name.clone()), it.figures));
+            .map(|(name, it)| (MetricScope::Topic(name.clone()), it.figures));
         self.history.add(
             time,
-            [(Subject::Cluster, of_node)].into_iter().chain(of_topics),
+            [(MetricScope::Cluster, of_node)]
+                .into_iter()
+                .chain(of_topics),
         );
         let latest = &mut self.history.0.lock().latest;
         latest.truncate(1);
@@ -204,13 +207,13 @@ fn step_before(time: Timestamp) -> Timestamp {
     ))
 }
 
-fn progress_of(group: &GroupDescription) -> Figures {
+fn progress_of(group: &GroupDescription) -> MetricValues {
     let totals = group.queue.as_ref().map(|it| it.totals).unwrap_or_default();
     let lag = match group.queue {
         Some(_) => group.backlog(),
         None => group.lag(),
     };
-    Figures::Progress {
+    MetricValues::Progress {
         lag,
         acked: totals.acked,
         failed: totals.failed,
@@ -224,14 +227,15 @@ mod tests {
     #[test]
     fn many_topics_and_groups_stay_within_the_limit_on_samples() {
         let (history, count) = (History::default(), 10 * SAMPLES_MAX / HISTORY_STEPS);
-        let figures = Figures::Progress {
+        let figures = MetricValues::Progress {
             lag: None,
             acked: 0,
             failed: 0,
         };
-        let topics =
-            Vec::from_iter((0..count).map(|it| Subject::Topic(format!("t{it}").parse().unwrap())));
-        let groups = Vec::from_iter((0..count).map(|it| Subject::Group(format!("g{it}"))));
+        let topics = Vec::from_iter(
+            (0..count).map(|it| MetricScope::Topic(format!("t{it}").parse().unwrap())),
+        );
+        let groups = Vec::from_iter((0..count).map(|it| MetricScope::Group(format!("g{it}"))));
         for step in 0..HISTORY_STEPS as i64 + 6 {
             let time = Timestamp::from_millis(1_000_000 + step * STEP_MS).unwrap();
             let groups = groups.iter().filter(|_| step % STEPS_PER_GROUP_SAMPLE == 0);

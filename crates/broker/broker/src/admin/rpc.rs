@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage};
-use broker_api::{ClientConnection, Extent, Lag, NodeStats, Sample, Subject};
+use broker_api::{ClientConnection, Lag, MetricSample, MetricScope, NodeStats, PartitionExtent};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_read::rpc::DESCRIBE_TIMEOUT;
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_remote::version::VERSION_OF_HISTORY;
 use broker_remote::{
-    Destination, PartitionEpoch, Rejection, Remote, Reply, RpcHandler, RpcRequest, unexpected,
+    Destination, PartitionEpoch, Rejection, Reply, RpcClient, RpcHandler, RpcRequest, unexpected,
 };
 use broker_topics::log_extent::LogExtent;
 use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
@@ -35,7 +35,7 @@ pub(crate) enum Request {
         topic: TopicId,
     },
     /// Supported from version 17 on, like the following ones.
-    History(Subject),
+    History(MetricScope),
     TopicSamples(Timestamp),
     Connections,
     /// Applies the latest emptying of a topic.
@@ -47,13 +47,13 @@ pub(crate) enum Request {
 #[derive(Debug)]
 pub(crate) enum Response {
     /// The partition's bounds after the deletion.
-    Deleted(Extent),
+    Deleted(PartitionExtent),
     FetchFailed(FetchError),
     Lags(Vec<(PartitionIndex, Vec<Lag>)>),
     Stats(Box<NodeStats>),
     Replicas(Vec<LogExtent>, Vec<FollowerEnd>),
-    History(Vec<Sample>),
-    TopicSamples(Vec<(TopicName, Sample)>),
+    History(Vec<MetricSample>),
+    TopicSamples(Vec<(TopicName, MetricSample)>),
     Connections(Vec<ClientConnection>),
     Trimmed,
 }
@@ -71,7 +71,7 @@ pub(crate) struct FollowerEnd {
 /// One node's replicas of a topic, and the followers of those that it leads.
 pub(crate) type NodeReplicas = (Vec<LogExtent>, Vec<FollowerEnd>);
 
-wire::coded! { Rpc:
+wire::coded! { RpcFormat:
     enum Request {
         6 => DeleteRecords { topic, partition, before },
         12 => Lags { topic, partitions },
@@ -158,10 +158,10 @@ impl RpcHandler for Admin {
 }
 
 pub(super) async fn delete_records(
-    remote: &Remote,
+    remote: &RpcClient,
     of: PartitionId,
     before: Offset,
-) -> Result<Extent, FetchError> {
+) -> Result<PartitionExtent, FetchError> {
     let request = |partition| Request::DeleteRecords {
         topic: of.topic,
         partition,
@@ -176,7 +176,7 @@ pub(super) async fn delete_records(
 }
 
 /// A node that does not respond still trims its replicas a moment later, in the background.
-pub(super) async fn trim_emptied(remote: &Remote, node: NodeId, revision: u64, topic: TopicId) {
+pub(super) async fn trim_emptied(remote: &RpcClient, node: NodeId, revision: u64, topic: TopicId) {
     let _ = remote
         .request(
             node,
@@ -189,7 +189,7 @@ pub(super) async fn trim_emptied(remote: &Remote, node: NodeId, revision: u64, t
 
 /// Returns the lags of the followers of those partitions whose leaders respond.
 pub(super) async fn lags(
-    remote: &Remote,
+    remote: &RpcClient,
     topic: TopicId,
     partitions: Vec<PartitionIndex>,
 ) -> Vec<(PartitionIndex, Vec<Lag>)> {
@@ -203,7 +203,7 @@ pub(super) async fn lags(
     lags.flatten().collect()
 }
 
-pub(super) async fn stats(remote: &Remote, node: NodeId) -> Result<NodeStats, Outage> {
+pub(super) async fn stats(remote: &RpcClient, node: NodeId) -> Result<NodeStats, Outage> {
     match remote
         .request_report(node, Request::Stats, remote.report_timeout())
         .await
@@ -213,7 +213,11 @@ pub(super) async fn stats(remote: &Remote, node: NodeId) -> Result<NodeStats, Ou
     }
 }
 
-pub(super) async fn history(remote: &Remote, node: NodeId, subject: Subject) -> Vec<Sample> {
+pub(super) async fn history(
+    remote: &RpcClient,
+    node: NodeId,
+    subject: MetricScope,
+) -> Vec<MetricSample> {
     match report(remote, node, Request::History(subject)).await {
         Some(Response::History(samples)) => samples,
         _ => Vec::new(),
@@ -221,17 +225,17 @@ pub(super) async fn history(remote: &Remote, node: NodeId, subject: Subject) -> 
 }
 
 pub(super) async fn topic_samples(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
     time: Timestamp,
-) -> Vec<(TopicName, Sample)> {
+) -> Vec<(TopicName, MetricSample)> {
     match report(remote, node, Request::TopicSamples(time)).await {
         Some(Response::TopicSamples(samples)) => samples,
         _ => Vec::new(),
     }
 }
 
-pub(super) async fn connections(remote: &Remote, node: NodeId) -> Vec<ClientConnection> {
+pub(super) async fn connections(remote: &RpcClient, node: NodeId) -> Vec<ClientConnection> {
     match report(remote, node, Request::Connections).await {
         Some(Response::Connections(connections)) => connections,
         _ => Vec::new(),
@@ -239,7 +243,7 @@ pub(super) async fn connections(remote: &Remote, node: NodeId) -> Vec<ClientConn
 }
 
 /// Returns `None` if the node is slow, or runs an earlier release.
-async fn report(remote: &Remote, node: NodeId, request: Request) -> Option<Response> {
+async fn report(remote: &RpcClient, node: NodeId, request: Request) -> Option<Response> {
     remote.check_announced(node, VERSION_OF_HISTORY).ok()?;
     remote
         .request_report(node, request, remote.report_timeout())
@@ -249,7 +253,7 @@ async fn report(remote: &Remote, node: NodeId, request: Request) -> Option<Respo
 
 /// Returns a node's replicas of a topic, or `None` if it does not respond within `limit`.
 pub(super) async fn replicas(
-    remote: &Remote,
+    remote: &RpcClient,
     node: NodeId,
     (topic, mode): (TopicId, Mode),
     limit: Duration,

@@ -1,7 +1,7 @@
 //! Collects the counters of all nodes, and each node's view of the others.
 
 use broker_api::environment::{ClusterOverview, Liveness, NodeOverview};
-use broker_api::{ClientConnection, ClusterStats, Link, NodeStats};
+use broker_api::{ClientConnection, ClusterStats, NodeStats, PeerLinkStats};
 use model::NodeId;
 use sorted::Order as _;
 use tasks::join_all;
@@ -60,7 +60,7 @@ impl Admin {
     }
 }
 
-fn links(overview: &ClusterOverview, is_relayed: impl Fn(NodeId) -> bool) -> Vec<Link> {
+fn links(overview: &ClusterOverview, is_relayed: impl Fn(NodeId) -> bool) -> Vec<PeerLinkStats> {
     let is_small = overview.nodes.len() <= FULLY_LINKED_NODES_MAX;
     let is_listed = |node: &&NodeOverview| {
         let is_neighbour = node.neighbours.contains(&overview.me);
@@ -69,12 +69,16 @@ fn links(overview: &ClusterOverview, is_relayed: impl Fn(NodeId) -> bool) -> Vec
             && node.liveness != Liveness::Away
             && (is_small || is_neighbour || is_faulty)
     };
-    let links = overview.nodes.iter().filter(is_listed).map(|node| Link {
-        node: node.id,
-        liveness: node.liveness,
-        round_trip: node.round_trip,
-        is_relayed: is_relayed(node.id),
-    });
+    let links = overview
+        .nodes
+        .iter()
+        .filter(is_listed)
+        .map(|node| PeerLinkStats {
+            node: node.id,
+            liveness: node.liveness,
+            round_trip: node.round_trip,
+            is_relayed: is_relayed(node.id),
+        });
     links.collect()
 }
 
@@ -82,7 +86,7 @@ fn links(overview: &ClusterOverview, is_relayed: impl Fn(NodeId) -> bool) -> Vec
 mod tests {
     use std::sync::Arc;
 
-    use broker_api::environment::Role;
+    use broker_api::environment::RaftRole;
     use model::{BootId, Incarnation, Slot, StorageId, Timestamp};
 
     use super::*;
@@ -114,7 +118,7 @@ mod tests {
             round_trip: None,
             release: None,
             neighbours: (0..6).map(|bit| NodeId(id ^ (1 << bit))).collect(),
-            role: Role::Learner,
+            role: RaftRole::Learner,
             is_controller: false,
         });
         ClusterOverview {

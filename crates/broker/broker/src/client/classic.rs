@@ -11,8 +11,8 @@ use groups::consumer_protocol::{
     decode_assignment, decode_subscription, encode_assignment, encode_subscription,
 };
 use groups::{
-    Assignment, Description, Error, GroupName, Join, JoinReply, Leave, MemberDescription,
-    MemberFence, MemberId, MemberSubscription, SyncReply,
+    Assignment, Description, Error, GroupName, JoinReply, JoinRequest, LeaveRequest,
+    MemberDescription, MemberFence, MemberId, MemberSubscription, SyncReply,
 };
 use model::{NodeId, TopicName};
 use sorted::SortedMap;
@@ -57,7 +57,7 @@ impl Client {
     }
 
     /// Joins a group, and waits for the end of the rebalance. Takes a consumer's topics from its first protocol.
-    pub fn classic_join(&self, mut join: Join) -> ClassicCall<'_, JoinReply> {
+    pub fn classic_join(&self, mut join: JoinRequest) -> ClassicCall<'_, JoinReply> {
         if let MemberSubscription::ByClient {
             protocol_type,
             protocols,
@@ -83,7 +83,7 @@ impl Client {
     }
 
     /// Waits for the member's assignment, which is [`Assignment::Opaque`] even if the coordinator computed it.
-    pub fn classic_sync(&self, sync: groups::Sync) -> ClassicCall<'_, SyncReply> {
+    pub fn classic_sync(&self, sync: groups::SyncRequest) -> ClassicCall<'_, SyncReply> {
         Box::pin(async {
             match self.call_as_member(ClassicRequest::Sync(sync)).await? {
                 ClassicResponse::Synced(synced) => Ok(synced),
@@ -106,7 +106,7 @@ impl Client {
     }
 
     /// Removes members. Returns the error of each departure, in request order.
-    pub fn classic_leave(&self, leave: Leave) -> ClassicCall<'_, Vec<Option<Error>>> {
+    pub fn classic_leave(&self, leave: LeaveRequest) -> ClassicCall<'_, Vec<Option<Error>>> {
         Box::pin(async {
             match self.call_as_member(ClassicRequest::Leave(leave)).await? {
                 ClassicResponse::Left(errors) => Ok(errors),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_access::Right;
 use broker_api::environment::ClusterOverview;
-use broker_api::error::{Denied, NodeError};
+use broker_api::error::{AccessDenied, NodeError};
 use broker_api::{ClusterStats, Counters, GroupDescription, NodeHealth, NodeStatus};
 use broker_nodes::directory::NodeNames;
 use futures_util::future::BoxFuture;
@@ -23,7 +23,7 @@ use crate::services::Services;
 pub struct Monitor(pub(crate) Arc<Services>);
 
 impl Client {
-    pub fn describe_cluster(&self) -> Result<Monitor, Denied> {
+    pub fn describe_cluster(&self) -> Result<Monitor, AccessDenied> {
         self.authorize(Describe, Cluster).cloned().map(Monitor)
     }
 

@@ -1,7 +1,7 @@
 //! Operations for doors that treat a topic and its predecessors as one topic, and its configuration as one value.
 
 use broker_access::Right;
-use broker_api::error::{Denied, FetchError, TopicError, TrimError};
+use broker_api::error::{AccessDenied, FetchError, TopicError, TrimError};
 use broker_api::{
     BrokerOptions, ChangeMode, ConfigurationEdit, ConfiguredTopic, ReplicaSizes, TopicDefinition,
 };
@@ -110,12 +110,12 @@ impl<'a> Client {
         })
     }
 
-    pub fn node_options(&self) -> Result<&BrokerOptions, Denied> {
+    pub fn node_options(&self) -> Result<&BrokerOptions, AccessDenied> {
         Ok(&self.authorize(DescribeConfigs, Cluster)?.node.options)
     }
 
     /// Measures this node's replicas of the topics that the caller may describe.
-    pub fn replica_sizes(&self) -> Result<ReplicaSizes, Denied> {
+    pub fn replica_sizes(&self) -> Result<ReplicaSizes, AccessDenied> {
         let admin = &self.authorize(Describe, Cluster)?.admin;
         Ok(admin.replica_sizes(|name| self.may(Describe, Topic(name))))
     }

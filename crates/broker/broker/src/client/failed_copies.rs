@@ -5,7 +5,7 @@
 //! has another failed topic lets it pass, so that failed messages can be archived.
 
 use broker_api::error::{
-    COPY_SOURCES_MAX, Denied, GroupError, Outage, PermissionError, PublishError,
+    AccessDenied, COPY_SOURCES_MAX, GroupError, Outage, PermissionError, PublishError,
 };
 use broker_api::{CopySource, FailedCopies};
 use model::TopicName;
@@ -36,7 +36,7 @@ impl Client {
     }
 
     /// Checks copies that are published later, when any topic may have become a failed topic.
-    pub(super) fn check_delayed_copies(&self, copies: &FailedCopies) -> Result<(), Denied> {
+    pub(super) fn check_delayed_copies(&self, copies: &FailedCopies) -> Result<(), AccessDenied> {
         let sources = self.unwritable_sources(copies)?;
         sources.first().map_or(Ok(()), |it| Err(denied(it)))
     }
@@ -44,7 +44,7 @@ impl Client {
     fn unwritable_sources<'a>(
         &self,
         copies: &'a FailedCopies,
-    ) -> Result<Vec<&'a CopySource>, Denied> {
+    ) -> Result<Vec<&'a CopySource>, AccessDenied> {
         if copies.0.len() > COPY_SOURCES_MAX && !self.may_on_every_topic(Write)? {
             return Err(PermissionError::TooManyFailedCopies.into());
         }
@@ -71,6 +71,6 @@ fn failed_topic_of<'a>(
     })
 }
 
-fn denied(source: &CopySource) -> Denied {
+fn denied(source: &CopySource) -> AccessDenied {
     PermissionError::FailedCopy(Box::new(source.topic.clone())).into()
 }

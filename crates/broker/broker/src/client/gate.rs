@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use broker_access::{Permit, Principal, RequiredAccess, Right};
 use broker_api::environment::ClusterError;
-use broker_api::error::{AccessError, Denied, FetchError, Outage, PermissionError};
+use broker_api::error::{AccessDenied, AccessError, FetchError, Outage, PermissionError};
 use broker_api::{
     Assignment, GroupDescription, GroupList, GroupMember, LoginMode, LoginOptions,
     TopicDescription, TopicSet, TopicSubscribers, UserDescription,
@@ -54,7 +54,7 @@ impl Client {
     }
 
     /// Checks a right for an action that a door performs without the broker.
-    pub fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
+    pub fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), AccessDenied> {
         self.authorize(operation, resource).map(drop)
     }
 
@@ -66,7 +66,7 @@ impl Client {
         &self,
         operation: Operation,
         resource: Resource<'_>,
-    ) -> Result<&Arc<Services>, Denied> {
+    ) -> Result<&Arc<Services>, AccessDenied> {
         let (access, principal) = (&self.services.access, &self.caller.principal);
         access.check(&self.login, principal, operation, resource)?;
         Ok(&self.services)
@@ -75,14 +75,17 @@ impl Client {
     pub(super) fn authorize_change<'a>(
         &'a self,
         right: Right<'a>,
-    ) -> Result<(&'a Arc<Services>, Permit<'a>), Denied> {
+    ) -> Result<(&'a Arc<Services>, Permit<'a>), AccessDenied> {
         let permit = self.permit(right);
         permit.check()?;
         Ok((&self.services, permit))
     }
 
     /// Authorizes a caller with a valid login who may read the named topics. The operation must filter the others.
-    pub(super) fn authorize_topics(&self, topics: &TopicSet) -> Result<&Arc<Services>, Denied> {
+    pub(super) fn authorize_topics(
+        &self,
+        topics: &TopicSet,
+    ) -> Result<&Arc<Services>, AccessDenied> {
         if !self.has_all_rights()? {
             let mut names = topics.names().iter();
             names.try_for_each(|name| self.check(Operation::Read, Resource::Topic(name)))?;
@@ -91,12 +94,12 @@ impl Client {
     }
 
     /// Authorizes a caller with a valid login. The operation must check or filter each resource.
-    pub(super) fn authorize_login(&self) -> Result<&Arc<Services>, Denied> {
+    pub(super) fn authorize_login(&self) -> Result<&Arc<Services>, AccessDenied> {
         self.has_all_rights().map(|_| &self.services)
     }
 
     /// Authorizes a caller who has `idempotent-write` on the cluster, or may write to some topic.
-    pub(super) fn authorize_producer(&self) -> Result<&Arc<Services>, Denied> {
+    pub(super) fn authorize_producer(&self) -> Result<&Arc<Services>, AccessDenied> {
         match self.authorize(Operation::IdempotentWrite, Resource::Cluster) {
             Err(denied) => {
                 self.has_all_rights()?;
@@ -108,7 +111,7 @@ impl Client {
         }
     }
 
-    pub(super) fn may_on_every_topic(&self, operation: Operation) -> Result<bool, Denied> {
+    pub(super) fn may_on_every_topic(&self, operation: Operation) -> Result<bool, AccessDenied> {
         let rules = || self.services.access.rules(&self.services.node.catalog());
         let user = self.caller.principal.user();
         Ok(self.has_all_rights()? || rules().allow_every_topic(user, operation))
@@ -148,10 +151,10 @@ impl Client {
     }
 
     /// Runs a long poll, and aborts it as soon as `check` fails.
-    pub(super) async fn while_allowed<T, E: From<Denied>>(
+    pub(super) async fn while_allowed<T, E: From<AccessDenied>>(
         &self,
         read: Call<'_, T, E>,
-        check: impl Fn() -> Result<(), Denied>,
+        check: impl Fn() -> Result<(), AccessDenied>,
     ) -> Result<T, E> {
         tokio::select! {
             biased;
@@ -162,7 +165,7 @@ impl Client {
 
     /// Waits until `check` fails, running it whenever the caller's rights may have changed. Doors use it to end
     /// streams.
-    pub async fn until_denied(&self, check: impl Fn() -> Result<(), Denied>) -> Denied {
+    pub async fn until_denied(&self, check: impl Fn() -> Result<(), AccessDenied>) -> AccessDenied {
         let access = &self.services.access;
         access.until_denied(&self.caller.principal, check).await
     }
@@ -184,7 +187,7 @@ impl Client {
         let topic = Resource::Topic(&name);
         let checked = self.check(Operation::Read, topic);
         if checked.is_err() && self.check(Operation::Describe, topic).is_err() {
-            return Err(Denied::Right(PermissionError::CursorTopic).into());
+            return Err(AccessDenied::Right(PermissionError::CursorTopic).into());
         }
         Ok(checked?)
     }
@@ -251,7 +254,7 @@ impl Client {
     }
 
     /// Returns whether the caller bypasses the access rules. Fails if a login is required or is no longer valid.
-    pub fn has_all_rights(&self) -> Result<bool, Denied> {
+    pub fn has_all_rights(&self) -> Result<bool, AccessDenied> {
         let (services, principal) = (&self.services, &self.caller.principal);
         let catalog = services.node.catalog();
         services

@@ -2,8 +2,8 @@
 
 use broker_api::error::GroupError;
 use broker_api::{
-    Assignment, Commit, GroupDescription, GroupPoll, GroupPolled, GroupReset, GroupSubscribe,
-    MemberOptions, Start,
+    Assignment, CursorCommit, GroupDescription, GroupJoinRequest, GroupPollRequest,
+    GroupPollResponse, GroupReset, MemberOptions, ReadStart,
 };
 use broker_groups::message::GroupRequest;
 use model::TopicName;
@@ -15,7 +15,7 @@ use super::{Call, Client, call};
 type GroupCall<'a, T> = Call<'a, T, GroupError>;
 
 impl Client {
-    pub fn group_subscribe(&self, subscribe: GroupSubscribe) -> GroupCall<'_, Assignment> {
+    pub fn group_subscribe(&self, subscribe: GroupJoinRequest) -> GroupCall<'_, Assignment> {
         let mut topics = subscribe.topics.iter();
         let readable = topics.try_for_each(|topic| self.check(Read, Topic(topic)));
         let granted = readable.and_then(|()| self.authorize(Read, Group(&subscribe.group)));
@@ -36,18 +36,18 @@ impl Client {
     /// Reads as a member of a group. The options may be just [`MemberOptions::after`].
     pub fn group_poll(
         &self,
-        poll: GroupPoll,
+        poll: GroupPollRequest,
         options: impl Into<MemberOptions>,
-    ) -> GroupCall<'_, GroupPolled> {
+    ) -> GroupCall<'_, GroupPollResponse> {
         self.poll_as_member(poll, options.into())
     }
 
     /// Has no type parameter, or each door would compile its own copy of the group code.
     fn poll_as_member(
         &self,
-        mut poll: GroupPoll,
+        mut poll: GroupPollRequest,
         options: MemberOptions,
-    ) -> GroupCall<'_, GroupPolled> {
+    ) -> GroupCall<'_, GroupPollResponse> {
         poll.wait = self.caller().limit(poll.wait);
         let (topic, group) = (poll.topic.clone(), poll.group.clone());
         let granted = move || {
@@ -71,7 +71,7 @@ impl Client {
     }
 
     /// Commits a group's offsets durably.
-    pub fn commit(&self, commit: Commit) -> GroupCall<'_, ()> {
+    pub fn commit(&self, commit: CursorCommit) -> GroupCall<'_, ()> {
         let granted = self.authorize(Read, Group(&commit.group));
         call(granted, |services| async move {
             self.check_cursor(&commit.cursor).await?;
@@ -93,7 +93,7 @@ impl Client {
         &self,
         name: &str,
         topic: &TopicName,
-        start: &Start,
+        start: &ReadStart,
     ) -> GroupCall<'_, GroupDescription> {
         self.reset_group_with(GroupReset::new(name, topic, start.clone()))
     }

@@ -1,7 +1,7 @@
 //! The recent figures of the cluster, a topic or a group, and the clients that are connected.
 
-use broker_api::error::Denied;
-use broker_api::{ClientConnection, Sample, Subject};
+use broker_api::error::AccessDenied;
+use broker_api::{ClientConnection, MetricSample, MetricScope};
 use model::{NodeId, Timestamp};
 
 use super::Operation::{Alter, Describe};
@@ -13,12 +13,12 @@ impl Client {
     #[inline]
     pub fn history<'a>(
         &'a self,
-        subject: &'a Subject,
-    ) -> Call<'a, (Timestamp, Vec<(NodeId, Sample)>), Denied> {
+        subject: &'a MetricScope,
+    ) -> Call<'a, (Timestamp, Vec<(NodeId, MetricSample)>), AccessDenied> {
         let resource = match subject {
-            Subject::Cluster => Cluster,
-            Subject::Topic(name) => Topic(name),
-            Subject::Group(name) => Group(name),
+            MetricScope::Cluster => Cluster,
+            MetricScope::Topic(name) => Topic(name),
+            MetricScope::Group(name) => Group(name),
         };
         call(self.authorize(Describe, resource), |services| async {
             Ok((
@@ -30,7 +30,7 @@ impl Client {
 
     /// Returns each node's busiest connections. Only a caller who may manage users sees the names of other users.
     #[inline]
-    pub fn connections(&self) -> Call<'_, Vec<(NodeId, Vec<ClientConnection>)>, Denied> {
+    pub fn connections(&self) -> Call<'_, Vec<(NodeId, Vec<ClientConnection>)>, AccessDenied> {
         call(self.authorize(Describe, Cluster), |services| async {
             let mut all = services.admin.cluster_connections().await;
             let (sees_all, own) = (self.may(Alter, Cluster), self.caller().principal.user());

@@ -1,8 +1,10 @@
 //! Operations that follow several topics. A named topic needs the right to read it. A pattern matches only the topics
 //! that the caller may read, and is matched again whenever the rights change.
 
-use broker_api::error::{Denied, GroupError};
-use broker_api::{MultiCommit, MultiGroupPoll, MultiPoll, MultiPolled, TopicSet};
+use broker_api::error::{AccessDenied, GroupError};
+use broker_api::{
+    MultiCommit, MultiGroupPollRequest, MultiPollRequest, MultiPollResponse, TopicSet,
+};
 use model::TopicName;
 
 use super::Operation::Read;
@@ -10,7 +12,10 @@ use super::Resource::{Group, Topic};
 use super::{Call, Client, call};
 
 impl Client {
-    pub fn poll_topics(&self, mut poll: MultiPoll) -> Call<'_, MultiPolled, GroupError> {
+    pub fn poll_topics(
+        &self,
+        mut poll: MultiPollRequest,
+    ) -> Call<'_, MultiPollResponse, GroupError> {
         poll.wait = self.caller().limit(poll.wait);
         let topics = poll.topics.clone();
         let read = call(self.authorize_topics(&topics), |services| async move {
@@ -20,7 +25,10 @@ impl Client {
         Box::pin(self.while_allowed(read, move || self.check_topics(&topics)))
     }
 
-    pub fn group_poll_topics(&self, mut poll: MultiGroupPoll) -> Call<'_, MultiPolled, GroupError> {
+    pub fn group_poll_topics(
+        &self,
+        mut poll: MultiGroupPollRequest,
+    ) -> Call<'_, MultiPollResponse, GroupError> {
         poll.wait = self.caller().limit(poll.wait);
         let (topics, group) = (poll.topics.clone(), poll.group.clone());
         let granted = move || {
@@ -58,7 +66,7 @@ impl Client {
     }
 
     /// Checks the caller's login, and its right to read each named topic.
-    pub fn check_topics(&self, topics: &TopicSet) -> Result<(), Denied> {
+    pub fn check_topics(&self, topics: &TopicSet) -> Result<(), AccessDenied> {
         self.authorize_topics(topics).map(drop)
     }
 

@@ -3,8 +3,8 @@
 use broker_access::{Permit, Right};
 use broker_api::error::PublishError;
 use broker_api::{
-    Acks, ExpectedTopic, FailedCopies, ProducerGrant, Publish, Published, Receipt, TimestampRules,
-    TopicDescription,
+    Acks, ExpectedTopic, FailedCopies, ProducerGrant, Publish, PublishOutcome, Receipt,
+    TimestampRules, TopicDescription,
 };
 use broker_publish::check::extreme_timestamps;
 use broker_publish::sources::PublishSource;
@@ -50,7 +50,7 @@ impl<'a> Client {
         &'a self,
         publish: Publish,
         acks: Acks,
-    ) -> Call<'a, Published, PublishError> {
+    ) -> Call<'a, PublishOutcome, PublishError> {
         let topic = publish.topic.clone();
         let granted = self.authorize(Write, Topic(&topic));
         call(granted, |services| async move {

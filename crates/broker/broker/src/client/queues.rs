@@ -3,11 +3,11 @@
 use broker_access::Right;
 use broker_api::error::{FetchError, GroupError, PermissionError, QueueError, TopicError};
 use broker_api::{
-    Disposal, GroupDescription, LeaseAnswer, LeaseResult, MessagePage, MessageQuery, NewQueue,
-    QueueSettings, QueueSettingsChange, Redriven, Take, Taken,
+    Disposal, GroupDescription, LeaseAnswer, LeaseRequest, LeaseResponse, LeaseResult, MessagePage,
+    MessageQuery, NewQueue, QueueSettings, QueueSettingsChange, RedriveOutcome,
 };
 use broker_groups::message::GroupRequest;
-use broker_groups::message::queues::{Choice, QueueRequest};
+use broker_groups::message::queues::{DisposalRequest, QueueRequest};
 use model::{Offset, PartitionIndex, TopicName};
 
 use super::Operation::{Alter, Describe, Read, Write};
@@ -20,7 +20,7 @@ type QueueCall<'a, T> = Call<'a, T, GroupError>;
 impl Client {
     /// Acknowledges the given leases, then waits for messages and leases them. The leases are on disk when it returns.
     /// If the future is dropped, messages that it had leased become ready again.
-    pub fn take(&self, mut take: Take) -> QueueCall<'_, Taken> {
+    pub fn take(&self, mut take: LeaseRequest) -> QueueCall<'_, LeaseResponse> {
         take.wait = self.caller().limit(take.wait);
         let (topic, group) = (take.topic.clone(), take.group.clone());
         let granted = move || {
@@ -85,14 +85,14 @@ impl Client {
 
     /// Delivers up to `max` failed messages again, to this queue only.
     #[inline]
-    pub fn redrive(&self, name: &str, max: Option<u64>) -> QueueCall<'_, Redriven> {
+    pub fn redrive(&self, name: &str, max: Option<u64>) -> QueueCall<'_, RedriveOutcome> {
         let (group, max) = (name.to_owned(), max.unwrap_or(u64::MAX));
         self.clear_failed(QueueRequest::Redrive { group, max })
     }
 
     /// Gives up all failed messages. Their records, and their copies in the failed topic, are not deleted.
     #[inline]
-    pub fn discard_failed(&self, name: &str) -> QueueCall<'_, Redriven> {
+    pub fn discard_failed(&self, name: &str) -> QueueCall<'_, RedriveOutcome> {
         self.clear_failed(QueueRequest::Discard {
             group: name.to_owned(),
         })
@@ -105,13 +105,13 @@ impl Client {
         name: &str,
         disposal: Disposal,
         messages: Vec<(PartitionIndex, Offset)>,
-    ) -> QueueCall<'_, Redriven> {
+    ) -> QueueCall<'_, RedriveOutcome> {
         let (group, after) = (name.to_owned(), None);
         Box::pin(async move {
             let services = self.authorize_confirmed(Alter, Group(&group)).await?;
             services
                 .queues
-                .dispose(Choice {
+                .dispose(DisposalRequest {
                     group,
                     disposal,
                     messages,
@@ -132,7 +132,7 @@ impl Client {
         })
     }
 
-    fn clear_failed(&self, request: QueueRequest) -> QueueCall<'_, Redriven> {
+    fn clear_failed(&self, request: QueueRequest) -> QueueCall<'_, RedriveOutcome> {
         Box::pin(async move {
             let services = self
                 .authorize_confirmed(Alter, Group(request.group()))

@@ -1,7 +1,10 @@
 //! Operations that read topics. A waiting read fails as soon as the caller loses the right to read.
 
-use broker_api::error::{Denied, FetchError};
-use broker_api::{Batches, Browse, Browsed, Delivered, Polled, ReadMode, ReadRequest, Start};
+use broker_api::error::{AccessDenied, FetchError};
+use broker_api::{
+    BatchesResponse, BrowsePage, BrowseRequest, Delivered, PollResponse, ReadMode, ReadRequest,
+    ReadStart,
+};
 use broker_read::SharedResponse;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _};
@@ -21,7 +24,7 @@ impl<'a> Client {
     pub fn read(
         &'a self,
         requests: Vec<ReadRequest>,
-    ) -> BoxFuture<'a, Vec<Result<Batches, FetchError>>> {
+    ) -> BoxFuture<'a, Vec<Result<BatchesResponse, FetchError>>> {
         let shared = SharedResponse::default();
         let reads = requests.into_iter().map(|mut request| {
             self.caller().restrict(&mut request);
@@ -36,9 +39,9 @@ impl<'a> Client {
         Box::pin(join_all(reads))
     }
 
-    pub fn poll(&'a self, request: impl Into<ReadRequest>) -> ReadCall<'a, Polled> {
+    pub fn poll(&'a self, request: impl Into<ReadRequest>) -> ReadCall<'a, PollResponse> {
         // Not generic, so that the future is compiled in this crate.
-        fn poll(client: &Client, mut request: ReadRequest) -> ReadCall<'_, Polled> {
+        fn poll(client: &Client, mut request: ReadRequest) -> ReadCall<'_, PollResponse> {
             client.caller().restrict(&mut request);
             let topic = request.topic.clone();
             let granted = client.authorize(Read, Topic(&topic));
@@ -49,7 +52,7 @@ impl<'a> Client {
     }
 
     /// Counts the caller as waiting for the records that another caller reads. Completes only if it may not read them.
-    pub async fn wait_shared(&self, name: &TopicName) -> Denied {
+    pub async fn wait_shared(&self, name: &TopicName) -> AccessDenied {
         let _waiting = match self.authorize(Read, Topic(name)) {
             Ok(services) => services.node.counts.count_waiting(),
             Err(denied) => return denied,
@@ -58,7 +61,11 @@ impl<'a> Client {
     }
 
     /// Checks and counts the delivery of records, and their bytes, that another caller has read.
-    pub fn deliver_shared(&self, name: &TopicName, size: (usize, usize)) -> Result<(), Denied> {
+    pub fn deliver_shared(
+        &self,
+        name: &TopicName,
+        size: (usize, usize),
+    ) -> Result<(), AccessDenied> {
         let services = self.authorize(Read, Topic(name))?;
         services
             .read
@@ -67,7 +74,7 @@ impl<'a> Client {
     }
 
     /// Returns true if the cursor's topic has a record in two logs. Readers at different positions then get different copies.
-    pub fn has_duplicates(&self, name: &TopicName, cursor: &Cursor) -> Result<bool, Denied> {
+    pub fn has_duplicates(&self, name: &TopicName, cursor: &Cursor) -> Result<bool, AccessDenied> {
         let topic = self
             .authorize(Read, Topic(name))?
             .topics
@@ -76,7 +83,7 @@ impl<'a> Client {
     }
 
     /// Returns a page of a topic, or waits for the records after a head. Never creates the topic.
-    pub fn browse(&'a self, mut request: Browse) -> ReadCall<'a, Browsed> {
+    pub fn browse(&'a self, mut request: BrowseRequest) -> ReadCall<'a, BrowsePage> {
         request.wait = self.caller().limit(request.wait);
         if self.caller().read_mode == ReadMode::Passive {
             request.mode = ReadMode::Passive;
@@ -126,7 +133,7 @@ impl<'a> Client {
 
     /// Resolves `start` to an offset in each partition. If the topic does not exist yet, the cursor
     /// [awaits](Cursor::awaits_topic) it.
-    pub fn resolve(&'a self, topic: &'a TopicName, start: &Start) -> ReadCall<'a, Cursor> {
+    pub fn resolve(&'a self, topic: &'a TopicName, start: &ReadStart) -> ReadCall<'a, Cursor> {
         let granted = self.authorize(Read, Topic(topic));
         call(granted, |services| {
             services

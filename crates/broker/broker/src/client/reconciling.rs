@@ -9,8 +9,8 @@ use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
 use broker_remote::version::VERSION_OF_RECONCILING;
 use groups::{
-    Error, GroupName, GroupTargets, MemberEpoch, PatternMatches, Reconcile, ReconcileReply,
-    Rematch, Timing,
+    Error, GroupName, GroupTargets, MemberEpoch, PatternMatches, PatternUpdate, ReconcileReply,
+    ReconcileRequest, TimingSetting,
 };
 use model::{PartitionId, TopicName};
 use sorted::SortedSet;
@@ -24,7 +24,10 @@ type ReconcilingCall<'a, T> = Call<'a, T, ClassicError>;
 
 impl Client {
     /// Sends a member's heartbeat. Its subscription omits the topics that the caller may not read.
-    pub fn reconcile(&self, mut heartbeat: Box<Reconcile>) -> ReconcilingCall<'_, ReconcileReply> {
+    pub fn reconcile(
+        &self,
+        mut heartbeat: Box<ReconcileRequest>,
+    ) -> ReconcilingCall<'_, ReconcileReply> {
         let granted = self.authorize(Read, Group(heartbeat.group.as_str()));
         call(granted, |services| async move {
             if heartbeat.epoch == MemberEpoch::Joining {
@@ -57,7 +60,7 @@ impl Client {
     }
 
     /// Replaces the matches of a member's pattern. Returns true if they differ from the earlier ones.
-    pub fn rematch(&self, mut rematch: Rematch) -> ReconcilingCall<'_, bool> {
+    pub fn rematch(&self, mut rematch: PatternUpdate) -> ReconcilingCall<'_, bool> {
         self.keep_readable(&mut rematch.matches.topics);
         Box::pin(async {
             match self
@@ -101,7 +104,10 @@ impl Client {
 
     /// Returns the settings that a group has for its reconciling members.
     #[inline]
-    pub fn group_timings(&self, group: GroupName) -> ReconcilingCall<'_, Vec<(Timing, Duration)>> {
+    pub fn group_timings(
+        &self,
+        group: GroupName,
+    ) -> ReconcilingCall<'_, Vec<(TimingSetting, Duration)>> {
         let granted = self.authorize(DescribeConfigs, Group(group.as_str()));
         call(granted, |services| {
             change_timings(services, group, Vec::new())
@@ -113,7 +119,7 @@ impl Client {
     pub fn set_group_timings(
         &self,
         group: GroupName,
-        changes: Vec<(Timing, Option<Duration>)>,
+        changes: Vec<(TimingSetting, Option<Duration>)>,
     ) -> ReconcilingCall<'_, ()> {
         Box::pin(async move {
             let granted = self
@@ -151,8 +157,8 @@ async fn require_version(services: &Services) -> Result<(), GroupError> {
 async fn change_timings(
     services: &Arc<Services>,
     group: GroupName,
-    changes: Vec<(Timing, Option<Duration>)>,
-) -> Result<Vec<(Timing, Duration)>, ClassicError> {
+    changes: Vec<(TimingSetting, Option<Duration>)>,
+) -> Result<Vec<(TimingSetting, Duration)>, ClassicError> {
     if !is_supported(services) {
         return Ok(Vec::new());
     }

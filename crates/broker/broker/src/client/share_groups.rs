@@ -1,11 +1,11 @@
 //! Operations of share groups' members, and of the tools that administer the groups. They need the rights that Kafka demands,
 //! except that a member must be allowed to read the topics that it subscribes to.
 
-use broker_api::error::{Denied, FetchError, GroupError, TopicRef};
+use broker_api::error::{AccessDenied, FetchError, GroupError, TopicRef};
 use broker_api::{
-    AssignedTopic, ChangeMode, ShareAssignment, ShareFetch, ShareFetched, ShareGroupDescription,
-    ShareGroupSummary, ShareHeartbeat, ShareMemberError, ShareProgress, ShareSettings,
-    SharingChange,
+    AssignedTopic, ChangeMode, ShareAssignment, ShareFetch, ShareFetchOutcome,
+    ShareGroupConfigChange, ShareGroupDescription, ShareGroupSummary, ShareHeartbeat,
+    ShareMemberError, ShareProgress, ShareSettings,
 };
 use broker_groups::message::share::{ShareRequest, ShareResponse};
 use broker_groups::message::wrong_response;
@@ -76,7 +76,7 @@ impl Client {
     }
 
     /// Answers for leases, then waits for messages and leases them. Both are on disk when it returns.
-    pub fn share_fetch(&self, mut fetch: ShareFetch) -> ShareCall<'_, ShareFetched> {
+    pub fn share_fetch(&self, mut fetch: ShareFetch) -> ShareCall<'_, ShareFetchOutcome> {
         fetch.wait = self.caller().limit(fetch.wait);
         let topics = Vec::from_iter(fetch.topics.iter().map(|it| it.name.clone()));
         let group = fetch.group.clone();
@@ -91,7 +91,7 @@ impl Client {
     }
 
     /// Returns an empty share of the node's memory for groups, in which a door accounts for a member's session.
-    pub fn share_session_memory(&self, group: &str) -> Result<memory::Share, Denied> {
+    pub fn share_session_memory(&self, group: &str) -> Result<memory::PoolShare, AccessDenied> {
         Ok(self
             .authorize(Read, Group(group))?
             .node
@@ -214,7 +214,7 @@ impl Client {
     pub fn configure_share_group(
         &self,
         group: &str,
-        change: SharingChange,
+        change: ShareGroupConfigChange,
         mode: ChangeMode,
     ) -> ShareCall<'_, ()> {
         let group = group.to_owned();

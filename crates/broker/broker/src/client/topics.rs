@@ -3,7 +3,7 @@
 use broker_access::Right;
 use broker_api::error::{FetchError, InvalidSetting, TopicError};
 use broker_api::{
-    Deletion, Emptied, LoginMode, NewTopic, PartitionDescription, Reconfiguration,
+    DeletionReason, EmptyTopicOutcome, LoginMode, NewTopic, PartitionDescription, Reconfiguration,
     ReplicationChanges, TopicChanges, TopicDescription, TopicKind, TopicProgress, TopicSettings,
     check_settings,
 };
@@ -144,7 +144,7 @@ impl<'a> Client {
         &'a self,
         name: &'a TopicName,
         changes: Reconfiguration,
-    ) -> Call<'a, Vec<Deletion>, TopicError> {
+    ) -> Call<'a, Vec<DeletionReason>, TopicError> {
         call(
             self.authorize(Describe, Topic(name)),
             |services| async move {
@@ -157,7 +157,7 @@ impl<'a> Client {
 
     /// Deletes all records of a topic. Its settings, offsets and groups stay.
     #[inline]
-    pub fn empty_topic(&'a self, name: &'a TopicName) -> Call<'a, Emptied, FetchError> {
+    pub fn empty_topic(&'a self, name: &'a TopicName) -> Call<'a, EmptyTopicOutcome, FetchError> {
         Box::pin(async move {
             let services = self.authorize_confirmed(Delete, Topic(name)).await?;
             services.admin.empty(name).await

@@ -1,7 +1,7 @@
 //! The operation that runs a whole transaction in one request.
 
 use broker_api::error::{GroupError, PublishError, TransactError};
-use broker_api::{FailedCopies, Transact, TransactInput, Transacted};
+use broker_api::{FailedCopies, TransactInput, TransactRequest, TransactResponse};
 use groups::GroupName;
 use model::Record;
 use model::limits::TRANSACTION_MESSAGES_MAX;
@@ -15,7 +15,7 @@ use super::{Call, Client, call};
 
 impl Client {
     /// Publishes messages and finishes their input, all or nothing. Needs the rights of the same plain requests.
-    pub fn transact(&self, request: Transact) -> Call<'_, Transacted, TransactError> {
+    pub fn transact(&self, request: TransactRequest) -> Call<'_, TransactResponse, TransactError> {
         call(self.authorize_login(), |services| async move {
             let id = TransactionalId::of_request(self.caller().principal.user(), &request.id)?;
             if let Some(input) = &request.input {
@@ -69,7 +69,7 @@ impl Client {
     }
 }
 
-fn check_contents(request: &Transact) -> Result<(), TransactError> {
+fn check_contents(request: &TransactRequest) -> Result<(), TransactError> {
     let has_input = match &request.input {
         Some(TransactInput::Commit { from, cursor, .. }) => {
             let goes_back = |(index, to): &(_, _)| from.position(*index).is_some_and(|at| at > *to);

@@ -4,21 +4,21 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage, PublishError, TransactionError};
 use broker_api::{
-    ActiveProducer, ClassicError, CommittedOffset, Finding, GroupCommit, GroupReport,
-    InTransaction, OffsetError, PartitionMap, PartitionSet, TransactionDescription,
+    ActiveProducer, ClassicError, CommittedOffset, DiagnosticFinding, GroupCommit, GroupReport,
+    OffsetError, PartitionMap, PartitionSet, TransactionContext, TransactionDescription,
     TransactionList,
 };
 use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
 use broker_publish::chain::participant;
-use broker_topics::lookup::Lookup;
+use broker_topics::lookup::TopicLookup;
 use futures_util::future::BoxFuture;
 use groups::{GroupName, MemberFence};
 use model::{NodeId, PartitionIndex, TopicName};
 use sorted::SortedMap;
 use transactions::{
-    End, Enrol, Enrolment, Error, IdState, Participant, Phase, Producer, Reply, Request, Target,
-    TransactionalId,
+    EndRequest, EnrolMode, EnrolRequest, Error, Participant, ParticipantTarget, Phase, Producer,
+    Reply, Request, TransactionalId, TransactionalIdState,
 };
 use wire::transaction::Serial;
 
@@ -71,7 +71,7 @@ impl Client {
     }
 
     /// Returns the producer of the next transaction, as soon as the outcome is on disk.
-    pub fn end_transaction(&self, end: End) -> TransactionCall<'_, Producer> {
+    pub fn end_transaction(&self, end: EndRequest) -> TransactionCall<'_, Producer> {
         self.call_for_producer(Request::End(end))
     }
 
@@ -99,7 +99,7 @@ impl Client {
             self.authorize(Write, resource(&id)),
             |services| async move {
                 let (mut participants, mut refused, mut lookup) =
-                    (Vec::new(), PartitionMap::default(), Lookup::default());
+                    (Vec::new(), PartitionMap::default(), TopicLookup::default());
                 for (name, indexes) in &partitions.0 {
                     let writer = self.writer(name, &mut lookup).await;
                     for index in indexes.keys().copied() {
@@ -115,11 +115,11 @@ impl Client {
                 if !refused.0.is_empty() {
                     return Ok(AddedPartitions::Refused(refused));
                 }
-                let enrol = Enrol {
+                let enrol = EnrolRequest {
                     id,
                     producer,
                     participants,
-                    enrolment: Enrolment::Add,
+                    enrolment: EnrolMode::Add,
                 };
                 services
                     .transactions
@@ -134,14 +134,14 @@ impl Client {
     /// first if it must tell the two missing rights apart.
     pub fn enrol_group<'a>(
         &'a self,
-        transaction: &'a InTransaction,
+        transaction: &'a TransactionContext,
         group: &'a GroupName,
     ) -> TransactionCall<'a, Serial> {
         let granted = self
             .authorize(Read, Group(group.as_str()))
             .and_then(|_| self.authorize(Write, resource(&transaction.id)));
         let (target, producer) = (
-            Target::Group(group.as_str().into()),
+            ParticipantTarget::Group(group.as_str().into()),
             transaction.producer.id,
         );
         call(granted, |services| {
@@ -154,7 +154,7 @@ impl Client {
     /// Stages offsets, which are committed if the transaction is. Returns the partitions that failed.
     pub fn stage_offsets<'a>(
         &'a self,
-        transaction: &'a InTransaction,
+        transaction: &'a TransactionContext,
         (group, fence): (GroupName, Option<MemberFence>),
         mut offsets: PartitionMap<Option<CommittedOffset>>,
     ) -> TransactionCall<'a, Result<PartitionMap<OffsetError>, ClassicError>> {
@@ -242,8 +242,8 @@ impl Client {
     #[inline]
     pub fn local_transactional_ids<'a>(
         &'a self,
-        is_wanted: impl Fn(&TransactionalId, &IdState) -> bool + Send + Sync + 'a,
-    ) -> TransactionCall<'a, Vec<(TransactionalId, IdState)>> {
+        is_wanted: impl Fn(&TransactionalId, &TransactionalIdState) -> bool + Send + Sync + 'a,
+    ) -> TransactionCall<'a, Vec<(TransactionalId, TransactionalIdState)>> {
         call(self.authorize_login(), |services| async move {
             let mut all = Vec::new();
             services
@@ -307,7 +307,7 @@ impl Client {
                 Phase::Open => format!("Wait for its producer or its timeout of {} s, or end it with `hark transaction abort`.", transaction.timeout.as_secs()),
                 _ => "Its outcome is decided; start or reconnect the nodes with the replicas of its partitions.".to_owned(),
             };
-            let finding = Finding {
+            let finding = DiagnosticFinding {
                 reason: "open_transaction",
                 message: format!(
                     "{name} began {seconds} s ago, and holds back the later messages in partition {index} of topic '{topic}'."

@@ -1,10 +1,10 @@
 //! Appends for clients that choose partitions themselves, and see a topic and its predecessors as one topic.
 
 use broker_api::error::{PublishError, TopicError, TransactionError};
-use broker_api::{FailedCopies, InTransaction, PartitionRoute, Receipt, TimestampRules};
+use broker_api::{FailedCopies, PartitionRoute, Receipt, TimestampRules, TransactionContext};
 use broker_publish::chain::ChainAppend;
 use broker_topics::chain::Chain;
-use broker_topics::lookup::Lookup;
+use broker_topics::lookup::TopicLookup;
 use futures_util::future::BoxFuture;
 use model::{Offset, PartitionIndex, TopicId, TopicName};
 
@@ -30,7 +30,8 @@ impl Client {
         names: Vec<&'a TopicName>,
     ) -> BoxFuture<'a, Vec<Result<TopicWriter<'a>, TopicError>>> {
         Box::pin(async move {
-            let (mut writers, mut lookup) = (Vec::with_capacity(names.len()), Lookup::default());
+            let (mut writers, mut lookup) =
+                (Vec::with_capacity(names.len()), TopicLookup::default());
             for name in names {
                 writers.push(self.writer(name, &mut lookup).await);
             }
@@ -41,7 +42,7 @@ impl Client {
     pub(super) async fn writer(
         &self,
         name: &TopicName,
-        lookup: &mut Lookup,
+        lookup: &mut TopicLookup,
     ) -> Result<TopicWriter<'_>, TopicError> {
         let services = self.authorize(Write, Topic(name))?;
         let topic = lookup.find(&services.topics, name).await?;
@@ -136,7 +137,7 @@ impl TopicWriter<'_> {
     /// Like [`Self::append`], for a batch of a transaction.
     pub fn append_in<'a>(
         &'a self,
-        transaction: &'a InTransaction,
+        transaction: &'a TransactionContext,
         append: ChainAppend<'a>,
     ) -> Call<'a, Option<Receipt>, TransactionError> {
         Box::pin(async move {

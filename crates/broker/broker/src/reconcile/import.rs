@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use broker_api::environment::ProposeError;
 use broker_api::error::TopicError;
-use broker_partitions::metadata::{Metadata, MetadataError, TopicRow};
-use broker_topics::applied::Inventory;
-use catalog::{Catalog, Command, Outcome};
+use broker_partitions::metadata::{MetadataDb, MetadataError, TopicRow};
+use broker_topics::applied::StoreInventory;
+use catalog::{Catalog, Command, CommandOutcome};
 use model::{ClusterId, Mode};
 use tokio::time::timeout;
 
@@ -18,7 +18,7 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 impl Reconciler {
     /// Adds this node's standalone topics to the catalog, and reserves the producer ids that it allocated. Returns
     /// false if the import must be retried.
-    pub(super) async fn import(&self, catalog: &Catalog, inventory: &mut Inventory) -> bool {
+    pub(super) async fn import(&self, catalog: &Catalog, inventory: &mut StoreInventory) -> bool {
         let Some(cluster) = catalog.cluster().filter(|_| inventory.is_import_due) else {
             return true;
         };
@@ -40,7 +40,11 @@ impl Reconciler {
         }
     }
 
-    async fn import_to(&self, cluster: ClusterId, inventory: &Inventory) -> Result<(), String> {
+    async fn import_to(
+        &self,
+        cluster: ClusterId,
+        inventory: &StoreInventory,
+    ) -> Result<(), String> {
         // Do this before the topics become visible: a reissued id would be mistaken for its original producer.
         self.skip_producer_ids().await?;
         let mut is_all_imported = true;
@@ -106,7 +110,7 @@ impl Reconciler {
 
     /// Advances the cluster's producer id counter past the ids that this node has already allocated.
     async fn skip_producer_ids(&self) -> Result<(), String> {
-        let next = self.node.metadata.run(Metadata::next_producer_id).await;
+        let next = self.node.metadata.run(MetadataDb::next_producer_id).await;
         let next = next.map_err(failed)?;
         let mut given = 0;
         while given < next {
@@ -114,7 +118,9 @@ impl Reconciler {
             let count = if given == 0 { 1 } else { next - given };
             let count = u32::try_from(count).unwrap_or(u32::MAX);
             match self.propose(Command::TakeProducerIds { count }).await {
-                Ok(Outcome::ProducerIds { first, count }) => given = first + u64::from(count),
+                Ok(CommandOutcome::ProducerIds { first, count }) => {
+                    given = first + u64::from(count)
+                }
                 Ok(_) => return Err("the cluster returned an unexpected response".to_owned()),
                 Err(error) => return Err(error.to_string()),
             }
@@ -122,7 +128,7 @@ impl Reconciler {
         Ok(())
     }
 
-    async fn propose(&self, command: Command) -> Result<Outcome, ProposeError> {
+    async fn propose(&self, command: Command) -> Result<CommandOutcome, ProposeError> {
         let late = || ProposeError::Unavailable("no answer in time".to_owned());
         let proposed = timeout(PROPOSE_TIMEOUT, self.node.cluster.propose(command)).await;
         proposed.unwrap_or_else(|_| Err(late()))

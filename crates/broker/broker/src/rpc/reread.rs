@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use broker_remote::codec::Rpc;
+use broker_remote::codec::RpcFormat;
 use broker_remote::message::{encode_request, encode_response, request_body, response_body};
 use broker_remote::{Rejection, RpcRequest};
 use bytes::Bytes;
@@ -35,7 +35,7 @@ fn request<R: RpcRequest>(bytes: &Bytes) -> Result<(Bytes, String), DecodeError>
     Ok((encode_request(revision, &request), format!("{request:?}")))
 }
 
-fn response<T: Coded<Rpc> + Debug>(bytes: &Bytes) -> Result<(Bytes, String), DecodeError> {
+fn response<T: Coded<RpcFormat> + Debug>(bytes: &Bytes) -> Result<(Bytes, String), DecodeError> {
     let response: T = response_body(bytes)?.last()?;
     Ok((encode_response(&response, 0), format!("{response:?}")))
 }

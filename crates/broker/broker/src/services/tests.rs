@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use broker_api::environment::OsEntropy;
 use broker_api::error::GroupError;
-use broker_api::{BrokerOptions, GroupPoll, GroupPolled, GroupSubscribe, NewTopic, Start};
+use broker_api::{
+    BrokerOptions, GroupJoinRequest, GroupPollRequest, GroupPollResponse, NewTopic, ReadStart,
+};
 use broker_groups::message::{GroupRequest, GroupResponse};
 use broker_partitions::node::Environment;
 use broker_partitions::standalone::StandaloneCluster;
 use broker_partitions::tasks::Tasks;
-use groups::{Join, MemberSubscription, Request};
+use groups::{JoinRequest, MemberSubscription, Request};
 use model::limits::GROUPS_PARTITIONS;
 use model::{TopicId, TopicName};
 use sorted::SortedSet;
@@ -62,13 +64,13 @@ fn topic(name: &str) -> TopicName {
     name.parse().unwrap()
 }
 
-fn poll(name: &str, group: &str) -> GroupPoll {
-    GroupPoll {
+fn poll(name: &str, group: &str) -> GroupPollRequest {
+    GroupPollRequest {
         group: group.to_owned(),
         consumer: "one".to_owned(),
         topic: topic(name),
         done: None,
-        start: Start::Earliest,
+        start: ReadStart::Earliest,
         auto_commit: false,
         max_records: 10,
         wait: Duration::ZERO,
@@ -76,7 +78,10 @@ fn poll(name: &str, group: &str) -> GroupPoll {
     }
 }
 
-async fn poll_locally(services: &Services, poll: GroupPoll) -> Result<GroupPolled, GroupError> {
+async fn poll_locally(
+    services: &Services,
+    poll: GroupPollRequest,
+) -> Result<GroupPollResponse, GroupError> {
     match services.groups.call_group(GroupRequest::Poll(poll)).await? {
         GroupResponse::Polled(polled) => Ok(polled),
         other => panic!("{other:?}"),
@@ -88,13 +93,13 @@ async fn a_failed_join_leaves_no_slot() {
     let (services, _tasks, _dir) = broker(Duration::ZERO).await;
     let unknown = poll_locally(&services, poll("unknown", "g")).await;
     assert_eq!(unknown.unwrap_err().code().as_str(), "unknown_topic");
-    let foreign = GroupPoll {
+    let foreign = GroupPollRequest {
         done: Some(Cursor::new(TopicId::from_bytes([1; 16]), [])),
         ..poll("t", "g")
     };
     let foreign = poll_locally(&services, foreign).await;
     assert_eq!(foreign.unwrap_err().code().as_str(), "foreign_cursor");
-    let hasty = GroupSubscribe {
+    let hasty = GroupJoinRequest {
         group: "g".to_owned(),
         consumer: "one".to_owned(),
         topics: vec![topic("t")],
@@ -122,7 +127,7 @@ async fn the_slots_of_ended_sessions_are_evicted() {
     let (services, _tasks, _dir) = broker(Duration::ZERO).await;
     let kept = services.node.budget.groups.capacity() / (512 << 10);
     for number in 0..10 * kept {
-        let poll = GroupPoll {
+        let poll = GroupPollRequest {
             consumer: number.to_string(),
             session_timeout: Duration::from_secs(1),
             ..poll("t", "g")
@@ -154,7 +159,9 @@ async fn a_rebalance_wakeup_is_not_lost_among_record_wakeups() {
         let wait = Duration::from_secs(20);
         let waiting = {
             let (services, poll) = (Arc::clone(&services), poll("t", &group));
-            tokio::spawn(async move { poll_locally(&services, GroupPoll { wait, ..poll }).await })
+            tokio::spawn(
+                async move { poll_locally(&services, GroupPollRequest { wait, ..poll }).await },
+            )
         };
         eventually("the poll waits", || {
             services.node.counters().polls_waiting > 0
@@ -180,7 +187,7 @@ async fn a_rebalance_wakeup_is_not_lost_among_record_wakeups() {
 
 fn join(group: &str, consumer: &str) -> Request {
     let session_timeout = Duration::from_secs(30);
-    Request::Join(Join {
+    Request::Join(JoinRequest {
         group: group.parse().unwrap(),
         member: None,
         instance: Some(consumer.parse().unwrap()),

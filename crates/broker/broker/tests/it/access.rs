@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, Caller, Client, GroupPoll, LoginOptions, NewTopic, NodeChange, NodeState,
-    Publish, ReplicationChanges, Start, TopicChanges, UserChanges,
+    Acks, Broker, Caller, Client, GroupPollRequest, LoginOptions, NewTopic, NodeChange, NodeState,
+    Publish, ReadStart, ReplicationChanges, TopicChanges, UserChanges,
 };
 use login::{AclEntry, Effect, LoginProof, Token, parse_operation, parse_pattern};
 use model::{ErrorCode, Mode, NodeId, Offset, PartitionIndex, Record};
@@ -95,7 +95,7 @@ async fn change(client: &Client, number: usize) -> Option<ErrorCode> {
         14 => fault!(client.add_rule(any_rule)),
         15 => fault!(client.delete_records(name, PartitionIndex(0), Offset::ZERO)),
         16 => fault!(client.delete_group("g")),
-        17 => fault!(client.reset_group("g", name, &Start::Latest)),
+        17 => fault!(client.reset_group("g", name, &ReadStart::Latest)),
         _ => fault!(client.subscribe_node(std::slice::from_ref(name), None, true)),
     }
 }
@@ -244,7 +244,7 @@ async fn a_shared_consumer_name_and_a_foreign_cursor_reveal_no_hidden_topic() {
     let owner = &nodes[0].broker;
     let rules = ["allow ann read topic news", "allow ann read group g"];
     let client = ann(owner, owner, &rules).await;
-    let poll = |name| GroupPoll {
+    let poll = |name| GroupPollRequest {
         wait: Duration::from_secs(30),
         ..group_poll(&topic(name), "one")
     };

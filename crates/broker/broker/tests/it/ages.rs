@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Publish, Start, TopicChanges, TopicSettings};
+use broker::{Publish, ReadStart, TopicChanges, TopicSettings};
 use model::TopicName;
 use test_broker::eventually;
 
@@ -107,6 +107,6 @@ async fn a_new_retention_time_applies_to_old_records(engine: Engine) {
     eventually("the record expires", || start(&node, &name) == 1).await;
     node.send(&name, &["new"]).await;
     until_retention_pass(&node).await;
-    let polled = node.peek(&name, Start::Earliest).await.unwrap();
+    let polled = node.peek(&name, ReadStart::Earliest).await.unwrap();
     assert_eq!(texts(&polled.records), ["new"]);
 }

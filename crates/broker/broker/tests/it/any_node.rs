@@ -12,7 +12,7 @@ mod waiting;
 
 use std::time::Duration;
 
-use broker::{Broker, Delivered, Poll, Polled, Publish, Start};
+use broker::{Broker, Delivered, PollRequest, PollResponse, Publish, ReadStart};
 use model::{NodeId, PartitionIndex, TopicName};
 use test_broker::eventually;
 use tokio::time::timeout;
@@ -40,8 +40,8 @@ pub(crate) fn led_by(broker: &Broker, name: &TopicName, node: NodeId) -> Vec<u32
     led.map(|partition| partition.index.0).collect()
 }
 
-fn wait(name: &TopicName, start: Start) -> Poll {
-    Poll {
+fn wait(name: &TopicName, start: ReadStart) -> PollRequest {
+    PollRequest {
         wait: LONG,
         ..poll(name, start)
     }
@@ -55,9 +55,9 @@ fn sorted(records: &[Delivered]) -> Vec<String> {
 
 /// Polls through the nodes round-robin until a poll returns no records.
 async fn read_in_turn(nodes: &[ClusterNode], name: &TopicName, max: usize) -> Vec<Delivered> {
-    let (mut all, mut start) = (Vec::new(), Start::Earliest);
+    let (mut all, mut start) = (Vec::new(), ReadStart::Earliest);
     for turn in 0.. {
-        let poll = Poll {
+        let poll = PollRequest {
             max_records: max,
             ..peek(name, start)
         };
@@ -67,7 +67,7 @@ async fn read_in_turn(nodes: &[ClusterNode], name: &TopicName, max: usize) -> Ve
         }
         assert!(polled.records.len() <= max);
         all.extend(polled.records);
-        start = Start::Cursor(polled.cursor);
+        start = ReadStart::Cursor(polled.cursor);
     }
     all
 }
@@ -143,7 +143,7 @@ async fn forwarded_appends_keep_their_order() {
     assert!(hub.calls() - before < 50, "queued appends are batched");
 }
 
-async fn polled(node: &ClusterNode, poll: Poll) -> Polled {
+async fn polled(node: &ClusterNode, poll: PollRequest) -> PollResponse {
     let polled = timeout(LONG, node.poll(poll)).await;
     polled.unwrap().unwrap()
 }

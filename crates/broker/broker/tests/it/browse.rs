@@ -6,8 +6,8 @@ mod model_test;
 use std::time::Duration;
 
 use broker::{
-    Broker, Browse, Browsed, Delivered, GapReason, Publish, ReadAllowance, ReadMode, Search,
-    SearchFields,
+    Broker, BrowsePage, BrowseRequest, Delivered, GapReason, Publish, ReadAllowance, ReadMode,
+    SearchFields, SearchFilter,
 };
 use model::{NodeId, PartitionIndex, StartAt, TopicName};
 use wire::cursor::{BrowseCursor, BrowseKind};
@@ -18,12 +18,12 @@ use crate::cluster::Hub;
 use crate::fixtures::{assert_code, batch_builder, gap, offset, record, texts, time, timed, topic};
 use crate::node::{Engine, Node};
 
-pub(crate) fn first_page(topic: &TopicName, kind: BrowseKind, max_records: usize) -> Browse {
+pub(crate) fn first_page(topic: &TopicName, kind: BrowseKind, max_records: usize) -> BrowseRequest {
     let from = match kind {
         BrowseKind::Oldest => StartAt::Earliest,
         _ => StartAt::Latest,
     };
-    Browse {
+    BrowseRequest {
         topic: topic.clone(),
         cursor: BrowseCursor::new(kind, from),
         partitions: None,
@@ -37,7 +37,7 @@ pub(crate) fn first_page(topic: &TopicName, kind: BrowseKind, max_records: usize
 }
 
 /// Follows `next` to the end, passing each cursor through its text form.
-pub(crate) async fn pages(broker: &Broker, mut request: Browse) -> Vec<Browsed> {
+pub(crate) async fn pages(broker: &Broker, mut request: BrowseRequest) -> Vec<BrowsePage> {
     let mut pages = Vec::new();
     loop {
         let page = broker.browse(request.clone()).await.unwrap();
@@ -53,17 +53,17 @@ pub(crate) async fn pages(broker: &Broker, mut request: Browse) -> Vec<Browsed> 
     }
 }
 
-pub(crate) fn records(pages: &[Browsed]) -> Vec<Delivered> {
+pub(crate) fn records(pages: &[BrowsePage]) -> Vec<Delivered> {
     let records = pages.iter().flat_map(|page| &page.records);
     records.map(|it| it.delivered.clone()).collect()
 }
 
-fn shown(page: &Browsed) -> Vec<String> {
+fn shown(page: &BrowsePage) -> Vec<String> {
     texts(&records(std::slice::from_ref(page)))
 }
 
-fn at(cursor: &BrowseCursor, request: &Browse) -> Browse {
-    Browse {
+fn at(cursor: &BrowseCursor, request: &BrowseRequest) -> BrowseRequest {
+    BrowseRequest {
         cursor: cursor.clone(),
         ..request.clone()
     }
@@ -143,7 +143,7 @@ async fn large_records_after_small_ones_are_paged_within_the_byte_limit() {
         node.send(&name, &[&large]).await;
     }
     node.send(&name, &["small"; 100]).await;
-    let request = Browse {
+    let request = BrowseRequest {
         max_bytes: ReadAllowance::new(1 << 20),
         ..first_page(&name, BrowseKind::Newest, 1000)
     };
@@ -167,8 +167,8 @@ async fn a_search_is_bounded_and_continues_with_the_next_page() {
         message: false,
         ..SearchFields::ALL
     };
-    let request = Browse {
-        search: Some(Search::new("needle", fields)),
+    let request = BrowseRequest {
+        search: Some(SearchFilter::new("needle", fields)),
         ..first_page(&name, BrowseKind::Newest, 5)
     };
     let pages = pages(&node.broker, request).await;
@@ -249,7 +249,7 @@ async fn a_passive_read_does_not_subscribe_the_node() {
         .send_texts(&name, &["m"])
         .await;
     let other = brokers().find(|it| !stores(it)).unwrap();
-    let passive = Browse {
+    let passive = BrowseRequest {
         mode: ReadMode::Passive,
         ..request.clone()
     };

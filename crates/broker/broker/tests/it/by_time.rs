@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Broker, Publish, Start};
+use broker::{Broker, Publish, ReadStart};
 use model::{PartitionIndex, TopicName};
 
 use crate::calls::Calls as _;
@@ -10,7 +10,7 @@ use crate::cluster::Hub;
 use crate::fixtures::{by_time, poll, record, replicated_topic, texts, timed};
 
 async fn read_by_time(broker: &Broker, name: &TopicName, count: usize) -> Vec<String> {
-    let (mut read, mut start) = (Vec::new(), Start::Earliest);
+    let (mut read, mut start) = (Vec::new(), ReadStart::Earliest);
     while read.len() < count {
         let mut poll = poll(name, start);
         poll.wait = Duration::from_secs(20);
@@ -18,7 +18,7 @@ async fn read_by_time(broker: &Broker, name: &TopicName, count: usize) -> Vec<St
         let polled = broker.poll(by_time(poll)).await.unwrap();
         assert!(!polled.records.is_empty(), "only {read:?}");
         read.extend(texts(&polled.records));
-        start = Start::Cursor(polled.cursor);
+        start = ReadStart::Cursor(polled.cursor);
     }
     read
 }

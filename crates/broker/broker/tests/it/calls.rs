@@ -1,9 +1,10 @@
 //! Short forms of the calls that many tests make. Those that return no `Result` fail the test on an error.
 
 use broker::{
-    Acks, Batches, Client, Commit, Delivered, Extent, FetchError, GroupError, GroupPoll,
-    GroupPolled, NewTopic, PartitionBatches, Poll, Polled, Publish, PublishError, ReadRequest,
-    Receipt, Start, TopicDescription, TopicSettings,
+    Acks, BatchesResponse, Client, CursorCommit, Delivered, FetchError, GroupError,
+    GroupPollRequest, GroupPollResponse, NewTopic, PartitionBatches, PartitionExtent, PollRequest,
+    PollResponse, Publish, PublishError, ReadRequest, ReadStart, Receipt, TopicDescription,
+    TopicSettings,
 };
 use model::{Mode, Offset, PartitionIndex, TopicName};
 use test_broker::{Retry, eventually};
@@ -45,7 +46,7 @@ pub(crate) trait Calls {
     }
 
     /// Returns the bounds of a partition that this node leads.
-    fn extent(&self, name: &TopicName, partition: usize) -> Extent {
+    fn extent(&self, name: &TopicName, partition: usize) -> PartitionExtent {
         let topic = self.api().topic(name).unwrap();
         topic.partitions[partition].held.unwrap()
     }
@@ -92,33 +93,36 @@ pub(crate) trait Calls {
         self.append_to(name, 0, batch).await.unwrap()
     }
 
-    async fn poll_from(&self, name: &TopicName, start: Start) -> Polled {
+    async fn poll_from(&self, name: &TopicName, start: ReadStart) -> PollResponse {
         self.api().poll(poll(name, start)).await.unwrap()
     }
 
     /// Polls without waiting.
-    async fn peek(&self, name: &TopicName, start: Start) -> Result<Polled, FetchError> {
+    async fn peek(&self, name: &TopicName, start: ReadStart) -> Result<PollResponse, FetchError> {
         self.api().poll(peek(name, start)).await
     }
 
-    fn spawn_poll(&self, poll: Poll) -> JoinHandle<Result<Polled, FetchError>> {
+    fn spawn_poll(&self, poll: PollRequest) -> JoinHandle<Result<PollResponse, FetchError>> {
         let client = self.api().clone();
         tokio::spawn(async move { client.poll(poll).await })
     }
 
     async fn read_all(&self, name: &TopicName) -> Vec<Delivered> {
-        let (mut all, mut start) = (Vec::new(), Start::Earliest);
+        let (mut all, mut start) = (Vec::new(), ReadStart::Earliest);
         loop {
             let polled = self.peek(name, start).await.unwrap();
             if polled.records.is_empty() {
                 return all;
             }
             all.extend(polled.records);
-            start = Start::Cursor(polled.cursor);
+            start = ReadStart::Cursor(polled.cursor);
         }
     }
 
-    async fn batches(&self, request: impl Into<ReadRequest>) -> Result<Batches, FetchError> {
+    async fn batches(
+        &self,
+        request: impl Into<ReadRequest>,
+    ) -> Result<BatchesResponse, FetchError> {
         self.api().read(vec![request.into()]).await.remove(0)
     }
 
@@ -142,17 +146,17 @@ pub(crate) trait Calls {
         eventually(&what, || self.polls_waiting() == count).await;
     }
 
-    async fn poll_group(&self, poll: GroupPoll) -> GroupPolled {
+    async fn poll_group(&self, poll: GroupPollRequest) -> GroupPollResponse {
         self.api().group_poll(poll, None).await.unwrap()
     }
 
-    fn spawn_group_poll(&self, poll: GroupPoll) -> JoinHandle<GroupPolled> {
+    fn spawn_group_poll(&self, poll: GroupPollRequest) -> JoinHandle<GroupPollResponse> {
         let client = self.api().clone();
         tokio::spawn(async move { client.group_poll(poll, None).await.unwrap() })
     }
 
     /// Polls until the member has this many partitions.
-    async fn poll_until(&self, poll: GroupPoll, partitions: usize) -> GroupPolled {
+    async fn poll_until(&self, poll: GroupPollRequest, partitions: usize) -> GroupPollResponse {
         let retry = Retry::start();
         loop {
             let polled = self.poll_group(poll.clone()).await;
@@ -164,7 +168,7 @@ pub(crate) trait Calls {
     }
 
     async fn try_commit(&self, group: &str, consumer: Option<&str>, cursor: Cursor) -> Committed {
-        let commit = Commit {
+        let commit = CursorCommit {
             group: group.to_owned(),
             consumer: consumer.map(str::to_owned),
             cursor,

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, ChainPart, ChainPosition, ChainRead, FetchError, OffsetQuery, Poll,
-    ReadAllowance, Start, TopicKey,
+    Acks, Broker, ChainPosition, ChainReadRequest, ChainReadResult, FetchError, OffsetQuery,
+    PollRequest, ReadAllowance, ReadStart, TopicKey,
 };
 use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
 use model::{ErrorCode, Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicName};
@@ -57,13 +57,13 @@ async fn switch(hub: &Hub, nodes: &[ClusterNode], mode: Mode, partitions: Option
     hub.until_switched(nodes).await;
 }
 
-pub(crate) fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainRead {
+pub(crate) fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainReadRequest {
     let positions = positions.iter().map(|&(index, offset)| ChainPosition {
         partition: PartitionIndex(index),
         offset,
         max_bytes: usize::MAX,
     });
-    ChainRead {
+    ChainReadRequest {
         isolation: broker::Isolation::Committed,
         topics: vec![(TopicKey::Name(name()), positions.collect())],
         min_bytes: 1,
@@ -75,12 +75,12 @@ pub(crate) fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainRead 
     }
 }
 
-async fn read(broker: &Broker, partition: u32, at: Offset) -> Result<ChainPart, FetchError> {
+async fn read(broker: &Broker, partition: u32, at: Offset) -> Result<ChainReadResult, FetchError> {
     let request = request(&[(partition, at)], Duration::ZERO);
     broker.read_chains(&request).await.remove(0)
 }
 
-fn texts(part: &ChainPart) -> Vec<String> {
+fn texts(part: &ChainReadResult) -> Vec<String> {
     assert!(part.batches.iter().all(|it| !it.header().is_control));
     let records = part.batches.iter();
     let records = records.flat_map(|it| compress::records(it).unwrap());
@@ -234,9 +234,9 @@ async fn a_batch_that_needs_longer_than_the_read_crosses_a_slow_link() {
             .await;
         assert!(texts(&parts.remove(0).unwrap()) == [&*text], "{wait:?}");
         let polled = other
-            .poll(Poll {
+            .poll(PollRequest {
                 wait,
-                ..poll(&name(), Start::Earliest)
+                ..poll(&name(), ReadStart::Earliest)
             })
             .await;
         assert_eq!(polled.unwrap().records.len(), 1, "{wait:?}");

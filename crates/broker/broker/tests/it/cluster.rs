@@ -11,7 +11,7 @@ use std::time::Duration;
 use broker::environment::{CallError, Clock, Cluster, OsEntropy, ProposeError};
 use broker::{Broker, BrokerOptions};
 use bytes::Bytes;
-use catalog::{Addresses, Catalog, Command, Outcome, PeerIdentity, Registration};
+use catalog::{Addresses, Catalog, Command, CommandOutcome, PeerIdentity, Registration};
 use model::limits::PRODUCER_IDS_PER_BLOCK;
 use model::{
     BootId, ClusterId, ErrorCode, Incarnation, Instant, NodeId, Site, StorageId, Timestamp,
@@ -350,7 +350,7 @@ impl Hub {
 
     /// Waits until every node of a new cluster has allocated its first block of producer ids.
     pub(crate) async fn until_ids_allocated(&self, nodes: &[ClusterNode]) {
-        let taken = |first| Ok(Outcome::ProducerIds { first, count: 1 });
+        let taken = |first| Ok(CommandOutcome::ProducerIds { first, count: 1 });
         let each = u64::from(PRODUCER_IDS_PER_BLOCK);
         eventually("all have taken producer ids", || {
             let mut next = (*self.catalog()).clone();
@@ -448,7 +448,7 @@ impl Hub {
         self.fence(id, is_down);
     }
 
-    pub(crate) fn agree(&self, command: &Command) -> Result<Outcome, ProposeError> {
+    pub(crate) fn agree(&self, command: &Command) -> Result<CommandOutcome, ProposeError> {
         let mut state = self.state.lock();
         let mut catalog = Catalog::clone(&state.catalog);
         let outcome = catalog.apply(command)?;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Acks, ChangeMode, Delivered, Publish, PublishError, Start, TopicChanges, TopicConfiguration,
-    TopicSettings,
+    Acks, ChangeMode, Delivered, Publish, PublishError, ReadStart, TopicChanges,
+    TopicConfiguration, TopicSettings,
 };
 use bytes::Bytes;
 use model::limits::{SEGMENT_BYTES_MIN, TAIL_CACHE_BYTES_PER_PARTITION_MAX};
@@ -73,7 +73,7 @@ async fn write(node: &Node, name: &TopicName, numbers: std::ops::Range<u32>) {
 }
 
 async fn read(node: &Node, name: &TopicName) -> Vec<Delivered> {
-    let (mut all, mut start) = (Vec::new(), Start::Earliest);
+    let (mut all, mut start) = (Vec::new(), ReadStart::Earliest);
     loop {
         let poll = peek(name, start);
         let polled = node.poll(poll).await.unwrap();
@@ -82,7 +82,7 @@ async fn read(node: &Node, name: &TopicName) -> Vec<Delivered> {
             return all;
         }
         all.extend(polled.records);
-        start = Start::Cursor(polled.cursor);
+        start = ReadStart::Cursor(polled.cursor);
     }
 }
 
@@ -409,7 +409,8 @@ async fn damage_is_repaired_from_a_replica_that_has_compacted_differently() {
             brokers[0].submit(numbered(&name, from..from + 7)).await;
         }
         let read_on = async |node: u16| {
-            let poll = crate::fixtures::from_replica(NodeId(node), peek(&name, Start::Earliest));
+            let poll =
+                crate::fixtures::from_replica(NodeId(node), peek(&name, ReadStart::Earliest));
             brokers[usize::from(node)].poll(poll).await.unwrap()
         };
         let is_lasting = |it: &Delivered| it.record.value.as_deref() == Some(b"must survive");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Broker, Deletion, Reconfiguration, TopicChanges};
+use broker::{Broker, DeletionReason, Reconfiguration, TopicChanges};
 use futures_util::future::join_all;
 use model::{Mode, PartitionId, TopicName};
 use seglog::Store as _;
@@ -126,22 +126,22 @@ async fn a_preview_names_what_a_change_would_delete_and_changes_nothing() {
     let before = node.topic_detailed(&name).await.unwrap();
     for (change, expected) in [
         (none(), None),
-        (limit(Some(60), None), Some(Deletion::Expired)),
-        (limit(None, Some(2_000)), Some(Deletion::Excess)),
+        (limit(Some(60), None), Some(DeletionReason::Expired)),
+        (limit(None, Some(2_000)), Some(DeletionReason::Excess)),
         (limit(None, Some(1 << 20)), None),
         (
             Reconfiguration {
                 is_compacted: Some(true),
                 ..none()
             },
-            Some(Deletion::Superseded),
+            Some(DeletionReason::Superseded),
         ),
         (
             Reconfiguration {
                 deletes_consumed: Some(true),
                 ..none()
             },
-            Some(Deletion::Consumed),
+            Some(DeletionReason::Consumed),
         ),
     ] {
         assert_eq!(

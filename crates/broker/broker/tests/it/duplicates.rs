@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::GroupPoll;
+use broker::GroupPollRequest;
 use futures_util::future::join;
 use sorted::SortedMap;
 use test_broker::Retry;
@@ -34,7 +34,7 @@ async fn a_batch_accepted_by_two_nodes_at_once_is_read_once() {
     }
 
     let mut read: SortedMap<String, u32> = SortedMap::new();
-    let mut members = ["one", "two"].map(|consumer| GroupPoll {
+    let mut members = ["one", "two"].map(|consumer| GroupPollRequest {
         wait: Duration::from_millis(50),
         max_records: 10,
         ..group_poll(&name, consumer)

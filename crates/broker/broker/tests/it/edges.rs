@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, BrokerOptions, NodeChange, Start, TopicHealth};
+use broker::{Acks, BrokerOptions, NodeChange, ReadStart, TopicHealth};
 use model::{Mode, NodeId, TopicName};
 use test_broker::{eventually, options};
 use tokio::time::{sleep, timeout};
@@ -261,7 +261,14 @@ async fn an_absent_edge_node_creates_topics_and_serves_groups() {
     })
     .await;
     until_applied(&it.nodes).await;
-    let read = async || texts(&it.nodes[1].poll_from(&name, Start::Earliest).await.records);
+    let read = async || {
+        texts(
+            &it.nodes[1]
+                .poll_from(&name, ReadStart::Earliest)
+                .await
+                .records,
+        )
+    };
     test_broker::until(read, |texts| texts == &["a", "b"]).await;
 }
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    Batches, FetchError, GapReason, PartitionBatches, Positions, ReadAllowance, ReadRequest, Start,
+    BatchesResponse, FetchError, GapReason, PartitionBatches, ReadAllowance, ReadPositions,
+    ReadRequest, ReadStart,
 };
 use model::{PartitionId, PartitionIndex};
 use tokio::time::{Instant, timeout};
@@ -78,14 +79,14 @@ async fn a_partition_error_ends_a_fetch_without_waiting(engine: Engine) {
     let rows = node.fetch(patient.clone()).await;
     assert_code!(rows[1].batches.as_ref(), "unknown_partition");
     let past = ReadRequest {
-        positions: Positions::Exact(vec![(PartitionIndex(0), offset(2))]),
+        positions: ReadPositions::Exact(vec![(PartitionIndex(0), offset(2))]),
         ..patient.clone()
     };
     let rows = node.fetch(past).await;
     assert_code!(rows[0].batches.as_ref(), "offset_out_of_range");
     assert_eq!(rows[0].end, offset(1), "the error comes with the bounds");
     let nothing = ReadRequest {
-        positions: Positions::Exact(vec![]),
+        positions: ReadPositions::Exact(vec![]),
         ..patient
     };
     assert!(node.fetch(nothing).await.is_empty());
@@ -171,7 +172,7 @@ async fn a_damaged_batch_fails_only_its_partition() {
     assert_eq!(bases(&rows[1]), [0]);
 }
 
-fn shown(polled: &Batches) -> Vec<(u32, u64, Vec<u64>)> {
+fn shown(polled: &BatchesResponse) -> Vec<(u32, u64, Vec<u64>)> {
     let bases = |part: &PartitionBatches| {
         let bases = part
             .batches
@@ -191,15 +192,15 @@ async fn a_cursor_continues_a_batch_read(engine: Engine) {
     node.send_one(&name, 1, "A").await;
     let ask = |start| node.batches(poll(&name, start));
 
-    let first = ask(Start::Earliest).await.unwrap();
+    let first = ask(ReadStart::Earliest).await.unwrap();
     assert_eq!(shown(&first), [(0, 0, vec![0]), (1, 0, vec![0])]);
     node.send(&name, &["d"]).await;
-    let second = ask(Start::Cursor(first.cursor)).await.unwrap();
+    let second = ask(ReadStart::Cursor(first.cursor)).await.unwrap();
     assert_eq!(shown(&second), [(0, 3, vec![3])]);
-    let inside = ask(Start::Offset(offset(1))).await.unwrap();
+    let inside = ask(ReadStart::Offset(offset(1))).await.unwrap();
     assert_eq!(shown(&inside), [(0, 1, vec![0, 3])], "a batch comes whole");
 
-    let late = node.batches(poll(&name, Start::Latest));
+    let late = node.batches(poll(&name, ReadStart::Latest));
     let (late, ()) = tokio::join!(late, async {
         node.until_waiting(1).await;
         node.send(&name, &["e"]).await;
@@ -210,10 +211,10 @@ async fn a_cursor_continues_a_batch_read(engine: Engine) {
     let index = PartitionIndex(0);
     node.delete_before(&name, index, offset(5)).await;
     node.send(&name, &["f"]).await;
-    let after_gap = ask(Start::Cursor(second.cursor)).await.unwrap();
+    let after_gap = ask(ReadStart::Cursor(second.cursor)).await.unwrap();
     let gap = gap(index, 4..5, GapReason::Deleted);
     assert_eq!(after_gap.gaps, [gap]);
-    let rest = ask(Start::Cursor(after_gap.cursor)).await.unwrap();
+    let rest = ask(ReadStart::Cursor(after_gap.cursor)).await.unwrap();
     assert_eq!((shown(&rest), rest.gaps.len()), (vec![(0, 5, vec![5])], 0));
 }
 
@@ -224,7 +225,8 @@ async fn one_read_waits_for_several_topics() {
         node.add_topic("idle", 1).await,
         node.add_topic("busy", 1).await,
     );
-    let request = |name| ReadRequest::new(name, Start::Earliest.into(), Duration::from_secs(300));
+    let request =
+        |name| ReadRequest::new(name, ReadStart::Earliest.into(), Duration::from_secs(300));
     let requests = [idle, busy.clone(), topic("not-yet")].map(request);
     let read = timeout(Duration::from_secs(60), node.read(requests.into()));
     let (answers, ()) = tokio::join!(read, async {

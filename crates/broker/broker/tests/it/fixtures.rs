@@ -7,9 +7,9 @@ use std::task;
 use std::time::Duration;
 
 use broker::{
-    BrokerOptions, Delivered, Gap, GapReason, GroupCommit, GroupPoll, GroupPolled, GroupSubscribe,
-    NewTopic, Order, Poll, Polled, Positions, ProducerGrant, Publish, ReadRequest, Start,
-    TopicSettings,
+    BrokerOptions, Delivered, Gap, GapReason, GroupCommit, GroupJoinRequest, GroupPollRequest,
+    GroupPollResponse, NewTopic, PollRequest, PollResponse, ProducerGrant, Publish, ReadOrder,
+    ReadPositions, ReadRequest, ReadStart, TopicSettings,
 };
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -69,8 +69,8 @@ pub(crate) fn gap(partition: PartitionIndex, missing: Range<u64>, reason: GapRea
     }
 }
 
-pub(crate) fn after(polled: &Polled) -> Start {
-    Start::Cursor(polled.cursor.clone())
+pub(crate) fn after(polled: &PollResponse) -> ReadStart {
+    ReadStart::Cursor(polled.cursor.clone())
 }
 
 pub(crate) fn texts(records: &[Delivered]) -> Vec<String> {
@@ -82,8 +82,8 @@ pub(crate) fn at(cursor: &Cursor, partition: u32) -> Option<u64> {
     cursor.position(PartitionIndex(partition)).map(Offset::get)
 }
 
-pub(crate) fn poll(topic: &TopicName, start: Start) -> Poll {
-    Poll {
+pub(crate) fn poll(topic: &TopicName, start: ReadStart) -> PollRequest {
+    PollRequest {
         topic: topic.clone(),
         partitions: None,
         start,
@@ -92,8 +92,8 @@ pub(crate) fn poll(topic: &TopicName, start: Start) -> Poll {
     }
 }
 
-pub(crate) fn peek(name: &TopicName, start: Start) -> Poll {
-    Poll {
+pub(crate) fn peek(name: &TopicName, start: ReadStart) -> PollRequest {
+    PollRequest {
         wait: Duration::ZERO,
         ..poll(name, start)
     }
@@ -106,13 +106,13 @@ pub(crate) fn new_topic(name: &str, partitions: u32) -> NewTopic {
     }
 }
 
-pub(crate) fn group_poll(topic: &TopicName, consumer: &str) -> GroupPoll {
-    GroupPoll {
+pub(crate) fn group_poll(topic: &TopicName, consumer: &str) -> GroupPollRequest {
+    GroupPollRequest {
         group: "g".to_owned(),
         consumer: consumer.to_owned(),
         topic: topic.clone(),
         done: None,
-        start: Start::Earliest,
+        start: ReadStart::Earliest,
         auto_commit: false,
         max_records: 100,
         wait: Duration::ZERO,
@@ -122,18 +122,18 @@ pub(crate) fn group_poll(topic: &TopicName, consumer: &str) -> GroupPoll {
 
 pub(crate) fn fetch(topic: &TopicName, positions: &[(u32, u64)]) -> ReadRequest {
     let position = |(index, at): &(u32, u64)| (PartitionIndex(*index), offset(*at));
-    let positions = Positions::Exact(positions.iter().map(position).collect());
+    let positions = ReadPositions::Exact(positions.iter().map(position).collect());
     ReadRequest::new(topic.clone(), positions, Duration::from_secs(2))
 }
 
-pub(crate) fn by_time(poll: Poll) -> ReadRequest {
+pub(crate) fn by_time(poll: PollRequest) -> ReadRequest {
     ReadRequest {
-        order: Order::Time,
+        order: ReadOrder::Time,
         ..poll.into()
     }
 }
 
-pub(crate) fn from_replica(node: NodeId, poll: Poll) -> ReadRequest {
+pub(crate) fn from_replica(node: NodeId, poll: PollRequest) -> ReadRequest {
     ReadRequest {
         copy: Some(node),
         ..poll.into()
@@ -200,16 +200,20 @@ pub(crate) fn topic_in_mode(name: &str, mode: Mode, replicas: Option<u16>) -> Ne
 }
 
 /// Returns a poll of the group "g" that also commits `done`.
-pub(crate) fn group_poll_after(topic: &TopicName, consumer: &str, done: Cursor) -> GroupPoll {
-    GroupPoll {
+pub(crate) fn group_poll_after(
+    topic: &TopicName,
+    consumer: &str,
+    done: Cursor,
+) -> GroupPollRequest {
+    GroupPollRequest {
         done: Some(done),
         ..group_poll(topic, consumer)
     }
 }
 
 /// Returns the subscription of the consumer "one".
-pub(crate) fn subscription(group: &str, topics: &[&TopicName]) -> GroupSubscribe {
-    GroupSubscribe {
+pub(crate) fn subscription(group: &str, topics: &[&TopicName]) -> GroupJoinRequest {
+    GroupJoinRequest {
         group: group.to_owned(),
         consumer: "one".to_owned(),
         topics: topics.iter().copied().cloned().collect(),
@@ -245,7 +249,7 @@ pub(crate) fn lags(commits: &[GroupCommit]) -> Vec<(u32, u64, Option<u64>)> {
 }
 
 /// Returns the partitions of a member.
-pub(crate) fn assigned(polled: &GroupPolled) -> Vec<u32> {
+pub(crate) fn assigned(polled: &GroupPollResponse) -> Vec<u32> {
     let partitions = polled
         .assignment
         .partitions

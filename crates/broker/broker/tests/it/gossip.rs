@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Acks, Broker, Delivered, Publish, Start};
+use broker::{Acks, Broker, Delivered, Publish, ReadStart};
 use model::{Mode, NodeId, PartitionIndex, TopicName};
 use seglog::AppendError;
 use sorted::SortedMap;
@@ -36,7 +36,10 @@ impl Reader {
     }
 
     pub(crate) async fn read_from(&mut self, broker: &Broker, topic: &TopicName) {
-        let start = self.cursor.take().map_or(Start::Earliest, Start::Cursor);
+        let start = self
+            .cursor
+            .take()
+            .map_or(ReadStart::Earliest, ReadStart::Cursor);
         let mut poll = poll(topic, start);
         poll.wait = Duration::from_millis(100);
         poll.max_records = self.max_records.unwrap_or(poll.max_records);
@@ -217,10 +220,10 @@ async fn latest_includes_the_first_messages_of_new_origins() {
     let mut before = Reader::default();
     before.read_all(&nodes[1].broker, &name, 2).await;
     let mut polling = group_poll(&name, "one");
-    polling.start = Start::Latest;
+    polling.start = ReadStart::Latest;
     let broker = nodes[1].broker.clone();
     broker.poll_until(polling.clone(), 3).await;
-    let alone = broker.poll_from(&name, Start::Latest).await;
+    let alone = broker.poll_from(&name, ReadStart::Latest).await;
     assert_eq!(alone.records, []);
     // A fourth node joins after the first read.
     hub.register(NodeId(3));
@@ -233,7 +236,7 @@ async fn latest_includes_the_first_messages_of_new_origins() {
     }
     // A second member polls for the first time after these publishes.
     let mut other = group_poll(&name, "two");
-    other.start = Start::Latest;
+    other.start = ReadStart::Latest;
     let started = Instant::now();
     let (mut of_group, mut cursor, mut of_reader) = (Vec::new(), alone.cursor, Vec::new());
     while of_group.len() < expected.len() || of_reader.len() < expected.len() {
@@ -243,7 +246,7 @@ async fn latest_includes_the_first_messages_of_new_origins() {
             of_group.extend(texts(&polled.records));
             polling.done = Some(polled.cursor);
         }
-        let polled = broker.poll_from(&name, Start::Cursor(cursor)).await;
+        let polled = broker.poll_from(&name, ReadStart::Cursor(cursor)).await;
         of_reader.extend(texts(&polled.records));
         cursor = polled.cursor;
     }

@@ -12,7 +12,7 @@ mod slow;
 
 use std::time::Duration;
 
-use broker::{GroupError, GroupPoll, GroupPolled, Start};
+use broker::{GroupError, GroupPollRequest, GroupPollResponse, ReadStart};
 use futures_util::FutureExt as _;
 use model::TopicName;
 use sorted::SortedSet;
@@ -43,8 +43,8 @@ async fn share(node: &Node, name: &TopicName) {
 }
 
 /// Starts a long poll of consumer `one`, and returns once it is waiting.
-async fn one_waits(node: &Node, name: &TopicName) -> JoinHandle<GroupPolled> {
-    let waiting = node.spawn_group_poll(GroupPoll {
+async fn one_waits(node: &Node, name: &TopicName) -> JoinHandle<GroupPollResponse> {
+    let waiting = node.spawn_group_poll(GroupPollRequest {
         wait: Duration::from_secs(30),
         ..group_poll(name, "one")
     });
@@ -82,7 +82,7 @@ async fn uncommitted_records_are_redelivered(engine: Engine) {
         let polled = node.poll_group(group_poll(&name, "one")).await;
         assert_eq!(texts(&polled.polled.records), ["a", "b", "c"]);
     }
-    let at_most_once = GroupPoll {
+    let at_most_once = GroupPollRequest {
         auto_commit: true,
         max_records: 2,
         ..group_poll(&name, "one")
@@ -141,7 +141,7 @@ async fn a_member_takes_over_when_another_session_times_out(engine: Engine) {
     node.send(&name, &["a"]).await;
     node.send_one(&name, 1, "b").await;
     let session_timeout = Duration::from_secs(1);
-    let short_session = |consumer| GroupPoll {
+    let short_session = |consumer| GroupPollRequest {
         session_timeout,
         ..group_poll(&name, consumer)
     };
@@ -163,7 +163,7 @@ async fn a_member_takes_over_when_another_session_times_out(engine: Engine) {
         matches!(late, GroupError::Rebalanced | GroupError::NotMember { .. }),
         "{late}"
     );
-    let late = GroupPoll {
+    let late = GroupPollRequest {
         done: Some(zombie),
         ..short_session("one")
     };
@@ -178,7 +178,7 @@ async fn a_member_takes_over_when_another_session_times_out(engine: Engine) {
 async fn commits_and_members_outlive_a_restart(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["a", "b"]).await;
-    let first = GroupPoll {
+    let first = GroupPollRequest {
         max_records: 1,
         ..group_poll(&name, "one")
     };
@@ -211,8 +211,8 @@ async fn commits_and_members_outlive_a_restart(engine: Engine) {
 async fn latest_is_resolved_at_the_first_poll(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["before"]).await;
-    let latest = GroupPoll {
-        start: Start::Latest,
+    let latest = GroupPollRequest {
+        start: ReadStart::Latest,
         ..group_poll(&name, "one")
     };
     assert_eq!(node.poll_group(latest.clone()).await.polled.records, []);
@@ -251,7 +251,7 @@ async fn an_older_done_cursor_does_not_rewind_a_commit_in_flight() {
         let first = node.poll_group(group_poll(&name, "c")).await;
         node.send(&name, &["b"]).await;
         let both = node.poll_group(group_poll(&name, "c")).await;
-        let poll_after = |done: &GroupPolled| {
+        let poll_after = |done: &GroupPollResponse| {
             node.poll_group(group_poll_after(&name, "c", done.polled.cursor.clone()))
         };
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    Broker, ChangeMode, GroupPoll, Poll, Properties, Start, TopicConfiguration, TopicDefinition,
-    TopicSettings,
+    Broker, ChangeMode, GroupPollRequest, PollRequest, Properties, ReadStart, TopicConfiguration,
+    TopicDefinition, TopicSettings,
 };
 use model::{NodeId, PartitionId, PartitionIndex, TopicName};
 use seglog::Store as _;
@@ -41,8 +41,8 @@ async fn grow(broker: &Broker, name: &TopicName, count: u32) {
 async fn cursors_read_added_partitions_from_their_start_even_after_a_restart(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["old"]).await;
-    let start = after(&node.peek(&name, Start::Latest).await.unwrap());
-    let waiting = node.poll(Poll {
+    let start = after(&node.peek(&name, ReadStart::Latest).await.unwrap());
+    let waiting = node.poll(PollRequest {
         wait: 2 * TIMEOUT,
         ..poll(&name, start)
     });
@@ -66,8 +66,8 @@ async fn cursors_read_added_partitions_from_their_start_even_after_a_restart(eng
 async fn a_group_that_began_at_the_end_reads_added_partitions_from_their_start(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["old"]).await;
-    let polling = GroupPoll {
-        start: Start::Latest,
+    let polling = GroupPollRequest {
+        start: ReadStart::Latest,
         ..group_poll(&name, "one")
     };
     node.poll_until(polling.clone(), 1).await;
@@ -127,7 +127,7 @@ async fn added_partitions_are_replicated_and_served_by_every_node() {
         }
     }
     assert_eq!(hub.catalog().topic_by_id(id).unwrap().leaders().len(), 3);
-    let start = after(&nodes[1].poll_from(&name, Start::Earliest).await);
+    let start = after(&nodes[1].poll_from(&name, ReadStart::Earliest).await);
     nodes[2].peek(&name, start).await.unwrap();
 }
 

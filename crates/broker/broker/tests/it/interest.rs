@@ -2,7 +2,7 @@
 
 use std::slice::from_ref;
 
-use broker::{Acks, Broker, ReadMode, ReadRequest, Start, TopicSubscribers};
+use broker::{Acks, Broker, ReadMode, ReadRequest, ReadStart, TopicSubscribers};
 use model::{NodeId, TopicName};
 use test_broker::eventually;
 
@@ -38,7 +38,7 @@ async fn a_node_keeps_a_topic_as_long_as_it_is_subscribed() {
     for node in [NodeId(other), homes[0]] {
         let read = local.poll(ReadRequest {
             mode: ReadMode::Passive,
-            ..from_replica(node, peek(&name, Start::Earliest))
+            ..from_replica(node, peek(&name, ReadStart::Earliest))
         });
         assert!(read.await.is_ok());
     }
@@ -82,7 +82,7 @@ async fn the_first_read_on_a_node_pulls_all_existing_records() {
     }
     let homes = of(&nodes[0].broker, &name).homes;
     for node in &nodes {
-        let poll = peek(&name, Start::Earliest);
+        let poll = peek(&name, ReadStart::Earliest);
         let polled = node.poll(poll).await.unwrap();
         assert_eq!(polled.records.len(), 60);
     }
@@ -90,7 +90,7 @@ async fn the_first_read_on_a_node_pulls_all_existing_records() {
     for id in (0..6).map(NodeId).filter(|id| !homes.contains(id)) {
         let broker = &nodes[usize::from(id.0)].broker;
         assert!(of(broker, &name).nodes.contains(&id));
-        let polled = broker.poll_from(&name, Start::Latest).await;
+        let polled = broker.poll_from(&name, ReadStart::Latest).await;
         assert_eq!(polled.records, []);
     }
 }

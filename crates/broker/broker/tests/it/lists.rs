@@ -1,6 +1,6 @@
 //! Pages of topics and groups in a cluster.
 
-use broker::{Client, GroupFilter, LoginOptions, NameFilter, Start, TopicFilter, TopicHealth};
+use broker::{Client, GroupFilter, LoginOptions, NameFilter, ReadStart, TopicFilter, TopicHealth};
 use model::NodeId;
 use test_broker::eventually;
 
@@ -24,7 +24,7 @@ async fn populate(nodes: &[ClusterNode]) -> Client {
     until_applied(nodes).await;
     for (n, name) in names.iter().enumerate() {
         broker.send_texts(name, &numbered_texts(0, 0..1)).await;
-        let polled = broker.poll_from(name, Start::Earliest).await;
+        let polled = broker.poll_from(name, ReadStart::Earliest).await;
         broker.commit_for(&format!("g{n:02}"), polled.cursor).await;
         if n > 0 {
             broker.send_texts(name, &numbered_texts(1, 0..n)).await;

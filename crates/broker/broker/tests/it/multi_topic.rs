@@ -5,8 +5,8 @@ mod groups;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, Client, MultiCursor, MultiPoll, MultiPolled, MultiStart, Order, ReadAllowance,
-    Start, TopicSet,
+    Acks, Broker, Client, MultiCursor, MultiPollRequest, MultiPollResponse, MultiReadStart,
+    ReadAllowance, ReadOrder, ReadStart, TopicSet,
 };
 use model::{ErrorCode, Mode, NodeId};
 use tokio::time::timeout;
@@ -26,28 +26,28 @@ fn set(text: &str) -> TopicSet {
     TopicSet::parse(text.split(',')).unwrap()
 }
 
-pub(crate) fn from(topics: &str, start: Start) -> MultiPoll {
-    MultiPoll {
+pub(crate) fn from(topics: &str, start: ReadStart) -> MultiPollRequest {
+    MultiPollRequest {
         topics: set(topics),
-        start: MultiStart::At(start),
+        start: MultiReadStart::At(start),
         max_records: 100,
         max_bytes: ReadAllowance::default(),
         wait: Duration::ZERO,
-        order: Order::Partition,
+        order: ReadOrder::Partition,
         prefer: None,
     }
 }
 
 /// Passes the cursor through its text, as a client does.
-fn after(topics: &str, cursor: &MultiCursor) -> MultiPoll {
-    MultiPoll {
-        start: MultiStart::After(cursor.encode().parse().unwrap()),
+fn after(topics: &str, cursor: &MultiCursor) -> MultiPollRequest {
+    MultiPollRequest {
+        start: MultiReadStart::After(cursor.encode().parse().unwrap()),
         wait: LONG,
-        ..from(topics, Start::Latest)
+        ..from(topics, ReadStart::Latest)
     }
 }
 
-fn lines(polled: &MultiPolled) -> Vec<String> {
+fn lines(polled: &MultiPollResponse) -> Vec<String> {
     let lines = polled.topics.iter().flat_map(|topic| {
         let texts = texts(&topic.records).into_iter();
         texts.map(|text| format!("{}:{text}", topic.name))
@@ -55,7 +55,7 @@ fn lines(polled: &MultiPolled) -> Vec<String> {
     lines.collect()
 }
 
-async fn poll(client: &Client, poll: MultiPoll) -> MultiPolled {
+async fn poll(client: &Client, poll: MultiPollRequest) -> MultiPollResponse {
     timeout(TIMEOUT, client.poll_topics(poll))
         .await
         .unwrap()
@@ -63,7 +63,7 @@ async fn poll(client: &Client, poll: MultiPoll) -> MultiPolled {
 }
 
 async fn latest(client: &Client, topics: &str) -> MultiCursor {
-    let polled = poll(client, from(topics, Start::Latest)).await;
+    let polled = poll(client, from(topics, ReadStart::Latest)).await;
     assert_eq!(lines(&polled), [""; 0]);
     polled.cursor
 }
@@ -146,7 +146,7 @@ async fn topics_are_followed_when_recreated_repartitioned_and_switched() {
     assert_eq!(read(broker, "t.*", &mut cursor, 1).await, ["t.a:4"]);
     assert!(cursor.entries() < before, "{cursor:?}");
     // Internal topics, such as those that gossip has created, match no pattern.
-    let all = poll(broker, from("__*", Start::Earliest)).await;
+    let all = poll(broker, from("__*", ReadStart::Earliest)).await;
     assert_eq!(all.cursor.entries(), 0);
 }
 
@@ -156,17 +156,17 @@ async fn a_stale_node_does_not_add_a_deleted_topic_to_the_cursor() {
     let broker = &nodes[0].broker;
     put(broker, "t.gone", "seen").await;
     until_applied(&nodes).await;
-    let mut cursor = poll(broker, from("t.*", Start::Earliest)).await.cursor;
+    let mut cursor = poll(broker, from("t.*", ReadStart::Earliest)).await.cursor;
     hub.set_stale(NodeId(1), true);
     broker.delete_topic(&topic("t.gone")).await.unwrap();
-    let brief = MultiPoll {
+    let brief = MultiPollRequest {
         wait: Duration::ZERO,
         ..after("t.*", &cursor)
     };
     cursor = poll(broker, brief).await.cursor;
     assert_eq!(cursor.entries(), 0);
 
-    let brief = MultiPoll {
+    let brief = MultiPollRequest {
         wait: Duration::ZERO,
         ..after("t.*", &cursor)
     };
@@ -184,7 +184,7 @@ async fn a_pattern_matches_only_the_topics_that_the_caller_may_read() {
     put(owner, "t.hidden", "old").await;
     let client = &ann(owner, owner, &["allow ann read topic t.open"]).await;
     let named = client
-        .poll_topics(from("t.open,t.hidden", Start::Latest))
+        .poll_topics(from("t.open,t.hidden", ReadStart::Latest))
         .await;
     assert_eq!(named.unwrap_err().code(), ErrorCode::NotAuthorized);
     tokio::time::sleep(Duration::from_millis(5)).await;
@@ -223,23 +223,23 @@ async fn limits_apply_to_the_whole_response_and_no_topic_starves() {
     let (busy, quiet) = (node.add_topic("a", 1).await, node.add_topic("b", 1).await);
     node.send(&busy, &["0123456789"; 1_000]).await;
     node.send(&quiet, &["0123456789"; 20]).await;
-    let ten = MultiPoll {
+    let ten = MultiPollRequest {
         max_records: 10,
-        ..from("*", Start::Earliest)
+        ..from("*", ReadStart::Earliest)
     };
     let polled = poll(&node.broker, ten).await;
     let counts = polled.topics.iter().map(|it| it.records.len());
     assert_eq!(Vec::from_iter(counts), [5, 5]);
     let size = polled.topics[0].records[0].record.size();
-    let small = MultiPoll {
+    let small = MultiPollRequest {
         max_bytes: ReadAllowance::new(4 * size),
-        ..from("*", Start::Earliest)
+        ..from("*", ReadStart::Earliest)
     };
     assert_eq!(lines(&poll(&node.broker, small).await).len(), 4);
 
     let (mut cursor, mut seen) = (polled.cursor, sorted::SortedSet::new());
     for _ in 0..15 {
-        let request = MultiPoll {
+        let request = MultiPollRequest {
             max_records: 1,
             ..after("*", &cursor)
         };
@@ -264,7 +264,7 @@ async fn an_unavailable_leader_blocks_no_other_partition() {
     let polled = poll(broker, after("t.*", &cursor)).await;
     assert_eq!(lines(&polled), ["t.a:now"]);
     cursor = polled.cursor;
-    let request = MultiPoll {
+    let request = MultiPollRequest {
         wait: Duration::ZERO,
         ..after("t.*", &cursor)
     };
@@ -312,10 +312,10 @@ async fn polls_of_one_record_starve_no_topic() {
         }
         let mut of_first = 0;
         for _ in 0..100 {
-            let one = MultiPoll {
+            let one = MultiPollRequest {
                 max_records: 1,
                 wait: LONG,
-                ..from("t.*", Start::Earliest)
+                ..from("t.*", ReadStart::Earliest)
             };
             of_first += u32::from(lines(&poll(broker, one).await) == ["t.a:x"]);
         }

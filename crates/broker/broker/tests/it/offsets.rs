@@ -1,6 +1,6 @@
 //! Offsets continue across restarts and changes of a topic, and jump only where their end is unknown.
 
-use broker::{Broker, Delivered, Start};
+use broker::{Broker, Delivered, ReadStart};
 use model::{Mode, NodeId, OFFSETS_PER_EPOCH, TopicName};
 use test_broker::{data_dir, options, until};
 
@@ -146,7 +146,10 @@ async fn an_isolated_node_serves_what_was_written_before_the_change_to_gossip() 
     hub.set_unregistered(NodeId(2), true);
     let alone = &hub.restart(hub.crash(nodes.remove(2)), options()).await;
     assert_eq!(
-        alone.poll_from(&name, Start::Earliest).await.unavailable,
+        alone
+            .poll_from(&name, ReadStart::Earliest)
+            .await
+            .unavailable,
         []
     );
     assert_eq!(
@@ -182,7 +185,7 @@ async fn a_time_soon_after_several_changes_finds_no_earlier_record() {
     let time = broker.now();
     send(broker, &name, "later").await;
     assert_eq!(
-        texts(&broker.poll_from(&name, Start::Time(time)).await.records),
+        texts(&broker.poll_from(&name, ReadStart::Time(time)).await.records),
         ["later"]
     );
 }

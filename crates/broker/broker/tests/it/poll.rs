@@ -6,7 +6,7 @@ mod waits;
 
 use std::time::Duration;
 
-use broker::{FetchError, Poll, Publish, Start};
+use broker::{FetchError, PollRequest, Publish, ReadStart};
 use bytes::Bytes;
 use model::PartitionIndex;
 use test_broker::options;
@@ -32,9 +32,9 @@ async fn a_cursor_continues_after_the_last_response(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 2).await;
     node.send(&name, &["a", "b", "c", "d"]).await;
     node.send_one(&name, 1, "A").await;
-    let mut next = Poll {
+    let mut next = PollRequest {
         max_records: 2,
-        ..poll(&name, Start::Earliest)
+        ..poll(&name, ReadStart::Earliest)
     };
     let mut seen = Vec::new();
     while seen.len() < 5 {
@@ -49,10 +49,10 @@ async fn a_cursor_continues_after_the_last_response(engine: Engine) {
 
     // Poll one partition: the cursor keeps its position in the other.
     node.send_one(&name, 1, "B").await;
-    let both = node.poll_from(&name, Start::Earliest).await;
-    let one = Poll {
+    let both = node.poll_from(&name, ReadStart::Earliest).await;
+    let one = PollRequest {
         partitions: Some(vec![PartitionIndex(1), PartitionIndex(1)]),
-        ..poll(&name, Start::Earliest)
+        ..poll(&name, ReadStart::Earliest)
     };
     let alone = node.poll(one.clone()).await.unwrap();
     assert_eq!(texts(&alone.records), ["A", "B"]);
@@ -60,7 +60,7 @@ async fn a_cursor_continues_after_the_last_response(engine: Engine) {
         (at(&alone.cursor, 0), at(&alone.cursor, 1)),
         (None, Some(2))
     );
-    let kept = Poll {
+    let kept = PollRequest {
         start: after(&both),
         wait: Duration::ZERO,
         ..one
@@ -82,15 +82,15 @@ async fn each_start_position_selects_the_expected_records(engine: Engine) {
     for part in [&records[..3], &records[3..]] {
         node.submit(Publish::new(&name, part.to_vec())).await;
     }
-    let rows: &[(Start, &[&str])] = &[
-        (Start::Earliest, &["100", "200", "150", "300"]),
-        (Start::Latest, &[]),
-        (Start::Offset(offset(2)), &["150", "300"]),
-        (Start::Offset(offset(4)), &[]),
-        (Start::Time(time(0)), &["100", "200", "150", "300"]),
-        (Start::Time(time(101)), &["200", "150", "300"]),
-        (Start::Time(time(201)), &["300"]),
-        (Start::Time(time(301)), &[]),
+    let rows: &[(ReadStart, &[&str])] = &[
+        (ReadStart::Earliest, &["100", "200", "150", "300"]),
+        (ReadStart::Latest, &[]),
+        (ReadStart::Offset(offset(2)), &["150", "300"]),
+        (ReadStart::Offset(offset(4)), &[]),
+        (ReadStart::Time(time(0)), &["100", "200", "150", "300"]),
+        (ReadStart::Time(time(101)), &["200", "150", "300"]),
+        (ReadStart::Time(time(201)), &["300"]),
+        (ReadStart::Time(time(301)), &[]),
     ];
     for (start, expected) in rows {
         let polled = node.peek(&name, start.clone()).await.unwrap();
@@ -103,7 +103,7 @@ async fn each_start_position_selects_the_expected_records(engine: Engine) {
         );
     }
     let beyond = node
-        .peek(&name, Start::Offset(offset(5)))
+        .peek(&name, ReadStart::Offset(offset(5)))
         .await
         .unwrap_err();
     let expected = FetchError::OutOfRange {
@@ -114,13 +114,16 @@ async fn each_start_position_selects_the_expected_records(engine: Engine) {
     };
     assert_eq!(beyond, expected);
     let to_come = topic("u");
-    let polled = node.peek(&to_come, Start::Latest).await.unwrap();
+    let polled = node.peek(&to_come, ReadStart::Latest).await.unwrap();
     assert!(polled.records.is_empty() && polled.cursor.awaits_topic());
     let internal = topic("__groups");
-    assert_code!(node.peek(&internal, Start::Latest).await, "unknown_topic");
-    let partition = Poll {
+    assert_code!(
+        node.peek(&internal, ReadStart::Latest).await,
+        "unknown_topic"
+    );
+    let partition = PollRequest {
         partitions: Some(vec![PartitionIndex(1)]),
-        ..poll(&name, Start::Latest)
+        ..poll(&name, ReadStart::Latest)
     };
     assert_code!(node.poll(partition).await, "unknown_partition");
 }
@@ -128,7 +131,7 @@ async fn each_start_position_selects_the_expected_records(engine: Engine) {
 async fn a_reader_continues_in_a_recreated_topic(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["a"]).await;
-    let polled = node.poll_from(&name, Start::Earliest).await;
+    let polled = node.poll_from(&name, ReadStart::Earliest).await;
     let waiting = node.spawn_poll(poll(&name, after(&polled)));
     node.until_waiting(1).await;
     node.delete_topic(&name).await.unwrap();
@@ -142,7 +145,7 @@ async fn a_reader_continues_in_a_recreated_topic(engine: Engine) {
         assert_eq!(texts(&next.records), ["b"]);
     }
     let other = node.add_topic("other", 1).await;
-    let foreign = node.peek(&other, Start::Latest).await.unwrap();
+    let foreign = node.peek(&other, ReadStart::Latest).await.unwrap();
     let foreign = node.poll(poll(&name, after(&foreign))).await.unwrap_err();
     assert_eq!(foreign, FetchError::ForeignCursor);
 }
@@ -156,9 +159,9 @@ async fn an_unknown_topic_is_refused_without_auto_creation(engine: Engine) {
     let name = node.add_topic("t", 1).await;
     node.send(&name, &["a"]).await;
     let unknown = FetchError::UnknownTopic("u".into());
-    let refused = node.poll(poll(&topic("u"), Start::Latest)).await;
+    let refused = node.poll(poll(&topic("u"), ReadStart::Latest)).await;
     assert_eq!(refused.unwrap_err(), unknown);
-    let waiting = node.spawn_poll(poll(&name, Start::Latest));
+    let waiting = node.spawn_poll(poll(&name, ReadStart::Latest));
     node.until_waiting(1).await;
     node.delete_topic(&name).await.unwrap();
     let error = waiting.await.unwrap().unwrap_err();
@@ -170,9 +173,9 @@ async fn partitions_share_a_response_fairly(engine: Engine) {
     for partition in 0..4 {
         node.send_to(&name, partition, &["x"; 100]).await.unwrap();
     }
-    let few = Poll {
+    let few = PollRequest {
         max_records: 40,
-        ..poll(&name, Start::Earliest)
+        ..poll(&name, ReadStart::Earliest)
     };
     let polled = node.poll(few).await.unwrap();
     for partition in 0..4 {
@@ -181,9 +184,9 @@ async fn partitions_share_a_response_fairly(engine: Engine) {
     // With a limit below the partition count, the partitions take turns.
     let mut seen = sorted::SortedSet::new();
     for _ in 0..40 {
-        let one = Poll {
+        let one = PollRequest {
             max_records: 1,
-            ..poll(&name, Start::Earliest)
+            ..poll(&name, ReadStart::Earliest)
         };
         seen.insert(node.poll(one).await.unwrap().records[0].partition);
     }
@@ -255,7 +258,7 @@ async fn last_of_key_returns_the_newest_retained_record_of_a_key(engine: Engine)
 #[tokio::test(start_paused = true)]
 async fn compressed_batches_are_read_like_others() {
     let (node, name) = Node::with_topic(Engine::Log, 1).await;
-    let readers = [(); 10].map(|()| node.spawn_poll(poll(&name, Start::Latest)));
+    let readers = [(); 10].map(|()| node.spawn_poll(poll(&name, ReadStart::Latest)));
     node.until_waiting(10).await;
     let long = "y".repeat(1_000);
     let builder = batch_builder(&["x", &long]);
@@ -265,7 +268,7 @@ async fn compressed_batches_are_read_like_others() {
     for reader in readers {
         assert_eq!(texts(&reader.await.unwrap().unwrap().records), ["x", &long]);
     }
-    let late = node.poll_from(&name, Start::Offset(offset(1))).await;
+    let late = node.poll_from(&name, ReadStart::Offset(offset(1))).await;
     assert_eq!(texts(&late.records), [long]);
 }
 
@@ -281,9 +284,9 @@ async fn a_small_response_does_not_pin_a_large_batch() {
         let batch = compress::build(builder, compression).unwrap();
         node.send_batch(&name, batch).await;
         for (max_records, is_detached) in [(2, true), (100, false)] {
-            let few = Poll {
+            let few = PollRequest {
                 max_records,
-                ..poll(&name, Start::Earliest)
+                ..poll(&name, ReadStart::Earliest)
             };
             let polled = node.poll(few).await.unwrap();
             assert_eq!(polled.records.len(), max_records);

@@ -1,6 +1,6 @@
 //! The progress of a topic's replicas, and of a change of its mode.
 
-use broker::{Acks, Broker, GroupPoll, ReplicaRole, SwitchState, TopicProgress};
+use broker::{Acks, Broker, GroupPollRequest, ReplicaRole, SwitchState, TopicProgress};
 use model::{Mode, NodeId, TopicName};
 use test_broker::until;
 
@@ -144,7 +144,7 @@ async fn a_switch_is_done_when_its_groups_have_committed_the_earlier_records() {
         broker.create(topic_in_mode("t", from, None)).await;
         broker.send_texts(&name, &numbered_texts(0, 0..5)).await;
         let consume = async |max_records| {
-            let poll = GroupPoll {
+            let poll = GroupPollRequest {
                 max_records,
                 ..group_poll(&name, "c")
             };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Broker, BrokerOptions, GroupPoll, NewTopic, Start, TopicSettings};
+use broker::{Acks, Broker, BrokerOptions, GroupPollRequest, NewTopic, ReadStart, TopicSettings};
 use catalog::Command;
 use model::{Mode, NodeId, PartitionIndex, TopicId, TopicName};
 use seglog::Store as _;
@@ -80,7 +80,7 @@ impl Split {
         self.broker(0).create(new).await;
     }
 
-    async fn read(&self, node: usize, mut start: Start, count: usize) -> (Vec<String>, Cursor) {
+    async fn read(&self, node: usize, mut start: ReadStart, count: usize) -> (Vec<String>, Cursor) {
         let (began, mut read) = (Instant::now(), Vec::new());
         loop {
             let polled = self.broker(node).poll(poll(&self.name, start)).await;
@@ -90,7 +90,7 @@ impl Split {
                 return (read, polled.cursor);
             }
             assert!(began.elapsed() < DEADLINE, "node {node} has {read:?}");
-            start = Start::Cursor(polled.cursor);
+            start = ReadStart::Cursor(polled.cursor);
         }
     }
 
@@ -102,7 +102,7 @@ impl Split {
 
     async fn assert_everywhere(&self, expected: &[&str]) {
         for node in 0..self.nodes.len() {
-            let (mut read, _) = self.read(node, Start::Earliest, expected.len()).await;
+            let (mut read, _) = self.read(node, ReadStart::Earliest, expected.len()).await;
             read.sort();
             assert_eq!(read, expected, "node {node}");
         }
@@ -112,12 +112,12 @@ impl Split {
 #[tokio::test(start_paused = true)]
 async fn both_sides_create_one_topic_and_cursors_stay_valid() {
     let split = Split::new().await;
-    let early = split.read(4, Start::Latest, 1);
+    let early = split.read(4, ReadStart::Latest, 1);
     let ((read, cursor), ()) = tokio::join!(biased; early, split.send(3, "a"));
     assert_eq!(read, ["a"]);
     split.send(0, "b").await;
     split.heal();
-    assert_eq!(split.read(4, Start::Cursor(cursor), 1).await.0, ["b"]);
+    assert_eq!(split.read(4, ReadStart::Cursor(cursor), 1).await.0, ["b"]);
     split.assert_everywhere(&["a", "b"]).await;
 }
 
@@ -131,7 +131,7 @@ async fn a_provisional_topic_survives_a_crash_and_is_adopted() {
     let restarted = split.hub.restart(crashed, gossiping()).await;
     split.nodes.push(restarted);
     split.send(4, "b").await;
-    assert_eq!(split.read(4, Start::Earliest, 2).await.0, ["a", "b"]);
+    assert_eq!(split.read(4, ReadStart::Earliest, 2).await.0, ["a", "b"]);
     split.heal();
     split.assert_everywhere(&["a", "b"]).await;
 }
@@ -145,7 +145,7 @@ async fn messages_are_merged_into_the_topic_that_took_the_name() {
         let names = std::slice::from_ref(&split.name);
         let subscribed = split.broker(3).subscribe_node(names, None, true);
         subscribed.await.unwrap();
-        let (_, cursor) = split.read(3, Start::Earliest, 2).await;
+        let (_, cursor) = split.read(3, ReadStart::Earliest, 2).await;
         split.create(mode, TopicSettings::default()).await;
         split.send(0, "c").await;
         split.heal();
@@ -154,7 +154,7 @@ async fn messages_are_merged_into_the_topic_that_took_the_name() {
         let listed = split.broker(3).subscribers();
         assert!(listed[0].nodes.contains(&NodeId(3)), "{listed:?}");
         // A reader of the provisional topic starts over.
-        assert_eq!(split.read(0, Start::Cursor(cursor), 3).await.0.len(), 3);
+        assert_eq!(split.read(0, ReadStart::Cursor(cursor), 3).await.0.len(), 3);
         assert_eq!(split.hub.catalog().topic(&split.name).unwrap().mode, mode);
     }
 }
@@ -174,7 +174,7 @@ async fn a_producer_and_a_group_continue_in_order_across_the_merge() {
         let (began, mut read) = (Instant::now(), Vec::<String>::new());
         while read.last().is_none_or(|text| text != last) {
             assert!(began.elapsed() < DEADLINE, "{read:?}");
-            let poll = GroupPoll {
+            let poll = GroupPollRequest {
                 done: done.take(),
                 wait: Duration::from_millis(200),
                 ..group_poll(&split.name, "c")
@@ -195,7 +195,7 @@ async fn a_producer_and_a_group_continue_in_order_across_the_merge() {
     split.until_dropped(producer.topic.id).await;
     send(50).await;
     let expected: Vec<_> = (0..=50).map(|number| number.to_string()).collect();
-    assert_eq!(split.read(1, Start::Earliest, 51).await.0, expected);
+    assert_eq!(split.read(1, ReadStart::Earliest, 51).await.0, expected);
     assert_eq!(consume_until("50").await, expected);
 }
 
@@ -203,7 +203,7 @@ async fn a_producer_and_a_group_continue_in_order_across_the_merge() {
 async fn a_deletion_on_the_other_side_loses_no_message() {
     let split = Split::new().await;
     split.send(3, "a").await;
-    let (_, cursor) = split.read(4, Start::Earliest, 1).await;
+    let (_, cursor) = split.read(4, ReadStart::Earliest, 1).await;
     split.send(0, "deleted").await;
     split.broker(0).delete_topic(&split.name).await.unwrap();
     split.heal();
@@ -215,7 +215,7 @@ async fn a_deletion_on_the_other_side_loses_no_message() {
 async fn a_replica_is_merged_when_its_origin_was_removed() {
     let mut split = Split::new().await;
     split.send(4, "a").await;
-    let (_, cursor) = split.read(3, Start::Earliest, 1).await;
+    let (_, cursor) = split.read(3, ReadStart::Earliest, 1).await;
     drop(split.hub.crash(split.nodes.remove(4)));
     split.create(Mode::Gossip, TopicSettings::default()).await;
     let remove = Command::RemoveNode {
@@ -238,5 +238,5 @@ async fn merged_batches_fit_the_size_limit_of_the_target() {
     let settings = message_limit(1024);
     split.create(Mode::Leader, settings).await;
     split.heal();
-    assert_eq!(split.read(0, Start::Earliest, 100).await.0, expected);
+    assert_eq!(split.read(0, ReadStart::Earliest, 100).await.0, expected);
 }

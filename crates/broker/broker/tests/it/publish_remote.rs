@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Acks, Broker, Poll, Publish, PublishError, Receipt, Start};
+use broker::{Acks, Broker, PollRequest, Publish, PublishError, ReadStart, Receipt};
 use futures_util::future::join_all;
 use model::limits::{APPEND_BYTES_IN_FLIGHT_MAX, PEER_APPEND_BYTES_PER_NODE_MAX};
 use model::{LeaderEpoch, Mode, NodeId, PartitionIndex, Record, TopicName};
@@ -65,9 +65,9 @@ impl Pair {
     }
 
     async fn written(&self) -> Vec<String> {
-        let poll = Poll {
+        let poll = PollRequest {
             partitions: Some(vec![self.theirs]),
-            ..peek(&self.name, Start::Earliest)
+            ..peek(&self.name, ReadStart::Earliest)
         };
         texts(&self.there().poll(poll).await.unwrap().records)
     }

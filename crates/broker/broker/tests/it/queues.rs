@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Broker, GapReason, LeaseAnswer, LeaseError, LeaseResult, LeasedRecord, NewQueue, Publish,
-    QueueDescription, QueueSettingsChange, Start, Take, Verdict,
+    Broker, GapReason, LeaseAnswer, LeaseError, LeaseRequest, LeaseResult, LeasedRecord, NewQueue,
+    Publish, QueueDescription, QueueSettingsChange, ReadStart, Verdict,
 };
 use model::limits::GROUPS_PARTITIONS;
 use model::{Mode, PartitionId, PartitionIndex, TopicId};
@@ -35,12 +35,12 @@ const NACK: Verdict = Verdict::Nack {
 on_both_engines!(leases_attempts_and_acks_survive_a_restart);
 
 /// Returns a take from the queue "q" on the topic "t".
-pub(crate) fn request(max_records: usize, wait: Duration) -> Take {
-    Take {
+pub(crate) fn request(max_records: usize, wait: Duration) -> LeaseRequest {
+    LeaseRequest {
         group: "q".to_owned(),
         consumer: "worker".to_owned(),
         topic: topic("t"),
-        start: Start::Earliest,
+        start: ReadStart::Earliest,
         max_records,
         wait,
         lease: Some(HOUR),
@@ -97,7 +97,7 @@ async fn ack(broker: &Broker, job: &LeasedRecord) {
 async fn create(broker: &Broker, settings: QueueSettingsChange) {
     let new = NewQueue {
         name: "q".to_owned(),
-        topic: Some((topic("t"), Start::Earliest)),
+        topic: Some((topic("t"), ReadStart::Earliest)),
         settings,
     };
     let created = async || broker.create_queue(new.clone()).await;
@@ -202,7 +202,7 @@ async fn a_reset_or_deleted_queue_refuses_its_old_leases() {
     assert_code!(broker.delete_group("q").await, "group_not_empty");
     answer(broker, &first, NACK).await.unwrap();
     broker
-        .reset_group("q", &name, &Start::Latest)
+        .reset_group("q", &name, &ReadStart::Latest)
         .await
         .unwrap();
     take(broker, []).await;

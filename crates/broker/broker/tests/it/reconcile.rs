@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Start, TopicChanges, TopicError};
+use broker::{ReadStart, TopicChanges, TopicError};
 use model::{NodeId, PartitionId, PartitionIndex, TopicId, TopicName};
 use seglog::{Health, Store};
 use test_broker::{eventually, until};
@@ -111,7 +111,7 @@ async fn an_isolated_node_reports_unknown_topics_as_unavailable() {
     let broker = &nodes[1].broker;
     let unsure = broker.topic_detailed(&topic("u")).await;
     assert_code!(unsure, "cluster_unavailable");
-    let unsure = broker.resolve(&topic("u"), &Start::Earliest).await;
+    let unsure = broker.resolve(&topic("u"), &ReadStart::Earliest).await;
     assert_code!(unsure, "cluster_unavailable");
     let refused = broker.create_topic(new_topic("u", 1)).await;
     assert_code!(refused, "cluster_unavailable");

@@ -24,7 +24,7 @@ mod unsynced;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, BrokerOptions, NewTopic, Publish, PublishError, Receipt, Start};
+use broker::{Acks, BrokerOptions, NewTopic, Publish, PublishError, ReadStart, Receipt};
 use catalog::PartitionState;
 use futures_util::future::{join, join_all};
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicName};
@@ -138,7 +138,9 @@ impl Replicas {
     }
 
     async fn read(&self, through: NodeId) -> Vec<String> {
-        let polled = self.node(through).poll_from(&self.name, Start::Earliest);
+        let polled = self
+            .node(through)
+            .poll_from(&self.name, ReadStart::Earliest);
         texts(&polled.await.records)
     }
 

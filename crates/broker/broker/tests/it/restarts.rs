@@ -1,6 +1,6 @@
 //! Nodes that restart after downtime, and nodes that never return.
 
-use broker::{Gap, GapReason, NodeChange, OpenError, Start, TopicSettings};
+use broker::{Gap, GapReason, NodeChange, OpenError, ReadStart, TopicSettings};
 use catalog::Command;
 use model::{Mode, NodeId, PartitionId, PartitionIndex, TopicId};
 use seglog::{PartitionSettings, Store};
@@ -100,7 +100,7 @@ async fn partitions_of_a_removed_node_restart_empty_on_another() {
     let publish = async || nodes[0].send_to(&topic("t"), theirs.0, &["x"]).await;
     assert_eq!(publish().await.unwrap()[0].leader_epoch.0, 0);
     let name = topic("t");
-    let read = nodes[0].poll_from(&name, Start::Earliest).await;
+    let read = nodes[0].poll_from(&name, ReadStart::Earliest).await;
     hub.cut(NodeId(1), true);
     hub.agree(&Command::RemoveNode {
         id: NodeId(1),

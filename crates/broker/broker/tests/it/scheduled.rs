@@ -5,7 +5,7 @@ mod cluster;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, DelayedMessage, DeliveryTime, ScheduleError, ScheduleReceipt, Start,
+    Acks, Broker, DelayedMessage, DeliveryTime, ReadStart, ScheduleError, ScheduleReceipt,
     TopicChanges, set_id,
 };
 use model::{Mode, PartitionIndex, TopicName};
@@ -74,7 +74,7 @@ async fn expect(broker: &Broker, name: &TopicName, delivered: &[&str], left: &[&
     let is_left = |ids: &Option<Vec<String>>| ids.as_ref().is_some_and(|it| it == left);
     until(async || waiting(broker, name).await, is_left).await;
     let read = async || {
-        let mut poll = poll(name, Start::Earliest);
+        let mut poll = poll(name, ReadStart::Earliest);
         poll.wait = Duration::from_millis(if delivered.is_empty() { 0 } else { 500 });
         broker.poll(poll).await.map(|it| texts(&it.records))
     };

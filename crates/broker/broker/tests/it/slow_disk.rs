@@ -1,6 +1,6 @@
 //! Reads from a hanging disk block nothing but other reads.
 
-use broker::Start;
+use broker::ReadStart;
 use model::limits::DISK_READS_MAX;
 
 use crate::calls::Calls as _;
@@ -20,7 +20,7 @@ fn readers_of_a_slow_disk_do_not_hold_up_publishers() {
         let name = node.add_topic("t", 1).await;
         node.send(&name, &["a"]).await;
         store.read_gate.close();
-        let read = || node.spawn_poll(poll(&name, Start::Earliest));
+        let read = || node.spawn_poll(poll(&name, ReadStart::Earliest));
         let readers: Vec<_> = (0..READERS).map(|_| read()).collect();
         store.read_gate.until_blocked(DISK_READS_MAX).await;
 
@@ -47,7 +47,7 @@ async fn reads_fail_after_shutdown() {
     let name = node.add_topic("t", 1).await;
     node.send(&name, &["a"]).await;
     node.close().await;
-    let refused = node.peek(&name, Start::Earliest).await.unwrap_err();
+    let refused = node.peek(&name, ReadStart::Earliest).await.unwrap_err();
     assert_eq!(refused.code(), model::ErrorCode::ReadFailed);
     assert_mentions(refused, "stopping");
 }

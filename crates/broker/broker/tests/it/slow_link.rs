@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Start};
+use broker::{Acks, ReadStart};
 use model::{Mode, NodeId, TopicName};
 use tokio::time::{Instant, sleep};
 
@@ -47,7 +47,7 @@ impl Sites {
 
     /// Returns the time until node 1 has this many messages of a topic.
     async fn time_to_receive(&self, topic: &TopicName, messages: usize) -> Duration {
-        let (started, mut start, mut received) = (Instant::now(), Start::Earliest, 0);
+        let (started, mut start, mut received) = (Instant::now(), ReadStart::Earliest, 0);
         while received < messages {
             assert!(
                 started.elapsed().as_secs() < 300,
@@ -55,7 +55,7 @@ impl Sites {
             );
             let polled = self.nodes[1].poll(poll(topic, start)).await.unwrap();
             received += polled.records.len();
-            start = Start::Cursor(polled.cursor);
+            start = ReadStart::Cursor(polled.cursor);
             sleep(Duration::from_millis(50)).await;
         }
         started.elapsed()

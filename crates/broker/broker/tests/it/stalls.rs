@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{GroupPoll, LeaseError, Take, Verdict};
+use broker::{GroupPollRequest, LeaseError, LeaseRequest, Verdict};
 use tokio::time::{advance, sleep};
 
 use crate::calls::Calls as _;
@@ -51,7 +51,7 @@ async fn a_lease_outlasts_a_stall() {
         let (node, store) = Node::in_memory().await;
         let name = node.add_topic("t", 1).await;
         node.send(&name, &["a"]).await;
-        let take = Take {
+        let take = LeaseRequest {
             lease: Some(TIMEOUT),
             ..request(1, TIMEOUT)
         };
@@ -73,7 +73,7 @@ async fn a_session_outlasts_a_stall() {
         let (node, store) = Node::in_memory().await;
         let name = node.add_topic("t", 1).await;
         node.send(&name, &["a"]).await;
-        let poll = GroupPoll {
+        let poll = GroupPollRequest {
             session_timeout: TIMEOUT,
             wait: TIMEOUT,
             ..group_poll(&name, "one")

@@ -1,6 +1,8 @@
 //! The counters of all nodes, collected through one.
 
-use broker::{ClusterStats, Figures, HISTORY_STEP, HISTORY_STEPS, ReadRequest, Start, Subject};
+use broker::{
+    ClusterStats, HISTORY_STEP, HISTORY_STEPS, MetricScope, MetricValues, ReadRequest, ReadStart,
+};
 use model::{Mode, NodeId};
 use test_broker::until;
 
@@ -35,7 +37,7 @@ async fn cluster_totals_count_each_record_once() {
 
         let forwarded = ReadRequest {
             copy: Some(NodeId(2)),
-            ..poll(&name, Start::Earliest).into()
+            ..poll(&name, ReadStart::Earliest).into()
         };
         let mut delivered = 18 + nodes[0].poll(forwarded).await.unwrap().records.len();
         for node in &nodes {
@@ -60,18 +62,18 @@ async fn the_history_of_a_topic_has_the_traffic_of_all_nodes_for_15_minutes() {
         node.send_texts(&name, &numbered_texts(id, 0..2)).await;
     }
     Reader::of(&nodes[0].broker, &name, 6).await;
-    let subject = Subject::Topic(name);
+    let subject = MetricScope::Topic(name);
     let sums = async || {
         let (_, samples) = nodes[1].history(&subject).await.unwrap();
         samples
             .iter()
             .fold((0, 0), |sums, (_, it)| match it.figures {
-                Figures::Traffic {
+                MetricValues::Traffic {
                     published,
                     delivered,
                     ..
                 } => (sums.0 + published.records, sums.1 + delivered.records),
-                Figures::Progress { .. } => sums,
+                MetricValues::Progress { .. } => sums,
             })
     };
     tokio::time::sleep(HISTORY_STEP * (HISTORY_STEPS as u32 - 2)).await;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Broker, Delivered, NewTopic, Publish, PublishError, Start};
+use broker::{Acks, Broker, Delivered, NewTopic, Publish, PublishError, ReadStart};
 use bytes::Bytes;
 use model::{Mode, NodeId, Offset, PartitionIndex, TopicName};
 use sorted::SortedMap;
@@ -63,7 +63,7 @@ impl Read {
 
 /// Reads from the beginning until `count` is set and that many records have arrived.
 async fn follow(broker: Broker, name: TopicName, count: Arc<tokio::sync::OnceCell<usize>>) -> Read {
-    let (mut read, mut start) = (Read::default(), Start::Earliest);
+    let (mut read, mut start) = (Read::default(), ReadStart::Earliest);
     let mut late = None;
     while count.get().is_none_or(|count| read.1 < *count) {
         let mut poll = poll(&name, start);
@@ -71,7 +71,7 @@ async fn follow(broker: Broker, name: TopicName, count: Arc<tokio::sync::OnceCel
         let polled = broker.poll(poll).await.unwrap();
         assert_eq!(polled.gaps, []);
         read.take(&polled.records);
-        start = Start::Cursor(polled.cursor);
+        start = ReadStart::Cursor(polled.cursor);
         if let Some(count) = count.get() {
             let since = late.get_or_insert_with(Instant::now);
             assert!(since.elapsed() < TIMEOUT, "{} of {count}", read.1);
@@ -154,7 +154,7 @@ async fn selected_partitions_are_read_across_a_repartitioning() {
     send(1, "one more").await;
     send(5, "new").await;
     for (partition, expected) in [(1, vec!["one", "one more"]), (5, vec!["new"])] {
-        let (mut start, mut read) = (Start::Earliest, Vec::new());
+        let (mut start, mut read) = (ReadStart::Earliest, Vec::new());
         let began = Instant::now();
         while read.len() < expected.len() {
             assert!(began.elapsed() < TIMEOUT, "{read:?}");
@@ -170,7 +170,7 @@ async fn selected_partitions_are_read_across_a_repartitioning() {
             );
             let polled = broker.poll(poll).await.unwrap();
             read.extend(texts(&polled.records));
-            start = Start::Cursor(polled.cursor);
+            start = ReadStart::Cursor(polled.cursor);
         }
         assert_eq!(read, expected);
     }
@@ -231,18 +231,18 @@ async fn start_positions_span_a_mode_change() {
     broker.switch(&name, Mode::Gossip, None).await;
     let last = broker.last(&name).await.unwrap().unwrap();
     assert_eq!(texts(&[last]), ["0:0"]);
-    let latest = broker.resolve(&name, &Start::Latest).await.unwrap();
+    let latest = broker.resolve(&name, &ReadStart::Latest).await.unwrap();
     broker.send_texts(&name, &["0:1"]).await;
     for (start, expected) in [
-        (Start::Earliest, vec!["0:0", "0:1"]),
-        (Start::Offset(Offset::ZERO), vec!["0:0", "0:1"]),
-        (Start::Cursor(latest), vec!["0:1"]),
+        (ReadStart::Earliest, vec!["0:0", "0:1"]),
+        (ReadStart::Offset(Offset::ZERO), vec!["0:0", "0:1"]),
+        (ReadStart::Cursor(latest), vec!["0:1"]),
     ] {
         let (mut found, mut start) = (Vec::new(), start);
         while found.len() < expected.len() {
             let polled = broker.poll_from(&name, start).await;
             found.extend(texts(&polled.records));
-            start = Start::Cursor(polled.cursor);
+            start = ReadStart::Cursor(polled.cursor);
         }
         assert_eq!(found, expected);
     }
@@ -252,17 +252,22 @@ async fn start_positions_span_a_mode_change() {
     assert_code!(refused, "invalid_setting");
     broker.delete_topic(&name).await.unwrap();
     assert_eq!(broker.topics().len(), 0);
-    let gone = broker.resolve(&name, &Start::Earliest).await.unwrap();
+    let gone = broker.resolve(&name, &ReadStart::Earliest).await.unwrap();
     assert!(gone.awaits_topic());
 }
 
-async fn all_from(broker: &Broker, name: &TopicName, start: Start, count: usize) -> Vec<Delivered> {
+async fn all_from(
+    broker: &Broker,
+    name: &TopicName,
+    start: ReadStart,
+    count: usize,
+) -> Vec<Delivered> {
     let (mut all, mut start, begun) = (Vec::new(), start, Instant::now());
     while all.len() < count {
         assert!(begun.elapsed() < TIMEOUT, "{:?}", texts(&all));
         let polled = broker.poll_from(name, start).await;
         all.extend(polled.records);
-        start = Start::Cursor(polled.cursor);
+        start = ReadStart::Cursor(polled.cursor);
     }
     all
 }
@@ -282,24 +287,24 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
             .await;
     }
     broker.send_texts(&name, &["0:20"]).await;
-    let all = all_from(broker, &name, Start::Earliest, 21).await;
+    let all = all_from(broker, &name, ReadStart::Earliest, 21).await;
     let offsets = all.iter().map(|record| (record.partition, record.offset));
     let offsets: sorted::SortedSet<_> = offsets.collect();
     assert_eq!(offsets.len(), 21, "no offset is reused");
     // From record 12 on there is only one log, so its offsets order the records on every node.
     for node in &nodes {
-        let from = Start::Offset(all[12].offset);
+        let from = ReadStart::Offset(all[12].offset);
         let rest = all_from(&node.broker, &name, from, 9).await;
         assert_eq!(texts(&rest), texts(&all[12..]));
     }
     let (partition, before) = (all[12].partition, all[12].offset);
     let beyond_end = broker.delete_records(&name, partition, Offset::MAX).await;
     assert!(beyond_end.is_err());
-    let kept = all_from(broker, &name, Start::Earliest, 21).await;
+    let kept = all_from(broker, &name, ReadStart::Earliest, 21).await;
     assert_eq!(kept.len(), 21, "a refused deletion deletes nothing");
     // Deleting records before an offset also covers the predecessors.
     broker.delete_before(&name, partition, before).await;
-    let left = all_from(broker, &name, Start::Earliest, 9).await;
+    let left = all_from(broker, &name, ReadStart::Earliest, 9).await;
     assert!(texts(&left).contains(&"0:12".to_owned()));
     assert!(
         left.iter()
@@ -349,7 +354,7 @@ async fn offsets_grow_even_if_an_isolated_node_missed_the_mode_change() {
     hub.cut(away, false);
     first.send_texts(&name, &["1:3", "1:4"]).await;
     for node in &nodes {
-        let all = all_from(&node.broker, &name, Start::Earliest, 11).await;
+        let all = all_from(&node.broker, &name, ReadStart::Earliest, 11).await;
         let mut ends = SortedMap::new();
         for record in &all {
             let before = ends.insert(record.partition, record.offset);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::{NewTopic, Start};
+use broker::{NewTopic, ReadStart};
 use model::Mode;
 
 use crate::calls::Calls as _;
@@ -21,7 +21,7 @@ async fn a_record_is_readable_as_soon_as_it_is_acknowledged() {
                 ..NewTopic::named(name.clone())
             };
             node.create(new).await;
-            let mut start = Start::Earliest;
+            let mut start = ReadStart::Earliest;
             for text in (0..300).map(|number| number.to_string()) {
                 node.send(&name, &[&text]).await;
                 let polled = node.peek(&name, start).await.unwrap();

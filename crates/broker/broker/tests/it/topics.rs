@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    BrokerOptions, EffectiveSettings, NewTopic, OpenError, Start, TopicChanges, TopicError,
+    BrokerOptions, EffectiveSettings, NewTopic, OpenError, ReadStart, TopicChanges, TopicError,
     TopicSettings,
 };
 use seglog::{LogOptions, LogStore, Store};
@@ -119,7 +119,7 @@ async fn retention_advances_the_log_start(engine: Engine) {
         node.extent(&name, 0).start.get()
     };
     eventually("old segments are deleted", || start() > 0).await;
-    let polled = node.peek(&name, Start::Earliest).await.unwrap();
+    let polled = node.peek(&name, ReadStart::Earliest).await.unwrap();
     assert!(polled.gaps.is_empty());
 }
 

@@ -1,6 +1,6 @@
 //! Descriptions count the records from before changes of mode or partitions.
 
-use broker::{Acks, NewTopic, Totals};
+use broker::{Acks, NewTopic, TopicTotals};
 use model::Mode;
 
 use crate::calls::Calls as _;
@@ -18,7 +18,7 @@ async fn every_node_counts_all_records_after_each_change() {
         (Mode::Leader, Some(2)),
         (Mode::Leader, Some(1)),
     ];
-    let mut before = Totals::default();
+    let mut before = TopicTotals::default();
     for (round, (mode, partitions)) in changes.into_iter().enumerate() {
         for node in &nodes {
             node.topic_detailed(&name).await.unwrap();

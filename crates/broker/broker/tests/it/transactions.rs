@@ -9,11 +9,11 @@ mod reads;
 
 use std::time::Duration;
 
-use broker::{Acks, ChainAppend, Client, InTransaction, Start};
+use broker::{Acks, ChainAppend, Client, ReadStart, TransactionContext};
 use model::{NodeId, Offset, PartitionIndex, Record, Sequence, TopicName};
 use test_broker::until;
 use tokio::sync::Notify;
-use transactions::{End, EndProtocol};
+use transactions::{EndProtocol, EndRequest};
 use wire::BatchBuilder;
 use wire::transaction::Outcome::{self, Abort, Commit};
 
@@ -24,7 +24,7 @@ use crate::fixtures::{offset, record, replicated_topic, texts, time};
 /// A Kafka producer of the second protocol, in which each transaction has an epoch of its own.
 struct Producer {
     client: Client,
-    transaction: InTransaction,
+    transaction: TransactionContext,
     /// The topic of each record in the open transaction.
     sent: Vec<TopicName>,
 }
@@ -41,7 +41,7 @@ impl Producer {
         let producer = until(init, Result::is_ok).await.unwrap();
         Self {
             client: client.clone(),
-            transaction: InTransaction {
+            transaction: TransactionContext {
                 id,
                 producer,
                 enrols: true,
@@ -83,7 +83,7 @@ impl Producer {
 
     /// Returns once the outcome is on disk.
     async fn decide(&mut self, outcome: Outcome) {
-        let end = End {
+        let end = EndRequest {
             id: self.transaction.id.clone(),
             producer: self.transaction.producer,
             outcome,

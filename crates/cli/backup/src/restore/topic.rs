@@ -1,7 +1,7 @@
 //! Creates one hidden topic, and fills it with its records and delayed messages.
 
-use archive::contents::{DelayedMessage, Log};
-use archive::{Append, CopiedLog, Request, Response};
+use archive::contents::{DelayedMessage, SavedLog};
+use archive::{AppendLogRequest, CopiedLog, Request, Response};
 use backup_records::calls::{call, parts, unexpected};
 use backup_records::check::Delivered;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -121,7 +121,7 @@ impl Run {
     async fn restore_log(
         &self,
         id: PartitionId,
-        log: &Log,
+        log: &SavedLog,
         copied: &CopiedLog,
         is_resumed: bool,
     ) -> Outcome {
@@ -134,7 +134,7 @@ impl Run {
             .await
             .while_doing("restore a log")?;
         let append = |from, batches, until| {
-            self.append(Append {
+            self.append(AppendLogRequest {
                 log: id,
                 from,
                 batches,
@@ -163,7 +163,7 @@ impl Run {
     }
 
     /// Returns the log's new end.
-    async fn append(&self, append: Append) -> Outcome<Offset> {
+    async fn append(&self, append: AppendLogRequest) -> Outcome<Offset> {
         let last = append.batches.last().map(Batch::next_offset);
         let (index, expected) = (
             append.log.index,

@@ -4,7 +4,7 @@ use std::f64::consts::TAU;
 use std::time::Duration;
 
 use overlay::Peer;
-use overlay::swarm::{GossipSimulation, Outcome};
+use overlay::swarm::{GossipSimulation, SpreadMeasurements};
 
 const SIZE: f64 = 1_000.0;
 /// Radius of the outermost ring.
@@ -12,7 +12,7 @@ const RADIUS: f64 = 440.0;
 
 type Point = (f64, f64);
 
-pub(super) fn draw(swarm: &GossipSimulation, origin: Peer, spread: &Outcome) -> String {
+pub(super) fn draw(swarm: &GossipSimulation, origin: Peer, spread: &SpreadMeasurements) -> String {
     let count = spread.paths.len();
     let hops = spread.hops_max();
     let last = spread.last();
@@ -59,13 +59,13 @@ pub(super) fn draw(swarm: &GossipSimulation, origin: Peer, spread: &Outcome) -> 
     )
 }
 
-fn hops_of(spread: &Outcome, peer: Peer) -> Option<u32> {
+fn hops_of(spread: &SpreadMeasurements, peer: Peer) -> Option<u32> {
     let path = spread.paths.get(usize::try_from(peer.0).ok()?)?;
     path.map(|(_, hops)| hops)
 }
 
 /// Returns a colour for the delivery time, from blue (first) to red (last).
-fn colour(spread: &Outcome, peer: Peer, last: Duration) -> String {
+fn colour(spread: &SpreadMeasurements, peer: Peer, last: Duration) -> String {
     let at = usize::try_from(peer.0).ok();
     let at = at.and_then(|at| *spread.reached.get(at)?).unwrap_or(last);
     let share = at.as_secs_f64() / last.as_secs_f64().max(f64::MIN_POSITIVE);

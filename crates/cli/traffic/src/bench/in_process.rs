@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use broker::{Acks, Broker, Positions, ReadAllowance, ReadRequest};
+use broker::{Acks, Broker, ReadAllowance, ReadPositions, ReadRequest};
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt as _, stream};
 use model::{Offset, PartitionIndex, TopicName};
@@ -44,7 +44,7 @@ pub fn fetch<'a>(
     at: &'a mut Offset,
 ) -> LocalBoxFuture<'a, Outcome<u64>> {
     Box::pin(async move {
-        let positions = Positions::Exact(vec![(PartitionIndex(0), *at)]);
+        let positions = ReadPositions::Exact(vec![(PartitionIndex(0), *at)]);
         let request = ReadRequest {
             max_bytes: ReadAllowance::new(FETCH_BYTES),
             ..ReadRequest::new(topic.clone(), positions, Duration::from_secs(5))

@@ -73,7 +73,7 @@ fn responses() -> Vec<Response> {
         Response::SnapshotNext(17),
         Response::SnapshotInstalled(vote),
         Response::TransferAccepted,
-        Response::Proposed(11, Ok(Outcome::Done)),
+        Response::Proposed(11, Ok(CommandOutcome::Done)),
         Response::Proposed(12, Err(Refusal::NoPlace)),
         Response::ReadIndex(13),
         Response::BootId(BootId::from_bytes([3; 16])),

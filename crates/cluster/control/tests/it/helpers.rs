@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use catalog::{Catalog, Command, NodeState, Outcome, RaftId, TopicSettings};
+use catalog::{Catalog, Command, CommandOutcome, NodeState, RaftId, TopicSettings};
 use model::{Mode, NodeId, Timestamp, TopicId};
 
 pub(crate) fn topic(n: u32) -> Command {
@@ -20,9 +20,9 @@ pub(crate) fn topic(n: u32) -> Command {
     }
 }
 
-pub(crate) fn first_of(outcome: &Outcome) -> u64 {
+pub(crate) fn first_of(outcome: &CommandOutcome) -> u64 {
     match outcome {
-        Outcome::ProducerIds { first, .. } => *first,
+        CommandOutcome::ProducerIds { first, .. } => *first,
         other => panic!("not producer ids: {other:?}"),
     }
 }

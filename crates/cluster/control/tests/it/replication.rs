@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use catalog::{Command, Outcome, Refusal};
+use catalog::{Command, CommandOutcome, Refusal};
 use control::ProposeError;
 use tokio::time::Instant;
 
@@ -25,12 +25,15 @@ async fn any_node_can_propose_and_then_reads_its_own_write() {
     let world = World::of(3).await;
     for id in 1..=3 {
         let outcome = world.commit(id, topic(id.into())).await;
-        assert!(matches!(outcome, Outcome::Topic(_)), "{outcome:?}");
+        assert!(matches!(outcome, CommandOutcome::Topic(_)), "{outcome:?}");
         assert!(has_topic(&world.control(id).view(), id.into()));
     }
     let again = world.control(2).propose(topic(1)).await;
     assert!(
-        matches!(again, Err(ProposeError::Refused(_)) | Ok(Outcome::Topic(_))),
+        matches!(
+            again,
+            Err(ProposeError::Refused(_)) | Ok(CommandOutcome::Topic(_))
+        ),
         "{again:?}"
     );
     let unknown = Command::DeleteTopic {

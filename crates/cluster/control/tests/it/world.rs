@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{Addresses, Command, Outcome};
+use catalog::{Addresses, Command, CommandOutcome};
 use control::testing::MemoryDisk;
 use control::{
     Control, ControlDeps, ControlError, ControlOptions, JoinSettings, JoiningNode, MemberLiveness,
@@ -198,7 +198,7 @@ impl World {
     }
 
     /// Commits a command through node `id`.
-    pub(crate) async fn commit(&self, id: u16, command: Command) -> Outcome {
+    pub(crate) async fn commit(&self, id: u16, command: Command) -> CommandOutcome {
         self.control(id).propose(command).await.unwrap()
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::environment::{ClusterOverview, Liveness};
-use broker::{Condition, Monitor, NodeHealth};
+use broker::{Monitor, NodeHealth, StoreCondition};
 
 use super::page::Page;
 
@@ -26,12 +26,12 @@ const DISK_METRICS: [(&str, &str, Extractor); 4] = [
     (
         "node_disk_full",
         "Whether a node refuses messages because its disk is full",
-        |health| Some(u64::from(health.condition == Condition::DiskFull)),
+        |health| Some(u64::from(health.condition == StoreCondition::DiskFull)),
     ),
     (
         "node_disk_slow",
         "Whether the disk of a node hangs, or has hung recently",
-        |health| Some(u64::from(health.condition == Condition::DiskSlow)),
+        |health| Some(u64::from(health.condition == StoreCondition::DiskSlow)),
     ),
 ];
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use broker::{Finding, GroupCommit, GroupMember, GroupReport, SilentCoordinator};
+use broker::{DiagnosticFinding, GroupCommit, GroupMember, GroupReport, UnreachableCoordinator};
 use http_api::{
     FindingAnswer, GroupAnswer, GroupCommitAnswer, GroupMemberAnswer, GroupsAnswer,
     SilentCoordinatorAnswer,
@@ -14,10 +14,10 @@ use super::records::by_topic;
 
 pub(crate) fn groups_answer(
     groups: Vec<GroupReport>,
-    unavailable: Vec<SilentCoordinator>,
+    unavailable: Vec<UnreachableCoordinator>,
     client: &broker::Client,
 ) -> GroupsAnswer {
-    let silent = |it: SilentCoordinator| SilentCoordinatorAnswer {
+    let silent = |it: UnreachableCoordinator| SilentCoordinatorAnswer {
         node: it.node.map(|node| node.0),
         reason: broker::with_node_names(&it.reason),
     };
@@ -52,7 +52,7 @@ pub fn group_answer(report: GroupReport) -> GroupAnswer {
     }
 }
 
-fn finding(finding: Finding) -> FindingAnswer {
+fn finding(finding: DiagnosticFinding) -> FindingAnswer {
     FindingAnswer {
         reason: Cow::Borrowed(finding.reason),
         message: broker::with_node_names(&finding.message),

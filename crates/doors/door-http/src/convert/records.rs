@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use broker::{Assignment, Delivered, Gap, GapReason, MultiCursor, Unavailable, set_id};
+use broker::{Assignment, Delivered, Gap, GapReason, MultiCursor, PartitionOutage, set_id};
 use bytes::Bytes;
 use http_api::{
     Base64, BatchReceipt, Encoding, GapAnswer, HeaderValue, Headers, PublishLine, PublishRequest,
@@ -153,24 +153,26 @@ pub(crate) fn popped_gap(topic: Option<&TopicName>, gap: &Gap) -> GapAnswer {
     }
 }
 
-pub(crate) fn unavailable(partitions: &[Unavailable]) -> Vec<UnavailableAnswer> {
+pub(crate) fn unavailable(partitions: &[PartitionOutage]) -> Vec<UnavailableAnswer> {
     Vec::from_iter(partitions.iter().map(|it| unavailable_answer(None, it)))
 }
 
-pub(crate) fn unavailable_in(partitions: &[(TopicName, Unavailable)]) -> Vec<UnavailableAnswer> {
+pub(crate) fn unavailable_in(
+    partitions: &[(TopicName, PartitionOutage)],
+) -> Vec<UnavailableAnswer> {
     let answer = |(topic, it): &(TopicName, _)| unavailable_answer(Some(topic), it);
     partitions.iter().map(answer).collect()
 }
 
 pub(crate) fn unavailable_frame(
-    partitions: &[(Option<TopicName>, Unavailable)],
+    partitions: &[(Option<TopicName>, PartitionOutage)],
 ) -> SocketFrame<'static> {
     let answer = |(topic, it): &(Option<_>, _)| unavailable_answer(topic.as_ref(), it);
     let unavailable = partitions.iter().map(answer).collect();
     SocketFrame::Unavailable { unavailable }
 }
 
-fn unavailable_answer(topic: Option<&TopicName>, it: &Unavailable) -> UnavailableAnswer {
+fn unavailable_answer(topic: Option<&TopicName>, it: &PartitionOutage) -> UnavailableAnswer {
     UnavailableAnswer {
         topic: topic.map(TopicName::to_string),
         partition: it.partition.0,

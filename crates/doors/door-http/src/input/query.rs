@@ -4,7 +4,7 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{FromRequestParts, Path};
 use axum::http::Uri;
 use axum::http::request::Parts;
-use broker::{Start, TopicSelection};
+use broker::{ReadStart, TopicSelection};
 use http_api::plain_words;
 use model::{ErrorCode, Timestamp, TopicName};
 use serde::de::DeserializeOwned;
@@ -126,7 +126,7 @@ impl FromRequestParts<()> for NoQuery {
     }
 }
 
-pub fn parse_from(text: &str, now: Timestamp) -> Result<Start, HttpError> {
+pub fn parse_from(text: &str, now: Timestamp) -> Result<ReadStart, HttpError> {
     Ok(door::parse_start("from", text, now)?)
 }
 

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use broker::{MultiGroupPoll, MultiPoll, MultiPolled, MultiStart, TopicRecords, TopicSet};
+use broker::{
+    MultiGroupPollRequest, MultiPollRequest, MultiPollResponse, MultiReadStart, TopicRecords,
+    TopicSet,
+};
 use door::{session_timeout, wait_time};
 use http_api::{GapAnswer, PollAnswer, RecordAnswer, record_answer};
 use listener::UNCOUNTED_BYTES;
@@ -67,10 +70,10 @@ pub(crate) fn start(
     now: Timestamp,
     at: Option<&str>,
     from: Option<&str>,
-) -> Result<MultiStart, HttpError> {
+) -> Result<MultiReadStart, HttpError> {
     match (at, from) {
-        (Some(text), None) => multi_cursor(text).map(MultiStart::After),
-        _ => super::start(now, at, from).map(MultiStart::At),
+        (Some(text), None) => multi_cursor(text).map(MultiReadStart::After),
+        _ => super::start(now, at, from).map(MultiReadStart::At),
     }
 }
 
@@ -78,7 +81,11 @@ pub(crate) fn start(
     clippy::needless_pass_by_value,
     reason = "a waiting poll must not keep the query"
 )]
-fn plain_poll(door: &Door, topics: TopicSet, query: PollQuery) -> Result<MultiPoll, HttpError> {
+fn plain_poll(
+    door: &Door,
+    topics: TopicSet,
+    query: PollQuery,
+) -> Result<MultiPollRequest, HttpError> {
     let options = read_options(door, query.prefer.as_ref(), query.order)?;
     check_plain_query(&query)?;
     let start = start(
@@ -86,7 +93,7 @@ fn plain_poll(door: &Door, topics: TopicSet, query: PollQuery) -> Result<MultiPo
         query.cursor.as_deref(),
         query.from.as_deref(),
     )?;
-    Ok(MultiPoll {
+    Ok(MultiPollRequest {
         max_records: match (query.max, query.topic_ids) {
             // Lists the topics without reading.
             (Some(0), Some(true)) => 0,
@@ -101,12 +108,12 @@ fn group_poll(
     door: &Door,
     topics: TopicSet,
     query: PollQuery,
-) -> Result<MultiGroupPoll, HttpError> {
+) -> Result<MultiGroupPollRequest, HttpError> {
     let prefer = door.resolve_replica(query.prefer.as_ref())?;
     check_group_query(&query)?;
     let never_commits = query.commit == Some(false);
     let (done, after) = query.group_cursors(multi_cursor)?;
-    Ok(MultiGroupPoll {
+    Ok(MultiGroupPollRequest {
         start: group_start(query.from.as_deref(), door.client().now())?,
         group: query.group.unwrap_or_default(),
         consumer: query.consumer.unwrap_or_default(),
@@ -123,7 +130,7 @@ fn group_poll(
     })
 }
 
-fn respond(door: &Door, polled: MultiPolled, has_ids: bool) -> Reply {
+fn respond(door: &Door, polled: MultiPollResponse, has_ids: bool) -> Reply {
     let given = polled.assignment.as_ref();
     let mut answer = PollAnswer {
         from: None,

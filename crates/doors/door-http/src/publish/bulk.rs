@@ -3,7 +3,7 @@
 //! One chunk is in flight while the next is read and parsed. Never two: the broker may accept parts of a large publish
 //! while other parts wait for memory, so a second chunk could overtake the first within a partition.
 
-use broker::{Acks, Publish, PublishError, Published, Receipt};
+use broker::{Acks, Publish, PublishError, PublishOutcome, Receipt};
 use bytes::Bytes;
 use http_api::{BulkReceipt, PartitionReceipt};
 use listener::LimitError;
@@ -212,7 +212,7 @@ async fn send(
 
 /// Reports a reused id with its line. As a partial failure, it would invite a retry that can never succeed.
 fn receipts_with_ids(
-    Published { receipts, refusal }: Published,
+    PublishOutcome { receipts, refusal }: PublishOutcome,
     id_lines: &[(usize, u64)],
 ) -> Result<Vec<Receipt>, HttpError> {
     let Some(error) = refusal else {

@@ -215,7 +215,7 @@ fn the_cases_cover_every_documented_right_and_every_setting() {
 #[tokio::test(start_paused = true)]
 async fn the_rights_in_the_manual_suffice() {
     let node = guarded(node().await, &["read topic u"]).await;
-    let (topic, start) = ("t".parse().unwrap(), broker::Start::Earliest);
+    let (topic, start) = ("t".parse().unwrap(), broker::ReadStart::Earliest);
     let cursor = node.broker.resolve(&topic, &start).await.unwrap().encode();
     for row in ROUTES.trim().lines() {
         let row: Vec<_> = row.split('|').map(str::trim).collect();

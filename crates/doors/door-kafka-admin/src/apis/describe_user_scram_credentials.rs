@@ -43,7 +43,7 @@ pub(super) async fn handle(
             .with_error_message(Some(error.message));
     }
     client.refresh_access().await;
-    let _memory = client.reserve_list(broker::ListOf::Users).await;
+    let _memory = client.reserve_list(broker::ListKind::Users).await;
     let mut users = client.users();
     users.retain(|user| user.has_password);
     if names.is_empty() {

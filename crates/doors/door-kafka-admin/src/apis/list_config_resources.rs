@@ -1,7 +1,7 @@
 //! ListConfigResources, version 1. It lists the brokers, and the topics and groups that the client may describe. Hark has no
 //! loggers or client metrics.
 
-use broker::{ListOf, Operation, Resource};
+use broker::{ListKind, Operation, Resource};
 use door_kafka::brokers::brokers;
 use door_kafka::session::Context;
 use kafka_protocol::ResponseError;
@@ -50,7 +50,7 @@ async fn list(cx: &Context, types: &[i8]) -> Result<Vec<ConfigResource>, Respons
         );
     }
     if is_wanted(GROUP) {
-        let _memory = client.reserve_list(ListOf::Groups).await;
+        let _memory = client.reserve_list(ListKind::Groups).await;
         all.extend(
             client
                 .groups()

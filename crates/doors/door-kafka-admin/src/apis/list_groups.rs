@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use broker::ListOf;
+use broker::ListKind;
 use door_kafka::membership::text;
 use door_kafka::session::Context;
 use door_kafka::share;
@@ -29,7 +29,7 @@ pub(super) async fn handle(cx: &Context, request: ListGroupsRequest) -> ListGrou
 
 async fn consumer_groups(cx: &Context, request: &ListGroupsRequest) -> ListGroupsResponse {
     let response = ListGroupsResponse::default();
-    let _memory = cx.client().reserve_list(ListOf::GroupNames).await;
+    let _memory = cx.client().reserve_list(ListKind::GroupNames).await;
     let Ok(mut groups) = cx.client().local_groups().await else {
         return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code());
     };

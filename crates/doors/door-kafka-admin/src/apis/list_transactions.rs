@@ -10,7 +10,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_transactions_response::TransactionState;
 use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use kafka_protocol::protocol::StrBytes;
-use transactions::{IdState, TransactionalId};
+use transactions::{TransactionalId, TransactionalIdState};
 
 /// Kafka's states, of which Hark never reports the last two.
 #[rustfmt::skip]
@@ -53,7 +53,7 @@ async fn list(
         .map(|it| it.0.cast_unsigned())
         .collect();
     let now = cx.client().now().as_millis();
-    let is_wanted = |id: &TransactionalId, state: &IdState| {
+    let is_wanted = |id: &TransactionalId, state: &TransactionalIdState| {
         let runs_longer = state.phase.is_unfinished()
             && now - state.started.as_millis() > request.duration_filter;
         (states.is_empty() || states.contains(state.phase.as_str()))

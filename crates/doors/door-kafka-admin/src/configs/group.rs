@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use broker::{
-    ChangeMode, ClassicError, GroupError, Operation, Resource, ShareSettings, ShareStart,
-    SharingChange,
+    ChangeMode, ClassicError, GroupError, Operation, Resource, ShareGroupConfigChange,
+    ShareSettings, ShareStart,
 };
 use door_kafka::convert::topic_name;
 use door_kafka::error::KafkaError;
 use door_kafka::session::Context;
-use groups::{GroupName, Timing};
+use groups::{GroupName, TimingSetting};
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use model::ErrorCode;
@@ -65,16 +65,16 @@ const SETTINGS: &[Setting] = &[
     setting(SESSION_TIMEOUT, milliseconds(SESSION_TIMEOUT_MIN, SESSION_TIMEOUT_MAX), "45000", "The time after which a silent member leaves the group."),
 ];
 
-const TIMINGS: [(&str, Timing); 2] = [
-    (CONSUMER_INTERVAL, Timing::HeartbeatInterval),
-    (CONSUMER_SESSION, Timing::SessionTimeout),
+const TIMINGS: [(&str, TimingSetting); 2] = [
+    (CONSUMER_INTERVAL, TimingSetting::HeartbeatInterval),
+    (CONSUMER_SESSION, TimingSetting::SessionTimeout),
 ];
 
 /// A change of a group's settings of both kinds.
 #[derive(Default)]
 struct GroupChange {
-    sharing: SharingChange,
-    timings: Vec<(Timing, Option<Duration>)>,
+    sharing: ShareGroupConfigChange,
+    timings: Vec<(TimingSetting, Option<Duration>)>,
 }
 
 /// Lists all settings of a group, sorted by name.
@@ -142,7 +142,7 @@ pub(super) async fn alter(
     changed.await.map_err(timing_refusal)
 }
 
-fn timing_of(setting: &Setting) -> Option<Timing> {
+fn timing_of(setting: &Setting) -> Option<TimingSetting> {
     let found = TIMINGS.iter().find(|(name, _)| *name == setting.name);
     found.map(|(_, timing)| *timing)
 }
@@ -168,7 +168,7 @@ fn timing_refusal(error: ClassicError) -> KafkaError {
 fn entry(
     setting: &Setting,
     ShareSettings { queue, sharing }: &ShareSettings,
-    timings: &[(Timing, Duration)],
+    timings: &[(TimingSetting, Duration)],
 ) -> Entry {
     let timing = timings
         .iter()

@@ -1,6 +1,6 @@
 //! AddOffsetsToTxn, versions 0 to 4.
 
-use broker::{InTransaction, Operation, Resource};
+use broker::{Operation, Resource, TransactionContext};
 use groups::GroupName;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
@@ -20,7 +20,7 @@ pub(super) async fn handle(
 }
 
 async fn add(cx: &Context, request: &AddOffsetsToTxnRequest) -> Result<(), ResponseError> {
-    let transaction = InTransaction {
+    let transaction = TransactionContext {
         id: transactional_id(&request.transactional_id)?,
         producer: producer(request.producer_id.0, request.producer_epoch),
         enrols: true,
@@ -38,7 +38,7 @@ async fn add(cx: &Context, request: &AddOffsetsToTxnRequest) -> Result<(), Respo
 /// Tells the two rights apart that the broker checks together.
 pub(super) fn check_rights(
     cx: &Context,
-    transaction: &InTransaction,
+    transaction: &TransactionContext,
     group: &GroupName,
 ) -> Result<(), ResponseError> {
     let id = cx.client().check(

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{ClassicError, Operation, Resource};
-use groups::{Assignor, Error, MemberEpoch, PatternMatches, Reconcile, ReconcileReply, Rematch};
+use groups::{
+    Assignor, Error, MemberEpoch, PatternMatches, PatternUpdate, ReconcileReply, ReconcileRequest,
+};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_heartbeat_request as request;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -59,7 +61,7 @@ async fn heartbeat(
         .pattern
         .take_if(|(_, revision)| *revision != cx.client().topics_revision());
     if let Some((pattern, _)) = stale {
-        let rematch = Rematch {
+        let rematch = PatternUpdate {
             group,
             member: reply.member.clone(),
             matches: matches(cx, &pattern).await?,
@@ -77,7 +79,7 @@ async fn heartbeat(
 async fn parse(
     cx: &Context,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<Reconcile, KafkaError> {
+) -> Result<ReconcileRequest, KafkaError> {
     let group = group_name(&request.group_id)
         .map_err(|_| invalid("the group id must have 1 to 249 bytes"))?;
     cx.client()
@@ -96,7 +98,7 @@ async fn parse(
         return Err(invalid("a rack or a regular expression has at most 16 KiB"));
     }
     let names = request.subscribed_topic_names.as_deref();
-    Ok(Reconcile {
+    Ok(ReconcileRequest {
         group,
         member: member
             .transpose()

@@ -8,7 +8,7 @@
 use broker::TransactionError;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
-use transactions::{End, EndProtocol, Error, Producer};
+use transactions::{EndProtocol, EndRequest, Error, Producer};
 use wire::transaction::Outcome;
 
 use crate::session::Context;
@@ -30,7 +30,7 @@ pub(super) async fn handle(cx: &Context, request: EndTxnRequest) -> EndTxnRespon
 
 async fn end(cx: &Context, request: &EndTxnRequest) -> Result<Producer, ResponseError> {
     let producer = producer(request.producer_id.0, request.producer_epoch);
-    let end = End {
+    let end = EndRequest {
         id: transactional_id(&request.transactional_id)?,
         producer,
         outcome: Outcome::of(request.committed),

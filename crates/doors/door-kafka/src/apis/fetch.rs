@@ -17,7 +17,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use broker::{ChainPart, ChainPosition, ChainRead, FetchError, TopicKey};
+use broker::{ChainPosition, ChainReadRequest, ChainReadResult, FetchError, TopicKey};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
@@ -55,7 +55,7 @@ pub(super) async fn handle(
     }
     let mut topics = distinct(request.topics);
     cx.session.fetch_turn.reorder(&mut topics);
-    let mut read = ChainRead {
+    let mut read = ChainReadRequest {
         topics: Vec::new(),
         min_bytes: size(request.min_bytes),
         max_bytes: size(request.max_bytes),
@@ -241,8 +241,8 @@ fn size(bytes: i32) -> usize {
 /// Reads without waiting if too many readers wait already. The attempt to wait has then slowed the client down.
 async fn read_or_wait(
     cx: &Context,
-    mut read: ChainRead,
-) -> Result<Vec<Result<ChainPart, FetchError>>, LimitError> {
+    mut read: ChainReadRequest,
+) -> Result<Vec<Result<ChainReadResult, FetchError>>, LimitError> {
     if !read.wait.is_zero() {
         let waited = cx.door.wait_for_records(cx.client().read_chains(&read));
         match waited.await {
@@ -256,7 +256,7 @@ async fn read_or_wait(
 fn row(
     cx: &Context,
     asked: ChainPosition,
-    part: Result<ChainPart, FetchError>,
+    part: Result<ChainReadResult, FetchError>,
 ) -> (PartitionData, Vec<Batch>) {
     let code = match part {
         Ok(mut part) => {
@@ -288,7 +288,7 @@ fn row(
     (failed(code), Vec::new())
 }
 
-fn referral(part: &ChainPart, node: NodeId) -> PartitionData {
+fn referral(part: &ChainReadResult, node: NodeId) -> PartitionData {
     let row = PartitionData::default().with_preferred_read_replica(i32::from(node.0).into());
     with_bounds(row, part.start, part.end).with_last_stable_offset(part.stable_end.to_wire())
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker::ClassicError;
 use bytes::Bytes;
-use groups::{CandidateMember, Error, Join, JoinReply, MemberSubscription};
+use groups::{CandidateMember, Error, JoinReply, JoinRequest, MemberSubscription};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
@@ -44,7 +44,7 @@ pub(super) async fn handle(cx: &Context, request: JoinGroupRequest) -> JoinGroup
         .with_member_id(member)
 }
 
-fn join(cx: &Context, request: &JoinGroupRequest) -> Result<Join, ResponseError> {
+fn join(cx: &Context, request: &JoinGroupRequest) -> Result<JoinRequest, ResponseError> {
     let timeout = |ms: i32| u64::try_from(ms).ok().map(Duration::from_millis);
     let session_timeout = timeout(request.session_timeout_ms).unwrap_or_default();
     // Copied, because the coordinator keeps these bytes, and a slice would keep the request's frame alive.
@@ -52,7 +52,7 @@ fn join(cx: &Context, request: &JoinGroupRequest) -> Result<Join, ResponseError>
     let protocols =
         protocols.map(|it| (Arc::from(&*it.name), Bytes::copy_from_slice(&it.metadata)));
     let caller = cx.client().caller();
-    Ok(Join {
+    Ok(JoinRequest {
         group: group_name(&request.group_id)?,
         member: member_id(&request.member_id),
         instance: instance_id(request.group_instance_id.as_ref()),

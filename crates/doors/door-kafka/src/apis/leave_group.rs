@@ -2,7 +2,7 @@
 //!
 //! Instance ids and the consumer names of other doors are one namespace, so this removes such a consumer too.
 
-use groups::{Leave, LeavingMember};
+use groups::{LeaveRequest, LeavingMember};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
@@ -36,7 +36,7 @@ async fn leave(
         member: member_id(&it.member_id),
         instance: instance_id(it.group_instance_id.as_ref()),
     });
-    let leave = Leave {
+    let leave = LeaveRequest {
         group: group_name(group)?,
         members: departures.collect(),
     };

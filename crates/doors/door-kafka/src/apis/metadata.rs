@@ -6,7 +6,7 @@
 
 use std::collections::HashSet;
 
-use broker::{ListOf, PartitionRoute, Resource, TopicRoute};
+use broker::{ListKind, PartitionRoute, Resource, TopicRoute};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -40,7 +40,7 @@ pub(super) async fn handle(
             find(cx, topics, request.allow_auto_topic_creation).await
         }
         _ => {
-            _memory = client.reserve_list(ListOf::Topics).await;
+            _memory = client.reserve_list(ListKind::Topics).await;
             client.routes().into_iter().map(Ok).collect()
         }
     };

@@ -38,7 +38,7 @@ async fn sync(cx: &Context, request: &SyncGroupRequest) -> Result<SyncReply, Res
         Some((member, Bytes::copy_from_slice(&it.assignment)))
     });
     let instance = request.group_instance_id.as_ref();
-    let sync = groups::Sync {
+    let sync = groups::SyncRequest {
         group: group_name(&request.group_id)?,
         fence: fence(&request.member_id, instance, request.generation_id)?,
         protocol: protocol.map(|(kind, name)| (Arc::from(kind), Arc::from(name))),

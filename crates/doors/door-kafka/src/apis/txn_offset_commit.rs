@@ -3,7 +3,7 @@
 //! A negative offset other than -2 is ignored. If the coordinator assigned the partitions, an offset in another member's
 //! partition gets `ILLEGAL_GENERATION`, so that the producer aborts.
 
-use broker::{InTransaction, OffsetError, PartitionMap, TransactionError};
+use broker::{OffsetError, PartitionMap, TransactionContext, TransactionError};
 use groups::Error;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::txn_offset_commit_response::{
@@ -49,7 +49,7 @@ async fn stage(
     cx: &Context,
     request: &TxnOffsetCommitRequest,
 ) -> Result<PartitionMap<OffsetError>, ResponseError> {
-    let transaction = InTransaction {
+    let transaction = TransactionContext {
         id: transactional_id(&request.transactional_id)?,
         producer: producer(request.producer_id.0, request.producer_epoch),
         enrols: cx.version >= FIRST_THAT_ENROLS,

@@ -7,7 +7,7 @@ use std::future::pending;
 use std::iter::empty;
 use std::sync::Arc;
 
-use broker::{AccessError, Denied, LoginError};
+use broker::{AccessDenied, AccessError, LoginError};
 use bytes::Bytes;
 use door::{Door, IncomingClient};
 use futures_util::future::BoxFuture;
@@ -141,12 +141,12 @@ impl Session {
         let timeout = self.door().limits().body_timeout;
         sleep(timeout).await;
         match self.check_login() {
-            Err(Denied::Login(LoginError::Required)) => Close::LoginRequired,
+            Err(AccessDenied::Login(LoginError::Required)) => Close::LoginRequired,
             _ => pending().await,
         }
     }
 
-    fn check_login(&self) -> Result<(), Denied> {
+    fn check_login(&self) -> Result<(), AccessDenied> {
         let door = self.door();
         let is_anonymous =
             !door.client().has_all_rights()? && door.client().caller().principal.user().is_none();

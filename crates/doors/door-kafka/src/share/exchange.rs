@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    AssignedTopic, Client, FetchError, GroupError, LeasedRecord, Outage, ShareFetch, ShareFetched,
-    TopicKey,
+    AssignedTopic, Client, FetchError, GroupError, LeasedRecord, Outage, ShareFetch,
+    ShareFetchOutcome, TopicKey,
 };
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::GroupId;
@@ -313,7 +313,7 @@ async fn fetch_or_wait(
     cx: &Context,
     session: &ShareSession,
     call: &Call,
-) -> Result<ShareFetched, GroupError> {
+) -> Result<ShareFetchOutcome, GroupError> {
     let mut max_records = call.max_records;
     if !call.wait.is_zero() {
         let fetch = cx.client().share_fetch(call.request(session));
@@ -386,7 +386,7 @@ impl Exchanged {
         &mut self,
         session: &mut ShareSession,
         topics: Vec<(AssignedTopic, Vec<Ack>)>,
-        response: ShareFetched,
+        response: ShareFetchOutcome,
     ) {
         let now = Instant::now();
         session.lease = response.lease;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker::{Lease, LeasedRecord, QueueSettings, Verdict};
 use kafka_protocol::ResponseError;
-use memory::Share;
+use memory::PoolShare;
 use model::{Offset, PartitionIndex, TopicId};
 use queue::DenseMap;
 use sorted::SortedSet;
@@ -42,7 +42,7 @@ pub(crate) struct ShareSession {
     pub(super) was_cut_off: bool,
     leases: DenseMap<(SharePartition, Offset), HeldLease>,
     next_cleanup: Instant,
-    memory: Share,
+    memory: PoolShare,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -76,7 +76,7 @@ pub(super) struct Ack {
 }
 
 impl ShareSession {
-    pub(super) fn new(group: &str, member: &str, memory: Share) -> Self {
+    pub(super) fn new(group: &str, member: &str, memory: PoolShare) -> Self {
         Self {
             group: group.to_owned(),
             member: member.to_owned(),

@@ -7,7 +7,7 @@ mod validation;
 
 use std::time::Duration;
 
-use broker::{NewTopic, Poll, Start};
+use broker::{NewTopic, PollRequest, ReadStart};
 use bytes::{Buf as _, BufMut as _, Bytes};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -85,8 +85,8 @@ async fn start(partitions: u32) -> (Server, Connection) {
     (server, connection)
 }
 
-fn poll(start: Start) -> Poll {
-    Poll {
+fn poll(start: ReadStart) -> PollRequest {
+    PollRequest {
         topic: "news".parse().unwrap(),
         partitions: None,
         start,
@@ -96,14 +96,14 @@ fn poll(start: Start) -> Poll {
 }
 
 async fn stored(server: &Server) -> Vec<Delivered> {
-    let (mut start, mut all) = (Start::Earliest, Vec::new());
+    let (mut start, mut all) = (ReadStart::Earliest, Vec::new());
     loop {
         let polled = server.broker.poll(poll(start)).await.unwrap();
         if polled.records.is_empty() {
             return all;
         }
         all.extend(polled.records);
-        start = Start::Cursor(polled.cursor);
+        start = ReadStart::Cursor(polled.cursor);
     }
 }
 

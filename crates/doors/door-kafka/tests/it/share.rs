@@ -220,7 +220,7 @@ async fn bad_heartbeats_are_refused_with_a_reason() {
     let (server, mut connection) = Server::with_topic(1).await;
     Member::join(&server, "a").await;
     let reset = server.door.client().clone();
-    let commit = broker::Commit {
+    let commit = broker::CursorCommit {
         group: "consumers".to_owned(),
         consumer: None,
         cursor: wire::Cursor::new(

@@ -8,7 +8,7 @@ use bytestring::ByteString;
 use login::{LoginProof, Token};
 use mqtt::limits::{RECEIVE_MAX, WINDOW_MAX};
 use mqtt::session::Options;
-use mqtt::{Expiry, Will};
+use mqtt::{SessionExpiry, Will};
 use rmqtt_codec::types::Publish;
 use rmqtt_codec::{v3, v5};
 use tokio_util::codec::Decoder as _;
@@ -184,7 +184,7 @@ fn convert(
             client: (!connect.client_id.is_empty()).then(|| (*connect.client_id).into()),
             is_clean,
             expiry: (is_version_5 || is_clean)
-                .then_some(Expiry(connect.session_expiry_interval_secs)),
+                .then_some(SessionExpiry(connect.session_expiry_interval_secs)),
             will: connect.last_will.map(will).transpose()?,
             stops_at_refusal: !is_version_5,
             options: Options {

@@ -4,7 +4,7 @@ use std::num::NonZeroU16;
 
 use bytestring::ByteString;
 use mqtt::limits::ALIASES_MAX;
-use mqtt::session::Inbound;
+use mqtt::session::InboundPacket;
 use mqtt::{Message, Properties, Qos, check_name};
 use rmqtt_codec::types::{Publish, QoS};
 use rmqtt_codec::v5::{PublishProperties, UserProperty};
@@ -20,7 +20,7 @@ const USER_PROPERTIES_MAX: usize = 4096;
 pub(super) struct Aliases(Vec<(NonZeroU16, ByteString)>);
 
 impl Aliases {
-    pub(super) fn publish(&mut self, mut publish: Publish) -> Result<Inbound, Fault> {
+    pub(super) fn publish(&mut self, mut publish: Publish) -> Result<InboundPacket, Fault> {
         Fault::unless(
             !publish.dup || publish.packet_id.is_some(),
             MALFORMED,
@@ -34,7 +34,7 @@ impl Aliases {
                 "a message needs a topic name or an alias",
             )?,
         }
-        Ok(Inbound::Publish(publish.packet_id, message(publish)?))
+        Ok(InboundPacket::Publish(publish.packet_id, message(publish)?))
     }
 
     fn resolve(&mut self, alias: NonZeroU16, name: &str) -> Result<ByteString, Fault> {

@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{GroupError, Operation, Poll, ReadMode, Resource, Start, is_unresolved};
+use broker::{GroupError, Operation, PollRequest, ReadMode, ReadStart, Resource, is_unresolved};
 use bytes::Bytes;
 use memory::{Evictable, Pool, Reservation};
 use model::TopicName;
@@ -252,10 +252,10 @@ impl Feed {
     /// Returns `None` after anything unusual.
     async fn read(&self, door: &Door, head: Cursor) -> Option<Vec<Chunk>> {
         let (topic, options, _) = &self.key;
-        let poll = Poll {
+        let poll = PollRequest {
             topic: topic.clone(),
             partitions: None,
-            start: Start::Cursor(head.clone()),
+            start: ReadStart::Cursor(head.clone()),
             max_records: PREFETCH_RECORDS_MAX,
             wait: READ_WAIT,
         };

@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 
 use broker::{
-    Assignment, Delivered, Gap, MultiCursor, MultiPolled, Polled, TopicRecords, Unavailable,
+    Assignment, Delivered, Gap, MultiCursor, MultiPollResponse, PartitionOutage, PollResponse,
+    TopicRecords,
 };
 use model::{TopicId, TopicName};
 use sorted::Order as _;
@@ -29,7 +30,7 @@ pub(super) struct Page {
     /// The position before the items, if it can differ from the one that was polled.
     pub(super) start: Option<Position>,
     pub(super) end: Position,
-    pub(super) unavailable: Vec<(Option<TopicName>, Unavailable)>,
+    pub(super) unavailable: Vec<(Option<TopicName>, PartitionOutage)>,
     pub(super) assignment: Option<Assignment>,
 }
 
@@ -92,7 +93,7 @@ impl Position {
 }
 
 impl Page {
-    pub(super) fn of_topic(polled: Polled, assignment: Option<Assignment>) -> Self {
+    pub(super) fn of_topic(polled: PollResponse, assignment: Option<Assignment>) -> Self {
         let start = assignment.as_ref().map(|_| Position::One(rewound(&polled)));
         let mut items = VecDeque::new();
         append_in_order(&mut items, polled.records, polled.gaps);
@@ -106,7 +107,7 @@ impl Page {
         }
     }
 
-    pub(super) fn of_topics(polled: MultiPolled) -> Self {
+    pub(super) fn of_topics(polled: MultiPollResponse) -> Self {
         let start = Some(Position::several(polled.rewound()));
         let len = |it: &TopicRecords| it.records.len() + it.gaps.len();
         let mut items = VecDeque::with_capacity(polled.topics.iter().map(len).sum());
@@ -138,7 +139,7 @@ impl Page {
 }
 
 /// Returns the poll's cursor, rewound to the first record or gap of each partition.
-fn rewound(polled: &Polled) -> Cursor {
+fn rewound(polled: &PollResponse) -> Cursor {
     let records = polled.records.iter().map(|it| (it.partition, it.offset));
     let mut cursor = polled.cursor.clone();
     for (partition, at) in records.chain(polled.gaps.iter().map(|it| (it.partition, it.from))) {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    GroupError, GroupPoll, MemberOptions, MultiGroupPoll, MultiPoll, MultiStart, Poll, Start,
-    TopicSelection,
+    GroupError, GroupPollRequest, MemberOptions, MultiGroupPollRequest, MultiPollRequest,
+    MultiReadStart, PollRequest, ReadStart, TopicSelection,
 };
 use model::TopicName;
 
@@ -16,17 +16,17 @@ use crate::{Door, ReadOptions};
 /// idle streams small.
 #[derive(Debug)]
 pub(super) enum Source {
-    Topic(Poll, ReadOptions),
-    Topics(Box<MultiPoll>),
-    GroupTopic(Box<GroupPoll>, MemberOptions),
-    GroupTopics(Box<MultiGroupPoll>),
+    Topic(PollRequest, ReadOptions),
+    Topics(Box<MultiPollRequest>),
+    GroupTopic(Box<GroupPollRequest>, MemberOptions),
+    GroupTopics(Box<MultiGroupPollRequest>),
 }
 
 impl Source {
     pub(super) fn member(topics: TopicSelection, member: MemberSettings) -> Self {
         match topics {
             TopicSelection::One(topic) => {
-                let poll = GroupPoll {
+                let poll = GroupPollRequest {
                     group: member.group,
                     consumer: member.consumer,
                     topic,
@@ -39,7 +39,7 @@ impl Source {
                 };
                 Self::GroupTopic(Box::new(poll), member.options)
             }
-            TopicSelection::Several(topics) => Self::GroupTopics(Box::new(MultiGroupPoll {
+            TopicSelection::Several(topics) => Self::GroupTopics(Box::new(MultiGroupPollRequest {
                 group: member.group,
                 consumer: member.consumer,
                 topics,
@@ -84,10 +84,12 @@ impl Source {
         let client = door.client();
         let polled = match self {
             Self::Topic(poll, options) => {
-                let poll = Poll {
+                let poll = PollRequest {
                     topic: poll.topic.clone(),
                     partitions: poll.partitions.clone(),
-                    start: after.of_topic().map_or(Start::Earliest, Start::Cursor),
+                    start: after
+                        .of_topic()
+                        .map_or(ReadStart::Earliest, ReadStart::Cursor),
                     max_records,
                     wait,
                 };
@@ -95,28 +97,30 @@ impl Source {
                 return Ok(Page::of_topic(polled.await?, None));
             }
             Self::GroupTopic(poll, options) => {
-                let poll = GroupPoll {
+                let poll = GroupPollRequest {
                     max_records,
                     wait,
-                    ..GroupPoll::clone(poll)
+                    ..GroupPollRequest::clone(poll)
                 };
                 let after = after.of_topic();
                 let polled = client.group_poll(poll, MemberOptions { after, ..*options });
                 let response = polled.await?;
                 return Ok(Page::of_topic(response.polled, Some(response.assignment)));
             }
-            Self::Topics(poll) => client.poll_topics(MultiPoll {
-                start: (after.of_topics())
-                    .map_or(MultiStart::At(Start::Earliest), MultiStart::After),
+            Self::Topics(poll) => client.poll_topics(MultiPollRequest {
+                start: (after.of_topics()).map_or(
+                    MultiReadStart::At(ReadStart::Earliest),
+                    MultiReadStart::After,
+                ),
                 max_records,
                 wait,
-                ..MultiPoll::clone(poll)
+                ..MultiPollRequest::clone(poll)
             }),
-            Self::GroupTopics(poll) => client.group_poll_topics(MultiGroupPoll {
+            Self::GroupTopics(poll) => client.group_poll_topics(MultiGroupPollRequest {
                 after: after.of_topics(),
                 max_records,
                 wait,
-                ..MultiGroupPoll::clone(poll)
+                ..MultiGroupPollRequest::clone(poll)
             }),
         };
         polled.await.map(Page::of_topics)

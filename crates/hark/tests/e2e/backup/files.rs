@@ -145,7 +145,7 @@ async fn an_interrupted_restore_hides_its_topic_and_is_continued() {
         },
         model::Offset::ZERO,
     );
-    call(Request::Append(archive::Append {
+    call(Request::Append(archive::AppendLogRequest {
         log,
         from: zero,
         batches,

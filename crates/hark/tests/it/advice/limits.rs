@@ -85,14 +85,14 @@ fn of_the_broker() -> Vec<Refusal> {
         };
     }
     rows! {
-        TopicError::TooMany(broker::Limit::Reported("".into())) => FIXED,
-        TopicError::TooManyTopics(broker::Limit::Reported("".into())) => FIXED,
+        TopicError::TooMany(broker::LimitExceeded::Reported("".into())) => FIXED,
+        TopicError::TooManyTopics(broker::LimitExceeded::Reported("".into())) => FIXED,
         TopicError::Full => "--retention",
         PublishError::Full => "--retention",
         PublishError::TopicFull { bytes_max: 1 } => "retention_bytes",
-        GroupError::Limit(broker::Limit::Groups) => FIXED,
+        GroupError::Limit(broker::LimitExceeded::Groups) => FIXED,
         GroupError::SessionTimeout => "--session-timeout",
-        AccessError::Limit(broker::Limit::Tokens) => FIXED,
+        AccessError::Limit(broker::LimitExceeded::Tokens) => FIXED,
         AccessError::TooManyLogins => FIXED,
     }
 }

@@ -11,7 +11,7 @@ use model::limits::{
 
 use super::{check_count, check_name, limit};
 use crate::{
-    AclEntry, Catalog, EARLIER_USERS_MAX, EVERYBODY, Outcome, Refusal, Resource, User,
+    AclEntry, Catalog, CommandOutcome, EARLIER_USERS_MAX, EVERYBODY, Refusal, Resource, User,
     VERSION_OF_MQTT, parse_mqtt_filter,
 };
 
@@ -19,7 +19,7 @@ use crate::{
 const USER_BYTES_MAX: usize = 48 << 20;
 
 impl Catalog {
-    pub(super) fn put_user(&mut self, user: &User) -> Result<Outcome, Refusal> {
+    pub(super) fn put_user(&mut self, user: &User) -> Result<CommandOutcome, Refusal> {
         check_name("the name of a user", &user.name, USER_NAME_BYTES_MAX)?;
         if user.name == EVERYBODY {
             let message = "no user can be named '*', which stands for everybody";
@@ -34,7 +34,7 @@ impl Catalog {
             false => (EARLIER_USERS_MAX, usize::MAX),
         };
         let replaced = match self.user(&user.name) {
-            Some(present) if **present == *user => return Ok(Outcome::Done),
+            Some(present) if **present == *user => return Ok(CommandOutcome::Done),
             Some(present) => present.size(),
             None => check_count("users", self.user_count(), count_max).map(|()| 0)?,
         };
@@ -49,23 +49,23 @@ impl Catalog {
         let name = user.name.as_str().into();
         self.users.insert_mut(name, Arc::new(user.clone()));
         self.changed();
-        Ok(Outcome::Done)
+        Ok(CommandOutcome::Done)
     }
 
-    pub(super) fn delete_user(&mut self, name: &str) -> Result<Outcome, Refusal> {
+    pub(super) fn delete_user(&mut self, name: &str) -> Result<CommandOutcome, Refusal> {
         if let Some(size) = self.user(name).map(|it| it.size()) {
             self.user_bytes -= size;
             self.users.remove_mut(name);
             self.changed();
         }
-        Ok(Outcome::Done)
+        Ok(CommandOutcome::Done)
     }
 
     pub(super) fn swap_user(
         &mut self,
         user: &User,
         before: Option<&[u8]>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         let present = self.user(&user.name).map(|it| it.credential.as_slice());
         if present != before && present != Some(&user.credential) {
             return Err(Refusal::Stale);
@@ -77,9 +77,9 @@ impl Catalog {
         &mut self,
         name: &str,
         may_be_last: bool,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         if !self.users.contains_key(name) {
-            return Ok(Outcome::Done);
+            return Ok(CommandOutcome::Done);
         }
         if self.user_count() == 1 && !may_be_last {
             return Err(Refusal::LastUser);
@@ -91,7 +91,7 @@ impl Catalog {
         self.delete_user(name)
     }
 
-    pub(super) fn put_acl(&mut self, entry: &AclEntry) -> Result<Outcome, Refusal> {
+    pub(super) fn put_acl(&mut self, entry: &AclEntry) -> Result<CommandOutcome, Refusal> {
         check_name(
             "the principal of a rule",
             &entry.principal,
@@ -113,14 +113,14 @@ impl Catalog {
             Arc::make_mut(&mut self.acls).insert(entry.clone());
             self.changed();
         }
-        Ok(Outcome::Done)
+        Ok(CommandOutcome::Done)
     }
 
-    pub(super) fn delete_acl(&mut self, entry: &AclEntry) -> Result<Outcome, Refusal> {
+    pub(super) fn delete_acl(&mut self, entry: &AclEntry) -> Result<CommandOutcome, Refusal> {
         if self.acls.contains(entry) {
             Arc::make_mut(&mut self.acls).remove(entry);
             self.changed();
         }
-        Ok(Outcome::Done)
+        Ok(CommandOutcome::Done)
     }
 }

@@ -11,12 +11,15 @@ use super::set_membership;
 use super::topics::{NewTopic, Placement, initial_state};
 use crate::deletions::raise_emptied;
 use crate::{
-    Catalog, EMPTIED_PROPERTY, MQTT_CLAIM_PROPERTY, Outcome, Refusal, ReplicationSettings, Topic,
-    TopicDefinition, TopicUpdate, check_retention_policy,
+    Catalog, CommandOutcome, EMPTIED_PROPERTY, MQTT_CLAIM_PROPERTY, Refusal, ReplicationSettings,
+    Topic, TopicDefinition, TopicUpdate, check_retention_policy,
 };
 
 impl Catalog {
-    pub(super) fn define_topic(&mut self, new: &TopicDefinition) -> Result<Outcome, Refusal> {
+    pub(super) fn define_topic(
+        &mut self,
+        new: &TopicDefinition,
+    ) -> Result<CommandOutcome, Refusal> {
         let is_retry = self.topic_by_id(new.id).is_some();
         new.replication.check()?;
         self.check_compaction(new.id, new.is_compacted)?;
@@ -46,7 +49,7 @@ impl Catalog {
         Ok(created)
     }
 
-    pub(super) fn update_topic(&mut self, update: &TopicUpdate) -> Result<Outcome, Refusal> {
+    pub(super) fn update_topic(&mut self, update: &TopicUpdate) -> Result<CommandOutcome, Refusal> {
         let id = update.id;
         let topic = self.current_topic(id)?;
         let settings = topic.settings.with(&update.settings);
@@ -77,7 +80,7 @@ impl Catalog {
             && is_compacted == self.is_compacted(id)
             && properties == *self.properties_of(id)
         {
-            return Ok(Outcome::Topic(topic));
+            return Ok(CommandOutcome::Topic(topic));
         }
         self.put_replication(id, replication);
         self.properties.put(id, properties);
@@ -92,7 +95,7 @@ impl Catalog {
         id: TopicId,
         first: u32,
         places: &[Vec<NodeId>],
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         let topic = self.current_topic(id)?;
         let added = u32::try_from(places.len()).unwrap_or(u32::MAX);
         let count = first.saturating_add(added);
@@ -104,7 +107,7 @@ impl Catalog {
             return Err(Refusal::Partitions(count));
         }
         if topic.partitions.len() == count as usize {
-            return Ok(Outcome::Topic(topic));
+            return Ok(CommandOutcome::Topic(topic));
         }
         if topic.partitions.len() != first as usize {
             return Err(Refusal::Stale);
@@ -120,7 +123,7 @@ impl Catalog {
         let states = places.iter().cloned().map(initial_state).map(Arc::new);
         topic.partitions.extend(states);
         topic.changed = self.changed();
-        Ok(Outcome::Topic(self.put_topic(topic)))
+        Ok(CommandOutcome::Topic(self.put_topic(topic)))
     }
 
     pub(super) fn put_replication(&mut self, id: TopicId, settings: ReplicationSettings) {

@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 
 use model::{Incarnation, NodeId};
 
-use crate::{Catalog, Node, NodeState, Outcome, Refusal};
+use crate::{Catalog, CommandOutcome, Node, NodeState, Refusal};
 
 impl Catalog {
     pub(super) fn fence(
@@ -12,7 +12,7 @@ impl Catalog {
         id: NodeId,
         seen: Incarnation,
         fenced: bool,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         let node = self.existing_node(id)?;
         if node.incarnation != seen || node.awaits_disk && !fenced {
             return Err(Refusal::Stale);
@@ -23,18 +23,26 @@ impl Catalog {
         if has_left_isrs && self.revision == revision {
             self.changed();
         }
-        Ok(Outcome::Done)
+        Ok(CommandOutcome::Done)
     }
 
-    pub(super) fn set_state(&mut self, id: NodeId, state: NodeState) -> Result<Outcome, Refusal> {
+    pub(super) fn set_state(
+        &mut self,
+        id: NodeId,
+        state: NodeState,
+    ) -> Result<CommandOutcome, Refusal> {
         let node = self.existing_node(id)?;
         self.put_node(&node, |node| node.state = state);
-        Ok(Outcome::Done)
+        Ok(CommandOutcome::Done)
     }
 
-    pub(super) fn remove(&mut self, id: NodeId, lose_partitions: bool) -> Result<Outcome, Refusal> {
+    pub(super) fn remove(
+        &mut self,
+        id: NodeId,
+        lose_partitions: bool,
+    ) -> Result<CommandOutcome, Refusal> {
         if self.is_removed(id) {
-            return Ok(Outcome::Done);
+            return Ok(CommandOutcome::Done);
         }
         let node = self.existing_node(id)?;
         if self.hubs().all(|hub| hub.id == id) {
@@ -45,7 +53,7 @@ impl Catalog {
         Arc::make_mut(&mut self.nodes).remove(&id);
         Arc::make_mut(&mut self.removed).insert(id, node.slot);
         self.changed();
-        Ok(Outcome::Done)
+        Ok(CommandOutcome::Done)
     }
 
     pub(super) fn forget_disk(
@@ -53,14 +61,14 @@ impl Catalog {
         id: NodeId,
         seen: Incarnation,
         lose_partitions: bool,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         let node = self.existing_node(id)?;
         // The node has registered since. A delayed retry of this command must not discard its replacement disk.
         if node.incarnation != seen {
             return Err(Refusal::Stale);
         }
         if node.awaits_disk {
-            return Ok(Outcome::Done);
+            return Ok(CommandOutcome::Done);
         }
         // An edge node is not fenced when it is away, so the proposer checks that it does not run.
         if !node.fenced && !node.is_edge() {
@@ -72,7 +80,7 @@ impl Catalog {
             node.awaits_disk = true;
             node.disk = node.disk.saturating_add(1);
         });
-        Ok(Outcome::Done)
+        Ok(CommandOutcome::Done)
     }
 
     fn existing_node(&self, id: NodeId) -> Result<Arc<Node>, Refusal> {

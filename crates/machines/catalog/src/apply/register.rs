@@ -7,10 +7,13 @@ use model::limits::{ADDRESS_BYTES_MAX, KNOWN_BOOTS_MAX, NODES_MAX, RACK_BYTES_MA
 use model::{Incarnation, NodeId, Site, Slot};
 
 use super::{check_count, check_text, limit};
-use crate::{Catalog, Node, NodeState, Outcome, Refusal, Registration, is_edge_boot};
+use crate::{Catalog, CommandOutcome, Node, NodeState, Refusal, Registration, is_edge_boot};
 
 impl Catalog {
-    pub(super) fn register(&mut self, registration: &Registration) -> Result<Outcome, Refusal> {
+    pub(super) fn register(
+        &mut self,
+        registration: &Registration,
+    ) -> Result<CommandOutcome, Refusal> {
         check(registration)?;
         let has_hub = self.hubs().any(|hub| hub.storage != registration.storage);
         if is_edge_boot(registration.boot) && !has_hub {
@@ -32,7 +35,7 @@ impl Catalog {
         &mut self,
         node: &Node,
         registration: &Registration,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         if registration.id.is_some_and(|id| id != node.id) {
             let registered = node.id;
             return Err(Refusal::OtherId { registered });
@@ -53,7 +56,11 @@ impl Catalog {
         self.record_boot(node, registration)
     }
 
-    fn register_as(&mut self, id: NodeId, registration: &Registration) -> Result<Outcome, Refusal> {
+    fn register_as(
+        &mut self,
+        id: NodeId,
+        registration: &Registration,
+    ) -> Result<CommandOutcome, Refusal> {
         if self.is_removed(id) {
             return Err(Refusal::Removed(id));
         }
@@ -77,7 +84,7 @@ impl Catalog {
         &mut self,
         id: NodeId,
         registration: &Registration,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         check_count("nodes", self.nodes.len(), NODES_MAX)?;
         let slot = Slot(self.next_slot);
         let blank = Node {
@@ -104,7 +111,7 @@ impl Catalog {
         &mut self,
         node: &Node,
         registration: &Registration,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         let node = Node {
             storage: registration.storage,
             awaits_disk: false,
@@ -121,8 +128,8 @@ impl Catalog {
         Ok(outcome)
     }
 
-    fn registered(&self, node: &Node) -> Result<Outcome, Refusal> {
-        Ok(Outcome::Registered {
+    fn registered(&self, node: &Node) -> Result<CommandOutcome, Refusal> {
+        Ok(CommandOutcome::Registered {
             cluster: self.cluster.ok_or(Refusal::Founding)?,
             id: node.id,
             raft_id: node.raft_id(),

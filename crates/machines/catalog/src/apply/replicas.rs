@@ -9,15 +9,15 @@ use model::{NodeId, TopicId};
 use sorted::{SortedMap, SortedSet};
 
 use super::{limit, loss};
-use crate::{Catalog, Outcome, PartitionChange, PartitionState, Refusal, Topic};
+use crate::{Catalog, CommandOutcome, PartitionChange, PartitionState, Refusal, Topic};
 
 impl Catalog {
-    pub(super) fn raise_version(&mut self, version: u8) -> Outcome {
+    pub(super) fn raise_version(&mut self, version: u8) -> CommandOutcome {
         if version > self.version {
             self.version = version;
             self.changed();
         }
-        Outcome::Done
+        CommandOutcome::Done
     }
 
     /// Checks that `replicas` is a valid replica set of known nodes with room for another partition.
@@ -38,7 +38,7 @@ impl Catalog {
     }
 
     /// Applies each change that is valid and whose expected epoch is current. Skips the other changes.
-    pub(super) fn change_partitions(&mut self, changes: &[PartitionChange]) -> Outcome {
+    pub(super) fn change_partitions(&mut self, changes: &[PartitionChange]) -> CommandOutcome {
         let mut by_topic: SortedMap<TopicId, Vec<&PartitionChange>> = SortedMap::new();
         for change in changes {
             let topic = by_topic.entry(change.partition.topic).or_default();
@@ -70,7 +70,7 @@ impl Catalog {
         if any_changed {
             self.changed();
         }
-        Outcome::Done
+        CommandOutcome::Done
     }
 
     /// Returns the partition's state after `change`, or `None` if the change is stale, invalid or a no-op.

@@ -10,7 +10,7 @@ use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionId, PartitionIndex, Time
 use super::topics::{NewTopic, Placement};
 use crate::succession::predecessor_name;
 use crate::{
-    Catalog, FinalOffset, Outcome, Refusal, SuccessorLink, Topic, VERSION_OF_DENSE_OFFSETS,
+    Catalog, CommandOutcome, FinalOffset, Refusal, SuccessorLink, Topic, VERSION_OF_DENSE_OFFSETS,
 };
 
 const VERSION_OF_SWITCHING: u8 = 4;
@@ -30,10 +30,12 @@ impl Catalog {
         &mut self,
         id: TopicId,
         next: Successor<'_>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         if let Some(after) = self.succession(id) {
             let successor = self.topic_by_id(after.next).filter(|it| it.id == next.id);
-            return successor.map_or(Err(Refusal::Stale), |it| Ok(Outcome::Topic(Arc::clone(it))));
+            return successor.map_or(Err(Refusal::Stale), |it| {
+                Ok(CommandOutcome::Topic(Arc::clone(it)))
+            });
         }
         let topic = self.topic_by_id(id).cloned().ok_or(Refusal::UnknownTopic)?;
         if topic.name.is_internal() {
@@ -44,7 +46,7 @@ impl Catalog {
             && next.places.len() != topic.partitions.len();
         // A restore stores the origin logs of a gossip topic as partitions, so two of its links may look alike.
         if topic.mode == next.mode && !is_repartitioned && self.restoring(id).is_none() {
-            return Ok(Outcome::Topic(topic));
+            return Ok(CommandOutcome::Topic(topic));
         }
         if self.version < VERSION_OF_SWITCHING {
             return Err(Refusal::Mode);
@@ -111,7 +113,7 @@ impl Catalog {
         PartitionId { topic, index }: PartitionId,
         leader_epoch: LeaderEpoch,
         end: Offset,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         let end = FinalOffset {
             partition: index,
             leader_epoch,
@@ -120,14 +122,14 @@ impl Catalog {
         };
         self.close_partitions(topic, &[end])?;
         let closed = self.succession(topic).and_then(|it| it.end_of(index));
-        closed.map(|_| Outcome::Done).ok_or(Refusal::Stale)
+        closed.map(|_| CommandOutcome::Done).ok_or(Refusal::Stale)
     }
 
     pub(super) fn close_partitions(
         &mut self,
         id: TopicId,
         ends: &[FinalOffset],
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         let topic = self.topic_by_id(id).cloned().ok_or(Refusal::UnknownTopic)?;
         let mut after = SuccessorLink::clone(self.succession(id).ok_or(Refusal::Stale)?);
         if ends.iter().any(|it| it.partition.0 >= after.partitions) {
@@ -151,14 +153,14 @@ impl Catalog {
             self.add_jumps(id, unproven);
             self.touch_links_from(id);
         }
-        Ok(Outcome::Done)
+        Ok(CommandOutcome::Done)
     }
 
     pub(super) fn jump_offsets(
         &mut self,
         topic: TopicId,
         partitions: &[PartitionIndex],
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         let predecessor = *self.preceded.get(&topic).ok_or(Refusal::UnknownTopic)?;
         let mut waiting = partitions.to_vec();
         waiting.retain(|&index| self.first_offset(PartitionId { topic, index }).is_none());
@@ -166,7 +168,7 @@ impl Catalog {
             self.add_jumps(predecessor, waiting);
             self.touch_links_from(predecessor);
         }
-        Ok(Outcome::Done)
+        Ok(CommandOutcome::Done)
     }
 
     fn add_jumps(&mut self, predecessor: TopicId, partitions: Vec<PartitionIndex>) {

@@ -14,11 +14,11 @@ use model::limits::{
 use model::{
     LeaderEpoch, Mode, NodeId, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName,
 };
-use overlay::placement::{Candidate, Member, place};
+use overlay::placement::{Candidate, PlacementNode, place};
 
 use super::{limit, loss::next, set_membership, too_many};
 use crate::{
-    Catalog, ExceededLimit, NodeState, Outcome, PartitionState, Refusal, ReplicationChanges,
+    Catalog, CommandOutcome, ExceededLimit, NodeState, PartitionState, Refusal, ReplicationChanges,
     ReplicationSettings, Topic, TopicChanges, TopicSettings,
 };
 
@@ -72,7 +72,7 @@ impl Catalog {
         self.places(&all, copies, None)
     }
 
-    pub(super) fn create(&mut self, new: &NewTopic<'_>) -> Result<Outcome, Refusal> {
+    pub(super) fn create(&mut self, new: &NewTopic<'_>) -> Result<CommandOutcome, Refusal> {
         if let Some(present) = self.topic_by_id(new.id) {
             return existing_topic(present, new);
         }
@@ -116,12 +116,12 @@ impl Catalog {
             changed: self.changed(),
             partitions: partitions.collect(),
         };
-        Ok(Outcome::Topic(self.put_topic(topic)))
+        Ok(CommandOutcome::Topic(self.put_topic(topic)))
     }
 
-    pub(super) fn delete(&mut self, id: TopicId) -> Result<Outcome, Refusal> {
+    pub(super) fn delete(&mut self, id: TopicId) -> Result<CommandOutcome, Refusal> {
         if self.is_deleted(id) {
-            return Ok(Outcome::Done);
+            return Ok(CommandOutcome::Done);
         }
         if self.topic_by_id(id).is_none() {
             return Err(Refusal::UnknownTopic);
@@ -131,16 +131,16 @@ impl Catalog {
         }
         self.forget_topic(id);
         self.changed();
-        Ok(Outcome::Done)
+        Ok(CommandOutcome::Done)
     }
 
-    pub(super) fn discard(&mut self, id: TopicId) -> Outcome {
+    pub(super) fn discard(&mut self, id: TopicId) -> CommandOutcome {
         if !self.is_id_used(id) {
             set_membership(&mut self.signed, id, false);
             self.deleted.insert_mut(id);
             self.changed();
         }
-        Outcome::Done
+        CommandOutcome::Done
     }
 
     fn forget_topic(&mut self, id: TopicId) {
@@ -166,10 +166,10 @@ impl Catalog {
     }
 
     /// Turns compaction on or off for a topic and its predecessors.
-    pub(super) fn compact(&mut self, id: TopicId, is_on: bool) -> Result<Outcome, Refusal> {
+    pub(super) fn compact(&mut self, id: TopicId, is_on: bool) -> Result<CommandOutcome, Refusal> {
         let topic = self.topic_by_id(id).cloned().ok_or(Refusal::UnknownTopic)?;
         if self.is_compacted(id) == is_on {
-            return Ok(Outcome::Topic(topic));
+            return Ok(CommandOutcome::Topic(topic));
         }
         self.check_compaction(id, is_on)?;
         for id in self.before(id).into_iter().chain([id]) {
@@ -179,25 +179,29 @@ impl Catalog {
             changed: self.changed(),
             ..Topic::clone(&topic)
         };
-        Ok(Outcome::Topic(self.put_topic(topic)))
+        Ok(CommandOutcome::Topic(self.put_topic(topic)))
     }
 
     pub(super) fn configure(
         &mut self,
         id: TopicId,
         changes: &TopicChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         let topic = self.topic_by_id(id).cloned().ok_or(Refusal::UnknownTopic)?;
         let settings = topic.settings.with(changes);
         settings.check()?;
         if settings == topic.settings {
-            return Ok(Outcome::Topic(topic));
+            return Ok(CommandOutcome::Topic(topic));
         }
         Ok(self.put_settings(&topic, settings))
     }
 
     /// Stores the settings of a topic and its predecessors, in a new revision.
-    pub(super) fn put_settings(&mut self, topic: &Topic, settings: TopicSettings) -> Outcome {
+    pub(super) fn put_settings(
+        &mut self,
+        topic: &Topic,
+        settings: TopicSettings,
+    ) -> CommandOutcome {
         let changed = self.changed();
         for predecessor in self.before(topic.id) {
             if let Some(predecessor) = self.topic_by_id(predecessor).cloned() {
@@ -215,27 +219,27 @@ impl Catalog {
             changed,
             ..topic.clone()
         };
-        Outcome::Topic(self.put_topic(topic))
+        CommandOutcome::Topic(self.put_topic(topic))
     }
 
     pub(super) fn configure_replication(
         &mut self,
         id: TopicId,
         changes: &ReplicationChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         let topic = self.topic_by_id(id).cloned().ok_or(Refusal::UnknownTopic)?;
         let before = self.replication_of(id);
         let settings = before.with(changes);
         settings.check()?;
         if settings == before {
-            return Ok(Outcome::Topic(topic));
+            return Ok(CommandOutcome::Topic(topic));
         }
         self.put_replication(id, settings);
         let topic = Topic {
             changed: self.changed(),
             ..Topic::clone(&topic)
         };
-        Ok(Outcome::Topic(self.put_topic(topic)))
+        Ok(CommandOutcome::Topic(self.put_topic(topic)))
     }
 
     pub(super) fn alter(
@@ -244,7 +248,7 @@ impl Catalog {
         expected_epoch: u64,
         leader: Option<NodeId>,
         isr: &[NodeId],
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         self.change_partition(partition, expected_epoch, |catalog, state| {
             if !state.is_valid_isr(leader, isr) {
                 return Err(Refusal::InvalidPartition);
@@ -268,7 +272,7 @@ impl Catalog {
         partition: PartitionId,
         expected_epoch: u64,
         change: impl FnOnce(&Self, &mut PartitionState) -> Result<(), Refusal>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<CommandOutcome, Refusal> {
         let topic = self.topic_by_id(partition.topic).cloned();
         let mut topic = Topic::clone(&*topic.ok_or(Refusal::UnknownTopic)?);
         let index = usize::try_from(partition.index.0).ok();
@@ -280,11 +284,11 @@ impl Catalog {
         let before = state.clone();
         change(self, state)?;
         if *state == before {
-            return Ok(Outcome::Topic(Arc::new(topic)));
+            return Ok(CommandOutcome::Topic(Arc::new(topic)));
         }
         state.epoch = state.epoch.saturating_add(1);
         topic.changed = self.changed();
-        Ok(Outcome::Topic(self.put_topic(topic)))
+        Ok(CommandOutcome::Topic(self.put_topic(topic)))
     }
 
     pub(super) fn places(
@@ -315,7 +319,7 @@ impl Catalog {
         up.map(|node| {
             let load = self.load(node.id);
             Candidate {
-                member: Member {
+                member: PlacementNode {
                     id: node.id,
                     rack: node.rack.as_deref(),
                 },
@@ -391,9 +395,9 @@ impl NewTopic<'_> {
 }
 
 /// Handles a creation whose topic id exists: a retry if the name matches, otherwise an id collision.
-fn existing_topic(present: &Arc<Topic>, new: &NewTopic<'_>) -> Result<Outcome, Refusal> {
+fn existing_topic(present: &Arc<Topic>, new: &NewTopic<'_>) -> Result<CommandOutcome, Refusal> {
     if present.name == *new.name {
-        Ok(Outcome::Topic(Arc::clone(present)))
+        Ok(CommandOutcome::Topic(Arc::clone(present)))
     } else {
         Err(Refusal::TopicExists(present.name.to_string()))
     }

@@ -10,9 +10,9 @@ use wire::coded;
 
 use super::{Compact, Reader, Writer};
 use crate::{
-    AclEntry, Addresses, AuthorizationBasis, Command, Effect, ExceededLimit, FinalOffset,
-    GuardedCommand, Node, NodeState, Operation, Outcome, PartitionChange, PartitionState, RaftId,
-    Refusal, Registration, ReplicationChanges, ReplicationSettings, Resource, Rollback,
+    AclEntry, Addresses, AuthorizationBasis, Command, CommandOutcome, Effect, ExceededLimit,
+    FinalOffset, GuardedCommand, Node, NodeState, Operation, PartitionChange, PartitionState,
+    RaftId, Refusal, Registration, ReplicationChanges, ReplicationSettings, Resource, Rollback,
     SuccessorLink, Topic, TopicChanges, TopicDefinition, TopicSettings, TopicUpdate, User,
 };
 
@@ -78,7 +78,7 @@ coded! { Compact:
     }
     enum Resource { 0 => Cluster, 1 => Topic(name), 2 => Group(name), 3 => TransactionalId(name), 4 => Mqtt(filter) }
     enum Effect { 0 => Allow, 1 => Deny }
-    enum Outcome {
+    enum CommandOutcome {
         0 => Done,
         1 => Registered { cluster, id, raft_id, slot, incarnation },
         2 => Topic(topic),

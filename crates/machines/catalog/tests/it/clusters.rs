@@ -1,7 +1,7 @@
 //! Fixtures and helpers for building small catalogs.
 
 use catalog::{
-    Addresses, Catalog, Command, Node, NodeState, Outcome, Refusal, Registration, Topic,
+    Addresses, Catalog, Command, CommandOutcome, Node, NodeState, Refusal, Registration, Topic,
     TopicSettings,
 };
 use model::{
@@ -105,7 +105,7 @@ pub(crate) fn cluster(nodes: u8) -> Catalog {
 }
 
 /// Applies a command that must change something.
-pub(crate) fn applied(catalog: &mut Catalog, command: &Command) -> Outcome {
+pub(crate) fn applied(catalog: &mut Catalog, command: &Command) -> CommandOutcome {
     let revision = catalog.revision();
     let outcome = catalog.apply(command).unwrap();
     assert_eq!(catalog.revision(), revision + 1, "{command:?}");
@@ -113,7 +113,7 @@ pub(crate) fn applied(catalog: &mut Catalog, command: &Command) -> Outcome {
 }
 
 /// Applies a command that must succeed without changing anything.
-pub(crate) fn applied_as_noop(catalog: &mut Catalog, command: &Command) -> Outcome {
+pub(crate) fn applied_as_noop(catalog: &mut Catalog, command: &Command) -> CommandOutcome {
     let before = catalog.clone();
     let outcome = catalog.apply(command).unwrap();
     assert_eq!(*catalog, before, "{command:?}");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use catalog::{
-    Catalog, Command, ExceededLimit, Outcome, RaftId, Refusal, decode_result, encode_result,
+    Catalog, Command, CommandOutcome, ExceededLimit, RaftId, Refusal, decode_result, encode_result,
 };
 use expect_test::expect;
 use model::{Incarnation, NodeId, Site, Slot};
@@ -42,12 +42,12 @@ fn full() -> Catalog {
     catalog
 }
 
-fn results() -> Vec<Result<Outcome, Refusal>> {
+fn results() -> Vec<Result<CommandOutcome, Refusal>> {
     let catalog = full();
     let topic = Arc::clone(catalog.topics().next().unwrap());
     let (id, address) = (NodeId(700), "h:1".to_owned());
     let (registered, given) = (storage(1), storage(2));
-    let registration = Outcome::Registered {
+    let registration = CommandOutcome::Registered {
         cluster: CLUSTER,
         id,
         raft_id: RaftId::new(id, 3),
@@ -55,10 +55,10 @@ fn results() -> Vec<Result<Outcome, Refusal>> {
         incarnation: Incarnation(300),
     };
     vec![
-        Ok(Outcome::Done),
+        Ok(CommandOutcome::Done),
         Ok(registration),
-        Ok(Outcome::Topic(topic)),
-        Ok(Outcome::ProducerIds {
+        Ok(CommandOutcome::Topic(topic)),
+        Ok(CommandOutcome::ProducerIds {
             first: u64::MAX,
             count: u32::MAX,
         }),
@@ -167,7 +167,7 @@ fn duplicate_replicas_fail_to_decode() {
     let mut partition = catalog::PartitionState::clone(&topic.partitions[0]);
     partition.replicas = vec![partition.replicas[0]; 2];
     topic.partitions[0] = Arc::new(partition);
-    let bytes = encode_result(&Ok(Outcome::Topic(Arc::new(topic))));
+    let bytes = encode_result(&Ok(CommandOutcome::Topic(Arc::new(topic))));
     assert!(decode_result(&bytes).is_err());
 }
 

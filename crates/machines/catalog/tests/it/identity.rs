@@ -1,6 +1,6 @@
 //! Node registration: the identity rules, and the exact text of each refusal.
 
-use catalog::{Catalog, Command, NodeState, Outcome, RaftId, Refusal, Registration};
+use catalog::{Catalog, Command, CommandOutcome, NodeState, RaftId, Refusal, Registration};
 use expect_test::{Expect, expect};
 use model::{Incarnation, NodeId, Slot};
 
@@ -9,8 +9,8 @@ use crate::clusters::{
     set_fenced, set_state, start, storage,
 };
 
-fn registered(id: u16, disk: u32, slot: u32, incarnation: u64) -> Outcome {
-    Outcome::Registered {
+fn registered(id: u16, disk: u32, slot: u32, incarnation: u64) -> CommandOutcome {
+    CommandOutcome::Registered {
         cluster: CLUSTER,
         id: NodeId(id),
         raft_id: RaftId::new(NodeId(id), disk),

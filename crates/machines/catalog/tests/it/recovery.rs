@@ -1,6 +1,6 @@
 //! Recovery from one surviving node.
 
-use catalog::{Catalog, Command, Outcome};
+use catalog::{Catalog, Command, CommandOutcome};
 use model::{ClusterId, NodeId};
 
 use crate::clusters::{CLUSTER, applied, cluster, create, ids, partition, place, topic};
@@ -20,7 +20,7 @@ fn recovery_keeps_topics_and_places_nothing_on_lost_nodes() {
     applied(&mut catalog, &create(2, "more", 6));
     assert_eq!(topic(&catalog, 2).leaders(), [NodeId(1)]);
     // Producer ids whose allocation the survivor may have missed are not reused.
-    let Outcome::ProducerIds { first, .. } = applied(&mut catalog, &take) else {
+    let CommandOutcome::ProducerIds { first, .. } = applied(&mut catalog, &take) else {
         panic!("no ids");
     };
     assert!(first >= 1 << 32, "{first}");

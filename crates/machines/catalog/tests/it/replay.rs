@@ -1,6 +1,6 @@
 //! Random command sequences: invariants, and equal results from a full replay and from a snapshot.
 
-use catalog::{Catalog, Command, Outcome};
+use catalog::{Catalog, Command, CommandOutcome};
 use model::{ClusterId, Incarnation, NodeId, TopicId};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -43,13 +43,13 @@ impl CheckedCatalog {
         self.check();
     }
 
-    fn watch(&mut self, command: &Command, outcome: &Outcome) {
+    fn watch(&mut self, command: &Command, outcome: &CommandOutcome) {
         match (command, outcome) {
             (Command::DeleteTopic { id }, _) => drop(self.topics_deleted.insert(*id)),
             (Command::RemoveNode { id, .. }, _) => drop(self.nodes_removed.insert(*id)),
             (
                 _,
-                Outcome::Registered {
+                CommandOutcome::Registered {
                     id,
                     slot,
                     incarnation,
@@ -60,7 +60,7 @@ impl CheckedCatalog {
                 assert!(last.is_none_or(|last| last <= *incarnation));
                 assert_eq!(*self.slots.entry(slot.0).or_insert(*id), *id);
             }
-            (_, Outcome::ProducerIds { first, count }) => {
+            (_, CommandOutcome::ProducerIds { first, count }) => {
                 assert_eq!(*first, self.producer_ids);
                 self.producer_ids += u64::from(*count);
             }

@@ -1,6 +1,6 @@
 //! Replica sets, the ISR and leader election.
 
-use catalog::{Catalog, Command, Outcome, PartitionChange, Refusal, ReplicationChanges};
+use catalog::{Catalog, Command, CommandOutcome, PartitionChange, Refusal, ReplicationChanges};
 use model::NodeId;
 
 use crate::clusters::{
@@ -96,7 +96,7 @@ fn valid_reassignments_apply_and_invalid_ones_are_ignored() {
     ];
     let revision = catalog.revision();
     for (what, command) in impossible {
-        assert_eq!(catalog.apply(&command), Ok(Outcome::Done));
+        assert_eq!(catalog.apply(&command), Ok(CommandOutcome::Done));
         assert_eq!(catalog.revision(), revision, "{what}");
     }
     check(&catalog, "on 3 1, in sync 3 1, led by 3 in epoch 1");

@@ -1,6 +1,6 @@
 //! Mode switches and repartitioning.
 
-use catalog::{Catalog, Command, FinalOffset, Outcome, Refusal, Topic, TopicChanges};
+use catalog::{Catalog, Command, CommandOutcome, FinalOffset, Refusal, Topic, TopicChanges};
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp};
 
 use crate::clusters::{applied, applied_as_noop, cluster, create, partition, refused, topic_id};
@@ -55,7 +55,7 @@ fn the_successor_takes_the_name_and_the_predecessor_remains() {
 
     let before = catalog.clone();
     let again = catalog.apply(&switch(1, 2, Mode::Gossip));
-    assert!(matches!(again, Ok(Outcome::Topic(topic)) if topic.id == topic_id(2)));
+    assert!(matches!(again, Ok(CommandOutcome::Topic(topic)) if topic.id == topic_id(2)));
     assert_eq!(catalog, before);
     let refusal = refused(&mut catalog, &switch(1, 3, Mode::Gossip));
     assert_eq!(refusal, Refusal::Stale);
@@ -130,7 +130,7 @@ fn a_mode_switch_needs_version_4() {
     let refusal = refused(&mut catalog, &switch(1, 2, Mode::Gossip));
     assert_eq!(refusal, Refusal::Mode);
     let same = catalog.apply(&switch(1, 2, Mode::Leader));
-    assert!(matches!(same, Ok(Outcome::Topic(topic)) if topic.id == topic_id(1)));
+    assert!(matches!(same, Ok(CommandOutcome::Topic(topic)) if topic.id == topic_id(1)));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use catalog::{Catalog, Command, Outcome, Refusal, TopicChanges, TopicSettings};
+use catalog::{Catalog, Command, CommandOutcome, Refusal, TopicChanges, TopicSettings};
 use expect_test::expect;
 use model::{LeaderEpoch, Mode, NodeId, PartitionId};
 
@@ -24,7 +24,7 @@ fn a_topic_is_spread_over_the_nodes() {
     let made = applied(&mut catalog, &create(1, "orders", 12));
     assert_eq!(
         made,
-        Outcome::Topic(catalog.topic_by_id(topic_id(1)).unwrap().clone())
+        CommandOutcome::Topic(catalog.topic_by_id(topic_id(1)).unwrap().clone())
     );
     let loads: Vec<_> = catalog
         .loads()
@@ -302,7 +302,7 @@ fn producer_ids_are_never_allocated_twice() {
     let first = applied(&mut catalog, &take(1_000));
     assert_eq!(
         first,
-        Outcome::ProducerIds {
+        CommandOutcome::ProducerIds {
             first: 0,
             count: 1_000
         }
@@ -310,7 +310,7 @@ fn producer_ids_are_never_allocated_twice() {
     let next = applied(&mut catalog, &take(7));
     assert_eq!(
         next,
-        Outcome::ProducerIds {
+        CommandOutcome::ProducerIds {
             first: 1_000,
             count: 7
         }

@@ -8,11 +8,11 @@ use sorted::{Order as _, SortedMap, SortedSet};
 use super::{Class, Holdings};
 use crate::insert::InsertAll;
 
-pub(super) type Shares = SortedMap<TopicId, Vec<Share>>;
+pub(super) type Shares = SortedMap<TopicId, Vec<ClassQuota>>;
 
 /// The number of a topic's partitions that one class gets.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Share {
+pub(super) struct ClassQuota {
     pub(super) class: usize,
     pub(super) partitions: u32,
 }
@@ -81,7 +81,7 @@ fn held(
         class_of.extend(class.members.iter().map(|member| (*member, index)));
         for topic in &class.topics {
             if let Some(of_topic) = shares.get_mut(topic) {
-                of_topic.push(Share {
+                of_topic.push(ClassQuota {
                     class: index,
                     partitions: 0,
                 });
@@ -110,7 +110,7 @@ fn held(
 }
 
 /// Gives each unowned partition to the class with the least loaded member.
-fn give_rest(of_topic: &mut [Share], count: u32, loads: &mut [Load]) {
+fn give_rest(of_topic: &mut [ClassQuota], count: u32, loads: &mut [Load]) {
     let given: u32 = of_topic.iter().map(|share| share.partitions).sum();
     let least = |loads: &[Load], class: usize| loads.get(class).map_or(0, Load::least);
     let places = of_topic.iter().enumerate();
@@ -134,7 +134,7 @@ fn give_rest(of_topic: &mut [Share], count: u32, loads: &mut [Load]) {
 
 /// Moves a topic's partitions from the most to the least loaded class, until their members differ by at most one. Each
 /// move lowers the sum of the squared loads, so the loop terminates.
-fn even_out(of_topic: &mut [Share], loads: &mut [Load]) -> bool {
+fn even_out(of_topic: &mut [ClassQuota], loads: &mut [Load]) -> bool {
     let mut moved = false;
     while move_one(of_topic, loads).is_some() {
         moved = true;
@@ -142,9 +142,9 @@ fn even_out(of_topic: &mut [Share], loads: &mut [Load]) -> bool {
     moved
 }
 
-fn move_one(of_topic: &mut [Share], loads: &mut [Load]) -> Option<()> {
-    let most = |share: &&mut Share| loads.get(share.class).map_or(0, Load::most);
-    let least = |share: &&mut Share| loads.get(share.class).map_or(0, Load::least);
+fn move_one(of_topic: &mut [ClassQuota], loads: &mut [Load]) -> Option<()> {
+    let most = |share: &&mut ClassQuota| loads.get(share.class).map_or(0, Load::most);
+    let least = |share: &&mut ClassQuota| loads.get(share.class).map_or(0, Load::least);
     let givers = of_topic.iter_mut().filter(|share| share.partitions > 0);
     let giver = givers.max_by_key(most).map(|share| share.class)?;
     let taker = of_topic

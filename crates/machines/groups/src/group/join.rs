@@ -8,13 +8,13 @@ use model::limits::{GROUP_BYTES_MAX, GROUP_MEMBER_BYTES_MAX};
 use super::{Context, Group, State};
 use crate::member::{MEMBER_BYTES, Member, Waiting};
 use crate::{
-    Assignment, CallId, CandidateMember, Error, GroupReply, Join, JoinReply, MemberId,
+    Assignment, CallId, CandidateMember, Error, GroupReply, JoinReply, JoinRequest, MemberId,
     MemberSubscription,
 };
 
 impl Group {
     /// Handles a join. A refused join changes nothing, except that it may reserve a member id.
-    pub(crate) fn join(&mut self, cx: &mut Context<'_>, token: CallId, join: Join) {
+    pub(crate) fn join(&mut self, cx: &mut Context<'_>, token: CallId, join: JoinRequest) {
         if let Err(error) = self.try_join(cx, token, join) {
             cx.out.refuse(token, error);
         }
@@ -24,7 +24,7 @@ impl Group {
         &mut self,
         cx: &mut Context<'_>,
         token: CallId,
-        mut join: Join,
+        mut join: JoinRequest,
     ) -> Result<(), Error> {
         check_limits(cx, &join)?;
         join.subscription = join.subscription.deduplicated();
@@ -46,7 +46,12 @@ impl Group {
         }
     }
 
-    fn join_new(&mut self, cx: &mut Context<'_>, token: CallId, join: Join) -> Result<(), Error> {
+    fn join_new(
+        &mut self,
+        cx: &mut Context<'_>,
+        token: CallId,
+        join: JoinRequest,
+    ) -> Result<(), Error> {
         if self.members.len() + self.reserved.len() >= cx.options.members_max {
             return Err(Error::GroupFull);
         }
@@ -62,7 +67,7 @@ impl Group {
         Ok(())
     }
 
-    fn add(&mut self, cx: &mut Context<'_>, token: CallId, id: MemberId, join: Join) {
+    fn add(&mut self, cx: &mut Context<'_>, token: CallId, id: MemberId, join: JoinRequest) {
         self.members.insert(Member::new(id.clone(), join));
         self.prepare(cx);
         self.delay_initial(cx);
@@ -75,7 +80,7 @@ impl Group {
         cx: &mut Context<'_>,
         token: CallId,
         id: &MemberId,
-        join: Join,
+        join: JoinRequest,
     ) -> Result<(), Error> {
         self.members.check_rejoining(id, join.instance.as_ref())?;
         self.check_room(cx, (&join.subscription, join.size()), Some(id))?;
@@ -108,7 +113,7 @@ impl Group {
         cx: &mut Context<'_>,
         token: CallId,
         old: &MemberId,
-        join: Join,
+        join: JoinRequest,
     ) -> Result<(), Error> {
         self.check_room(cx, (&join.subscription, join.size()), Some(old))?;
         let led = self.is_leading_client(old);
@@ -216,7 +221,7 @@ impl Group {
     }
 }
 
-fn check_limits(cx: &Context<'_>, join: &Join) -> Result<(), Error> {
+fn check_limits(cx: &Context<'_>, join: &JoinRequest) -> Result<(), Error> {
     let allowed = cx.options.session_timeout_min..=cx.options.session_timeout_max;
     if !allowed.contains(&join.session_timeout) {
         return Err(Error::InvalidSessionTimeout);

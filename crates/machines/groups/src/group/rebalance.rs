@@ -14,7 +14,7 @@ use crate::assign::{Subscriber, assign};
 use crate::insert::InsertAll;
 use crate::member::{Member, Waiting};
 use crate::outbox::Reply;
-use crate::record::Assigner;
+use crate::record::AssignmentSource;
 use crate::topics::Topics;
 use crate::{Assignment, MemberId};
 
@@ -188,8 +188,8 @@ impl Group {
     fn become_empty(&mut self, cx: &mut Context<'_>) {
         self.state = State::Empty { since: cx.now };
         self.leader = None;
-        if self.assigner != Assigner::Reconciler {
-            self.assigner = Assigner::None;
+        if self.assigner != AssignmentSource::Reconciler {
+            self.assigner = AssignmentSource::None;
         }
         self.wake_at(cx.now.after(retention(cx)));
         self.store(cx, Vec::new());
@@ -199,8 +199,8 @@ impl Group {
     fn assign_all(&mut self, cx: &mut Context<'_>) {
         self.state = State::Stable;
         self.assigner = match self.members.reconciling() {
-            0 => Assigner::Coordinator,
-            _ => Assigner::Reconciler,
+            0 => AssignmentSource::Coordinator,
+            _ => AssignmentSource::Reconciler,
         };
         self.leader = self
             .members
@@ -223,7 +223,7 @@ impl Group {
         let deadline = cx.now.after(self.rebalance_timeout());
         self.state = State::Completing { deadline };
         self.wake_at(deadline);
-        self.assigner = Assigner::None;
+        self.assigner = AssignmentSource::None;
         let here = |id: &MemberId| self.members.get(id).is_some_and(Member::is_joining);
         if !self.leader.as_ref().is_some_and(here) {
             self.leader = self

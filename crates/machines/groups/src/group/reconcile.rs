@@ -20,8 +20,8 @@ use sorted::{Order as _, SortedSet};
 use super::{Context, Group, State};
 use crate::topics::Topics;
 use crate::{
-    CallId, Error, GroupReply, HeldPartition, MemberEpoch, MemberId, Reconcile, ReconcileReply,
-    ReconcilingMember, Timing,
+    CallId, Error, GroupReply, HeldPartition, MemberEpoch, MemberId, ReconcileReply,
+    ReconcileRequest, ReconcilingMember, TimingSetting,
 };
 
 /// The heartbeat interval of a member that waits for a change.
@@ -40,7 +40,7 @@ impl Group {
         &mut self,
         cx: &mut Context<'_>,
         token: CallId,
-        request: &Reconcile,
+        request: &ReconcileRequest,
         handed_over: Option<&SortedSet<PartitionId>>,
     ) {
         let sender = match request.epoch {
@@ -94,7 +94,7 @@ impl Group {
         &mut self,
         cx: &mut Context<'_>,
         Sender { id, is_changed }: &Sender,
-        request: &Reconcile,
+        request: &ReconcileRequest,
         handed_over: Option<&SortedSet<PartitionId>>,
     ) -> ReconcileReply {
         let Some(before) = self.members.state_of(id).cloned() else {
@@ -185,8 +185,11 @@ impl Group {
             Some((pattern.clone(), it.matched_at))
         });
         let is_settled = state.is_some_and(|it| self.is_settled(it)) && !self.members.has_revoked();
-        let session = self.timings.get(Timing::SessionTimeout);
-        let interval = self.timings.get(Timing::HeartbeatInterval).min(session / 3);
+        let session = self.timings.get(TimingSetting::SessionTimeout);
+        let interval = self
+            .timings
+            .get(TimingSetting::HeartbeatInterval)
+            .min(session / 3);
         ReconcileReply {
             member: id.clone(),
             epoch: state.map_or(0, |it| it.epoch),

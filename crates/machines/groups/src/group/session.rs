@@ -7,7 +7,7 @@ use model::Instant;
 
 use super::{Context, Group, State};
 use crate::member::{Member, Waiting};
-use crate::{CallId, Error, GroupReply, Leave, LeavingMember, MemberFence, MemberId};
+use crate::{CallId, Error, GroupReply, LeaveRequest, LeavingMember, MemberFence, MemberId};
 
 impl Group {
     pub(crate) fn heartbeat(&mut self, cx: &mut Context<'_>, token: CallId, fence: &MemberFence) {
@@ -34,7 +34,7 @@ impl Group {
         }
     }
 
-    pub(crate) fn leave(&mut self, cx: &mut Context<'_>, token: CallId, leave: Leave) {
+    pub(crate) fn leave(&mut self, cx: &mut Context<'_>, token: CallId, leave: LeaveRequest) {
         let members_before = self.members.len();
         let mut results = Vec::with_capacity(leave.members.len());
         for departure in leave.members {

@@ -10,7 +10,7 @@ use super::{Context, Group, State};
 use crate::commits::{Commits, Slot};
 use crate::member::{Member, Waiting};
 use crate::outbox::Reply;
-use crate::record::{Assigner, Membership};
+use crate::record::{AssignmentSource, Membership};
 use crate::restore::StoredGroup;
 use crate::{GroupName, StateRecord, WriteId};
 
@@ -51,10 +51,12 @@ impl Group {
         }
         self.state = match membership.assigner {
             _ if self.members.is_empty() => State::Empty { since: cx.now },
-            Assigner::None => State::Completing {
+            AssignmentSource::None => State::Completing {
                 deadline: cx.now.after(self.rebalance_timeout()),
             },
-            Assigner::Leader | Assigner::Coordinator | Assigner::Reconciler => State::Stable,
+            AssignmentSource::Leader
+            | AssignmentSource::Coordinator
+            | AssignmentSource::Reconciler => State::Stable,
         };
     }
 

@@ -7,18 +7,23 @@ use model::limits::GROUP_BYTES_MAX;
 
 use super::{Context, Group, State};
 use crate::member::Waiting;
-use crate::record::Assigner;
-use crate::{Assignment, CallId, Error, GroupReply, MemberId, Sync, SyncReply};
+use crate::record::AssignmentSource;
+use crate::{Assignment, CallId, Error, GroupReply, MemberId, SyncReply, SyncRequest};
 
 impl Group {
     /// Handles a sync. The leader's request carries all assignments, and each member's response carries its own.
-    pub(crate) fn sync(&mut self, cx: &mut Context<'_>, token: CallId, sync: Sync) {
+    pub(crate) fn sync(&mut self, cx: &mut Context<'_>, token: CallId, sync: SyncRequest) {
         if let Err(error) = self.try_sync(cx, token, sync) {
             cx.out.refuse(token, error);
         }
     }
 
-    fn try_sync(&mut self, cx: &mut Context<'_>, token: CallId, sync: Sync) -> Result<(), Error> {
+    fn try_sync(
+        &mut self,
+        cx: &mut Context<'_>,
+        token: CallId,
+        sync: SyncRequest,
+    ) -> Result<(), Error> {
         self.check(&sync.fence)?;
         if let Some((kind, name)) = &sync.protocol
             && (*kind != self.protocol_type || Some(name) != self.protocol.as_ref())
@@ -65,7 +70,7 @@ impl Group {
         }
         self.wait(cx, leader, Waiting::Sync(token));
         self.state = State::Stable;
-        self.assigner = Assigner::Leader;
+        self.assigner = AssignmentSource::Leader;
         self.reply_to_syncs(cx);
         Ok(())
     }

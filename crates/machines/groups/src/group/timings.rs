@@ -10,13 +10,13 @@ use super::session::retention;
 use super::{Context, Group, State};
 use crate::commits::Slot;
 use crate::insert::InsertAll;
-use crate::{CallId, Error, GroupReply, StateRecord, Timing};
+use crate::{CallId, Error, GroupReply, StateRecord, TimingSetting};
 
 #[derive(Debug, Default)]
-pub(crate) struct Timings(SortedMap<Timing, Slot<Duration>>);
+pub(crate) struct Timings(SortedMap<TimingSetting, Slot<Duration>>);
 
 impl Timings {
-    pub(super) fn restore(stored: SortedMap<Timing, Duration>) -> Self {
+    pub(super) fn restore(stored: SortedMap<TimingSetting, Duration>) -> Self {
         let slots = stored
             .into_iter()
             .map(|(timing, it)| (timing, Slot::new(Some(it))));
@@ -27,19 +27,23 @@ impl Timings {
         self.0.is_empty()
     }
 
-    pub(crate) fn stored(&self) -> impl Iterator<Item = (Timing, Duration)> {
+    pub(crate) fn stored(&self) -> impl Iterator<Item = (TimingSetting, Duration)> {
         self.0
             .iter()
             .filter_map(|(timing, slot)| Some((*timing, *slot.value()?)))
     }
 
-    pub(super) fn get(&self, timing: Timing) -> Duration {
+    pub(super) fn get(&self, timing: TimingSetting) -> Duration {
         let own = self.0.get(&timing).and_then(Slot::value).copied();
         own.unwrap_or_else(|| timing.default_value())
     }
 
     /// Applies the end of a write, which `change` reports to the setting.
-    pub(super) fn end_write(&mut self, timing: Timing, change: impl FnOnce(&mut Slot<Duration>)) {
+    pub(super) fn end_write(
+        &mut self,
+        timing: TimingSetting,
+        change: impl FnOnce(&mut Slot<Duration>),
+    ) {
         self.0.get_mut(&timing).map(change);
         self.0.retain(|_, slot| !slot.is_vacant());
     }
@@ -51,11 +55,12 @@ impl Group {
         &mut self,
         cx: &mut Context<'_>,
         token: CallId,
-        changes: &[(Timing, Option<Duration>)],
+        changes: &[(TimingSetting, Option<Duration>)],
     ) {
-        let is_invalid = |(timing, value): &(Timing, Option<Duration>)| {
+        let is_invalid = |(timing, value): &(TimingSetting, Option<Duration>)| {
             let allowed = SESSION_TIMEOUT_MIN..=SESSION_TIMEOUT_MAX;
-            *timing == Timing::SessionTimeout && value.is_some_and(|it| !allowed.contains(&it))
+            *timing == TimingSetting::SessionTimeout
+                && value.is_some_and(|it| !allowed.contains(&it))
         };
         if changes.iter().any(is_invalid) {
             return cx.out.refuse(token, Error::InvalidSessionTimeout);
@@ -79,7 +84,11 @@ impl Group {
             .collect()
     }
 
-    pub(super) fn timing_record(&self, timing: Timing, value: Option<Duration>) -> StateRecord {
+    pub(super) fn timing_record(
+        &self,
+        timing: TimingSetting,
+        value: Option<Duration>,
+    ) -> StateRecord {
         StateRecord::Timing {
             group: self.name.clone(),
             timing,
@@ -87,7 +96,7 @@ impl Group {
         }
     }
 
-    fn propose_timing(&mut self, timing: Timing, value: Option<Duration>) -> StateRecord {
+    fn propose_timing(&mut self, timing: TimingSetting, value: Option<Duration>) -> StateRecord {
         self.timings
             .0
             .entry(timing)

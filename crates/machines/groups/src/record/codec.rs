@@ -10,10 +10,10 @@ use sorted::Order as _;
 use wire::codec::{Coded, DecodeError, Format};
 use wire::coded;
 
-use super::{Assigner, Membership, StateRecord, StoredMember};
+use super::{AssignmentSource, Membership, StateRecord, StoredMember};
 use crate::{
     Assignment, Assignor, Commit, GroupName, HeldPartition, InstanceId, MemberId,
-    MemberSubscription, ReconcilingMember, Timing, TopicSelection,
+    MemberSubscription, ReconcilingMember, TimingSetting, TopicSelection,
 };
 
 const KEY_COMMIT: u8 = 1;
@@ -116,13 +116,13 @@ fn versioned<T: Coded<RecordFormat>>(value: &[u8]) -> Result<T, DecodeError> {
 coded! { RecordFormat:
     struct Commit { offset, leader_epoch, metadata }
     struct Membership { generation, assigner, protocol_type, protocol, leader, members }
-    enum Assigner { 0 => None, 1 => Leader, 2 => Coordinator, 3 => Reconciler }
+    enum AssignmentSource { 0 => None, 1 => Leader, 2 => Coordinator, 3 => Reconciler }
     struct ReconcilingMember {
         instance, client, host, rack, session_timeout, rebalance_timeout, selection, epoch, previous_epoch, is_away, held,
         target,
     }
     struct TopicSelection { names, pattern, assignor }
-    enum Timing { 0 => SessionTimeout, 1 => HeartbeatInterval }
+    enum TimingSetting { 0 => SessionTimeout, 1 => HeartbeatInterval }
     enum Assignor { 0 => Uniform, 1 => Range }
     struct HeldPartition { partition, since, is_revoked }
     struct StoredMember {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groups::{
-    CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, Error, GroupReply, Input, Join,
-    MemberSubscription, Options, Output, Request,
+    CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, Error, GroupReply, Input,
+    JoinRequest, MemberSubscription, Options, Output, Request,
 };
 use model::limits::{
     COMMIT_METADATA_BYTES_MAX, GROUP_BYTES_MAX, GROUP_MEMBER_BYTES_MAX,
@@ -39,7 +39,7 @@ fn send(coordinator: &mut Coordinator, request: Request) -> Option<Result<GroupR
 }
 
 fn join(client: &str, subscription: MemberSubscription) -> Request {
-    Request::Join(Join {
+    Request::Join(JoinRequest {
         group: "g".parse().unwrap(),
         member: None,
         instance: None,

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use expect_test::expect;
 use groups::{
-    Assigner, Assignment, Assignor, Commit, HeldPartition, MemberSubscription, Membership,
-    ReconcilingMember, StateRecord, StoredMember, Timing, TopicSelection,
+    Assignment, AssignmentSource, Assignor, Commit, HeldPartition, MemberSubscription, Membership,
+    ReconcilingMember, StateRecord, StoredMember, TimingSetting, TopicSelection,
 };
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use proptest::collection::{btree_map, btree_set, vec};
@@ -96,10 +96,10 @@ fn member() -> impl Strategy<Value = StoredMember> {
 
 fn membership() -> impl Strategy<Value = Membership> {
     let assigner = prop::sample::select(vec![
-        Assigner::None,
-        Assigner::Leader,
-        Assigner::Coordinator,
-        Assigner::Reconciler,
+        AssignmentSource::None,
+        AssignmentSource::Leader,
+        AssignmentSource::Coordinator,
+        AssignmentSource::Reconciler,
     ]);
     let agreed = (text(), option::of(text()), option::of(".{1,9}"));
     (any::<u32>(), assigner, agreed, vec(member(), 0..4)).prop_map(
@@ -175,9 +175,9 @@ fn record() -> impl Strategy<Value = StateRecord> {
             StateRecord::Timing {
                 group: group.parse().unwrap(),
                 timing: if is_session {
-                    Timing::SessionTimeout
+                    TimingSetting::SessionTimeout
                 } else {
-                    Timing::HeartbeatInterval
+                    TimingSetting::HeartbeatInterval
                 },
                 value: millis.map(|it| Duration::from_millis(it.into())),
             }
@@ -296,7 +296,7 @@ fn a_member_record_has_the_documented_bytes() {
 fn a_timing_record_has_the_documented_bytes() {
     let record = StateRecord::Timing {
         group: "g".parse().unwrap(),
-        timing: Timing::HeartbeatInterval,
+        timing: TimingSetting::HeartbeatInterval,
         value: Some(Duration::from_millis(258)),
     };
     expect!["06000000016701"].assert_eq(&hex(&record.key()));

@@ -32,8 +32,8 @@ use bytes::Bytes;
 use groups::consumer_protocol::{encode_assignment, encode_subscription};
 use groups::{
     CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, Error, FetchCommits, GroupReply,
-    Input, Join, Leave, LeavingMember, MemberFence, MemberId, MemberSubscription, Options, Output,
-    Request, StateRecord, Sync, WriteId,
+    Input, JoinRequest, LeaveRequest, LeavingMember, MemberFence, MemberId, MemberSubscription,
+    Options, Output, Request, StateRecord, SyncRequest, WriteId,
 };
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
@@ -123,16 +123,18 @@ impl Script {
     fn request(&self, words: &[&str]) -> Request {
         let group = words.get(1).map(|name| name.parse().unwrap());
         match (words, group) {
-            (["join", _, who, rest @ ..], Some(group)) => Request::Join(Join {
+            (["join", _, who, rest @ ..], Some(group)) => Request::Join(JoinRequest {
                 group,
                 ..self.join(who, rest)
             }),
-            (["sync", _, who, generation, shares @ ..], Some(group)) => Request::Sync(Sync {
-                group,
-                fence: self.fence(who, generation),
-                protocol: None,
-                assignments: shares.iter().map(|share| self.share(share)).collect(),
-            }),
+            (["sync", _, who, generation, shares @ ..], Some(group)) => {
+                Request::Sync(SyncRequest {
+                    group,
+                    fence: self.fence(who, generation),
+                    protocol: None,
+                    assignments: shares.iter().map(|share| self.share(share)).collect(),
+                })
+            }
             (["beat", _, who, generation], Some(group)) => Request::Heartbeat {
                 group,
                 fence: self.fence(who, generation),
@@ -143,11 +145,11 @@ impl Script {
             (["rematch", _, who, rest @ ..], Some(group)) => self.rematch(group, who, rest),
             (["session", _, seconds], Some(group)) => {
                 let value = (*seconds != "-").then(|| duration(seconds));
-                Request::SetTimings(group, vec![(groups::Timing::SessionTimeout, value)])
+                Request::SetTimings(group, vec![(groups::TimingSetting::SessionTimeout, value)])
             }
             (["leave", _, who @ ..], Some(group)) => {
                 let members = who.iter().map(|who| self.departure(who)).collect();
-                Request::Leave(Leave { group, members })
+                Request::Leave(LeaveRequest { group, members })
             }
             (["commit", _, who, rows @ ..], Some(group)) => Request::Commit(CommitRequest {
                 group,
@@ -168,7 +170,7 @@ impl Script {
         }
     }
 
-    fn join(&self, who: &str, rest: &[&str]) -> Join {
+    fn join(&self, who: &str, rest: &[&str]) -> JoinRequest {
         let options = options(rest);
         let list = |key| {
             options
@@ -192,7 +194,7 @@ impl Script {
                 topics,
             },
         };
-        Join {
+        JoinRequest {
             group: "unset".parse().unwrap(),
             member: who.contains('#').then(|| self.id(who)),
             instance: options.get("instance").map(|name| name.parse().unwrap()),
@@ -350,7 +352,7 @@ impl Script {
 
     fn handle(&mut self, input: Input) {
         let (groups, bytes) = (self.coordinator.group_count(), self.coordinator.bytes());
-        self.coordinator.set_room(groups::Room {
+        self.coordinator.set_room(groups::GrowthAllowance {
             groups: self.groups_max.saturating_sub(groups),
             new_group_bytes: (self.memory / 4 * 3).saturating_sub(bytes),
             bytes: self.memory.saturating_sub(bytes),

@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 use sorted::{SortedMap, SortedSet};
 
 use super::table::header_size;
-use super::{Connect, Coordinator, Disconnection, Output, Reply, StateRecord, after};
+use super::{ConnectRequest, Coordinator, Disconnection, Output, Reply, StateRecord, after};
 use crate::{
-    ClientId, ConnectionId, Edit, Expiry, Filter, Progress, SessionHeader, Share, StoredSession,
-    Update,
+    ClientId, ConnectionId, Filter, SessionExpiry, SessionHeader, SessionProgress, SessionUpdate,
+    SharedSubscription, StoredSession, SubscriptionChange,
 };
 
 const CLOSED_PER_GENERATION: usize = 4096;
@@ -22,7 +22,7 @@ const SMALL_SESSION_BYTES: usize = 1024;
 pub(super) struct ClosedConnections([SortedSet<u64>; 2]);
 
 impl Coordinator {
-    pub(super) fn connect(&mut self, connect: Connect) -> Reply {
+    pub(super) fn connect(&mut self, connect: ConnectRequest) -> Reply {
         if self.closed.contains(connect.connection) {
             return Reply::Fenced;
         }
@@ -61,7 +61,7 @@ impl Coordinator {
         &mut self,
         client: &ClientId,
         connection: ConnectionId,
-        mut update: Update,
+        mut update: SessionUpdate,
     ) -> Reply {
         let Some(session) = self.session_of(client, connection) else {
             return Reply::Fenced;
@@ -76,13 +76,18 @@ impl Coordinator {
             // Progress is never refused: the windows bound it, and a backlog could not be drained without it.
             update
                 .edits
-                .retain(|it| !matches!(it, Edit::Subscribe(it) if added.contains_key(&it.filter)));
+                .retain(|it| !matches!(it, SubscriptionChange::Subscribe(it) if added.contains_key(&it.filter)));
             self.write(StateRecord::Updated(client.clone(), update));
         }
         // Of a session that ends with its connection, only operators would have seen the others.
         let refused = added.into_keys();
-        let refused = Vec::from_iter(refused.filter(|it| is_persistent || Share::is_prefix_of(it)));
-        for share in refused.iter().filter(|it| Share::is_prefix_of(it)) {
+        let refused = Vec::from_iter(
+            refused.filter(|it| is_persistent || SharedSubscription::is_prefix_of(it)),
+        );
+        for share in refused
+            .iter()
+            .filter(|it| SharedSubscription::is_prefix_of(it))
+        {
             self.hold(Output::ShareVacated(share.clone()));
         }
         match refused.is_empty() {
@@ -95,7 +100,7 @@ impl Coordinator {
         &mut self,
         client: &ClientId,
         connection: ConnectionId,
-        update: Option<Update>,
+        update: Option<SessionUpdate>,
         disconnection: Disconnection,
     ) -> Reply {
         if self.session_of(client, connection).is_none() {
@@ -126,7 +131,7 @@ impl Coordinator {
     }
 
     /// Ends the session's previous connection. Returns the reply if the new one cannot have the session now.
-    fn vacate(&mut self, connect: &Connect) -> Option<Reply> {
+    fn vacate(&mut self, connect: &ConnectRequest) -> Option<Reply> {
         let client = &connect.client;
         let old = &self.table.get(client)?.header;
         if old.connection == connect.connection {
@@ -146,7 +151,7 @@ impl Coordinator {
         }
         let old = &self.table.get(client)?.header;
         if connect.is_clean && old.will.is_some() && old.expiry.is_persistent() {
-            self.change_header(client, |it| it.expiry = Expiry::AT_DISCONNECT);
+            self.change_header(client, |it| it.expiry = SessionExpiry::AT_DISCONNECT);
         }
         let due = self.table.get(client)?.header.will_due_at()?;
         let is_pending = self.publishing.contains(client) || due <= self.time;
@@ -188,13 +193,15 @@ fn apply(disconnection: Disconnection, header: &mut SessionHeader) {
 }
 
 /// Returns the subscriptions that an update has and the session lacks, with their sizes.
-fn added_by(update: &Update, session: &StoredSession) -> SortedMap<Filter, usize> {
+fn added_by(update: &SessionUpdate, session: &StoredSession) -> SortedMap<Filter, usize> {
     let mut added = SortedMap::new();
     for edit in &update.edits {
         match edit {
-            Edit::Subscribe(it) if session.subscriptions.contains_key(&it.filter) => None,
-            Edit::Subscribe(it) => added.insert(it.filter.clone(), it.size()),
-            Edit::Unsubscribe(filter) => added.remove(filter),
+            SubscriptionChange::Subscribe(it) if session.subscriptions.contains_key(&it.filter) => {
+                None
+            }
+            SubscriptionChange::Subscribe(it) => added.insert(it.filter.clone(), it.size()),
+            SubscriptionChange::Unsubscribe(filter) => added.remove(filter),
         };
     }
     added
@@ -204,6 +211,6 @@ fn empty_session(header: SessionHeader) -> Box<StoredSession> {
     Box::new(StoredSession {
         header,
         subscriptions: SortedMap::new(),
-        progress: Progress::default(),
+        progress: SessionProgress::default(),
     })
 }

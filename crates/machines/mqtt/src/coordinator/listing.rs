@@ -8,7 +8,7 @@ use model::{NodeId, Timestamp};
 
 use super::{Coordinator, Reply};
 use crate::limits::LIST_BYTES_MAX;
-use crate::{ClientId, Expiry, StoredSession};
+use crate::{ClientId, SessionExpiry, StoredSession};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionSummary {
@@ -18,7 +18,7 @@ pub struct SessionSummary {
     pub node: NodeId,
     pub connected_at: Timestamp,
     pub offline_since: Option<Timestamp>,
-    pub expiry: Expiry,
+    pub expiry: SessionExpiry,
     pub subscriptions: usize,
 }
 
@@ -38,7 +38,7 @@ impl SessionSummary {
 
     /// Returns the time for which the session outlives its connection, or `None` if it never expires.
     pub fn lifetime(&self) -> Option<Duration> {
-        (self.expiry != Expiry::NEVER).then(|| Duration::from_secs(self.expiry.0.into()))
+        (self.expiry != SessionExpiry::NEVER).then(|| Duration::from_secs(self.expiry.0.into()))
     }
 }
 

@@ -9,7 +9,7 @@ use model::{NodeId, mix};
 use sorted::{SortedMap, SortedSet};
 
 use super::{Coordinator, Disconnection, Reply};
-use crate::Owner;
+use crate::NodeRun;
 
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 pub const ROUND_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,8 +20,8 @@ const ROUNDS_IF_UP: u32 = 60;
 
 #[derive(Debug)]
 pub(super) struct Liveness {
-    own: Owner,
-    silent_rounds: SortedMap<Owner, u32>,
+    own: NodeRun,
+    silent_rounds: SortedMap<NodeRun, u32>,
     /// The boot of each node that was heard last.
     boots: SortedMap<NodeId, u64>,
 }
@@ -32,7 +32,7 @@ pub fn digest(numbers: impl Iterator<Item = u64>) -> u64 {
 }
 
 impl Liveness {
-    pub(super) const fn new(own: Owner) -> Self {
+    pub(super) const fn new(own: NodeRun) -> Self {
         Self {
             own,
             silent_rounds: SortedMap::new(),
@@ -40,13 +40,13 @@ impl Liveness {
         }
     }
 
-    pub(super) fn hear(&mut self, owner: Owner) {
+    pub(super) fn hear(&mut self, owner: NodeRun) {
         self.silent_rounds.remove(&owner);
         self.boots.insert(owner.node, owner.boot);
     }
 
     /// Counts a round of silence, and returns true if it is one too many.
-    fn is_lost(&mut self, owner: Owner, down: &[NodeId]) -> bool {
+    fn is_lost(&mut self, owner: NodeRun, down: &[NodeId]) -> bool {
         let has_restarted = self
             .boots
             .get(&owner.node)
@@ -61,13 +61,13 @@ impl Liveness {
 }
 
 impl Coordinator {
-    pub(super) fn on_heartbeat(&mut self, owner: Owner, theirs: u64) -> Reply {
+    pub(super) fn on_heartbeat(&mut self, owner: NodeRun, theirs: u64) -> Reply {
         self.liveness.hear(owner);
         let numbers = self.table.connections_of(owner).map(|(number, _)| *number);
         Reply::Verdict(digest(numbers) == theirs)
     }
 
-    pub(super) fn reconcile(&mut self, owner: Owner, below: u64, open: Vec<u64>) -> Reply {
+    pub(super) fn reconcile(&mut self, owner: NodeRun, below: u64, open: Vec<u64>) -> Reply {
         let (mut unknown, mut closed) = (SortedSet::from_iter(open), Vec::new());
         for (number, client) in self.table.connections_of(owner) {
             if !unknown.remove(number) && *number < below {
@@ -92,7 +92,7 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn lose_owner(&mut self, owner: Owner) {
+    pub(super) fn lose_owner(&mut self, owner: NodeRun) {
         self.reconcile(owner, u64::MAX, Vec::new());
     }
 }

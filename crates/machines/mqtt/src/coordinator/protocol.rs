@@ -9,7 +9,8 @@ use model::{NodeId, TopicName};
 
 use super::SessionSummary;
 use crate::{
-    ClientId, ConnectionId, Expiry, Filter, Owner, SessionHeader, StoredSession, Update, Will,
+    ClientId, ConnectionId, Filter, NodeRun, SessionExpiry, SessionHeader, SessionUpdate,
+    StoredSession, Will,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,25 +53,25 @@ pub struct DueWill {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
     /// Replied to with `Session`, `Occupied`, `WillPending`, `OtherUser`, `Full` or `Fenced`.
-    Connect(Box<Connect>),
+    Connect(Box<ConnectRequest>),
     /// Replied to with `Done`, `Refused` or `Fenced`.
     Save {
         client: ClientId,
         connection: ConnectionId,
-        update: Update,
+        update: SessionUpdate,
     },
     /// Replied to with `Done` or `Fenced`.
     Disconnect {
         client: ClientId,
         connection: ConnectionId,
-        update: Option<Update>,
+        update: Option<SessionUpdate>,
         disconnection: Disconnection,
     },
     /// Shows that a node is alive. The `Verdict` says whether the [`digest`](super::digest) of its connections is as stored.
-    Heartbeat { owner: Owner, digest: u64 },
+    Heartbeat { owner: NodeRun, digest: u64 },
     /// Lists all open connections of a node whose numbers are below `below`. The others count as lost. Replied to with `Unknown`.
     Reconcile {
-        owner: Owner,
+        owner: NodeRun,
         below: u64,
         open: Vec<u64>,
     },
@@ -114,12 +115,12 @@ pub enum Request {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Connect {
+pub struct ConnectRequest {
     pub client: ClientId,
     pub user: Option<Arc<str>>,
     pub connection: ConnectionId,
     pub is_clean: bool,
-    pub expiry: Expiry,
+    pub expiry: SessionExpiry,
     pub will: Option<Arc<Will>>,
     /// A connection that was asked to close. If it still has the session, it counts as lost.
     pub evicted: Option<ConnectionId>,
@@ -129,7 +130,7 @@ pub struct Connect {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Disconnection {
     pub discards_will: bool,
-    pub expiry: Option<Expiry>,
+    pub expiry: Option<SessionExpiry>,
 }
 
 impl Disconnection {
@@ -176,6 +177,6 @@ pub enum Reply {
 pub enum StateRecord {
     Session(ClientId, Box<StoredSession>),
     Header(ClientId, SessionHeader),
-    Updated(ClientId, Update),
+    Updated(ClientId, SessionUpdate),
     Ended(ClientId),
 }

@@ -9,7 +9,10 @@ use model::Timestamp;
 use sorted::{SortedMap, SortedSet};
 
 use super::StateRecord;
-use crate::{ClientId, Edit, Filter, Owner, SessionHeader, StoredSession, Subscription, Update};
+use crate::{
+    ClientId, Filter, NodeRun, SessionHeader, SessionUpdate, StoredSession, Subscription,
+    SubscriptionChange,
+};
 
 /// The size of a session besides its variable parts, with its entries in the indexes.
 const SESSION_BYTES: usize = 512;
@@ -20,7 +23,7 @@ pub struct SessionTable {
     /// The time of each offline session's will, or else of its end.
     timers: SortedSet<(Timestamp, ClientId)>,
     /// The open connections of each node, by number.
-    connections: SortedMap<Owner, SortedMap<u64, ClientId>>,
+    connections: SortedMap<NodeRun, SortedMap<u64, ClientId>>,
     /// The number of members of each shared subscription.
     shares: SortedMap<Filter, usize>,
     vacated: Vec<Filter>,
@@ -71,11 +74,11 @@ impl SessionTable {
     }
 
     /// Returns the nodes that have connections.
-    pub fn owners(&self) -> impl Iterator<Item = Owner> {
+    pub fn owners(&self) -> impl Iterator<Item = NodeRun> {
         self.connections.keys().copied()
     }
 
-    pub(super) fn connections_of(&self, owner: Owner) -> impl Iterator<Item = (&u64, &ClientId)> {
+    pub(super) fn connections_of(&self, owner: NodeRun) -> impl Iterator<Item = (&u64, &ClientId)> {
         self.connections.get(&owner).into_iter().flatten()
     }
 
@@ -130,17 +133,17 @@ impl SessionTable {
         }
     }
 
-    fn update(&mut self, client: &ClientId, update: Update) {
+    fn update(&mut self, client: &ClientId, update: SessionUpdate) {
         let Some((client, mut session)) = self.sessions.remove_entry(client) else {
             return;
         };
         for edit in update.edits {
             let replaced = match edit {
-                Edit::Subscribe(new) => {
+                SubscriptionChange::Subscribe(new) => {
                     self.index_subscription(&new);
                     session.subscriptions.insert(new.filter.clone(), new)
                 }
-                Edit::Unsubscribe(filter) => session.subscriptions.remove(&filter),
+                SubscriptionChange::Unsubscribe(filter) => session.subscriptions.remove(&filter),
             };
             replaced.iter().for_each(|it| self.unindex_subscription(it));
         }

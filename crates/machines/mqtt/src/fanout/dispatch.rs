@@ -11,8 +11,8 @@ use wire::mqtt::name_of;
 
 use super::subscriber::{Subscriber, advance, is_before, pass};
 use super::tree::FilterTree;
-use super::{Chunk, Dispatched, Fanout, SubscriberId};
-use crate::{Delivery, Entry, Grant, Position, Qos, Subscription};
+use super::{DispatchOutcome, Fanout, ReadChunk, SubscriberId};
+use crate::{Delivery, DeliveryOptions, Position, Qos, SharedMessage, Subscription};
 
 /// The cost of adding a filter to a tree, in matches.
 const MATCHES_PER_INSERTION: usize = 32;
@@ -21,9 +21,9 @@ impl Fanout {
     /// Distributes a chunk to the live subscribers, or to the `members` of a catch-up read. One without room lags from that record on.
     pub(super) fn dispatch(
         &mut self,
-        chunk: &Chunk<'_>,
+        chunk: &ReadChunk<'_>,
         members: Option<&[SubscriberId]>,
-    ) -> Dispatched {
+    ) -> DispatchOutcome {
         let (is_live, own_tree) = (members.is_none(), OnceCell::new());
         // A catch-up read gets a tree of its own once the matches of other subscribers have cost as much.
         let mut waste_left = members.map_or(usize::MAX, |it| {
@@ -32,7 +32,7 @@ impl Fanout {
         let link = chunk.end.topic();
         let positions = chunk.records.iter().map(|it| (it.partition, it.offset));
         let mut next = chunk.end.clone().before(positions);
-        let (mut dispatched, mut matches) = (Dispatched::default(), Vec::new());
+        let (mut dispatched, mut matches) = (DispatchOutcome::default(), Vec::new());
         for record in chunk.records {
             let position = Position::of(link, record);
             matches.clear();
@@ -59,7 +59,7 @@ impl Fanout {
             }
             let entry = matches
                 .first()
-                .and_then(|_| Entry::of(link, record, &self.meter));
+                .and_then(|_| SharedMessage::of(link, record, &self.meter));
             matches.order_by_key(|(id, _)| *id);
             for own in matches.chunk_by(|a, b| a.0 == b.0) {
                 let (Some(entry), Some((id, _))) = (&entry, own.first()) else {
@@ -111,15 +111,15 @@ impl Fanout {
 fn grant(
     subscriber: &Subscriber,
     matches: &[(SubscriberId, &Subscription)],
-    entry: &Entry,
+    entry: &SharedMessage,
     topic: &TopicName,
-    chunk: &Chunk<'_>,
-) -> Option<Grant> {
+    chunk: &ReadChunk<'_>,
+) -> Option<DeliveryOptions> {
     let precedes = |cursor: &Arc<Cursor>| {
         is_before(entry.position, cursor) || chunk.later.contains(&cursor.topic())
     };
     let is_own = || entry.publisher.as_deref() == Some(subscriber.client.as_bytes());
-    let mut grant = None::<Grant>;
+    let mut grant = None::<DeliveryOptions>;
     for (_, subscription) in matches {
         if !(subscription.options.no_local && is_own()
             || subscription.start_in(topic).is_some_and(precedes))

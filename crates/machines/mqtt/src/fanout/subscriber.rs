@@ -8,7 +8,7 @@ use core::task::Waker;
 use sorted::SortedMap;
 use wire::Cursor;
 
-use crate::{ClientId, Delivery, Entry, Filter, Meter, Position, Subscription};
+use crate::{ClientId, Delivery, Filter, MemoryMeter, Position, SharedMessage, Subscription};
 
 /// The size of an inbox while the node has ample memory, and otherwise. One message always fits.
 const INBOX_BYTES_MAX: usize = 1 << 20;
@@ -79,7 +79,7 @@ impl Subscriber {
         })
     }
 
-    pub(super) fn has_room_for(&self, entry: &Entry, meter: &Meter) -> bool {
+    pub(super) fn has_room_for(&self, entry: &SharedMessage, meter: &MemoryMeter) -> bool {
         match (self.has_deliveries(), meter.is_full()) {
             (false, _) => !meter.is_full_without(entry) || entry.size() <= SMALL_ENTRY_BYTES,
             (true, true) => false,
@@ -89,14 +89,14 @@ impl Subscriber {
     }
 
     /// Adds a delivery, and returns the waker of a session that waits.
-    pub(super) fn push(&mut self, delivery: Delivery, meter: &Meter) -> Option<Waker> {
+    pub(super) fn push(&mut self, delivery: Delivery, meter: &MemoryMeter) -> Option<Waker> {
         meter.add(cost(&delivery));
         self.inbox_bytes += delivery.entry.size();
         self.inbox.push_back(delivery);
         self.waker.take()
     }
 
-    pub(super) fn take(&mut self, max: usize, waker: &Waker, meter: &Meter) -> Vec<Delivery> {
+    pub(super) fn take(&mut self, max: usize, waker: &Waker, meter: &MemoryMeter) -> Vec<Delivery> {
         let (mut deliveries, mut bytes) = (Vec::new(), 0);
         while deliveries.len() < max
             && bytes < TAKE_BYTES_MAX
@@ -126,7 +126,7 @@ impl Subscriber {
     }
 
     /// Empties the inbox, and lags from its first message on.
-    pub(super) fn clear(&mut self, meter: &Meter) {
+    pub(super) fn clear(&mut self, meter: &MemoryMeter) {
         meter.remove(self.inbox.iter().map(cost).sum());
         (self.inbox, self.inbox_bytes) = (VecDeque::new(), 0);
         self.lag = Some(self.taken.clone());

@@ -18,12 +18,12 @@ use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
 
 use super::saving::{Revision, Saver, Urgency};
-use super::{Inbound, Outbound, Output, Publication, SubscriptionRequest};
-use crate::{Filter, Intent, Message, MessageId, PacketId, Qos, Reason, Refusal};
+use super::{InboundPacket, OutboundPacket, Output, Publication, SubscriptionRequest};
+use crate::{Filter, Message, MessageId, PacketId, PublishIntent, Qos, Refusal, RefusalReason};
 
 #[derive(Debug)]
 pub(super) struct Receiver {
-    queue: VecDeque<Inbound>,
+    queue: VecDeque<InboundPacket>,
     /// The memory of the queue and of the current step.
     queued_bytes: usize,
     step_bytes: usize,
@@ -31,7 +31,7 @@ pub(super) struct Receiver {
     /// The number of unanswered QoS 2 publishes with each id.
     unanswered: SortedMap<PacketId, usize>,
     received: SortedSet<PacketId>,
-    intents: SortedMap<PacketId, Intent>,
+    intents: SortedMap<PacketId, PublishIntent>,
     receive_max: Option<u16>,
     last_message: MessageId,
 }
@@ -68,7 +68,7 @@ enum Answer {
 impl Receiver {
     pub(super) fn new(
         received: Vec<PacketId>,
-        intents: Vec<Intent>,
+        intents: Vec<PublishIntent>,
         seed: u64,
         receive_max: Option<u16>,
     ) -> Self {
@@ -93,13 +93,13 @@ impl Receiver {
         self.queue.is_empty() && matches!(self.step, Step::Idle)
     }
 
-    pub(super) fn push(&mut self, request: Inbound, saver: &mut Saver) {
+    pub(super) fn push(&mut self, request: InboundPacket, saver: &mut Saver) {
         match &request {
             // It need not wait for unrelated publishes, and would split their round.
-            Inbound::PubRel(id) if !self.unanswered.contains_key(id) => {
+            InboundPacket::PubRel(id) if !self.unanswered.contains_key(id) => {
                 return self.release(*id, saver);
             }
-            Inbound::Publish(Some(id), message) if message.qos == Qos::ExactlyOnce => {
+            InboundPacket::Publish(Some(id), message) if message.qos == Qos::ExactlyOnce => {
                 let is_new = !self.received.contains(id) && !self.unanswered.contains_key(id);
                 if let Some(max) = self
                     .receive_max
@@ -107,8 +107,8 @@ impl Receiver {
                 {
                     let text =
                         format!("a client may have {max} open publishes (the limit is fixed)");
-                    return saver.send(Outbound::Disconnect(Refusal::new(
-                        Reason::ReceiveMaximum,
+                    return saver.send(OutboundPacket::Disconnect(Refusal::new(
+                        RefusalReason::ReceiveMaximum,
                         text,
                     )));
                 }
@@ -134,14 +134,18 @@ impl Receiver {
                 }
             }
             match self.pop_if(|_| true)? {
-                Inbound::Publish(id, message) => return Some(self.begin_round(id, message, saver)),
-                Inbound::Subscribe(id, requests) => {
+                InboundPacket::Publish(id, message) => {
+                    return Some(self.begin_round(id, message, saver));
+                }
+                InboundPacket::Subscribe(id, requests) => {
                     let filters = requests.iter().map(|it| it.filter.clone()).collect();
                     self.step = Step::Subscribing(id, requests);
                     return Some(Next::Job(Output::Locate(filters)));
                 }
-                Inbound::Unsubscribe(id, filters) => return Some(Next::Unsubscribe(id, filters)),
-                Inbound::PubRel(id) => self.release(id, saver),
+                InboundPacket::Unsubscribe(id, filters) => {
+                    return Some(Next::Unsubscribe(id, filters));
+                }
+                InboundPacket::PubRel(id) => self.release(id, saver),
                 _ => {}
             }
         }
@@ -156,7 +160,7 @@ impl Receiver {
             let message = *publication.id.insert(self.last_message);
             self.intents.insert(
                 packet,
-                Intent {
+                PublishIntent {
                     packet,
                     message,
                     from,
@@ -173,7 +177,7 @@ impl Receiver {
         let mut outcomes = outcomes.into_iter();
         let lost = || {
             Err(Refusal::new(
-                Reason::Unavailable,
+                RefusalReason::Unavailable,
                 "a publish has no outcome",
             ))
         };
@@ -184,12 +188,12 @@ impl Receiver {
             };
             match (answer, outcome) {
                 (Answer::None, Ok(())) => {}
-                (Answer::None, Err(refusal)) => saver.send(Outbound::Disconnect(refusal)),
-                (Answer::PubAck(id), outcome) => saver.send(Outbound::PubAck(id, outcome)),
+                (Answer::None, Err(refusal)) => saver.send(OutboundPacket::Disconnect(refusal)),
+                (Answer::PubAck(id), outcome) => saver.send(OutboundPacket::PubAck(id, outcome)),
                 (Answer::PubRec(id) | Answer::Repeat(id), outcome) => {
                     self.on_answered(id, outcome.is_ok());
                     saver.note(Urgency::Soon);
-                    saver.send(Outbound::PubRec(id, outcome));
+                    saver.send(OutboundPacket::PubRec(id, outcome));
                 }
             }
         }
@@ -202,7 +206,7 @@ impl Receiver {
         }
     }
 
-    pub(super) fn snapshot(&self) -> (Vec<PacketId>, Vec<Intent>) {
+    pub(super) fn snapshot(&self) -> (Vec<PacketId>, Vec<PublishIntent>) {
         (
             self.received.iter().copied().collect(),
             self.intents.values().cloned().collect(),
@@ -221,12 +225,12 @@ impl Receiver {
 
     fn begin_round(&mut self, id: Option<PacketId>, message: Message, saver: &Saver) -> Next {
         let (mut round, mut ids) = (Round::new(), SortedSet::new());
-        let mut next = Some(Inbound::Publish(id, message));
-        while let Some(Inbound::Publish(id, message)) = next {
+        let mut next = Some(InboundPacket::Publish(id, message));
+        while let Some(InboundPacket::Publish(id, message)) = next {
             ids.extend(id.filter(|_| message.qos == Qos::ExactlyOnce));
             round.push(self.plan(id, message));
             // The answer to a repeat depends on the outcome of its original.
-            next = self.pop_if(|it| matches!(it, Inbound::Publish(id, _) if id.is_none_or(|id| !ids.contains(&id))));
+            next = self.pop_if(|it| matches!(it, InboundPacket::Publish(id, _) if id.is_none_or(|id| !ids.contains(&id))));
         }
         if saver.is_persistent() {
             let names =
@@ -274,10 +278,10 @@ impl Receiver {
 
     fn release(&mut self, id: PacketId, saver: &mut Saver) {
         let is_known = self.received.remove(&id) | self.intents.remove(&id).is_some();
-        saver.send_after_save(Outbound::PubComp { id, is_known });
+        saver.send_after_save(OutboundPacket::PubComp { id, is_known });
     }
 
-    fn pop_if(&mut self, is_wanted: impl FnOnce(&Inbound) -> bool) -> Option<Inbound> {
+    fn pop_if(&mut self, is_wanted: impl FnOnce(&InboundPacket) -> bool) -> Option<InboundPacket> {
         let request = self.queue.pop_front_if(|it| is_wanted(it))?;
         self.step_bytes += size(&request);
         if self.queue.is_empty() {
@@ -297,13 +301,13 @@ fn lacking_intents(round: &mut Round) -> impl Iterator<Item = (PacketId, &mut Pu
 }
 
 /// Returns the memory of a request while it is handled. A message then also exists as a record, with its headers.
-fn size(request: &Inbound) -> usize {
+fn size(request: &InboundPacket) -> usize {
     const OVERHEAD_BYTES: usize = 384;
     let filter = |it: &Filter| OVERHEAD_BYTES + it.as_str().len();
     match request {
-        Inbound::Publish(_, message) => OVERHEAD_BYTES + message.size(),
-        Inbound::Subscribe(_, requests) => requests.iter().map(|it| filter(&it.filter)).sum(),
-        Inbound::Unsubscribe(_, filters) => filters.iter().map(filter).sum(),
-        _ => size_of::<Inbound>(),
+        InboundPacket::Publish(_, message) => OVERHEAD_BYTES + message.size(),
+        InboundPacket::Subscribe(_, requests) => requests.iter().map(|it| filter(&it.filter)).sum(),
+        InboundPacket::Unsubscribe(_, filters) => filters.iter().map(filter).sum(),
+        _ => size_of::<InboundPacket>(),
     }
 }

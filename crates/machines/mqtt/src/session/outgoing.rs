@@ -8,8 +8,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::saving::{Saver, Urgency};
-use super::{LeaseId, Outbound, Outgoing};
-use crate::{Delivery, Entry, InFlight, PacketId, Position, Qos, Stage};
+use super::{LeaseId, OutboundPacket, OutboundPublish};
+use crate::{Delivery, InFlightPublish, PacketId, Position, PublishStage, Qos, SharedMessage};
 
 #[derive(Debug)]
 pub(super) struct Window {
@@ -24,7 +24,7 @@ pub(super) struct Window {
 #[derive(Debug)]
 struct Slot {
     id: PacketId,
-    stage: Stage,
+    stage: PublishStage,
     /// Set for a shared message. It is not saved: another member gets it after a disconnect.
     lease: Option<LeaseId>,
     is_sent: bool,
@@ -32,13 +32,23 @@ struct Slot {
 
 impl Window {
     /// Resumes the stored exchanges, and repeats their PUBRELs.
-    pub(super) fn new(stored: Vec<InFlight>, last_id: u16, size: u16, saver: &mut Saver) -> Self {
-        let slots = VecDeque::from_iter(stored.into_iter().map(|InFlight { id, stage }| Slot {
-            id,
-            is_sent: stage == Stage::Released,
-            stage,
-            lease: None,
-        }));
+    pub(super) fn new(
+        stored: Vec<InFlightPublish>,
+        last_id: u16,
+        size: u16,
+        saver: &mut Saver,
+    ) -> Self {
+        let slots =
+            VecDeque::from_iter(
+                stored
+                    .into_iter()
+                    .map(|InFlightPublish { id, stage }| Slot {
+                        id,
+                        is_sent: stage == PublishStage::Released,
+                        stage,
+                        lease: None,
+                    }),
+            );
         for slot in slots.iter().filter(|it| it.is_sent) {
             saver.send(release(slot.id));
         }
@@ -68,7 +78,7 @@ impl Window {
         let qos = delivery.grant.qos;
         let id = (qos > Qos::AtMostOnce).then(|| self.next_id());
         if let Some(id) = id {
-            let stage = Stage::Published(delivery.entry.position, delivery.grant.clone());
+            let stage = PublishStage::Published(delivery.entry.position, delivery.grant.clone());
             self.slots.push_back(Slot {
                 id,
                 stage,
@@ -76,7 +86,7 @@ impl Window {
                 is_sent: true,
             });
         }
-        let packet = Outbound::Publish(Outgoing {
+        let packet = OutboundPacket::Publish(OutboundPublish {
             delivery,
             id,
             is_duplicate: false,
@@ -94,7 +104,7 @@ impl Window {
 
     pub(super) fn unsent(&self, max: usize) -> Vec<(PacketId, Position)> {
         let unsent = self.slots.iter().filter_map(|slot| match slot.stage {
-            Stage::Published(position, _) if !slot.is_sent => Some((slot.id, position)),
+            PublishStage::Published(position, _) if !slot.is_sent => Some((slot.id, position)),
             _ => None,
         });
         unsent.take(max).collect()
@@ -102,7 +112,7 @@ impl Window {
 
     pub(super) fn resend(
         &mut self,
-        entries: Vec<(PacketId, Option<Arc<Entry>>)>,
+        entries: Vec<(PacketId, Option<Arc<SharedMessage>>)>,
         saver: &mut Saver,
     ) {
         for (id, entry) in entries {
@@ -110,14 +120,14 @@ impl Window {
             let Some(slot) = self.slots.iter_mut().find(|it| it.id == id && !it.is_sent) else {
                 continue;
             };
-            let Stage::Published(_, grant) = slot.stage.clone() else {
+            let PublishStage::Published(_, grant) = slot.stage.clone() else {
                 continue;
             };
             match entry {
                 Some(entry) => {
                     (slot.is_sent, self.unsent) = (true, self.unsent - 1);
                     let delivery = Delivery { entry, grant };
-                    saver.send(Outbound::Publish(Outgoing {
+                    saver.send(OutboundPacket::Publish(OutboundPublish {
                         delivery,
                         id: Some(id),
                         is_duplicate: true,
@@ -139,7 +149,8 @@ impl Window {
             self.remove(id, saver, |it| has_qos(it, Qos::ExactlyOnce));
             return;
         }
-        let awaits_receipt = |it: &Stage| *it == Stage::Released || has_qos(it, Qos::ExactlyOnce);
+        let awaits_receipt =
+            |it: &PublishStage| *it == PublishStage::Released || has_qos(it, Qos::ExactlyOnce);
         match self
             .slots
             .iter_mut()
@@ -147,10 +158,10 @@ impl Window {
         {
             Some(slot) => {
                 self.unsent -= usize::from(!slot.is_sent);
-                (slot.stage, slot.is_sent) = (Stage::Released, true);
+                (slot.stage, slot.is_sent) = (PublishStage::Released, true);
                 saver.send_after_save(release(id));
             }
-            None => saver.send(Outbound::PubRel {
+            None => saver.send(OutboundPacket::PubRel {
                 id,
                 is_known: false,
             }),
@@ -158,16 +169,16 @@ impl Window {
     }
 
     pub(super) fn on_completion(&mut self, id: PacketId, saver: &mut Saver) {
-        self.remove(id, saver, |it| *it == Stage::Released);
+        self.remove(id, saver, |it| *it == PublishStage::Released);
     }
 
     pub(super) fn discard(&mut self, id: PacketId, saver: &mut Saver) -> Option<LeaseId> {
         self.remove(id, saver, |_| true)
     }
 
-    pub(super) fn snapshot(&self) -> (Vec<InFlight>, u16) {
+    pub(super) fn snapshot(&self) -> (Vec<InFlightPublish>, u16) {
         let own = self.slots.iter().filter(|it| it.lease.is_none());
-        let stored = own.map(|it| InFlight {
+        let stored = own.map(|it| InFlightPublish {
             id: it.id,
             stage: it.stage.clone(),
         });
@@ -178,7 +189,7 @@ impl Window {
         &mut self,
         id: PacketId,
         saver: &mut Saver,
-        is_expected: fn(&Stage) -> bool,
+        is_expected: fn(&PublishStage) -> bool,
     ) -> Option<LeaseId> {
         let index = self
             .slots
@@ -207,10 +218,10 @@ impl Window {
     }
 }
 
-fn has_qos(stage: &Stage, qos: Qos) -> bool {
-    matches!(stage, Stage::Published(_, grant) if grant.qos == qos)
+fn has_qos(stage: &PublishStage, qos: Qos) -> bool {
+    matches!(stage, PublishStage::Published(_, grant) if grant.qos == qos)
 }
 
-const fn release(id: PacketId) -> Outbound {
-    Outbound::PubRel { id, is_known: true }
+const fn release(id: PacketId) -> OutboundPacket {
+    OutboundPacket::PubRel { id, is_known: true }
 }

@@ -8,8 +8,8 @@ use model::TopicName;
 use wire::Cursor;
 
 use crate::{
-    Delivery, Entry, Filter, Message, MessageId, PacketId, Position, Qos, Refusal, Replay, Starts,
-    Subscription, SubscriptionOptions, Update,
+    Delivery, Filter, Message, MessageId, PacketId, Position, Qos, Refusal, RetainedReplay,
+    SessionUpdate, SharedMessage, StartCursors, Subscription, SubscriptionOptions,
 };
 
 /// The host's number for a message that it has leased for a shared subscription.
@@ -18,7 +18,7 @@ pub struct LeaseId(pub u64);
 
 /// A valid packet from the client, in any version of the protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Inbound {
+pub enum InboundPacket {
     /// Has an id unless its QoS is 0.
     Publish(Option<PacketId>, Message),
     PubAck(PacketId),
@@ -50,8 +50,8 @@ pub enum RetainHandling {
 
 /// A packet for the client.
 #[derive(Debug)]
-pub enum Outbound {
-    Publish(Outgoing),
+pub enum OutboundPacket {
+    Publish(OutboundPublish),
     PubAck(PacketId, Result<(), Refusal>),
     PubRec(PacketId, Result<(), Refusal>),
     PubRel {
@@ -70,7 +70,7 @@ pub enum Outbound {
 }
 
 #[derive(Debug)]
-pub struct Outgoing {
+pub struct OutboundPublish {
     pub delivery: Delivery,
     pub id: Option<PacketId>,
     pub is_duplicate: bool,
@@ -78,19 +78,19 @@ pub struct Outgoing {
 
 #[derive(Debug)]
 pub enum Input {
-    Packet(Inbound),
+    Packet(InboundPacket),
     /// Answers [`Output::FindEnds`].
     EndsFound(Vec<Arc<Cursor>>),
     /// Answers [`Output::Store`]. After a temporary failure the host ends the connection instead.
     Stored(Vec<Result<(), Refusal>>),
     /// Answers [`Output::Locate`].
-    Located(Vec<Result<Starts, Refusal>>),
+    Located(Vec<Result<StartCursors, Refusal>>),
     /// Answers [`Output::Reread`], for at least one message. `None` means that it is gone.
-    Reread(Vec<(PacketId, Option<Arc<Entry>>)>),
+    Reread(Vec<(PacketId, Option<Arc<SharedMessage>>)>),
     /// Answers [`Output::ReadRetained`]. The replay continues after the name `after`, if there is one.
     Retained {
-        replay: Replay,
-        entries: Vec<Arc<Entry>>,
+        replay: RetainedReplay,
+        entries: Vec<Arc<SharedMessage>>,
         after: Option<ByteString>,
     },
     /// Answers [`Output::Save`].
@@ -120,8 +120,8 @@ pub enum Output {
     Locate(Vec<Filter>),
     Reread(Vec<(PacketId, Position)>),
     /// Read up to this many retained messages.
-    ReadRetained(Replay, usize),
-    Save(Update),
+    ReadRetained(RetainedReplay, usize),
+    Save(SessionUpdate),
     /// Deliver the messages of this subscription. It may replace one with the same filter.
     Attach(Arc<Subscription>),
     Detach(Arc<Subscription>),

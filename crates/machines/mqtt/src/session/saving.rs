@@ -7,8 +7,8 @@ use core::time::Duration;
 use model::Instant;
 use sorted::SortedSet;
 
-use super::Outbound;
-use crate::{Edit, Filter, PacketId, Qos, Refusal, Share};
+use super::OutboundPacket;
+use crate::{Filter, PacketId, Qos, Refusal, SharedSubscription, SubscriptionChange};
 
 /// Bounds the memory of a client that changes its subscriptions faster than they are saved.
 const DEFERRED_EDITS_MAX: usize = 64;
@@ -33,13 +33,13 @@ pub(super) struct Saver {
     now: Instant,
     /// The time of the next save, if anything has changed since the last one began.
     due: Option<Instant>,
-    edits: Vec<Edit>,
+    edits: Vec<SubscriptionChange>,
     /// The edits of the save in flight.
-    saving: Option<Vec<Edit>>,
+    saving: Option<Vec<SubscriptionChange>>,
     begun: Revision,
     saved: Revision,
     /// In the order of sending, each with the save that it waits for.
-    packets: VecDeque<(Revision, Outbound)>,
+    packets: VecDeque<(Revision, OutboundPacket)>,
     messages: usize,
     /// The filters of each SUBACK that waits for a save, which may refuse them.
     unconfirmed: Vec<(Revision, Vec<Filter>)>,
@@ -89,10 +89,10 @@ impl Saver {
 
     /// Like [`Self::note`], for a subscription. A shared one is always awaited, because its queue exists while it has members.
     /// Other subscriptions of a session that ends with its connection are saved later, for operators to see.
-    pub(super) fn note_edit(&mut self, edit: Edit) -> Revision {
+    pub(super) fn note_edit(&mut self, edit: SubscriptionChange) -> Revision {
         let is_shared = match &edit {
-            Edit::Subscribe(subscription) => subscription.is_shared(),
-            Edit::Unsubscribe(filter) => Share::is_prefix_of(filter),
+            SubscriptionChange::Subscribe(subscription) => subscription.is_shared(),
+            SubscriptionChange::Unsubscribe(filter) => SharedSubscription::is_prefix_of(filter),
         };
         self.edits.push(edit);
         if self.is_persistent || is_shared || self.edits.len() > DEFERRED_EDITS_MAX {
@@ -102,18 +102,18 @@ impl Saver {
         Revision::default()
     }
 
-    pub(super) fn send(&mut self, packet: Outbound) {
+    pub(super) fn send(&mut self, packet: OutboundPacket) {
         self.send_after(Revision::default(), packet);
     }
 
     /// Sends a packet once the present state is saved.
-    pub(super) fn send_after_save(&mut self, packet: Outbound) {
+    pub(super) fn send_after_save(&mut self, packet: OutboundPacket) {
         let revision = self.note(Urgency::Now);
         self.send_after(revision, packet);
     }
 
-    pub(super) fn send_after(&mut self, revision: Revision, packet: Outbound) {
-        self.messages += usize::from(matches!(packet, Outbound::Publish(_)));
+    pub(super) fn send_after(&mut self, revision: Revision, packet: OutboundPacket) {
+        self.messages += usize::from(matches!(packet, OutboundPacket::Publish(_)));
         self.packets.push_back((revision, packet));
     }
 
@@ -126,7 +126,7 @@ impl Saver {
         if !self.is_saved(revision) {
             self.unconfirmed.push((revision, filters));
         }
-        self.send_after(revision, Outbound::SubAck(id, granted));
+        self.send_after(revision, OutboundPacket::SubAck(id, granted));
     }
 
     /// Refuses filters in the SUBACKs of the save in flight. Returns those that the next save does not decide again.
@@ -136,7 +136,9 @@ impl Saver {
         why: &Refusal,
     ) -> SortedSet<Filter> {
         let subacks = self.packets.iter_mut().filter_map(|it| match it {
-            (revision, Outbound::SubAck(_, granted)) if *revision == self.begun => Some(granted),
+            (revision, OutboundPacket::SubAck(_, granted)) if *revision == self.begun => {
+                Some(granted)
+            }
             _ => None,
         });
         for (granted, (_, filters)) in subacks.zip(&self.unconfirmed) {
@@ -148,17 +150,17 @@ impl Saver {
             }
         }
         for edit in &self.edits {
-            if let Edit::Subscribe(it) = edit {
+            if let SubscriptionChange::Subscribe(it) = edit {
                 refused.remove(&it.filter);
             }
         }
         refused
     }
 
-    pub(super) fn pop_packet(&mut self) -> Option<Outbound> {
+    pub(super) fn pop_packet(&mut self) -> Option<OutboundPacket> {
         let saved = self.saved;
         let (_, packet) = self.packets.pop_front_if(|(needed, _)| *needed <= saved)?;
-        self.messages -= usize::from(matches!(packet, Outbound::Publish(_)));
+        self.messages -= usize::from(matches!(packet, OutboundPacket::Publish(_)));
         if self.packets.is_empty() {
             self.packets = VecDeque::new();
         }
@@ -189,7 +191,7 @@ impl Saver {
         self.saving.is_none() && !self.is_due()
     }
 
-    pub(super) fn begin_save(&mut self) -> (u64, Vec<Edit>) {
+    pub(super) fn begin_save(&mut self) -> (u64, Vec<SubscriptionChange>) {
         (self.due, self.begun.0) = (None, self.begun.0 + 1);
         let edits = self.saving.insert(core::mem::take(&mut self.edits));
         (self.begun.0, edits.clone())

@@ -9,12 +9,12 @@ use wire::Cursor;
 
 use super::incoming::Next;
 use super::saving::{Revision, Urgency};
-use super::{Outbound, Output, RetainHandling, Session, SubscriptionRequest};
+use super::{OutboundPacket, Output, RetainHandling, Session, SubscriptionRequest};
 use crate::limits::{SUBSCRIPTION_BYTES_MAX, SUBSCRIPTIONS_MAX};
 use crate::subscription::without_fallback;
 use crate::{
-    Delivery, Edit, Entry, Filter, Grant, PacketId, Qos, Reason, Refusal, Replay, Share, Starts,
-    Subscription,
+    Delivery, DeliveryOptions, Filter, PacketId, Qos, Refusal, RefusalReason, RetainedReplay,
+    SharedMessage, SharedSubscription, StartCursors, Subscription, SubscriptionChange,
 };
 
 impl Session {
@@ -28,7 +28,7 @@ impl Session {
         }
     }
 
-    pub(super) fn on_located(&mut self, starts: Vec<Result<Starts, Refusal>>) {
+    pub(super) fn on_located(&mut self, starts: Vec<Result<StartCursors, Refusal>>) {
         let Some((id, requests)) = self.receiver.take_subscribe() else {
             return;
         };
@@ -56,8 +56,8 @@ impl Session {
 
     pub(super) fn on_retained(
         &mut self,
-        replay: &Replay,
-        entries: Vec<Arc<Entry>>,
+        replay: &RetainedReplay,
+        entries: Vec<Arc<SharedMessage>>,
         after: Option<ByteString>,
     ) {
         self.is_reading = false;
@@ -78,9 +78,9 @@ impl Session {
             return;
         };
         for entry in entries {
-            let grant = Grant {
+            let grant = DeliveryOptions {
                 retain: true,
-                ..Grant::of(&entry.message, &subscription.options)
+                ..DeliveryOptions::of(&entry.message, &subscription.options)
             };
             self.window
                 .send(Delivery { entry, grant }, None, &mut self.saver);
@@ -90,7 +90,7 @@ impl Session {
     fn subscribe(
         &mut self,
         request: SubscriptionRequest,
-        starts: Starts,
+        starts: StartCursors,
     ) -> Result<(Qos, Revision), Refusal> {
         let SubscriptionRequest {
             filter,
@@ -99,7 +99,7 @@ impl Session {
         } = request;
         let (old, is_shared) = (
             self.subscriptions.get(&filter),
-            Share::is_prefix_of(&filter),
+            SharedSubscription::is_prefix_of(&filter),
         );
         if is_shared {
             // A queue gives a message to another member after a failure, which QoS 2 forbids.
@@ -126,15 +126,19 @@ impl Session {
                 self.cursors.push((topic.clone(), Cursor::clone(start)));
             }
             let filter = filter.clone();
-            self.replays.extend(sends_retained.then_some(Replay {
-                filter,
-                topic: topic.clone(),
-                after: None,
-            }));
+            self.replays
+                .extend(sends_retained.then_some(RetainedReplay {
+                    filter,
+                    topic: topic.clone(),
+                    after: None,
+                }));
         }
         self.subscriptions.insert(filter, Arc::clone(&new));
         self.outputs.push_back(Output::Attach(Arc::clone(&new)));
-        Ok((options.qos, self.saver.note_edit(Edit::Subscribe(new))))
+        Ok((
+            options.qos,
+            self.saver.note_edit(SubscriptionChange::Subscribe(new)),
+        ))
     }
 
     fn check_limits(&self, new: &Subscription) -> Result<(), Refusal> {
@@ -147,7 +151,7 @@ impl Session {
             "a session has at most {SUBSCRIPTIONS_MAX} subscriptions, of {SUBSCRIPTION_BYTES_MAX} bytes in all (the limit is \
              fixed); use wildcards"
         );
-        Err(Refusal::new(Reason::Quota, text))
+        Err(Refusal::new(RefusalReason::Quota, text))
     }
 
     fn unsubscribe(&mut self, id: PacketId, filters: Vec<Filter>) {
@@ -155,12 +159,15 @@ impl Session {
         for filter in filters {
             existed.push(self.subscriptions.contains_key(&filter));
             if self.remove_subscription(&filter) {
-                needed = needed.max(self.saver.note_edit(Edit::Unsubscribe(filter)));
+                needed = needed.max(
+                    self.saver
+                        .note_edit(SubscriptionChange::Unsubscribe(filter)),
+                );
             }
         }
         self.drop_stale_replays();
         self.saver
-            .send_after(needed, Outbound::UnsubAck(id, existed));
+            .send_after(needed, OutboundPacket::UnsubAck(id, existed));
     }
 
     /// Returns true if the subscription existed.

@@ -3,8 +3,8 @@
 use std::task::Waker;
 
 use model::Rng;
-use mqtt::fanout::{CatchUp, Fanout};
-use mqtt::{Message, Meter};
+use mqtt::fanout::{CatchUpStrategy, Fanout};
+use mqtt::{MemoryMeter, Message};
 
 use crate::fixtures::{message, subscription, time, topic};
 use crate::log::{Log, cursor};
@@ -13,7 +13,7 @@ const RECORDS: usize = 2000;
 const RECORDS_PER_READ: usize = 20;
 
 /// Resumes subscribers at random cursors, each with a name of its own. Returns the number of reads until all are live.
-fn count_reads(subscribers: usize, partitions: usize, kinds: &[CatchUp]) -> usize {
+fn count_reads(subscribers: usize, partitions: usize, kinds: &[CatchUpStrategy]) -> usize {
     let (mut rng, mut log) = (Rng::new(1), Log::new(partitions));
     let mut ends = Vec::new();
     for index in 0..RECORDS {
@@ -24,7 +24,7 @@ fn count_reads(subscribers: usize, partitions: usize, kinds: &[CatchUp]) -> usiz
             message(&name).to_record("pump".into(), time(0)),
         );
     }
-    let mut fanout = Fanout::new(topic(), None, Meter::new(1 << 20));
+    let mut fanout = Fanout::new(topic(), None, MemoryMeter::new(1 << 20));
     fanout.start(log.end());
     let mut missing = Vec::from_iter((0..subscribers).map(|index| {
         let start = rng.index(RECORDS);
@@ -54,7 +54,10 @@ fn count_reads(subscribers: usize, partitions: usize, kinds: &[CatchUp]) -> usiz
 
 #[test]
 fn a_fleet_catches_up_in_few_passes_over_the_log() {
-    let (sweep, both) = ([CatchUp::Sweep], [CatchUp::Sweep, CatchUp::Turn]);
+    let (sweep, both) = (
+        [CatchUpStrategy::Sweep],
+        [CatchUpStrategy::Sweep, CatchUpStrategy::Turn],
+    );
     // The subscribers, the partitions, the kinds of reads, and the most passes.
     let rows: [(_, _, &[_], _); 4] = [
         (200, 1, &sweep, 1),
@@ -73,7 +76,7 @@ fn a_fleet_catches_up_in_few_passes_over_the_log() {
 
 #[test]
 fn only_a_subscriber_far_behind_waits_for_admission() {
-    let mut fanout = Fanout::new(topic(), None, Meter::new(1 << 20));
+    let mut fanout = Fanout::new(topic(), None, MemoryMeter::new(1 << 20));
     fanout.start(cursor(0, [50_000, 50_000]));
     let (far, near) = (cursor(0, [0, 50_000]), cursor(0, [49_000, 49_000]));
     for start in [&far, &near] {
@@ -81,18 +84,24 @@ fn only_a_subscriber_far_behind_waits_for_admission() {
         fanout.take(id, 1, Waker::noop());
     }
     assert_eq!(
-        fanout.next_catch_up(CatchUp::Turn, None),
+        fanout.next_catch_up(CatchUpStrategy::Turn, None),
         Some(near.clone())
     );
-    assert_eq!(fanout.next_catch_up(CatchUp::Turn, Some(&near)), None);
+    assert_eq!(
+        fanout.next_catch_up(CatchUpStrategy::Turn, Some(&near)),
+        None
+    );
     assert_eq!((fanout.arrivals(), fanout.lagging()), (1, 2));
     fanout.admit();
-    assert_eq!(fanout.next_catch_up(CatchUp::Turn, Some(&near)), Some(far));
+    assert_eq!(
+        fanout.next_catch_up(CatchUpStrategy::Turn, Some(&near)),
+        Some(far)
+    );
 }
 
 #[test]
 fn a_message_that_fills_the_meter_alone_is_delivered() {
-    let (mut log, meter) = (Log::new(1), Meter::new(4 << 10));
+    let (mut log, meter) = (Log::new(1), MemoryMeter::new(4 << 10));
     let large = Message {
         payload: vec![0; 8 << 10].into(),
         ..message("a")
@@ -106,7 +115,7 @@ fn a_message_that_fills_the_meter_alone_is_delivered() {
         fanout.take(id, 1, Waker::noop());
         id
     });
-    let from = fanout.next_catch_up(CatchUp::Sweep, None).unwrap();
+    let from = fanout.next_catch_up(CatchUpStrategy::Sweep, None).unwrap();
     fanout.on_catch_up(&log.chunk(&log.read(&from, 1, &mut Rng::new(1))));
     assert_eq!(
         ids.map(|id| fanout.take(id, 1, Waker::noop()).0.len()),

@@ -1,19 +1,19 @@
 //! The coordinator's timers and liveness rounds.
 
 use model::NodeId;
-use mqtt::coordinator::{Connect, Input, Reply, Request, digest};
-use mqtt::{Expiry, Owner};
+use mqtt::coordinator::{ConnectRequest, Input, Reply, Request, digest};
+use mqtt::{NodeRun, SessionExpiry};
 
 use crate::fixtures::{Host, connect, connection, owner, time};
 
-fn heartbeat(host: &mut Host, owner: Owner, open: &[u64]) -> Reply {
+fn heartbeat(host: &mut Host, owner: NodeRun, open: &[u64]) -> Reply {
     let digest = digest(open.iter().copied());
     host.call(Request::Heartbeat { owner, digest })
 }
 
 #[test]
 fn a_silent_node_loses_its_connections_after_some_rounds() {
-    let restarted = Owner {
+    let restarted = NodeRun {
         boot: 7,
         ..owner(2)
     };
@@ -46,7 +46,7 @@ fn a_restart_loses_only_the_connections_of_the_own_node() {
     for (node, wills) in [(1, 1), (2, 0)] {
         let mut host = Host::new(1);
         host.connect(connect(connection(node, 1), 0, Some(0)));
-        host.restart(Owner {
+        host.restart(NodeRun {
             boot: 7,
             ..owner(1)
         });
@@ -76,7 +76,7 @@ fn a_reconciliation_closes_only_the_connections_that_it_covers() {
 
 #[test]
 fn wills_and_expiry_keep_their_times_across_restarts() {
-    let never = Expiry::NEVER.0;
+    let never = SessionExpiry::NEVER.0;
     // The expiry and the will's delay, and then the times of the will and of the session's end.
     let rows = [
         (0, None, None, Some(0)),
@@ -125,7 +125,7 @@ fn only_a_resumption_within_the_delay_cancels_a_will() {
         host.connect(connect(first, 10, Some(3)));
         host.disconnect(first, None, false);
         host.seconds = second;
-        let next = Connect {
+        let next = ConnectRequest {
             is_clean,
             ..connect(connection(1, 2), 10, None)
         };
@@ -151,7 +151,7 @@ fn only_a_resumption_within_the_delay_cancels_a_will() {
 #[test]
 fn a_late_repeat_of_a_connect_does_not_revive_its_connection() {
     let (mut host, first, second) = (Host::new(1), connection(2, 1), connection(3, 1));
-    let late = Connect {
+    let late = ConnectRequest {
         is_clean: true,
         ..connect(first, 0, Some(0))
     };

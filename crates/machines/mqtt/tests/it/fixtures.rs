@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use model::{NodeId, Timestamp, TopicName};
 use mqtt::coordinator::{
-    CallId, Connect, Coordinator, Disconnection, Input, Output, Reply, Request, SessionTable,
+    CallId, ConnectRequest, Coordinator, Disconnection, Input, Output, Reply, Request, SessionTable,
 };
 use mqtt::{
-    ConnectionId, Expiry, Message, Owner, Qos, StoredSession, Subscription, SubscriptionOptions,
-    Update, Will,
+    ConnectionId, Message, NodeRun, Qos, SessionExpiry, SessionUpdate, StoredSession, Subscription,
+    SubscriptionOptions, Will,
 };
 use wire::Cursor;
 
@@ -30,7 +30,7 @@ impl Host {
         }
     }
 
-    pub(crate) fn restart(&mut self, own: Owner) {
+    pub(crate) fn restart(&mut self, own: NodeRun) {
         let mut table = SessionTable::default();
         self.machine
             .table()
@@ -58,14 +58,14 @@ impl Host {
         self.feed(Input::Request(CallId(0), request)).unwrap()
     }
 
-    pub(crate) fn connect(&mut self, connect: Connect) -> Reply {
+    pub(crate) fn connect(&mut self, connect: ConnectRequest) -> Reply {
         self.call(Request::Connect(Box::new(connect)))
     }
 
     pub(crate) fn disconnect(
         &mut self,
         connection: ConnectionId,
-        update: Option<Update>,
+        update: Option<SessionUpdate>,
         discards_will: bool,
     ) {
         let disconnection = Disconnection {
@@ -96,26 +96,30 @@ impl Host {
 }
 
 /// Returns a request that resumes the session of [`CLIENT`].
-pub(crate) fn connect(connection: ConnectionId, expiry: u32, will_delay: Option<u32>) -> Connect {
+pub(crate) fn connect(
+    connection: ConnectionId,
+    expiry: u32,
+    will_delay: Option<u32>,
+) -> ConnectRequest {
     let will = |delay_seconds| {
         Arc::new(Will {
             message: message("gone"),
             delay_seconds,
         })
     };
-    Connect {
+    ConnectRequest {
         client: CLIENT.into(),
         user: None,
         connection,
         is_clean: false,
-        expiry: Expiry(expiry),
+        expiry: SessionExpiry(expiry),
         will: will_delay.map(will),
         evicted: None,
     }
 }
 
-pub(crate) fn owner(node: u16) -> Owner {
-    Owner {
+pub(crate) fn owner(node: u16) -> NodeRun {
+    NodeRun {
         node: NodeId(node),
         boot: u64::from(node) * 1000,
     }

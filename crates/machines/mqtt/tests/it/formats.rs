@@ -4,11 +4,12 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use model::{NodeId, Offset, PartitionIndex, Rng, Timestamp};
-use mqtt::coordinator::{Connect, Disconnection, Reply, Request, SessionTable, StateRecord};
+use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request, SessionTable, StateRecord};
 use mqtt::{
-    ByteString, ConnectionId, Edit, Expiry, Filter, Grant, InFlight, Intent, Message, MessageId,
-    Owner, PacketId, Position, Progress, Properties, Qos, Replay, SessionHeader, Stage,
-    StoredSession, Subscription, SubscriptionOptions, Update, Will,
+    ByteString, ConnectionId, DeliveryOptions, Filter, InFlightPublish, Message, MessageId,
+    NodeRun, PacketId, Position, Properties, PublishIntent, PublishStage, Qos, RetainedReplay,
+    SessionExpiry, SessionHeader, SessionProgress, SessionUpdate, StoredSession, Subscription,
+    SubscriptionChange, SubscriptionOptions, Will,
 };
 use wire::Cursor;
 use wire::codec::DecodeError;
@@ -99,7 +100,7 @@ impl Generator {
     }
 
     fn requests(&mut self) -> [Request; 11] {
-        let connect = Connect {
+        let connect = ConnectRequest {
             client: self.client(),
             user: self.maybe(Self::client),
             connection: self.connection(),
@@ -224,12 +225,12 @@ impl Generator {
         })
     }
 
-    fn update(&mut self) -> Update {
+    fn update(&mut self) -> SessionUpdate {
         let edits = self.list(|it| match it.flag() {
-            true => Edit::Subscribe(it.subscription()),
-            false => Edit::Unsubscribe(it.filter()),
+            true => SubscriptionChange::Subscribe(it.subscription()),
+            false => SubscriptionChange::Unsubscribe(it.filter()),
         });
-        Update {
+        SessionUpdate {
             revision: self.number(),
             edits,
             progress: self.progress(),
@@ -251,21 +252,21 @@ impl Generator {
         })
     }
 
-    fn progress(&mut self) -> Progress {
-        Progress {
+    fn progress(&mut self) -> SessionProgress {
+        SessionProgress {
             cursors: self.list(|it| (topic(), it.cursor())),
-            outgoing: self.list(|it| InFlight {
+            outgoing: self.list(|it| InFlightPublish {
                 id: it.packet(),
                 stage: it.stage(),
             }),
             last_packet_id: self.number() as u16,
             received: self.list(Self::packet),
-            intents: self.list(|it| Intent {
+            intents: self.list(|it| PublishIntent {
                 packet: it.packet(),
                 message: MessageId(it.number(), it.number()),
                 from: Arc::new(it.cursor()),
             }),
-            replays: self.list(|it| Replay {
+            replays: self.list(|it| RetainedReplay {
                 filter: it.filter(),
                 topic: topic(),
                 after: it.maybe(Self::text),
@@ -273,9 +274,9 @@ impl Generator {
         }
     }
 
-    fn stage(&mut self) -> Stage {
+    fn stage(&mut self) -> PublishStage {
         if self.flag() {
-            return Stage::Released;
+            return PublishStage::Released;
         }
         let position = Position {
             link: link_id(self.0.index(9)),
@@ -283,9 +284,9 @@ impl Generator {
             offset: Offset::new(self.number() >> 1).unwrap(),
         };
         let subscription_ids = self.list(|it| it.number() as u32);
-        Stage::Published(
+        PublishStage::Published(
             position,
-            Grant {
+            DeliveryOptions {
                 qos: self.qos(),
                 retain: self.flag(),
                 subscription_ids,
@@ -294,7 +295,7 @@ impl Generator {
     }
 
     fn connection(&mut self) -> ConnectionId {
-        let owner = Owner {
+        let owner = NodeRun {
             node: NodeId(self.number() as u16),
             boot: self.number(),
         };
@@ -329,8 +330,8 @@ impl Generator {
         PacketId::new(self.number() as u16).unwrap_or(PacketId::MAX)
     }
 
-    fn expiry(&mut self) -> Expiry {
-        Expiry(self.number() as u32)
+    fn expiry(&mut self) -> SessionExpiry {
+        SessionExpiry(self.number() as u32)
     }
 
     fn time(&mut self) -> Timestamp {

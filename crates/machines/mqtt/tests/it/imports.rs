@@ -1,9 +1,9 @@
 //! Copies of a session between the coordinator of an isolated node and the cluster's.
 
-use mqtt::coordinator::{Connect, Input, Reply, Request};
+use mqtt::coordinator::{ConnectRequest, Input, Reply, Request};
 use mqtt::{
-    ConnectionId, Edit, Grant, InFlight, PacketId, Position, Progress, RestoredTopics, Stage,
-    StoredSession, Update,
+    ConnectionId, DeliveryOptions, InFlightPublish, PacketId, Position, PublishStage,
+    RestoredTopics, SessionProgress, SessionUpdate, StoredSession, SubscriptionChange,
 };
 
 use crate::fixtures::{CLIENT, Host, connect, connection, subscription, time, topic};
@@ -25,7 +25,7 @@ fn import(host: &mut Host, session: &StoredSession, is_known: bool) -> Reply {
 fn visited(id: ConnectionId, second: i64, is_clean: bool, filter: &str, offset: usize) -> Host {
     let mut host = Host::new(id.owner.node.0);
     host.advance_to(second);
-    host.connect(Connect {
+    host.connect(ConnectRequest {
         is_clean,
         ..connect(id, 100, None)
     });
@@ -35,17 +35,20 @@ fn visited(id: ConnectionId, second: i64, is_clean: bool, filter: &str, offset: 
         partition,
         offset: offset_of_open,
     };
-    let open = InFlight {
+    let open = InFlightPublish {
         id: PacketId::MIN,
-        stage: Stage::Published(position, Grant::default()),
+        stage: PublishStage::Published(position, DeliveryOptions::default()),
     };
-    let update = Update {
+    let update = SessionUpdate {
         revision: 1,
-        edits: vec![Edit::Subscribe(subscription(filter, cursor(0, [0])))],
-        progress: Progress {
+        edits: vec![SubscriptionChange::Subscribe(subscription(
+            filter,
+            cursor(0, [0]),
+        ))],
+        progress: SessionProgress {
             cursors: vec![(topic(), cursor(0, [offset]))],
             outgoing: vec![open],
-            ..Progress::default()
+            ..SessionProgress::default()
         },
     };
     host.disconnect(id, Some(update), true);
@@ -100,7 +103,7 @@ fn a_connection_that_missed_its_session_is_closed_and_then_resumes_it() {
         let (mut hub, mut edge, id) = (Host::new(HUB), Host::new(EDGE), connection(node, 1));
         let home = if node == HUB { &mut hub } else { &mut edge };
         home.advance_to(20);
-        home.connect(Connect {
+        home.connect(ConnectRequest {
             is_clean: false,
             ..connect(id, 100, Some(0))
         });
@@ -110,9 +113,9 @@ fn a_connection_that_missed_its_session_is_closed_and_then_resumes_it() {
         let reply = import(&mut hub, earlier.session().unwrap(), false);
         assert_eq!(reply, Reply::Merged(id));
         if node == EDGE {
-            let update = Update {
+            let update = SessionUpdate {
                 revision: unsent_saves,
-                ..Update::default()
+                ..SessionUpdate::default()
             };
             edge.disconnect(id, Some(update), true);
             let Reply::Session(merged) = import(&mut hub, edge.session().unwrap(), true) else {
@@ -197,9 +200,9 @@ fn a_later_copy_names_the_connection_that_it_replaces() {
         import(&mut hub, edge.session().unwrap(), false),
         Reply::Occupied(old)
     );
-    let update = Update {
+    let update = SessionUpdate {
         revision: 1,
-        ..Update::default()
+        ..SessionUpdate::default()
     };
     let save = Request::Save {
         client: CLIENT.into(),
@@ -220,7 +223,7 @@ fn an_older_revision_changes_nothing_and_a_new_session_needs_room() {
     assert_eq!(import(&mut hub, &copy, false), Reply::Full);
     hub.machine.set_room(10_000);
     assert_eq!(import(&mut hub, &copy, false), Reply::Done);
-    (copy.header.revision, copy.progress) = (0, Progress::default());
+    (copy.header.revision, copy.progress) = (0, SessionProgress::default());
     assert_eq!(import(&mut hub, &copy, true), Reply::Done);
     assert_eq!(hub.session(), edge.session());
 }

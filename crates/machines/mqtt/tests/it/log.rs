@@ -2,7 +2,7 @@
 
 use model::{Delivered, Offset, PartitionIndex, Record, Rng, TopicId};
 use mqtt::Position;
-use mqtt::fanout::Chunk;
+use mqtt::fanout::ReadChunk;
 use wire::Cursor;
 
 pub(crate) struct Log {
@@ -82,9 +82,9 @@ impl Log {
         }
     }
 
-    pub(crate) fn chunk<'a>(&self, read: &'a Read) -> Chunk<'a> {
+    pub(crate) fn chunk<'a>(&self, read: &'a Read) -> ReadChunk<'a> {
         let later = link_index(read.end.topic()) + 1..self.links.len();
-        Chunk {
+        ReadChunk {
             from: &read.from,
             records: &read.records,
             end: read.end.clone(),

@@ -3,17 +3,18 @@
 use model::Instant;
 use mqtt::coordinator::{Reply, Request};
 use mqtt::session::{
-    Inbound, Input, Options, Outbound, Output, RetainHandling, Session, SubscriptionRequest,
+    InboundPacket, Input, Options, OutboundPacket, Output, RetainHandling, Session,
+    SubscriptionRequest,
 };
 use mqtt::{
-    Grant, InFlight, Message, PacketId, Position, Progress, Qos, Reason, Refusal, Stage,
-    SubscriptionOptions,
+    DeliveryOptions, InFlightPublish, Message, PacketId, Position, PublishStage, Qos, Refusal,
+    RefusalReason, SessionProgress, SubscriptionOptions,
 };
 
 use crate::fixtures::{CLIENT, Host, connect, connection, message};
 use crate::log::{cursor, link_id};
 
-fn resume(progress: Progress) -> Session {
+fn resume(progress: SessionProgress) -> Session {
     let mut host = Host::new(1);
     host.connect(connect(connection(1, 1), 100, None));
     let mut stored = host.session().unwrap().clone();
@@ -32,20 +33,20 @@ fn id(number: u16) -> PacketId {
     PacketId::new(number).unwrap()
 }
 
-fn open_publish(number: u16, qos: Qos) -> InFlight {
+fn open_publish(number: u16, qos: Qos) -> InFlightPublish {
     let (partition, offset) = cursor(0, [number.into()]).positions()[0];
     let position = Position {
         link: link_id(0),
         partition,
         offset,
     };
-    InFlight {
+    InFlightPublish {
         id: id(number),
-        stage: Stage::Published(
+        stage: PublishStage::Published(
             position,
-            Grant {
+            DeliveryOptions {
                 qos,
-                ..Grant::default()
+                ..DeliveryOptions::default()
             },
         ),
     }
@@ -61,9 +62,9 @@ fn each_open_exchange_counts_once_against_the_receive_maximum() {
         (&[1, 2, 3], true),
     ];
     for (ids, is_refused) in rows {
-        let mut session = resume(Progress {
+        let mut session = resume(SessionProgress {
             received: vec![id(1)],
-            ..Progress::default()
+            ..SessionProgress::default()
         });
         for number in ids {
             let message = Message {
@@ -72,12 +73,11 @@ fn each_open_exchange_counts_once_against_the_receive_maximum() {
             };
             session.handle(
                 Instant::ZERO,
-                Input::Packet(Inbound::Publish(Some(id(*number)), message)),
+                Input::Packet(InboundPacket::Publish(Some(id(*number)), message)),
             );
         }
         let packet = session.poll_packet();
-        let is_refusal =
-            matches!(packet, Some(Outbound::Disconnect(it)) if it.reason == Reason::ReceiveMaximum);
+        let is_refusal = matches!(packet, Some(OutboundPacket::Disconnect(it)) if it.reason == RefusalReason::ReceiveMaximum);
         assert_eq!(is_refusal, is_refused, "{ids:?}");
     }
 }
@@ -87,9 +87,9 @@ fn resends_respect_a_smaller_window() {
     let outgoing = (1..=5)
         .map(|it| open_publish(it, Qos::AtLeastOnce))
         .collect();
-    let mut session = resume(Progress {
+    let mut session = resume(SessionProgress {
         outgoing,
-        ..Progress::default()
+        ..SessionProgress::default()
     });
     let Some(Output::Reread(open)) = session.poll() else {
         panic!("nothing is read again");
@@ -104,9 +104,9 @@ fn a_deleted_message_frees_its_slot_and_with_qos_2_also_its_id() {
         open_publish(1, Qos::AtLeastOnce),
         open_publish(2, Qos::ExactlyOnce),
     ];
-    let mut session = resume(Progress {
+    let mut session = resume(SessionProgress {
         outgoing,
-        ..Progress::default()
+        ..SessionProgress::default()
     });
     assert!(matches!(session.poll(), Some(Output::Reread(_))));
     session.handle(
@@ -116,9 +116,11 @@ fn a_deleted_message_frees_its_slot_and_with_qos_2_also_its_id() {
     assert!(matches!(session.poll(), Some(Output::Save(_))));
     assert!(session.poll_packet().is_none());
     session.handle(Instant::ZERO, Input::Saved);
-    assert!(matches!(session.poll_packet(), Some(Outbound::PubRel { id: it, .. }) if it == id(2)));
+    assert!(
+        matches!(session.poll_packet(), Some(OutboundPacket::PubRel { id: it, .. }) if it == id(2))
+    );
     assert_eq!(session.wanted(), 1);
-    session.handle(Instant::ZERO, Input::Packet(Inbound::PubComp(id(2))));
+    session.handle(Instant::ZERO, Input::Packet(InboundPacket::PubComp(id(2))));
     assert_eq!(session.wanted(), 2);
 }
 
@@ -126,14 +128,14 @@ fn a_deleted_message_frees_its_slot_and_with_qos_2_also_its_id() {
 fn a_subscription_without_room_is_refused_in_its_suback() {
     let (mut host, link) = (Host::new(1), connection(1, 1));
     host.connect(connect(link, 100, None));
-    let mut session = resume(Progress::default());
+    let mut session = resume(SessionProgress::default());
     let mut subscribe = |filters: &[&str], room| {
         let request = |filter: &&str| SubscriptionRequest {
             filter: filter.parse().unwrap(),
             options: SubscriptionOptions::default(),
             retained: RetainHandling::Never,
         };
-        let packet = Inbound::Subscribe(id(1), filters.iter().map(request).collect());
+        let packet = InboundPacket::Subscribe(id(1), filters.iter().map(request).collect());
         session.handle(Instant::ZERO, Input::Packet(packet));
         host.machine.set_room(room);
         while let Some(output) = session.poll() {
@@ -149,7 +151,7 @@ fn a_subscription_without_room_is_refused_in_its_suback() {
                     assert_eq!(host.call(request), reply, "a repeat");
                     match reply {
                         Reply::Refused(filters) => {
-                            Input::SavedWithout(filters, Refusal::new(Reason::Quota, "full"))
+                            Input::SavedWithout(filters, Refusal::new(RefusalReason::Quota, "full"))
                         }
                         _ => Input::Saved,
                     }
@@ -160,7 +162,7 @@ fn a_subscription_without_room_is_refused_in_its_suback() {
         }
         let stored = host.session().unwrap().subscriptions.values();
         assert!(stored.eq(session.subscriptions()));
-        let Some(Outbound::SubAck(_, granted)) = session.poll_packet() else {
+        let Some(OutboundPacket::SubAck(_, granted)) = session.poll_packet() else {
             panic!("no SUBACK");
         };
         Vec::from_iter(granted.iter().map(Result::is_ok))

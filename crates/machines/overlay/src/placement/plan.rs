@@ -9,7 +9,7 @@ use sorted::{Order as _, SortedMap};
 
 use super::layout::{Layout, NodeLoad};
 use super::leader::LeaderPicker;
-use super::{Candidate, Member, leads};
+use super::{Candidate, PlacementNode, leads};
 use crate::hash;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct ReplicaMove {
 pub fn plan(
     present: &[(PartitionId, Vec<NodeId>)],
     copies: usize,
-    members: &[Member<'_>],
+    members: &[PlacementNode<'_>],
 ) -> Vec<ReplicaMove> {
     let mut members = members.to_vec();
     members.order_by_key(|member| member.id);
@@ -74,7 +74,11 @@ struct Plan {
 }
 
 impl Plan {
-    fn new(present: &[(PartitionId, Vec<NodeId>)], copies: usize, members: &[Member<'_>]) -> Self {
+    fn new(
+        present: &[(PartitionId, Vec<NodeId>)],
+        copies: usize,
+        members: &[PlacementNode<'_>],
+    ) -> Self {
         let candidates: Vec<_> = members.iter().map(|member| idle(*member)).collect();
         let places: SortedMap<_, _> = members.iter().map(|member| member.id).zip(0..).collect();
         let mut layout = Layout::new(&candidates, present.len(), copies);
@@ -95,7 +99,7 @@ impl Plan {
     }
 
     /// Picks a leader for each partition that has lost all replicas.
-    fn pick_leaders(&mut self, members: &[Member<'_>]) {
+    fn pick_leaders(&mut self, members: &[PlacementNode<'_>]) {
         let partitions = 0..self.layout.partitions();
         let lost = partitions.filter(|at| self.layout.replicas(*at).is_empty());
         let lost: Vec<_> = lost.collect();
@@ -214,7 +218,7 @@ impl Plan {
     }
 }
 
-const fn idle(member: Member<'_>) -> Candidate<'_> {
+const fn idle(member: PlacementNode<'_>) -> Candidate<'_> {
     Candidate {
         member,
         leads: 0,

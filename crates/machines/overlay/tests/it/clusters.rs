@@ -1,7 +1,7 @@
 //! Generates test clusters from seeds, and measures their balance.
 
 use model::{NodeId, PartitionId, PartitionIndex, TopicId};
-use overlay::placement::{Candidate, Member, place};
+use overlay::placement::{Candidate, PlacementNode, place};
 use sorted::{SortedMap, SortedSet};
 
 pub(crate) const PARTITIONS: u32 = 10_000;
@@ -75,10 +75,10 @@ pub(crate) const ALL_RACKS: [(&str, Racks); 8] = [
     ("some in none", SOME_IN_NONE),
 ];
 
-pub(crate) fn members(ids: &[NodeId], racks: Racks) -> Vec<Member<'static>> {
+pub(crate) fn members(ids: &[NodeId], racks: Racks) -> Vec<PlacementNode<'static>> {
     let members = ids.iter().enumerate();
     members
-        .map(|(place, id)| Member {
+        .map(|(place, id)| PlacementNode {
             id: *id,
             rack: racks(place),
         })
@@ -98,7 +98,7 @@ impl Placed {
         topic: TopicId,
         partitions: u32,
         copies: usize,
-        members: &[Member<'_>],
+        members: &[PlacementNode<'_>],
     ) {
         let ids = partitions_of(topic, partitions);
         let places = place(&ids, copies, &self.candidates(members)).unwrap();
@@ -108,14 +108,19 @@ impl Placed {
     }
 
     /// Places one topic on an empty cluster.
-    pub(crate) fn of(topic: TopicId, partitions: u32, copies: usize, on: &[Member<'_>]) -> Self {
+    pub(crate) fn of(
+        topic: TopicId,
+        partitions: u32,
+        copies: usize,
+        on: &[PlacementNode<'_>],
+    ) -> Self {
         let mut placed = Self::default();
         placed.add(topic, partitions, copies, on);
         placed
     }
 
     /// Returns the largest deviation of a node's leaderships from the mean, in thousandths of the mean.
-    pub(crate) fn leader_imbalance(&self, members: &[Member<'_>]) -> usize {
+    pub(crate) fn leader_imbalance(&self, members: &[PlacementNode<'_>]) -> usize {
         let total: usize = members.iter().map(|m| load(&self.leads, m)).sum();
         let mean = total as f64 / members.len().max(1) as f64;
         let off = members.iter().map(|m| off(load(&self.leads, m), mean));
@@ -123,9 +128,9 @@ impl Placed {
     }
 
     /// Returns the largest deviation of a node's replicas from its share, in thousandths of the share.
-    pub(crate) fn replica_imbalance(&self, members: &[Member<'_>], copies: usize) -> usize {
+    pub(crate) fn replica_imbalance(&self, members: &[PlacementNode<'_>], copies: usize) -> usize {
         let shares = shares(members, self.partitions.len(), copies);
-        let off = |m: &Member<'_>| off(load(&self.holds, m), shares[&m.id]);
+        let off = |m: &PlacementNode<'_>| off(load(&self.holds, m), shares[&m.id]);
         members.iter().map(off).max().unwrap_or_default()
     }
 
@@ -139,7 +144,7 @@ impl Placed {
         self.partitions.push((id, replicas));
     }
 
-    fn candidates<'a>(&self, members: &[Member<'a>]) -> Vec<Candidate<'a>> {
+    fn candidates<'a>(&self, members: &[PlacementNode<'a>]) -> Vec<Candidate<'a>> {
         let candidates = members.iter().map(|member| Candidate {
             member: *member,
             leads: load(&self.leads, member),
@@ -155,7 +160,7 @@ pub(crate) fn partitions_of(topic: TopicId, count: u32) -> Vec<PartitionId> {
     indexes.map(|index| PartitionId { topic, index }).collect()
 }
 
-fn load(loads: &SortedMap<NodeId, usize>, member: &Member<'_>) -> usize {
+fn load(loads: &SortedMap<NodeId, usize>, member: &PlacementNode<'_>) -> usize {
     loads.get(&member.id).copied().unwrap_or_default()
 }
 
@@ -170,7 +175,7 @@ fn off(load: usize, share: f64) -> usize {
 
 /// Returns each node's fractional share, found by bisection. Shares are equal as far as racks allow.
 pub(crate) fn shares(
-    members: &[Member<'_>],
+    members: &[PlacementNode<'_>],
     partitions: usize,
     copies: usize,
 ) -> SortedMap<NodeId, f64> {
@@ -209,7 +214,7 @@ pub(crate) fn shares(
 }
 
 pub(crate) fn racks<'a>(
-    members: &[Member<'a>],
+    members: &[PlacementNode<'a>],
 ) -> SortedMap<(Option<&'a str>, Option<NodeId>), Vec<NodeId>> {
     let mut racks: SortedMap<_, Vec<_>> = SortedMap::new();
     for member in members {
@@ -223,7 +228,12 @@ pub(crate) fn racks<'a>(
 }
 
 /// Asserts that every partition's replicas are on distinct nodes and span as many racks as possible.
-pub(crate) fn assert_spread(placed: &Placed, members: &[Member<'_>], copies: usize, what: &str) {
+pub(crate) fn assert_spread(
+    placed: &Placed,
+    members: &[PlacementNode<'_>],
+    copies: usize,
+    what: &str,
+) {
     let racks = racks(members);
     let rack_of: SortedMap<_, _> = racks
         .values()

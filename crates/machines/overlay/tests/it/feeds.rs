@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::Peer;
-use overlay::feeds::{Feeds, Input, Output};
+use overlay::feeds::{EdgeFeeds, Input, Output};
 use overlay::spread::PushReply;
 
 const PEER: Peer = Peer(7);
@@ -12,7 +12,7 @@ const TOPIC: TopicId = TopicId::from_bytes([1; 16]);
 
 #[derive(Default)]
 struct Host {
-    feeds: Feeds,
+    feeds: EdgeFeeds,
     now: Instant,
 }
 

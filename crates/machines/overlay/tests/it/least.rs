@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use model::NodeId;
-use overlay::placement::Member;
+use overlay::placement::PlacementNode;
 use proptest::prelude::*;
 use sorted::SortedMap;
 
@@ -54,7 +54,7 @@ impl Flow {
 
 /// Returns the fewest new replicas in any layout with maximum rack spread, in which existing nodes are within their
 /// slack and new nodes have their share.
-fn fewest(before: &Placed, copies: usize, now: &[Member<'_>]) -> usize {
+fn fewest(before: &Placed, copies: usize, now: &[PlacementNode<'_>]) -> usize {
     const MUST: i64 = 1_000;
     let partitions = before.partitions.len();
     let (racks, shares) = (racks(now), shares(now, partitions, copies));

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use expect_test::expect;
 use model::NodeId;
-use overlay::placement::{Member, plan};
+use overlay::placement::{PlacementNode, plan};
 use proptest::prelude::*;
 use sorted::SortedSet;
 
@@ -24,8 +24,8 @@ pub(crate) struct Cost {
 pub(crate) fn change(
     before: &Placed,
     copies: usize,
-    then: &[Member<'_>],
-    now: &[Member<'_>],
+    then: &[PlacementNode<'_>],
+    now: &[PlacementNode<'_>],
 ) -> Cost {
     let mut partitions = before.partitions.clone();
     partitions.sort_unstable();
@@ -76,7 +76,7 @@ impl Worst {
         assert!(little, "{self:?}");
     }
 
-    fn note(&mut self, cost: &Cost, copies: usize, now: &[Member<'_>]) {
+    fn note(&mut self, cost: &Cost, copies: usize, now: &[PlacementNode<'_>]) {
         let after = &cost.after;
         let off = after.replica_imbalance(now, copies);
         self.moved = self.moved.max(cost.copied * 1_000 / cost.fair);

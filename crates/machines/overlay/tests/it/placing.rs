@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use expect_test::expect;
 use model::{NodeId, TopicId};
 use overlay::distance;
-use overlay::placement::{Candidate, Member, place};
+use overlay::placement::{Candidate, PlacementNode, place};
 
 use crate::clusters::{
     ALL_RACKS, FOUR, NO_RACKS, PARTITIONS, Placed, Racks, Random, TWO, assert_spread, members,
@@ -187,7 +187,7 @@ fn placement_is_stable_across_releases() {
 #[test]
 fn placement_respects_capacity_and_fails_without_enough_nodes() {
     let candidate = |id, leads, room| Candidate {
-        member: Member {
+        member: PlacementNode {
             id: NodeId(id),
             rack: None,
         },

@@ -5,7 +5,7 @@ use sorted::SortedMap;
 
 use super::{Entry, OpenMessages};
 use crate::dense::DenseSet;
-use crate::{MessageNumber, Selection};
+use crate::{MessageNumber, PartitionSelection};
 
 /// The ready messages in each partition that has any.
 #[derive(Debug, Default)]
@@ -95,7 +95,7 @@ impl OpenMessages {
     }
 
     /// Returns the selected partition that has the oldest ready message, among those below their limit.
-    pub(crate) fn oldest_lane(&self, selection: &Selection) -> Option<PartitionId> {
+    pub(crate) fn oldest_lane(&self, selection: &PartitionSelection) -> Option<PartitionId> {
         let lanes = self.index.lanes.as_ref()?.0.iter();
         let selected = lanes.filter(|(id, _)| selection.contains(**id) && self.may_lock(id.index));
         Some(*selected.min_by_key(|(_, numbers)| numbers.first())?.0)

@@ -35,14 +35,14 @@ pub struct ParkedRange {
 
 /// The conditions under which a queue parks messages instead of opening them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Parking {
+pub struct ParkingPolicy {
     /// The number of blocked messages from which a key's further ones are parked.
     pub blocked_min: u64,
     /// True if a key's order holds only within each partition, as in a gossip topic.
     pub is_ordered_by_partition: bool,
 }
 
-impl Parking {
+impl ParkingPolicy {
     /// Starts no new range.
     pub const OFF: Self = Self {
         blocked_min: u64::MAX,
@@ -68,7 +68,7 @@ impl OpenMessages {
     pub(crate) fn park(
         &mut self,
         message: &Message,
-        parking: Parking,
+        parking: ParkingPolicy,
         next: &mut MessageNumber,
     ) -> bool {
         let Some(key) = message.key.filter(|_| self.index.key_order) else {
@@ -196,7 +196,7 @@ impl OpenMessages {
         &self,
         key: KeyHash,
         partition: PartitionId,
-        parking: Parking,
+        parking: ParkingPolicy,
     ) -> Option<(MessageNumber, ParkedRange)> {
         let line = self
             .index

@@ -9,7 +9,8 @@ use wire::Cursor;
 use super::Queue;
 use crate::message::Status;
 use crate::{
-    CHOSEN_COPIES_MAX, Disposal, Error, Message, MessageNumber, QueueReply, SettingsChange, State,
+    CHOSEN_COPIES_MAX, Disposal, Error, Message, MessageNumber, MessageState, QueueReply,
+    SettingsChange,
 };
 
 impl Queue {
@@ -90,9 +91,11 @@ impl Queue {
         let mut count = 0;
         for number in open {
             match (disposal, self.open.get(*number).map(|it| it.status.state)) {
-                (_, None | Some(State::Leased))
-                | (Disposal::Redrive, Some(State::Ready | State::Blocked)) => continue,
-                (Disposal::Redrive, Some(State::Failed | State::Waiting)) => {
+                (_, None | Some(MessageState::Leased))
+                | (Disposal::Redrive, Some(MessageState::Ready | MessageState::Blocked)) => {
+                    continue;
+                }
+                (Disposal::Redrive, Some(MessageState::Failed | MessageState::Waiting)) => {
                     self.make_ready(*number);
                 }
                 (Disposal::Discard, Some(_)) => self.close(*number, false),
@@ -114,10 +117,10 @@ impl Queue {
 
     fn make_ready(&mut self, number: MessageNumber) {
         self.open.update(number, |entry| {
-            if entry.status.state == State::Failed {
+            if entry.status.state == MessageState::Failed {
                 entry.status.attempts = 0;
             }
-            (entry.status.state, entry.deadline) = (State::Ready, None);
+            (entry.status.state, entry.deadline) = (MessageState::Ready, None);
         });
     }
 
@@ -142,7 +145,8 @@ impl Queue {
 
     /// The queue may have read beyond `end` since the host looked it up. Those messages stay.
     pub(super) fn purge(&mut self, end: &Cursor) -> QueueReply {
-        let is_pending = |status: &Status| !matches!(status.state, State::Leased | State::Failed);
+        let is_pending =
+            |status: &Status| !matches!(status.state, MessageState::Leased | MessageState::Failed);
         for id in self.open.partitions() {
             let before = match id.topic == end.topic() {
                 true => end.position(id.index).unwrap_or_default(),

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use super::Queue;
 use crate::message::Status;
-use crate::{Lease, LeaseError, MessageNumber, QueueReply, State, Verdict};
+use crate::{Lease, LeaseError, MessageNumber, MessageState, QueueReply, Verdict};
 
 const EXPIRED: &str = "the lease expired";
 
@@ -42,7 +42,7 @@ impl Queue {
                 .ok_or(LeaseError::Ended);
         }
         let is_being_copied =
-            status.state == State::Failed && self.definition.settings.failed_topic.is_some();
+            status.state == MessageState::Failed && self.definition.settings.failed_topic.is_some();
         match (verdict, status.state) {
             // A late ack counts until the message is delivered again.
             (Verdict::Ack, _) if !is_being_copied => {
@@ -55,25 +55,25 @@ impl Queue {
                     counts: false,
                     ..
                 },
-                State::Leased,
+                MessageState::Leased,
             ) => {
                 self.give_back(&[lease], delay.unwrap_or_default());
             }
-            (Verdict::Nack { delay, reason, .. }, State::Leased) => {
+            (Verdict::Nack { delay, reason, .. }, MessageState::Leased) => {
                 let backoff = self.definition.settings.backoff(status.attempts, number);
                 self.totals.nacked += 1;
                 self.retry(number, delay.unwrap_or(backoff), reason.clone());
             }
-            (Verdict::Extend { lease: duration }, State::Leased) => {
+            (Verdict::Extend { lease: duration }, MessageState::Leased) => {
                 let duration = duration.unwrap_or_else(|| status.period());
                 // Always write, because a deposed coordinator must not confirm an extension.
                 self.open
                     .update(number, |it| it.status.set_period(duration));
                 self.open.start_timer(number, self.now);
             }
-            (Verdict::Reject { reason }, State::Leased) => self.fail(number, reason.clone()),
+            (Verdict::Reject { reason }, MessageState::Leased) => self.fail(number, reason.clone()),
             // Repeats of an answer that was applied.
-            (Verdict::Nack { .. }, _) | (Verdict::Reject { .. }, State::Failed)
+            (Verdict::Nack { .. }, _) | (Verdict::Reject { .. }, MessageState::Failed)
                 if !status.has_expired => {}
             _ => return Err(LeaseError::Ended),
         }
@@ -105,7 +105,7 @@ impl Queue {
 
     pub(super) fn is_live(&self, lease: &Lease) -> bool {
         let status = self.open.get(lease.number).map(|it| &it.status);
-        status.is_some_and(|it| it.state == State::Leased && it.serial == lease.serial)
+        status.is_some_and(|it| it.state == MessageState::Leased && it.serial == lease.serial)
             && !self.staged.contains_key(&lease.number)
     }
 
@@ -114,7 +114,7 @@ impl Queue {
             if self
                 .open
                 .get(number)
-                .is_some_and(|it| it.status.state == State::Leased)
+                .is_some_and(|it| it.status.state == MessageState::Leased)
             {
                 self.expire(number, EXPIRED);
             } else {
@@ -152,7 +152,7 @@ impl Queue {
     ) {
         let deadline = (!delay.is_zero()).then(|| self.now.after(delay));
         self.open.update(number, |entry| {
-            entry.status.state = deadline.map_or(State::Ready, |_| State::Waiting);
+            entry.status.state = deadline.map_or(MessageState::Ready, |_| MessageState::Waiting);
             entry.status.set_period(delay);
             entry.deadline = deadline;
             change(&mut entry.status);
@@ -162,7 +162,7 @@ impl Queue {
     fn fail(&mut self, number: MessageNumber, reason: Option<Arc<str>>) {
         self.totals.failed += 1;
         self.open.update(number, |entry| {
-            entry.status.state = State::Failed;
+            entry.status.state = MessageState::Failed;
             entry.status.reason = reason;
             entry.deadline = None;
         });

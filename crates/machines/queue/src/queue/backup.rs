@@ -11,8 +11,8 @@ use crate::loader::Stored;
 use crate::message::Status;
 use crate::record::{Change, Definition, Source};
 use crate::{
-    Error, Message, MessageNumber, ParkedRange, QueueReply, Record, Settings, Sharing, State,
-    Totals,
+    Error, Message, MessageNumber, MessageState, ParkedRange, QueueReply, Record, Settings,
+    ShareGroupConfig, Totals,
 };
 
 /// The state of a queue without its leases. A message that was leased is ready again, and keeps its attempts.
@@ -25,7 +25,7 @@ pub struct SavedQueue {
     /// Oldest first.
     messages: Vec<Saved>,
     chosen: ChosenCopies,
-    sharing: Option<Sharing>,
+    sharing: Option<ShareGroupConfig>,
     floors: Floors,
 }
 
@@ -39,7 +39,7 @@ impl Queue {
     pub fn save(&self) -> SavedQueue {
         let unleased = |status: &Status| Status {
             state: match status.state {
-                State::Leased | State::Blocked => State::Ready,
+                MessageState::Leased | MessageState::Blocked => MessageState::Ready,
                 state => state,
             },
             holder: None,
@@ -79,7 +79,7 @@ impl Queue {
         for saved in saved.messages {
             match saved {
                 Saved::Open(message, status) => {
-                    let is_waiting = status.state == State::Waiting;
+                    let is_waiting = status.state == MessageState::Waiting;
                     self.open.insert(self.next, message, status);
                     if is_waiting {
                         self.open.start_timer(self.next, self.now);
@@ -180,7 +180,7 @@ impl SavedQueue {
             Change::Definition(definition.into()),
             Change::Counters { next, totals }
         ];
-        changes.extend(self.sharing.iter().flat_map(Sharing::changes));
+        changes.extend(self.sharing.iter().flat_map(ShareGroupConfig::changes));
         changes.extend(self.floors.iter().map(|(id, at)| Change::Floor(*id, *at)));
         changes.extend(messages);
         changes.extend(self.chosen.iter().map(|(id, at)| Change::Chosen(*id, *at)));

@@ -10,8 +10,8 @@ use wire::Cursor;
 use super::Queue;
 use crate::open::Entry;
 use crate::{
-    KeyBlocker, Message, MessageNumber, OpenMessage, ParkedRange, Settings, State, StateCounts,
-    Summary, Totals,
+    KeyBlocker, Message, MessageNumber, MessageState, OpenMessage, ParkedRange, Settings,
+    StateCounts, Summary, Totals,
 };
 
 /// The queue keeps this many messages ready, or this many bytes of them.
@@ -99,7 +99,10 @@ impl Queue {
 
     pub fn first_unleased(&self, partition: PartitionId) -> Option<Message> {
         let mut open = self.open.starting_at(partition, Offset::ZERO);
-        Some(open.find(|it| it.status.state != State::Leased)?.message)
+        Some(
+            open.find(|it| it.status.state != MessageState::Leased)?
+                .message,
+        )
     }
 
     pub fn last_open_before(&self, partition: PartitionId, end: Offset) -> Option<Offset> {
@@ -168,8 +171,12 @@ impl Queue {
             let mut open = self
                 .open
                 .starting_at(partition, *known.get(&partition).unwrap_or(&first));
-            let pending =
-                open.find(|it| !matches!(it.status.state, State::Failed | State::Waiting))?;
+            let pending = open.find(|it| {
+                !matches!(
+                    it.status.state,
+                    MessageState::Failed | MessageState::Waiting
+                )
+            })?;
             Some((partition, pending.message.offset))
         }))
     }
@@ -203,7 +210,7 @@ impl Queue {
         let mut unfinished = self
             .open
             .iter()
-            .filter(|(_, it)| it.status.state != State::Failed);
+            .filter(|(_, it)| it.status.state != MessageState::Failed);
         Summary {
             topic: self.definition.topic.clone(),
             settings: self.definition.settings.clone(),
@@ -225,7 +232,7 @@ impl Queue {
     pub fn messages(
         &self,
         first: MessageNumber,
-        state: Option<State>,
+        state: Option<MessageState>,
     ) -> impl Iterator<Item = OpenMessage> {
         let found = self.open.since(first);
         let found = found.filter(move |(_, it)| state.is_none_or(|state| it.status.state == state));

@@ -7,7 +7,7 @@ use sorted::SortedSet;
 
 use super::Queue;
 use crate::message::Holder;
-use crate::{Gateway, MessageNumber};
+use crate::{MessageNumber, ShareGateway};
 
 const ABANDONED: &str = "the share consumer or its node is gone";
 
@@ -15,7 +15,7 @@ const ABANDONED: &str = "the share consumer or its node is gone";
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SessionId {
     pub member: Arc<str>,
-    pub gateway: Gateway,
+    pub gateway: ShareGateway,
 }
 
 impl Queue {

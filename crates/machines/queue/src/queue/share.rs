@@ -7,17 +7,20 @@ use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
 
 use super::Queue;
-use crate::{Error, FAILED_KEPT_MAX, Message, MessageNumber, QueueReply, Seek, Sharing, State};
+use crate::{
+    Error, FAILED_KEPT_MAX, Message, MessageNumber, MessageState, QueueReply, SeekRequest,
+    ShareGroupConfig,
+};
 
 impl Queue {
     /// Makes a new queue part of a share group, from its first write on.
     #[must_use]
-    pub fn with_sharing(mut self, sharing: Option<Sharing>) -> Self {
+    pub fn with_sharing(mut self, sharing: Option<ShareGroupConfig>) -> Self {
         self.set_sharing(sharing);
         self
     }
 
-    pub const fn sharing(&self) -> Option<&Sharing> {
+    pub const fn sharing(&self) -> Option<&ShareGroupConfig> {
         self.sharing.as_ref()
     }
 
@@ -31,7 +34,7 @@ impl Queue {
         let open = self
             .open
             .iter()
-            .filter(|(_, it)| it.status.state != State::Failed);
+            .filter(|(_, it)| it.status.state != MessageState::Failed);
         let open = open.map(|(_, it)| (it.message.partition, it.message.offset, 1));
         let parked = self.open.parked().values();
         let mut all = SortedMap::new();
@@ -52,19 +55,19 @@ impl Queue {
         wanted.filter(|it| self.open.may_lock(*it)).collect()
     }
 
-    pub(super) fn share(&mut self, sharing: Sharing) -> QueueReply {
+    pub(super) fn share(&mut self, sharing: ShareGroupConfig) -> QueueReply {
         self.set_sharing(Some(sharing));
         self.storage.require_write();
         QueueReply::Done
     }
 
-    pub(super) fn set_sharing(&mut self, sharing: Option<Sharing>) {
+    pub(super) fn set_sharing(&mut self, sharing: Option<ShareGroupConfig>) {
         self.open
             .set_max_locks(sharing.as_ref().and_then(|it| it.max_locks));
         self.sharing = sharing;
     }
 
-    pub(super) fn seek(&mut self, seek: Seek) -> Result<QueueReply, Error> {
+    pub(super) fn seek(&mut self, seek: SeekRequest) -> Result<QueueReply, Error> {
         self.check_unused()?;
         self.close_partitions(|it| seek.moved.contains(it));
         self.cursors.topic = seek.cursor;
@@ -109,7 +112,9 @@ impl Queue {
     /// Closes failed messages whose records are deleted. They do not count as lost, because the queue may give them up.
     pub(super) fn forget_failed_before(&mut self, partition: PartitionId, end: Offset) {
         if self.caps_failed() {
-            self.close_before_if(partition, end, |status| status.state == State::Failed);
+            self.close_before_if(partition, end, |status| {
+                status.state == MessageState::Failed
+            });
         }
     }
 

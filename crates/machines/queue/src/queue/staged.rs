@@ -9,7 +9,7 @@ use sorted::{SortedMap, SortedSet};
 use wire::transaction::{Outcome, Transaction};
 
 use super::Queue;
-use crate::{Lease, LeaseError, MessageNumber, QueueReply, State};
+use crate::{Lease, LeaseError, MessageNumber, MessageState, QueueReply};
 
 pub(crate) type StagedAcks = SortedMap<MessageNumber, Transaction>;
 
@@ -29,7 +29,7 @@ impl Queue {
             for lease in leases {
                 self.staged.insert(lease.number, transaction);
                 self.open.update(lease.number, |entry| {
-                    (entry.status.state, entry.deadline) = (State::Leased, None);
+                    (entry.status.state, entry.deadline) = (MessageState::Leased, None);
                 });
             }
         }
@@ -52,7 +52,7 @@ impl Queue {
             if self
                 .open
                 .get(number)
-                .is_none_or(|it| it.status.state != State::Leased)
+                .is_none_or(|it| it.status.state != MessageState::Leased)
             {
                 continue;
             }
@@ -73,7 +73,10 @@ impl Queue {
         let status = self.open.get(lease.number).map(|it| &it.status);
         let is_newest = status.is_some_and(|it| {
             it.serial == lease.serial
-                && matches!(it.state, State::Leased | State::Ready | State::Waiting)
+                && matches!(
+                    it.state,
+                    MessageState::Leased | MessageState::Ready | MessageState::Waiting
+                )
         });
         if lease.queue != self.definition.id {
             Err(LeaseError::Foreign)

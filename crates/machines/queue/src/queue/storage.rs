@@ -12,7 +12,9 @@ use wire::Cursor;
 
 use super::{Cursors, Queue};
 use crate::record::{Change, Changes, Source};
-use crate::{CallId, Error, MessageNumber, Output, QueueReply, Record, Sharing, State};
+use crate::{
+    CallId, Error, MessageNumber, MessageState, Output, QueueReply, Record, ShareGroupConfig,
+};
 
 /// A snapshot costs time for each open message, so the one after a failed write waits 1 ms for this many of them.
 const MESSAGES_PER_RETRY_MS: u64 = 500;
@@ -154,7 +156,7 @@ impl Queue {
         let (mut ranges, mut unparked) = self.open.take_parking_changes();
         if due != Due::Nothing {
             changes.push(Change::Definition(Arc::new(self.definition.clone())));
-            changes.extend(self.sharing.iter().flat_map(Sharing::changes));
+            changes.extend(self.sharing.iter().flat_map(ShareGroupConfig::changes));
         }
         if is_snapshot {
             self.storage.written_next = MessageNumber::default();
@@ -205,7 +207,7 @@ impl Queue {
             return;
         };
         match entry.deadline {
-            Some(end) if entry.status.state == State::Waiting => {
+            Some(end) if entry.status.state == MessageState::Waiting => {
                 let mut status = entry.status.clone();
                 status.set_period(end.since(self.now));
                 changes.add_status(number, &status);

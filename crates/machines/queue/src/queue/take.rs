@@ -11,11 +11,14 @@ use model::limits::TAKE_BYTES_MAX;
 use super::Queue;
 use crate::message::Holder;
 use crate::open::Entry;
-use crate::{CallId, GrantedLease, Lease, MessageNumber, QueueReply, Selection, State, Take};
+use crate::{
+    CallId, GrantedLease, Lease, MessageNumber, MessageState, PartitionSelection, QueueReply,
+    TakeRequest,
+};
 
 impl Queue {
     /// Returns the leases of an earlier attempt of this take, or else queues the take.
-    pub(super) fn on_take(&mut self, token: CallId, take: Take) -> Option<QueueReply> {
+    pub(super) fn on_take(&mut self, token: CallId, take: TakeRequest) -> Option<QueueReply> {
         if take.retries > 0 {
             let earlier = take.id..=take.id.saturating_add(u64::from(take.retries) - 1);
             let own: Vec<MessageNumber> = self.open.leased_to(earlier).collect();
@@ -63,7 +66,7 @@ impl Queue {
     }
 
     /// Returns true if a take with this selection would get messages at once.
-    pub fn has_ready(&mut self, selection: &Selection) -> bool {
+    pub fn has_ready(&mut self, selection: &PartitionSelection) -> bool {
         self.open.index_lanes();
         !self.definition.settings.paused && self.open.oldest_lane(selection).is_some()
     }
@@ -80,7 +83,7 @@ impl Queue {
     fn first_servable(&self, first: CallId) -> Option<CallId> {
         let takes = self.takes.range(first..);
         let mut takes = takes.take_while(|_| self.open.deliverable() > 0);
-        let is_servable = |it: &Selection| self.open.oldest_lane(it).is_some();
+        let is_servable = |it: &PartitionSelection| self.open.oldest_lane(it).is_some();
         let found = takes.find(|(_, it)| it.selection.as_deref().is_none_or(is_servable));
         found.map(|(token, _)| *token)
     }
@@ -88,7 +91,7 @@ impl Queue {
     /// Returns the next message for a take. A selective one stays in its `lane`, so that it gets runs of offsets.
     fn next_ready(
         &self,
-        take: &Take,
+        take: &TakeRequest,
         lane: &mut Option<PartitionId>,
     ) -> Option<(MessageNumber, &Entry)> {
         let Some(selection) = &take.selection else {
@@ -102,7 +105,7 @@ impl Queue {
             })
     }
 
-    fn lease_ready(&mut self, take: &Take) -> Vec<GrantedLease> {
+    fn lease_ready(&mut self, take: &TakeRequest) -> Vec<GrantedLease> {
         let duration = take.lease.unwrap_or(self.definition.settings.lease);
         let holder = take.holder();
         let max_bytes = take
@@ -119,7 +122,7 @@ impl Queue {
                 break;
             }
             self.open.update(number, |Entry { status, .. }| {
-                status.state = State::Leased;
+                status.state = MessageState::Leased;
                 status.attempts = status.attempts.saturating_add(1);
                 status.serial = status.serial.saturating_add(1);
                 status.set_period(duration);
@@ -154,7 +157,7 @@ impl Queue {
     }
 }
 
-impl Take {
+impl TakeRequest {
     fn holder(&self) -> Arc<Holder> {
         Arc::new(Holder {
             consumer: Arc::clone(&self.consumer),

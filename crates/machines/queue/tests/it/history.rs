@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use model::Rng;
 use proptest::prelude::*;
-use queue::{Input, MessageNumber, Request, Settings, SettingsChange, Sharing, Take, Verdict};
+use queue::{
+    Input, MessageNumber, Request, Settings, SettingsChange, ShareGroupConfig, TakeRequest, Verdict,
+};
 
 use self::workers::Workers;
 use self::world::World;
@@ -69,7 +71,7 @@ impl History {
         let mut world = World::new(settings, workers);
         // The queue of a share group writes runs.
         if seed.is_multiple_of(3) {
-            world.host.call(Request::Share(Sharing::default()));
+            world.host.call(Request::Share(ShareGroupConfig::default()));
         }
         Self {
             world,
@@ -86,7 +88,7 @@ impl History {
             0..8 => (0..self.count()).for_each(|_| self.publish_one()),
             8..16 => self.read(),
             16..30 => {
-                let take = Take {
+                let take = TakeRequest {
                     lease: self.rng.chance(30).then(|| self.seconds(1)),
                     ..take(self.rng.next(), self.count())
                 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::{Instant, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 use queue::{
     CallId, Error, GrantedLease, Input, KeyHash, Lease, Loader, Message, MessageNumber, Output,
-    Queue, QueueReply, Record, Request, Settings, Take, Verdict,
+    Queue, QueueReply, Record, Request, Settings, TakeRequest, Verdict,
 };
 use wire::Cursor;
 
@@ -171,8 +171,8 @@ pub(crate) fn cursor(offset: u64) -> Cursor {
     Cursor::new(PARTITION.topic, [position])
 }
 
-pub(crate) fn take(id: u64, max: usize) -> Take {
-    Take {
+pub(crate) fn take(id: u64, max: usize) -> TakeRequest {
+    TakeRequest {
         id,
         retries: 0,
         consumer: "worker".into(),

@@ -3,13 +3,14 @@
 use model::{Offset, Rng};
 use proptest::prelude::*;
 use queue::{
-    Disposal, GrantedLease, Input, KeyHash, Parking, QueueReply, Request, Settings, Verdict, reread,
+    Disposal, GrantedLease, Input, KeyHash, ParkingPolicy, QueueReply, Request, Settings, Verdict,
+    reread,
 };
 use sorted::SortedMap;
 
 use crate::host::{Host, PARTITION, cursor, message};
 
-const PARKING: Parking = Parking {
+const PARKING: ParkingPolicy = ParkingPolicy {
     blocked_min: 3,
     is_ordered_by_partition: false,
 };

@@ -6,7 +6,8 @@ use expect_test::expect;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use queue::{
-    KeyHash, Lease, LeaseError, MessageNumber, Record, Request, Settings, Sharing, Verdict, reread,
+    KeyHash, Lease, LeaseError, MessageNumber, Record, Request, Settings, ShareGroupConfig,
+    Verdict, reread,
 };
 use wire::codec::DecodeFault;
 
@@ -43,7 +44,7 @@ fn lease() -> impl Strategy<Value = Lease> {
 fn worked(settings: Settings, reason: &str, has_runs: bool) -> Host {
     let mut host = Host::new(settings);
     if has_runs {
-        host.call(Request::Share(Sharing::default()));
+        host.call(Request::Share(ShareGroupConfig::default()));
     }
     let keys = [Some("a"), Some("b"), None, None, Some("a")];
     keys.into_iter().for_each(|key| host.publish(key));

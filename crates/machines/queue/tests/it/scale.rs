@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::limits::{REASON_BYTES_MAX, TAKE_BYTES_MAX};
-use queue::{Error, Input, QueueReply, Request, Settings, Sharing, Take, Verdict};
+use queue::{Error, Input, QueueReply, Request, Settings, ShareGroupConfig, TakeRequest, Verdict};
 
 use crate::host::{Host, grants, take};
 
@@ -40,7 +40,7 @@ fn a_backlog_behind_a_stuck_message_costs_no_memory() {
 fn a_share_group_writes_a_few_bytes_for_each_message_of_a_run() {
     let mut host = backlog(1_000, None);
     let size = written(&mut host, |host| {
-        host.call(Request::Share(Sharing::default()));
+        host.call(Request::Share(ShareGroupConfig::default()));
         let grants = host.take(1_000);
         host.answer(&grants[1..999], Verdict::Ack);
     });
@@ -60,7 +60,7 @@ fn a_hot_key_fills_the_queue_only_for_a_waiting_take() {
 
     // A thousand takes are retried, as after a failover.
     for id in 0..1_000 {
-        let retry = Take {
+        let retry = TakeRequest {
             retries: 1,
             ..take(u64::MAX - id, 1)
         };
@@ -104,7 +104,7 @@ fn the_snapshot_after_a_failed_write_waits_in_a_large_queue() {
 fn records_stay_below_a_mebibyte_with_the_longest_texts() {
     let mut host = backlog(3_000, None);
     for id in 0..3 {
-        let take = Take {
+        let take = TakeRequest {
             consumer: "w".repeat(249).into(),
             ..take(u64::MAX - id, 1_000)
         };
@@ -124,7 +124,7 @@ fn records_stay_below_a_mebibyte_with_the_longest_texts() {
 fn reasons_and_consumer_names_are_counted_until_their_messages_close() {
     let mut host = backlog(10, None);
     assert_eq!(host.queue.status_bytes(), 0);
-    let take = Take {
+    let take = TakeRequest {
         consumer: "w".repeat(249).into(),
         ..take(u64::MAX, 10)
     };

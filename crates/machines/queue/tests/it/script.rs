@@ -25,7 +25,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use model::{Offset, PartitionId, TopicId};
-use queue::{CallId, Input, Lease, Message, Request, Settings, SettingsChange, Take, Verdict};
+use queue::{
+    CallId, Input, Lease, Message, Request, Settings, SettingsChange, TakeRequest, Verdict,
+};
 use sorted::SortedMap;
 use wire::Cursor;
 
@@ -67,7 +69,7 @@ struct Script {
     /// The label of each request that has no reply yet.
     requests: SortedMap<CallId, String>,
     /// The last take of each worker.
-    takes: SortedMap<String, (CallId, Take)>,
+    takes: SortedMap<String, (CallId, TakeRequest)>,
     trace: String,
 }
 
@@ -125,11 +127,11 @@ impl Script {
     fn take(&mut self, command: &Command<'_>) {
         let who = command.words[0];
         let take = match (command.name, self.takes.get(who)) {
-            ("retry", Some((_, last))) => Take {
+            ("retry", Some((_, last))) => TakeRequest {
                 retries: last.retries + 1,
                 ..last.clone()
             },
-            _ => Take {
+            _ => TakeRequest {
                 consumer: who.into(),
                 lease: command.duration("lease"),
                 ..host::take(

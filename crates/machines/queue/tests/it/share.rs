@@ -7,8 +7,9 @@ use model::{Incarnation, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 use queue::{
-    CallId, Error, Gateway, GrantedLease, Input, Message, MessageNumber, QueueReply, Request,
-    SavedQueue, Seek, Selection, Settings, ShareStart, Sharing, State, Take, Verdict,
+    CallId, Error, GrantedLease, Input, Message, MessageNumber, MessageState, PartitionSelection,
+    QueueReply, Request, SavedQueue, SeekRequest, Settings, ShareGateway, ShareGroupConfig,
+    ShareStart, TakeRequest, Verdict,
 };
 use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
@@ -46,12 +47,12 @@ fn open(host: &mut Host, messages: impl IntoIterator<Item = Message>) {
 }
 
 fn select(host: &mut Host, partitions: impl IntoIterator<Item = u32>, max: usize) -> CallId {
-    let selection = Selection {
+    let selection = PartitionSelection {
         links: vec![PARTITION.topic],
         partitions: partitions.into_iter().map(PartitionIndex).collect(),
         max_bytes: 450,
     };
-    let token = host.submit(Request::Take(Take {
+    let token = host.submit(Request::Take(TakeRequest {
         selection: Some(Arc::new(selection)),
         ..take(0, max)
     }));
@@ -71,14 +72,14 @@ fn positions(grants: Option<Vec<GrantedLease>>) -> Vec<(u32, u64)> {
         .collect()
 }
 
-fn sharing() -> Sharing {
-    Sharing {
+fn sharing() -> ShareGroupConfig {
+    ShareGroupConfig {
         owner: Some("mail".into()),
         caps_failed: true,
         max_locks: Some(100),
         start: ShareStart::Ago(Duration::from_secs(60)),
         texts: vec![("share.auto.offset.reset".into(), "by_duration:PT1M".into())],
-        ..Sharing::default()
+        ..ShareGroupConfig::default()
     }
 }
 
@@ -114,7 +115,7 @@ fn a_waiting_take_is_starved_only_once_the_queue_stops_reading() {
 fn a_partition_at_its_limit_of_locks_waits_for_an_answer_and_is_not_read() {
     let mut host = Host::new(Settings::default());
     let limit = |max| {
-        Request::Share(Sharing {
+        Request::Share(ShareGroupConfig {
             max_locks: Some(max),
             ..sharing()
         })
@@ -195,7 +196,7 @@ fn a_seek_keeps_other_partitions_and_its_floors_survive_a_restart_and_a_backup()
         topic: SUCCESSOR,
         index: PartitionIndex(1),
     };
-    let seek = Request::Seek(Seek {
+    let seek = Request::Seek(SeekRequest {
         moved: [PARTITION].into(),
         cursor: cursor(2),
         floors: vec![(next, offset(20))],
@@ -241,11 +242,11 @@ fn the_leases_of_an_abandoned_session_end_even_after_a_restart() {
     host.call(Request::Share(sharing()));
     open(&mut host, (0..6).map(|it| at(PARTITION, it)));
     for (id, node) in [(1, Some(1)), (2, Some(2)), (3, None)] {
-        let gateway = node.map(|it| Gateway {
+        let gateway = node.map(|it| ShareGateway {
             node: NodeId(it),
             incarnation: Incarnation(7),
         });
-        host.call(Request::Take(Take {
+        host.call(Request::Take(TakeRequest {
             gateway,
             ..take(id, 2)
         }));
@@ -304,7 +305,7 @@ proptest! {
                 prop_assert!(grants.iter().all(|it| set.contains(&it.message.partition.index.0)));
                 held.extend(grants);
             }
-            for ready in host.queue.messages(MessageNumber(0), Some(State::Ready)) {
+            for ready in host.queue.messages(MessageNumber(0), Some(MessageState::Ready)) {
                 prop_assert!(waiting.values().all(|set| !set.contains(&ready.message.partition.index.0)));
             }
         }

@@ -10,8 +10,8 @@ use wire::transaction::{Outcome, Serial};
 use super::{Coordinator, bytes_of};
 use crate::limits::{PARTICIPANTS_MAX, TIMEOUT_MAX};
 use crate::{
-    End, EndProtocol, Enrol, Enrolment, Error, IdState, Participant, Phase, Producer, Reply,
-    Request, StateRecord, Target, TransactionalId,
+    EndProtocol, EndRequest, EnrolMode, EnrolRequest, Error, Participant, ParticipantTarget, Phase,
+    Producer, Reply, Request, StateRecord, TransactionalId, TransactionalIdState,
 };
 
 pub(super) enum Handled {
@@ -72,7 +72,7 @@ impl Coordinator {
             true => state.producer,
             false => self.next_incarnation(state.producer),
         };
-        let state = IdState {
+        let state = TransactionalIdState {
             producer,
             previous: current,
             timeout,
@@ -87,7 +87,7 @@ impl Coordinator {
         if bytes_of(id) > self.room.new_ids {
             return Err(Error::OutOfMemory);
         }
-        let state = IdState {
+        let state = TransactionalIdState {
             producer: self.new_producer(),
             previous: None,
             timeout,
@@ -99,14 +99,14 @@ impl Coordinator {
         Ok(Handled::Done(Reply::Producer(state.producer)))
     }
 
-    fn enrol(&mut self, enrol: &Enrol, time: Timestamp) -> Result<Handled, Error> {
+    fn enrol(&mut self, enrol: &EnrolRequest, time: Timestamp) -> Result<Handled, Error> {
         let known = self.state_of(&enrol.id).ok_or(Error::UnknownProducer)?;
         check_current(&known, enrol.producer)?;
         let state = match (known.phase, &enrol.enrolment) {
             (Phase::Open, _) => known,
-            (_, Enrolment::Verify { .. }) => return Err(Error::InvalidState),
-            (Phase::Ending(_), Enrolment::Add) => return Ok(Handled::Later),
-            (Phase::Empty | Phase::Ended(_), Enrolment::Add) => IdState {
+            (_, EnrolMode::Verify { .. }) => return Err(Error::InvalidState),
+            (Phase::Ending(_), EnrolMode::Add) => return Ok(Handled::Later),
+            (Phase::Empty | Phase::Ended(_), EnrolMode::Add) => TransactionalIdState {
                 previous: None,
                 serial: Serial(known.serial.0 + 1),
                 phase: Phase::Open,
@@ -120,15 +120,15 @@ impl Coordinator {
     }
 
     /// Returns the participants that the transaction lacks, if it may get them.
-    fn new_participants(&self, enrol: &Enrol) -> Result<Vec<Participant>, Error> {
+    fn new_participants(&self, enrol: &EnrolRequest) -> Result<Vec<Participant>, Error> {
         let none = SortedSet::new();
         let known = self.unfinished.get(&enrol.id).unwrap_or(&none);
         let mut added = enrol.participants.clone();
         added.retain(|it| !known.contains(it));
         added.order();
         added.dedup();
-        if let Enrolment::Verify { predecessors } = &enrol.enrolment {
-            let is_earlier = |it: &Participant| matches!(it.target, Target::Log(log) if predecessors.contains(&log.topic));
+        if let EnrolMode::Verify { predecessors } = &enrol.enrolment {
+            let is_earlier = |it: &Participant| matches!(it.target, ParticipantTarget::Log(log) if predecessors.contains(&log.topic));
             if !added.is_empty() && !known.iter().any(is_earlier) {
                 return Err(Error::InvalidState);
             }
@@ -142,7 +142,7 @@ impl Coordinator {
         }
     }
 
-    fn end(&mut self, end: &End) -> Result<Handled, Error> {
+    fn end(&mut self, end: &EndRequest) -> Result<Handled, Error> {
         let mut state = self.state_of(&end.id).ok_or(Error::UnknownProducer)?;
         if state.previous == Some(end.producer) {
             return end_again(&state, end);
@@ -199,7 +199,7 @@ impl Coordinator {
 }
 
 /// Answers a request of the previous epoch, whose transaction is already decided.
-fn end_again(state: &IdState, end: &End) -> Result<Handled, Error> {
+fn end_again(state: &TransactionalIdState, end: &EndRequest) -> Result<Handled, Error> {
     // A client that keeps its epoch could not continue after an abort. After a commit, it has achieved what it asked for.
     let may_succeed = end.protocol == EndProtocol::NextEpoch || end.outcome == Outcome::Commit;
     match state.phase.outcome() {
@@ -212,7 +212,7 @@ fn end_again(state: &IdState, end: &End) -> Result<Handled, Error> {
     }
 }
 
-fn check_current(state: &IdState, producer: Producer) -> Result<(), Error> {
+fn check_current(state: &TransactionalIdState, producer: Producer) -> Result<(), Error> {
     let mut known = state.previous.into_iter().chain([state.producer]);
     if producer == state.producer {
         Ok(())

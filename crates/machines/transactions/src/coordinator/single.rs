@@ -12,11 +12,16 @@ use super::requests::Handled;
 use super::{Coordinator, bytes_of};
 use crate::limits::{PARTICIPANTS_MAX, REQUEST_TIMEOUT};
 use crate::{
-    Begin, Error, IdState, Participant, Phase, Reply, SingleRequest, StateRecord, TransactionalId,
+    BeginRequest, Error, Participant, Phase, Reply, SingleRequest, StateRecord, TransactionalId,
+    TransactionalIdState,
 };
 
 impl Coordinator {
-    pub(super) fn begin(&mut self, begin: &Begin, time: Timestamp) -> Result<Handled, Error> {
+    pub(super) fn begin(
+        &mut self,
+        begin: &BeginRequest,
+        time: Timestamp,
+    ) -> Result<Handled, Error> {
         let Some((state, known)) = self.state_of(&begin.id).zip(self.requests.get(&begin.id))
         else {
             return self.open_for(begin, time);
@@ -57,7 +62,7 @@ impl Coordinator {
     }
 
     /// Takes back the producer of a transaction that has ended. After an abort, the id is free again.
-    pub(super) fn release(&mut self, id: &TransactionalId, state: IdState) {
+    pub(super) fn release(&mut self, id: &TransactionalId, state: TransactionalIdState) {
         let next = self.next_incarnation(state.producer);
         self.spare.push((next, state.serial));
         if state.phase.outcome() == Some(Outcome::Abort) {
@@ -74,7 +79,7 @@ impl Coordinator {
         self.id_bytes -= before.as_ref().map_or(0, SingleRequest::bytes);
     }
 
-    fn open_for(&mut self, begin: &Begin, time: Timestamp) -> Result<Handled, Error> {
+    fn open_for(&mut self, begin: &BeginRequest, time: Timestamp) -> Result<Handled, Error> {
         if begin.targets.len() > PARTICIPANTS_MAX {
             return Err(Error::TooManyParticipants);
         }
@@ -85,7 +90,7 @@ impl Coordinator {
             .spare
             .pop()
             .unwrap_or_else(|| (self.new_producer(), Serial(0)));
-        let state = IdState {
+        let state = TransactionalIdState {
             producer,
             previous: None,
             timeout: REQUEST_TIMEOUT,

@@ -28,7 +28,7 @@ fn id() -> TransactionalId {
 
 fn group(name: &str, producer: Producer) -> Participant {
     Participant {
-        target: Target::Group(name.into()),
+        target: ParticipantTarget::Group(name.into()),
         producer: producer.id,
     }
 }
@@ -113,16 +113,16 @@ impl Host {
 
     fn enrol(&mut self, producer: Producer, name: &str) -> Replied {
         let participants = [group(name, producer)].into();
-        self.call(Request::Enrol(Enrol {
+        self.call(Request::Enrol(EnrolRequest {
             id: id(),
             producer,
             participants,
-            enrolment: Enrolment::Add,
+            enrolment: EnrolMode::Add,
         }))
     }
 
     fn end(&mut self, producer: Producer, outcome: Outcome, protocol: EndProtocol) -> Replied {
-        self.call(Request::End(End {
+        self.call(Request::End(EndRequest {
             id: id(),
             producer,
             outcome,
@@ -148,7 +148,7 @@ fn nothing_is_sent_before_the_outcome_is_on_disk() {
         },
         producer,
     ) = Host::with_open_transaction();
-    let request = Request::End(End {
+    let request = Request::End(EndRequest {
         id: id(),
         producer,
         outcome: Commit,
@@ -286,7 +286,7 @@ fn only_participants_without_a_transaction_are_orphans() {
 #[test]
 fn a_full_coordinator_refuses_only_new_ids_and_forgets_idle_ones() {
     let (mut host, producer) = Host::with_open_transaction();
-    host.coordinator.set_room(Room {
+    host.coordinator.set_room(GrowthAllowance {
         new_ids: 0,
         participants: 1000,
     });
@@ -311,8 +311,8 @@ fn a_single_request_is_committed_once() {
         TransactionalId::of_request(None, "r").unwrap(),
     );
     let begin = |attempt, digest| {
-        let targets = [Target::Group("g".into())].into();
-        Request::Begin(Begin {
+        let targets = [ParticipantTarget::Group("g".into())].into();
+        Request::Begin(BeginRequest {
             id: id.clone(),
             digest: [digest; 16],
             attempt,

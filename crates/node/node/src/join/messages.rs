@@ -171,7 +171,7 @@ fn read_text<'a>(from: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
 
 #[cfg(test)]
 mod tests {
-    use catalog::{Outcome, Refusal};
+    use catalog::{CommandOutcome, Refusal};
 
     use super::*;
 
@@ -208,7 +208,7 @@ mod tests {
             assert_eq!(ProbeResponse::decode(&response.encode()), Ok(response));
         }
         for joined in [
-            Ok(Ok(Outcome::Done)),
+            Ok(Ok(CommandOutcome::Done)),
             Ok(Err(Refusal::Removed(NodeId(3)))),
             Err(JoinFailure::NotNow("no controller".to_owned())),
             Err(JoinFailure::Never(

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::Outcome as RegistrationOutcome;
+use catalog::CommandOutcome as RegistrationOutcome;
 use control::{JoinFailure, JoinResult};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;

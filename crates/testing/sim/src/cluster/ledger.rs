@@ -3,7 +3,7 @@
 mod nodes;
 mod topics;
 
-use catalog::{Catalog, Command, Outcome, RaftId, Refusal};
+use catalog::{Catalog, Command, CommandOutcome, RaftId, Refusal};
 use model::{BootId, NodeId, Slot, StorageId, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
 
@@ -38,7 +38,7 @@ pub(super) struct Step<'a> {
     pub(super) before: &'a Catalog,
     pub(super) command: &'a Command,
     pub(super) after: &'a Catalog,
-    pub(super) answer: &'a Result<Outcome, Refusal>,
+    pub(super) answer: &'a Result<CommandOutcome, Refusal>,
 }
 
 impl Ledger {
@@ -55,7 +55,7 @@ impl Ledger {
     pub(super) fn apply(
         &mut self,
         command: &Command,
-    ) -> Result<Result<Outcome, Refusal>, Violation> {
+    ) -> Result<Result<CommandOutcome, Refusal>, Violation> {
         let before = self.catalog.clone();
         let answer = self.catalog.apply(command);
         let after = self.catalog.clone();
@@ -93,9 +93,9 @@ impl Ledger {
     /// Checks part of E6: ranges of producer ids never overlap.
     fn e6_producer_ids_are_given_once(
         &mut self,
-        answer: &Result<Outcome, Refusal>,
+        answer: &Result<CommandOutcome, Refusal>,
     ) -> Result<(), Violation> {
-        let Ok(Outcome::ProducerIds { first, count }) = answer else {
+        let Ok(CommandOutcome::ProducerIds { first, count }) = answer else {
             return Ok(());
         };
         let next = self.next_producer_id;

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError, Outage};
-use broker_api::{GroupPoll, MemberOptions, Start, is_unresolved};
+use broker_api::{GroupPollRequest, MemberOptions, ReadStart, is_unresolved};
 use broker_partitions::topic::Topic;
-use broker_read::multi_topic::{Lane, UnavailablePartitions, in_topic};
+use broker_read::multi_topic::{TopicPositions, UnavailablePartitions, in_topic};
 use groups::{DeliveryAllowance, DeliveryRequest, Request};
 use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use sorted::SortedSet;
@@ -43,7 +43,7 @@ pub(super) struct MemberTopic {
 /// The topic that the member reads under a name, with the equivalent poll of that topic alone.
 struct Source {
     topic: Arc<Topic>,
-    poll: GroupPoll,
+    poll: GroupPollRequest,
     options: MemberOptions,
 }
 
@@ -100,7 +100,7 @@ impl Groups {
         let newest = self.newest_begun(poll, topics);
         let mut sources = Vec::with_capacity(topics.len());
         for topic in topics {
-            let mut single = GroupPoll {
+            let mut single = GroupPollRequest {
                 group: request.group.clone(),
                 consumer: request.consumer.clone(),
                 topic: topic.name.clone(),
@@ -141,15 +141,15 @@ impl Groups {
         poll: &MemberPoll<'_>,
         topic: &Arc<Topic>,
         newest: Option<Timestamp>,
-    ) -> Start {
+    ) -> ReadStart {
         let request = poll.request;
         let is_newer = |newest| {
             !request.set.names().contains(&topic.name) && self.topics.first_created(topic) > newest
         };
         match &request.start {
-            Start::Earliest => Start::Earliest,
-            _ if !self.topics.existed_at(topic, poll.origin) => Start::Earliest,
-            _ if newest.is_some_and(is_newer) => Start::Earliest,
+            ReadStart::Earliest => ReadStart::Earliest,
+            _ if !self.topics.existed_at(topic, poll.origin) => ReadStart::Earliest,
+            _ if newest.is_some_and(is_newer) => ReadStart::Earliest,
             start => start.clone(),
         }
     }
@@ -157,7 +157,7 @@ impl Groups {
     /// Returns the creation time of the newest topic in which the group has commits. A poll commits initial offsets in
     /// all its topics, so a newer one has appeared since, even if the group had no members then.
     fn newest_begun(&self, poll: &MemberPoll<'_>, topics: &[Arc<Topic>]) -> Option<Timestamp> {
-        if poll.request.start == Start::Earliest {
+        if poll.request.start == ReadStart::Earliest {
             return None;
         }
         let (begun, named) = (poll.begun_topics(), poll.request.set.names());
@@ -237,11 +237,11 @@ impl Groups {
             let (positions, paused) = match positions {
                 Ok(positions) if grant.max_records > 0 => (positions, None),
                 Ok(known) | Err(known) => {
-                    let paused = Lane::new(Arc::clone(topic), known).cursor();
+                    let paused = TopicPositions::new(Arc::clone(topic), known).cursor();
                     (Vec::new(), Some(paused))
                 }
             };
-            lanes.push(Lane::new(Arc::clone(topic), positions));
+            lanes.push(TopicPositions::new(Arc::clone(topic), positions));
             topics.push(MemberTopic {
                 topic: source.topic,
                 after: source.options.after,
@@ -268,7 +268,7 @@ impl Groups {
     ) -> Result<UnavailablePartitions, GroupError> {
         let mut outages = UnavailablePartitions::default();
         let needs_commits = |topic: &Topic| {
-            poll.request.start != Start::Earliest || self.keeps_records_for_groups(topic)
+            poll.request.start != ReadStart::Earliest || self.keeps_records_for_groups(topic)
         };
         if poll.request.options.never_commits || !sources.iter().any(|it| needs_commits(&it.topic))
         {

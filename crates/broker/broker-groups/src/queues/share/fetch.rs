@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use broker_api::error::GroupError;
 use broker_api::{
-    LeasedRecord, ShareFetch, ShareFetchTopic, ShareFetched, ShareFetchedTopic, Verdict, deadline,
+    LeasedRecord, ShareFetch, ShareFetchOutcome, ShareFetchTopic, ShareTopicOutcome, Verdict,
+    deadline,
 };
 use broker_partitions::node::budget::ResponseMemory;
 use broker_topics::chain::Chain;
@@ -15,7 +16,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use groups::InstanceId;
 use model::{PartitionId, PartitionIndex};
-use queue::{Gateway, Input, Lease, QueueReply, Request, Selection};
+use queue::{Input, Lease, PartitionSelection, QueueReply, Request, ShareGateway};
 use sorted::SortedSet;
 use tasks::join_all;
 use tokio::time::{Instant, sleep_until};
@@ -38,7 +39,7 @@ struct Part<'a> {
     /// The answers that wait for their write.
     submitted: Vec<(Vec<Lease>, PendingReply)>,
     /// `None` if the fetch only answers in this queue.
-    take: Option<(queue::Take, Chain)>,
+    take: Option<(queue::TakeRequest, Chain)>,
     running: Option<RunningTake<'a>>,
 }
 
@@ -47,9 +48,9 @@ impl QueueService {
         &self,
         coordinator: &Coordinator,
         mut fetch: ShareFetch,
-        (id, gateway): (TakeId, Option<Gateway>),
+        (id, gateway): (TakeId, Option<ShareGateway>),
         memory: &mut ResponseMemory,
-    ) -> Result<ShareFetched, GroupError> {
+    ) -> Result<ShareFetchOutcome, GroupError> {
         new_name::<InstanceId>(&fetch.member)?;
         let (until, topics) = (deadline(fetch.wait), std::mem::take(&mut fetch.topics));
         let main = coordinator.queue(&fetch.group)?;
@@ -62,7 +63,7 @@ impl QueueService {
         {
             Box::pin(self.exchange.pull_from_returned_nodes()).await;
         }
-        let mut fetched = ShareFetched {
+        let mut fetched = ShareFetchOutcome {
             topics: vec![None; topics.len()],
             lease: hosts
                 .iter()
@@ -109,7 +110,7 @@ impl QueueService {
             let records = records.map(|(_, records)| records).unwrap_or_default();
             fetched.lease = records.first().map_or(fetched.lease, |it| it.duration);
             if let Some(slot) = fetched.topics.get_mut(part.place) {
-                *slot = Some(ShareFetchedTopic { refused, records });
+                *slot = Some(ShareTopicOutcome { refused, records });
             }
         }
         Ok(fetched)
@@ -121,18 +122,18 @@ impl QueueService {
         host: &'a QueueHost,
         topic: ShareFetchTopic,
         fetch: &ShareFetch,
-        (id, gateway): (TakeId, Option<Gateway>),
+        (id, gateway): (TakeId, Option<ShareGateway>),
     ) -> Part<'a> {
         let takes = fetch.max_records > 0 && !topic.partitions.is_empty();
         let current = self.topics.by_name(&topic.name).filter(|_| takes);
         let take = current.map(|current| {
             let chain = self.topics.chain(&current);
-            let selection = Selection {
+            let selection = PartitionSelection {
                 links: chain.links().iter().map(|it| it.id).collect(),
                 partitions: topic.partitions,
                 max_bytes: fetch.max_bytes,
             };
-            let take = queue::Take {
+            let take = queue::TakeRequest {
                 id: id.random,
                 retries: id.retries,
                 consumer: fetch.member.as_str().into(),
@@ -222,7 +223,7 @@ impl Part<'_> {
         renewals.flat_map(|(_, leases)| leases).collect()
     }
 
-    fn selection(&self) -> Option<&Selection> {
+    fn selection(&self) -> Option<&PartitionSelection> {
         self.take.as_ref()?.0.selection.as_deref()
     }
 

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::error::{GroupError, Limit};
+use broker_api::error::{GroupError, LimitExceeded};
 use broker_api::{
-    AssignedTopic, GroupMember, ShareAssignment, ShareGroupDescription, ShareGroupSummary,
-    ShareHeartbeat, ShareMemberError, ShareMemberIdentity, Sharing, Start,
+    AssignedTopic, GroupMember, ReadStart, ShareAssignment, ShareGroupConfig,
+    ShareGroupDescription, ShareGroupSummary, ShareHeartbeat, ShareMemberError,
+    ShareMemberIdentity,
 };
 use groups::InstanceId;
 use model::limits::GROUP_TOPICS_PER_MEMBER_MAX;
@@ -45,7 +46,7 @@ impl QueueService {
             .iter()
             .any(|it| it.len() > GROUP_TOPICS_PER_MEMBER_MAX)
         {
-            return Err(GroupError::Limit(Limit::MemberTopics));
+            return Err(GroupError::Limit(LimitExceeded::MemberTopics));
         }
         if beat.epoch > 0 && coordinator.queues.get(&name(group)?).is_none() {
             return Ok(Err(ShareMemberError::Unknown));
@@ -103,7 +104,7 @@ impl QueueService {
         for ((name, was_awaited), mut host) in subscribed.iter().zip(hosts) {
             let topic = self.topics.by_name(name);
             if topic.is_some() && host.is_none() && Instant::now() < until {
-                let start = was_awaited.then_some(Start::Earliest);
+                let start = was_awaited.then_some(ReadStart::Earliest);
                 host = match self.queue_of_topic(coordinator, main, name, start).await {
                     Ok(host) => Some(host),
                     // The other topics need not wait for this one.
@@ -143,7 +144,7 @@ impl QueueTable {
 impl HostState {
     pub(super) fn session_timeout(&self) -> Duration {
         let own = self.queue.sharing().map(|it| it.session_timeout);
-        own.unwrap_or_else(|| Sharing::default().session_timeout)
+        own.unwrap_or_else(|| ShareGroupConfig::default().session_timeout)
     }
 }
 

@@ -1,10 +1,10 @@
 //! Reports, moves and deletes a share group's progress in a topic.
 
 use broker_api::error::{FetchError, GroupError, QueueError};
-use broker_api::{GroupCommit, GroupDescription, Start};
+use broker_api::{GroupCommit, GroupDescription, ReadStart};
 use broker_topics::chain::{Chain, ChainLog};
 use model::{Offset, PartitionId, PartitionIndex, TopicName};
-use queue::{Request, Seek};
+use queue::{Request, SeekRequest};
 use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
 
@@ -93,11 +93,11 @@ impl QueueService {
             let indexes = Vec::from_iter(link.indexes());
             let starts = self
                 .read
-                .all_positions(link, &indexes, &Start::Earliest)
+                .all_positions(link, &indexes, &ReadStart::Earliest)
                 .await?;
             let ends = self
                 .read
-                .all_positions(link, &indexes, &Start::Latest)
+                .all_positions(link, &indexes, &ReadStart::Latest)
                 .await?;
             let ends = SortedMap::from_iter(ends);
             all.extend(starts.into_iter().filter_map(|(index, start)| {
@@ -159,7 +159,7 @@ fn plan_seek(
     logs: &[BoundedLog],
     targets: &SortedMap<PartitionIndex, Offset>,
     moved: &SortedSet<PartitionIndex>,
-) -> Seek {
+) -> SeekRequest {
     let target = |it: &BoundedLog| targets.get(&it.log.index).copied().unwrap_or_default();
     // A partition that stays keeps a position before the start, so that the queue still counts the loss.
     let position =
@@ -182,7 +182,7 @@ fn plan_seek(
             index: *index,
         })
     };
-    Seek {
+    SeekRequest {
         moved: chain.links().iter().flat_map(|it| in_link(it.id)).collect(),
         cursor: Cursor::new(link, own.map(|it| (it.log.index, position(it)))),
         floors: later.map(|it| (it.log.id(), position(it))).collect(),

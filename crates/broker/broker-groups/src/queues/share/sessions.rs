@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use catalog::Catalog;
 use model::Instant;
-use queue::{Gateway, Input, SessionId};
+use queue::{Input, SessionId, ShareGateway};
 use sorted::{SortedMap, SortedSet};
 
 use crate::queues::QueueHost;
@@ -53,7 +53,7 @@ impl QueueHost {
 }
 
 /// Returns true if a node was fenced, has restarted or was removed.
-pub(super) fn is_gone(catalog: &Catalog, gateway: Gateway) -> bool {
+pub(super) fn is_gone(catalog: &Catalog, gateway: ShareGateway) -> bool {
     match catalog.node(gateway.node) {
         Some(node) if node.incarnation == gateway.incarnation => node.fenced,
         Some(node) => node.incarnation > gateway.incarnation,

@@ -30,15 +30,15 @@ const FOLLOWER_DIVISOR: usize = 8;
 
 /// The number of entries in all tables of a node.
 #[derive(Debug)]
-pub struct IdPool {
+pub struct MessageIdPool {
     clock: Arc<dyn Clock>,
     capacity: usize,
     used: AtomicUsize,
 }
 
 #[derive(Debug)]
-pub struct IdTable {
-    pool: Arc<IdPool>,
+pub struct MessageIdTable {
+    pool: Arc<MessageIdPool>,
     /// Oldest first, which is also offset order.
     generations: VecDeque<Generation>,
     /// Ids before this offset have expired on the leader.
@@ -54,7 +54,7 @@ struct Generation {
     is_complete: bool,
 }
 
-impl IdPool {
+impl MessageIdPool {
     pub fn new(clock: Arc<dyn Clock>, node_memory_bytes: u64) -> Arc<Self> {
         let bytes = (node_memory_bytes / MEMORY_DIVISOR).min(POOL_BYTES_MAX);
         Arc::new(Self {
@@ -82,8 +82,8 @@ impl IdPool {
     }
 }
 
-impl IdTable {
-    pub const fn new(pool: Arc<IdPool>) -> Self {
+impl MessageIdTable {
+    pub const fn new(pool: Arc<MessageIdPool>) -> Self {
         Self {
             pool,
             generations: VecDeque::new(),
@@ -188,7 +188,7 @@ impl IdTable {
     }
 }
 
-impl Drop for IdTable {
+impl Drop for MessageIdTable {
     fn drop(&mut self) {
         self.drop_oldest_while(|_| true);
     }

@@ -8,7 +8,7 @@ use model::{Clock, Header, Instant, LeaderEpoch, Record, Timestamp};
 use wire::{Batch, BatchBuilder};
 
 use super::marker::{Fingerprint, is_marked, mark, unmark};
-use super::{IdPool, IdTable};
+use super::{MessageIdPool, MessageIdTable};
 use crate::replica::testing::offset;
 
 #[derive(Debug, Default)]
@@ -39,20 +39,24 @@ fn marked(id: u64, value: &'static str) -> Batch {
     mark(&plain(id, record)).unwrap()
 }
 
-fn add(table: &mut IdTable, id: u64, value: &'static str, at: u64) {
+fn add(table: &mut MessageIdTable, id: u64, value: &'static str, at: u64) {
     let batch = marked(id, value).placed_at(offset(at), LeaderEpoch(0));
     table.record(Fingerprint::of(&batch).unwrap(), &batch.header());
 }
 
-fn find(table: &mut IdTable, id: u64, value: &'static str) -> Result<Option<u64>, PublishError> {
+fn find(
+    table: &mut MessageIdTable,
+    id: u64,
+    value: &'static str,
+) -> Result<Option<u64>, PublishError> {
     let found = table.find(Fingerprint::of(&marked(id, value)).unwrap());
     Ok(found?.map(|original| original.offset.get()))
 }
 
-fn table(memory: u64) -> (IdTable, Arc<IdPool>, Arc<Seconds>) {
+fn table(memory: u64) -> (MessageIdTable, Arc<MessageIdPool>, Arc<Seconds>) {
     let clock = Arc::new(Seconds::default());
-    let pool = IdPool::new(clock.clone(), memory);
-    (IdTable::new(Arc::clone(&pool)), pool, clock)
+    let pool = MessageIdPool::new(clock.clone(), memory);
+    (MessageIdTable::new(Arc::clone(&pool)), pool, clock)
 }
 
 #[test]

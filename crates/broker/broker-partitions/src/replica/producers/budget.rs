@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use memory::Share;
+use memory::PoolShare;
 use model::{Instant, Offset};
 use wire::BatchHeader;
 use wire::batch::Producer;
@@ -24,7 +24,7 @@ const REFUSALS_MAX: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Producers {
     table: ProducerTable,
-    memory: Share,
+    memory: PoolShare,
     /// The end of the log at earlier times, oldest first.
     marks: VecDeque<(Instant, Offset)>,
     /// The refused batches of the previous and of the current [sweep](Self::sweep).
@@ -32,7 +32,7 @@ pub(crate) struct Producers {
 }
 
 impl Producers {
-    pub(crate) fn new(table: ProducerTable, memory: Share) -> Self {
+    pub(crate) fn new(table: ProducerTable, memory: PoolShare) -> Self {
         let mut this = Self {
             table,
             memory,

@@ -15,7 +15,7 @@ use crate::replica::{Log, Replica};
 
 /// The coordinator's confirmation that a log takes part in a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Permit {
+pub struct AdmissionPermit {
     pub epoch: ProducerEpoch,
     pub serial: Serial,
     /// True if the transaction has its own epoch, so that its first batch has the sequence number 0.
@@ -35,7 +35,7 @@ pub(super) struct Admissions {
     /// The highest serial of the markers that have arrived since each ticket was taken.
     tickets: SortedMap<(ProducerId, u64), Option<Serial>>,
     last_ticket: u64,
-    permits: SortedMap<ProducerId, Permit>,
+    permits: SortedMap<ProducerId, AdmissionPermit>,
     /// The leader epoch in which `permits` are valid.
     leader_epoch: Option<LeaderEpoch>,
 }
@@ -104,7 +104,7 @@ impl Replica {
 
 impl AdmissionTicket {
     /// Stores the permit, unless it is void already.
-    pub fn admit(self, permit: Permit) {
+    pub fn admit(self, permit: AdmissionPermit) {
         let (replica, (producer, _)) = (&self.replica, self.key);
         replica.with_transactions(|state| {
             let admissions = &mut state.admissions;
@@ -138,7 +138,7 @@ impl Admissions {
         &mut self,
         producer: ProducerId,
         epoch: LeaderEpoch,
-    ) -> Option<Permit> {
+    ) -> Option<AdmissionPermit> {
         self.permits(epoch).remove(&producer)
     }
 
@@ -160,7 +160,7 @@ impl Admissions {
         !is_superseded
     }
 
-    fn permits(&mut self, epoch: LeaderEpoch) -> &mut SortedMap<ProducerId, Permit> {
+    fn permits(&mut self, epoch: LeaderEpoch) -> &mut SortedMap<ProducerId, AdmissionPermit> {
         if self.leader_epoch.replace(epoch) != Some(epoch) {
             self.permits.clear();
         }

@@ -4,7 +4,7 @@ use model::Offset;
 use seglog::{Bounds, ReadError, Store};
 
 use crate::replica::Replica;
-use crate::transaction_table::{SavedCount, SavedTransactions, TransactionTable, replay};
+use crate::transaction_table::{SavedHiddenCount, SavedTransactions, TransactionTable, replay};
 
 impl Replica {
     /// Returns `None` if the replica has no transactions, or does not know them all.
@@ -28,14 +28,14 @@ impl Replica {
     }
 
     /// Returns the offset of the snapshot in `hark.db`, and the count of its hidden offsets.
-    pub fn saved_hidden(&self) -> Option<(Offset, SavedCount)> {
+    pub fn saved_hidden(&self) -> Option<(Offset, SavedHiddenCount)> {
         self.with_transactions(|it| (it.table.saved_until, it.table.hidden.saved))
     }
 
     /// Records how many hidden offsets that snapshot has from the log's new start on.
     pub fn recounted_hidden(&self, from: Offset, count: u64) {
         self.with_transactions(|it| {
-            it.table.hidden.saved = SavedCount {
+            it.table.hidden.saved = SavedHiddenCount {
                 from,
                 count,
                 ..it.table.hidden.saved

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use wire::codec::Format;
 
-use super::{DuplicateTable, Duplicates, Run, Spot};
+use super::{DuplicateTable, DuplicateTracker, Run, Spot};
 
 const VERSION: u8 = 1;
 
@@ -27,7 +27,7 @@ impl Format for Saved {
 type Reader<'a> = wire::codec::Reader<'a, Saved>;
 type Writer = wire::codec::Writer<Saved>;
 
-impl Duplicates {
+impl DuplicateTracker {
     pub fn encode_if_changed(&self, ends: impl Iterator<Item = Spot>) -> Option<Vec<u8>> {
         let is_changed = self.is_changed.swap(false, Ordering::Relaxed);
         is_changed.then(|| self.encode(ends))
@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn released_bytes_keep_their_meaning() {
         test_support::check_golden("duplicates", |_, bytes| {
-            let it = super::Duplicates::decode(&bytes).unwrap();
+            let it = super::DuplicateTracker::decode(&bytes).unwrap();
             let ends = it.known.lock().ends.clone();
             let runs = format!("{:?}", it.known.lock().runs);
             (it.encode(ends.into_iter()), runs)

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Range;
 
-use broker_partitions::log_reader::{LogReader, Visibility};
+use broker_partitions::log_reader::{BatchVisibility, LogReader};
 use broker_partitions::replica::Replica;
 use model::{Offset, ProducerId};
 use seglog::Store;
@@ -34,7 +34,7 @@ impl OffsetMap {
     ) -> Result<Self, String> {
         let (mut newest, end) = (Self::default(), offsets.end);
         let _pin = log.pin_outcomes();
-        let mut batches = LogReader::new(store, log.id, offsets, Visibility::Stored);
+        let mut batches = LogReader::new(store, log.id, offsets, BatchVisibility::Stored);
         while !newest.is_full()
             && let Some(batch) = batches.next()
         {

@@ -10,9 +10,9 @@ use super::{CompactionPass, OffsetMap, Retention};
 
 /// The keys of records in a predecessor's successors.
 #[derive(Debug, Default)]
-pub struct LaterKeys(OffsetMap);
+pub struct SuccessorKeys(OffsetMap);
 
-impl LaterKeys {
+impl SuccessorKeys {
     pub fn insert(&mut self, key: &[u8]) {
         self.0.insert(key, Offset::MAX);
     }
@@ -50,7 +50,7 @@ impl Retention {
     pub async fn compact_predecessor(
         &self,
         link: &Arc<Topic>,
-        keys: LaterKeys,
+        keys: SuccessorKeys,
     ) -> Result<(), String> {
         if keys.0.is_empty() {
             return Ok(());

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use broker_partitions::log_reader::Visibility;
+use broker_partitions::log_reader::BatchVisibility;
 use model::{LeaderEpoch, Offset, PartitionId, Record, Timestamp};
 use seglog::{ReadError, Store};
 use wire::mqtt::expiry_of;
@@ -104,7 +104,8 @@ impl<'a> Survivors<'a> {
             self.add_gap(base..self.next, epoch);
             return;
         }
-        let is_pinned = !Visibility::Published.includes(&header) || (self.filter.is_pinned)(base);
+        let is_pinned =
+            !BatchVisibility::Published.includes(&header) || (self.filter.is_pinned)(base);
         let filter_batch = (!is_pinned).then(|| self.filter_batch(&batch)).flatten();
         let Some(runs) = filter_batch else {
             self.keep(batch);

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use broker_api::error::{FetchError, TopicRef};
 use broker_api::{
-    ChainPart, ChainRead, FoundOffset, Isolation, OffsetQuery, PartitionRoute, TopicKey,
+    ChainReadRequest, ChainReadResult, FoundOffset, Isolation, OffsetQuery, PartitionRoute,
+    TopicKey,
 };
 use broker_topics::chain::Chain;
-use broker_topics::lookup::Lookup;
+use broker_topics::lookup::TopicLookup;
 use futures_util::future::BoxFuture;
 use model::{NodeId, PartitionIndex, TopicId, TopicName};
 use sorted::SortedMap;
@@ -20,8 +21,8 @@ impl Client {
     /// Reads stored batches, and returns one result for each position, in order. An error ends the wait.
     pub fn read_chains<'a>(
         &'a self,
-        request: &'a ChainRead,
-    ) -> BoxFuture<'a, Vec<Result<ChainPart, FetchError>>> {
+        request: &'a ChainReadRequest,
+    ) -> BoxFuture<'a, Vec<Result<ChainReadResult, FetchError>>> {
         Box::pin(async move {
             let keys = request.topics.iter().map(|(key, _)| key).collect();
             let chains = Box::pin(self.find_chains(Read, keys)).await;
@@ -129,7 +130,7 @@ impl Client {
         operation: Operation,
         keys: Vec<&TopicKey>,
     ) -> Vec<Result<Arc<Chain>, FetchError>> {
-        let (mut chains, mut lookup) = (Vec::with_capacity(keys.len()), Lookup::default());
+        let (mut chains, mut lookup) = (Vec::with_capacity(keys.len()), TopicLookup::default());
         for key in keys {
             let mut chain = self.local_chain(operation, key);
             if matches!(chain, Err(FetchError::UnknownTopic(_))) {

@@ -2,10 +2,10 @@
 
 use std::cmp::Reverse;
 
-use broker_api::error::{Denied, GroupError};
+use broker_api::error::{AccessDenied, GroupError};
 use broker_api::{
-    GroupDescription, GroupFilter, GroupPage, GroupReport, ListOf, ListPage, NameFilter, Sample,
-    TopicDescription, TopicFilter, name_matcher,
+    GroupDescription, GroupFilter, GroupPage, GroupReport, ListKind, ListPage, MetricSample,
+    NameFilter, TopicDescription, TopicFilter, name_matcher,
 };
 use broker_groups::GroupIndex;
 use broker_groups::message::GroupRequest;
@@ -44,7 +44,7 @@ impl Client {
 
     /// Returns the nodes' samples of the latest step, for the topics that had traffic.
     #[inline]
-    pub fn topic_samples(&self) -> Call<'_, Vec<(TopicName, Sample)>, Denied> {
+    pub fn topic_samples(&self) -> Call<'_, Vec<(TopicName, MetricSample)>, AccessDenied> {
         Box::pin(async {
             self.has_all_rights()?;
             let samples = self
@@ -57,18 +57,18 @@ impl Client {
     }
 
     /// Waits for the memory to list all topics or groups. Hold the permit until the response is encoded.
-    pub fn reserve_list(&self, list: ListOf) -> BoxFuture<'_, Option<OwnedSemaphorePermit>> {
+    pub fn reserve_list(&self, list: ListKind) -> BoxFuture<'_, Option<OwnedSemaphorePermit>> {
         let (node, catalog) = (&self.services.node, self.services.node.catalog());
         // The other hubs are taken to coordinate as much as this one.
         let groups = node.budget.groups.used() * catalog.hubs().count();
         let bytes = match list {
-            ListOf::Topics => catalog.partition_count() * LISTED_PARTITION_BYTES,
-            ListOf::Groups => 2 * groups,
-            ListOf::GroupNames => groups / 4,
-            ListOf::Users if self.may(Operation::Alter, Resource::Cluster) => {
+            ListKind::Topics => catalog.partition_count() * LISTED_PARTITION_BYTES,
+            ListKind::Groups => 2 * groups,
+            ListKind::GroupNames => groups / 4,
+            ListKind::Users if self.may(Operation::Alter, Resource::Cluster) => {
                 catalog.user_count() * LISTED_USER_BYTES
             }
-            ListOf::Users => 0,
+            ListKind::Users => 0,
         };
         Box::pin(node.budget.reserve_list(bytes))
     }
@@ -136,7 +136,7 @@ impl Client {
     }
 
     /// Returns whether there is a name under which the caller may create a topic.
-    pub fn can_create_topics(&self) -> Result<bool, Denied> {
+    pub fn can_create_topics(&self) -> Result<bool, AccessDenied> {
         let user = self.caller.principal.user();
         let rules = || self.services.access.rules(&self.services.node.catalog());
         Ok(self.has_all_rights()? || rules().allow_some_topic(user, Create))

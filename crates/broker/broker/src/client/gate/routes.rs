@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use broker_access::Right;
-use broker_api::error::{Denied, Outage, TopicError};
+use broker_api::error::{AccessDenied, Outage, TopicError};
 use broker_api::{NodeRoutes, ReplicaMove, TopicRoute};
 use broker_partitions::topic;
-use broker_topics::lookup::Lookup;
+use broker_topics::lookup::TopicLookup;
 use futures_util::future::BoxFuture;
 use model::{PartitionIndex, TopicId, TopicName};
 
@@ -19,7 +19,7 @@ const CREATIONS_PER_LOOKUP_MAX: usize = 64;
 
 impl Client {
     /// Lists the nodes. Needs a valid login where one is required, but no right.
-    pub fn node_routes(&self) -> Result<NodeRoutes, Denied> {
+    pub fn node_routes(&self) -> Result<NodeRoutes, AccessDenied> {
         self.has_all_rights()?;
         Ok(self.services.topics.router().nodes())
     }
@@ -32,7 +32,7 @@ impl Client {
     }
 
     /// Lists the moving replicas of all topics that the caller may describe, sorted by name.
-    pub fn replica_moves(&self) -> Result<Vec<(TopicName, Vec<ReplicaMove>)>, Denied> {
+    pub fn replica_moves(&self) -> Result<Vec<(TopicName, Vec<ReplicaMove>)>, AccessDenied> {
         let topics = &self.authorize(Describe, Cluster)?.topics;
         let (visible, router) = (
             self.visible(topics.all(), |it| Topic(&it.name)),
@@ -86,7 +86,7 @@ impl Client {
             let mut lookup = CreatingLookup {
                 client: self,
                 creations_left: may_create.then_some(CREATIONS_PER_LOOKUP_MAX),
-                existing: Lookup::default(),
+                existing: TopicLookup::default(),
             };
             let mut found = Vec::with_capacity(names.len());
             for name in names {
@@ -102,7 +102,7 @@ impl Client {
 struct CreatingLookup<'a> {
     client: &'a Client,
     creations_left: Option<usize>,
-    existing: Lookup,
+    existing: TopicLookup,
 }
 
 impl CreatingLookup<'_> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{FetchError, GapReason, PartitionBatches, ReadRequest, Start};
+use broker::{FetchError, GapReason, PartitionBatches, ReadRequest, ReadStart};
 use catalog::Command;
 use model::{NodeId, Offset, PartitionIndex, TopicName};
 use sorted::SortedSet;
@@ -60,14 +60,14 @@ fn batch_counts(parts: &[PartitionBatches]) -> Vec<(u32, Result<usize, &'static 
 async fn records_deleted_through_one_node_are_gone_for_all() {
     let (_hub, nodes, name) = trimmed().await;
     for node in &nodes {
-        let latest = node.resolve(&name, &Start::Latest).await.unwrap();
+        let latest = node.resolve(&name, &ReadStart::Latest).await.unwrap();
         let ends = (0..3).map(|partition| at(&latest, partition));
         assert_eq!(ends.collect::<Vec<_>>(), [Some(5); 3]);
-        let early = node.resolve(&name, &Start::Offset(offset(1))).await;
+        let early = node.resolve(&name, &ReadStart::Offset(offset(1))).await;
         assert_code!(early, "offset_out_of_range");
 
         let zeros = (0..3).map(|partition| (PartitionIndex(partition), Offset::ZERO));
-        let from_zero = Start::Cursor(Cursor::new(latest.topic(), zeros));
+        let from_zero = ReadStart::Cursor(Cursor::new(latest.topic(), zeros));
         let read = polled(node, peek(&name, from_zero)).await;
         assert_eq!(read.records.len(), 9);
         let gaps = read.gaps.iter();
@@ -163,7 +163,7 @@ async fn waiting_fetches_fail_when_their_partition_restarts_on_a_new_leader() {
 #[tokio::test(start_paused = true)]
 async fn a_stale_node_accepts_a_cursor_of_a_recreated_topic() {
     let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
-    let old = nodes[1].resolve(&name, &Start::Latest).await.unwrap();
+    let old = nodes[1].resolve(&name, &ReadStart::Latest).await.unwrap();
     nodes[0].commit_for("g0", old.clone()).await;
     for again in 0..2 {
         hub.set_stale(NodeId(0), true);
@@ -171,7 +171,7 @@ async fn a_stale_node_accepts_a_cursor_of_a_recreated_topic() {
         spread(&nodes[1..], "t", 2).await;
         let partition = led_by(&nodes[1].broker, &name, NodeId(1))[0];
         nodes[1].send_one(&name, partition, "new").await;
-        let read = polled(&nodes[1], peek(&name, Start::Earliest)).await;
+        let read = polled(&nodes[1], peek(&name, ReadStart::Earliest)).await;
         assert_eq!(texts(&read.records), ["new"]);
         if again == 0 {
             let polled = polled(&nodes[0], peek(&name, after(&read))).await;
@@ -184,7 +184,7 @@ async fn a_stale_node_accepts_a_cursor_of_a_recreated_topic() {
             }
         }
         // A cursor of the deleted topic continues at the first record of the new one.
-        let restarted = polled(&nodes[0], peek(&name, Start::Cursor(old.clone()))).await;
+        let restarted = polled(&nodes[0], peek(&name, ReadStart::Cursor(old.clone()))).await;
         assert_eq!(texts(&restarted.records), ["new"]);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{GroupDescription, GroupError, GroupPoll, Start};
+use broker::{GroupDescription, GroupError, GroupPollRequest, ReadStart};
 use futures_util::future::join_all;
 use model::{NodeId, PartitionIndex, TopicName};
 use sorted::SortedMap;
@@ -18,8 +18,8 @@ use crate::fixtures::{
 };
 use crate::node::{Engine, Node};
 
-pub(super) fn poll_in(group: &str, topic: &TopicName, consumer: &str) -> GroupPoll {
-    GroupPoll {
+pub(super) fn poll_in(group: &str, topic: &TopicName, consumer: &str) -> GroupPollRequest {
+    GroupPollRequest {
         group: group.to_owned(),
         ..group_poll(topic, consumer)
     }
@@ -59,7 +59,7 @@ async fn every_node_flags_a_consumer_name_that_two_clients_share() {
     choose_coordinators(&nodes[0], &name).await;
     let names = ["one", "one", "other"];
     let programs = names.iter().zip([0, 1, 1]).map(|(consumer, node)| {
-        let poll = GroupPoll {
+        let poll = GroupPollRequest {
             wait: LONG,
             ..poll_in("g", &name, consumer)
         };
@@ -139,13 +139,13 @@ async fn a_waiting_member_is_woken_from_any_node() {
     for (reader, group) in one_group_per_node(&hub, &nodes).into_iter().enumerate() {
         for owner in 0..3 {
             let node = &nodes[(reader + 1) % 3];
-            let poll = GroupPoll {
+            let poll = GroupPollRequest {
                 auto_commit: true,
-                start: Start::Latest,
+                start: ReadStart::Latest,
                 ..poll_in(&group, &name, "one")
             };
             node.poll_until(poll.clone(), 3).await;
-            let waiting = node.spawn_group_poll(GroupPoll { wait: LONG, ..poll });
+            let waiting = node.spawn_group_poll(GroupPollRequest { wait: LONG, ..poll });
             let waiters = || polls_waiting(&nodes);
             eventually("the poll waits on all nodes", || waiters() >= 3).await;
             let partition = led_by(&nodes[0].broker, &name, NodeId(owner))[0];
@@ -165,7 +165,7 @@ async fn a_dead_coordinator_affects_only_its_groups() {
     for group in &groups {
         let poll = poll_in(group, &name, "one");
         let polled = nodes[0].poll_until(poll.clone(), 3).await;
-        let done = GroupPoll {
+        let done = GroupPollRequest {
             done: Some(polled.polled.cursor),
             ..poll
         };
@@ -176,7 +176,7 @@ async fn a_dead_coordinator_affects_only_its_groups() {
     let refused = nodes[0].group_poll(poll_in(gone, &name, "one"), None).await;
     assert_code!(refused, "coordinator_unavailable");
     assert_code!(nodes[0].group(gone).await, "coordinator_unavailable");
-    let refused = nodes[0].reset_group(gone, &name, &Start::Latest).await;
+    let refused = nodes[0].reset_group(gone, &name, &ReadStart::Latest).await;
     assert_code!(refused, "coordinator_unavailable");
     let listed = nodes[0].groups().await.groups;
     let listed: Vec<_> = listed.into_iter().map(|group| group.name).collect();
@@ -209,13 +209,16 @@ async fn refusals(
 ) -> Vec<(&'static str, String)> {
     let broker = &node.broker;
     let unknown = poll_in(group, &topic("__hark_unknown"), "one");
-    let short_session = GroupPoll {
+    let short_session = GroupPollRequest {
         session_timeout: Duration::ZERO,
         ..poll_in(group, name, "one")
     };
     let refusals = [
         broker.delete_group(group).await.err(),
-        broker.reset_group(group, name, &Start::Latest).await.err(),
+        broker
+            .reset_group(group, name, &ReadStart::Latest)
+            .await
+            .err(),
         broker.group_unsubscribe(group, "unknown").await.err(),
         broker.group_poll(unknown, None).await.err(),
         broker.group_poll(short_session, None).await.err(),
@@ -257,10 +260,10 @@ async fn group_administration_gives_the_same_results_through_any_node() {
 
         let [first, second, third] = [0, 1, 2].map(|node: usize| nodes[node].broker.clone());
         second.group_unsubscribe(&group, "one").await.unwrap();
-        let to_one = Start::Offset(offset(1));
+        let to_one = ReadStart::Offset(offset(1));
         let reset = third.reset_group(&group, &name, &to_one).await.unwrap();
         assert!(reset.commits.iter().all(|commit| commit.offset.get() == 1));
-        let to_nine = Start::Offset(offset(9));
+        let to_nine = ReadStart::Offset(offset(9));
         let beyond = third.reset_group(&group, &name, &to_nine).await;
         assert_code!(beyond, "offset_out_of_range");
         first.delete_group(&group).await.unwrap();
@@ -277,8 +280,8 @@ async fn latest_is_resolved_once_the_leader_is_reachable() {
     let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
     nodes[0].send_one(&name, partition, "old").await;
     hub.cut(NodeId(1), true);
-    let latest = GroupPoll {
-        start: Start::Latest,
+    let latest = GroupPollRequest {
+        start: ReadStart::Latest,
         ..poll_in(group, &name, "one")
     };
     let polled = nodes[0].poll_until(latest.clone(), 2).await;
@@ -299,7 +302,7 @@ async fn standalone_groups_survive_joining_a_cluster() {
     alone.send(&name, &["a"]).await;
     for group in 0..8 {
         let group = format!("g{group}");
-        let poll = GroupPoll {
+        let poll = GroupPollRequest {
             auto_commit: true,
             ..poll_in(&group, &name, "one")
         };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::Start;
+use broker::ReadStart;
 use model::limits::GROUP_NAME_BYTES_MAX;
 use model::{NodeId, TopicId};
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ async fn looking_up_a_group_creates_nothing() {
         let codes = [
             error_code!(broker.group("g")),
             error_code!(broker.delete_group("g")),
-            error_code!(broker.reset_group("g", &name, &Start::Latest)),
+            error_code!(broker.reset_group("g", &name, &ReadStart::Latest)),
             error_code!(broker.group_unsubscribe("g", "one")),
             error_code!(member),
             error_code!(broker.group(&too_long)),
@@ -56,8 +56,8 @@ async fn requests_that_need_a_majority_fail_fast() {
     let begun = Instant::now();
     let refusals = [
         reported!(broker.topic_detailed(&unknown).await),
-        reported!(broker.poll(peek(&unknown, Start::Earliest)).await),
-        reported!(broker.poll(peek(&name, Start::Cursor(foreign))).await),
+        reported!(broker.poll(peek(&unknown, ReadStart::Earliest)).await),
+        reported!(broker.poll(peek(&name, ReadStart::Cursor(foreign))).await),
         reported!(broker.last(&unknown).await),
         reported!(broker.group("g").await),
         reported!(broker.group_poll(poll_in("g", &name, "one"), None).await),
@@ -69,7 +69,7 @@ async fn requests_that_need_a_majority_fail_fast() {
         assert!(why.contains("no majority"), "{why}");
     }
     let begun = Instant::now();
-    let read = broker.poll(peek(&name, Start::Earliest)).await.unwrap();
+    let read = broker.poll(peek(&name, ReadStart::Earliest)).await.unwrap();
     assert_eq!(texts(&read.records), ["a"]);
     assert!(begun.elapsed() < Duration::from_secs(1));
 }

@@ -1,6 +1,6 @@
 //! A node whose current boot the cluster has not registered yet.
 
-use broker::{Broker, NodeChange, Start, TopicChanges};
+use broker::{Broker, NodeChange, ReadStart, TopicChanges};
 use catalog::NodeState;
 use model::{NodeId, PartitionIndex, TopicName};
 use test_broker::eventually;
@@ -30,7 +30,7 @@ async fn refusals(
         error_code!(broker.try_commit(group, None, nothing)),
         error_code!(broker.group_subscribe(subscribe)),
         error_code!(broker.group_poll(poll_in(group, name, "one"), None)),
-        error_code!(broker.reset_group(group, name, &Start::Latest)),
+        error_code!(broker.reset_group(group, name, &ReadStart::Latest)),
         error_code!(broker.delete_group(group)),
     ]
 }
@@ -64,7 +64,7 @@ async fn an_unregistered_node_serves_reads_and_rejects_writes() {
 
     let waits_for = nodes[1].monitor().status().waits_for.unwrap();
     for node in &nodes {
-        let read = polled(node, wait(&name, Start::Earliest)).await;
+        let read = polled(node, wait(&name, ReadStart::Earliest)).await;
         assert_eq!(texts(&read.records), ["a"]);
         let refused = refusals(&node.broker, &name, partition, &group).await;
         assert_eq!(refused, ["not_registered"; 7]);

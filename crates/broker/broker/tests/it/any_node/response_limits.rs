@@ -1,6 +1,6 @@
 //! Limits on the size of responses between nodes, and on the memory of queued responses.
 
-use broker::{Delivered, GroupPoll, Poll, Start};
+use broker::{Delivered, GroupPollRequest, PollRequest, ReadStart};
 use model::limits::{PEER_ANSWER_BYTES_PER_NODE_MAX, POLL_RECORDS_MAX};
 use model::{NodeId, PartitionIndex, TopicName};
 use test_broker::eventually;
@@ -35,10 +35,10 @@ async fn queued_responses_use_bounded_memory() {
     }
     hub.congest(NodeId(1));
     // Equal polls would share one response.
-    let poll = |number| Poll {
+    let poll = |number| PollRequest {
         partitions: Some(vec![PartitionIndex(partition)]),
         max_records: POLL_RECORDS_MAX - number,
-        ..wait(&name, Start::Earliest)
+        ..wait(&name, ReadStart::Earliest)
     };
     let polls: [_; POLLS] = std::array::from_fn(|number| nodes[0].spawn_poll(poll(number)));
     let is_full = || hub.queued_bytes_max() > PEER_ANSWER_BYTES_PER_NODE_MAX * 3 / 4;
@@ -78,7 +78,7 @@ async fn remote_group_polls_reserve_memory_before_reading() {
     }
     hub.congest(NodeId(1));
     let polls = groups.iter().map(|group| {
-        nodes[0].spawn_group_poll(GroupPoll {
+        nodes[0].spawn_group_poll(GroupPollRequest {
             wait: LONG,
             max_records: POLL_RECORDS_MAX,
             ..poll_in(group, &name, "one")
@@ -107,9 +107,9 @@ async fn remote_group_polls_reserve_memory_before_reading() {
 }
 
 async fn read_in_pieces(node: &ClusterNode, name: &TopicName) -> Vec<Delivered> {
-    let (mut all, mut start) = (Vec::new(), Start::Earliest);
+    let (mut all, mut start) = (Vec::new(), ReadStart::Earliest);
     loop {
-        let poll = Poll {
+        let poll = PollRequest {
             max_records: 25,
             ..peek(name, start)
         };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Broker, MultiPoll, MultiStart, Start};
+use broker::{Broker, MultiPollRequest, MultiReadStart, ReadStart};
 use futures_util::future::{join, join_all};
 use model::{NodeId, TopicName};
 use tokio::time::sleep;
@@ -24,8 +24,11 @@ enum Reader {
 
 /// Reads all messages with long polls, and pauses before each poll.
 async fn follow(broker: &Broker, name: &TopicName, reader: Reader, pause: Duration) -> Vec<String> {
-    let (mut seen, mut start, mut multi_start) =
-        (Vec::new(), Start::Earliest, MultiStart::At(Start::Earliest));
+    let (mut seen, mut start, mut multi_start) = (
+        Vec::new(),
+        ReadStart::Earliest,
+        MultiReadStart::At(ReadStart::Earliest),
+    );
     while seen.len() < MESSAGES {
         sleep(pause).await;
         match reader {
@@ -35,14 +38,14 @@ async fn follow(broker: &Broker, name: &TopicName, reader: Reader, pause: Durati
                 start = after(&polled);
             }
             Reader::Pattern => {
-                let poll = MultiPoll {
+                let poll = MultiPollRequest {
                     start: multi_start,
                     wait: LONG,
-                    ..from("*", Start::Earliest)
+                    ..from("*", ReadStart::Earliest)
                 };
                 let polled = broker.poll_topics(poll).await.unwrap();
                 seen.extend(polled.topics.iter().flat_map(|it| texts(&it.records)));
-                multi_start = MultiStart::After(polled.cursor);
+                multi_start = MultiReadStart::After(polled.cursor);
             }
         }
     }
@@ -95,10 +98,10 @@ async fn a_poll_that_joins_an_earlier_one_sees_every_record_with_a_receipt() {
     let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
     let first = nodes[0]
         .broker
-        .resolve(&name, &Start::Earliest)
+        .resolve(&name, &ReadStart::Earliest)
         .await
         .unwrap();
-    let earlier = nodes[0].spawn_poll(wait(&name, Start::Cursor(first.clone())));
+    let earlier = nodes[0].spawn_poll(wait(&name, ReadStart::Cursor(first.clone())));
     nodes[1].until_waiting(1).await;
     hub.throttle(nodes[0].id, 1 << 20);
 
@@ -110,7 +113,7 @@ async fn a_poll_that_joins_an_earlier_one_sees_every_record_with_a_receipt() {
     assert!(!earlier.is_finished());
     let later = nodes[0]
         .broker
-        .poll(wait(&name, Start::Cursor(first)))
+        .poll(wait(&name, ReadStart::Cursor(first)))
         .await
         .unwrap();
     assert_eq!(texts(&earlier.await.unwrap().unwrap().records), [&*large]);
@@ -124,7 +127,7 @@ async fn records_that_were_fetched_before_their_deletion_are_not_served() {
         &nodes[0].broker,
         led_by(&nodes[0].broker, &name, NodeId(1))[0],
     );
-    let start = Start::Cursor(broker.resolve(&name, &Start::Earliest).await.unwrap());
+    let start = ReadStart::Cursor(broker.resolve(&name, &ReadStart::Earliest).await.unwrap());
     nodes[1].send_one(&name, partition, "a").await;
     let polled = broker.poll(wait(&name, start.clone())).await.unwrap();
     assert_eq!(texts(&polled.records), ["a"]);
@@ -137,24 +140,24 @@ async fn records_that_were_fetched_before_their_deletion_are_not_served() {
 async fn polls_that_join_earlier_ones_report_a_leader_that_is_down() {
     let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
     let (broker, short) = (&nodes[0].broker, Duration::from_secs(4));
-    let start = Start::Cursor(broker.resolve(&name, &Start::Earliest).await.unwrap());
+    let start = ReadStart::Cursor(broker.resolve(&name, &ReadStart::Earliest).await.unwrap());
     let pattern = broker
-        .poll_topics(from("*", Start::Latest))
+        .poll_topics(from("*", ReadStart::Latest))
         .await
         .unwrap()
         .cursor;
     let polls = async |wait| {
-        let one = broker.poll(broker::Poll {
+        let one = broker.poll(broker::PollRequest {
             wait,
             ..super::wait(&name, start.clone())
         });
-        let start = MultiStart::After(pattern.clone());
+        let start = MultiReadStart::After(pattern.clone());
         let (one, all) = join(
             one,
-            broker.poll_topics(MultiPoll {
+            broker.poll_topics(MultiPollRequest {
                 start,
                 wait,
-                ..from("*", Start::Latest)
+                ..from("*", ReadStart::Latest)
             }),
         )
         .await;

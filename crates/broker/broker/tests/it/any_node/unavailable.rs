@@ -1,6 +1,6 @@
 //! Responses name the partitions and groups that are missing because their node is down.
 
-use broker::{FetchError, GroupError, Poll, Start, Unavailable};
+use broker::{FetchError, GroupError, PartitionOutage, PollRequest, ReadStart};
 use model::{NodeId, PartitionIndex};
 use tokio::time::Instant;
 
@@ -11,7 +11,7 @@ use crate::cluster::Hub;
 use crate::fixtures::{after, by_time, peek};
 
 /// Returns the unavailable partitions, and asserts that each blames `node`.
-fn named(unavailable: &[Unavailable], node: NodeId) -> Vec<u32> {
+fn named(unavailable: &[PartitionOutage], node: NodeId) -> Vec<u32> {
     for it in unavailable {
         assert_eq!(it.node, Some(node), "{it:?}");
         assert!(it.reason.contains("node 2"), "{it:?}");
@@ -33,7 +33,7 @@ async fn a_read_from_the_start_reports_unavailable_partitions() {
     let expected: Vec<String> = (0..6).filter(there).map(|it| it.to_string()).collect();
     hub.cut(gone, true);
 
-    let read = polled(&nodes[0], peek(&name, Start::Earliest)).await;
+    let read = polled(&nodes[0], peek(&name, ReadStart::Earliest)).await;
     assert_eq!(sorted(&read.records), expected);
     assert_eq!(named(&read.unavailable, gone), away);
     // Every poll reports the partitions for as long as they are unavailable.
@@ -42,14 +42,14 @@ async fn a_read_from_the_start_reports_unavailable_partitions() {
         (next.records.len(), named(&next.unavailable, gone)),
         (0, away.clone())
     );
-    let batches = broker.batches(peek(&name, Start::Earliest)).await;
+    let batches = broker.batches(peek(&name, ReadStart::Earliest)).await;
     assert_eq!(named(&batches.unwrap().unavailable, gone), away);
-    let by_time = broker.poll(by_time(peek(&name, Start::Earliest))).await;
+    let by_time = broker.poll(by_time(peek(&name, ReadStart::Earliest))).await;
     assert_eq!(named(&by_time.unwrap().unavailable, gone), away);
     let others = (0..6).filter(there).map(PartitionIndex).collect();
-    let others = Poll {
+    let others = PollRequest {
         partitions: Some(others),
-        ..peek(&name, Start::Earliest)
+        ..peek(&name, ReadStart::Earliest)
     };
     assert_eq!(polled(&nodes[0], others).await.unavailable, []);
 
@@ -75,7 +75,7 @@ async fn an_empty_response_names_a_hung_node() {
     let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
     let away = led_by(&nodes[0].broker, &name, NodeId(2));
     hub.mute(NodeId(2));
-    let read = polled(&nodes[0], peek(&name, Start::Earliest)).await;
+    let read = polled(&nodes[0], peek(&name, ReadStart::Earliest)).await;
     let silent: Vec<u32> = read.unavailable.iter().map(|it| it.partition.0).collect();
     assert_eq!((read.records.len(), silent), (0, away));
 }
@@ -104,7 +104,9 @@ async fn group_polls_and_listings_report_unavailable_nodes() {
 
     // The group has no other replica, so changes fail at once.
     let begun = Instant::now();
-    let reset = broker.reset_group(&groups[2], &name, &Start::Latest).await;
+    let reset = broker
+        .reset_group(&groups[2], &name, &ReadStart::Latest)
+        .await;
     let refusals = [
         broker.delete_group(&groups[2]).await.unwrap_err(),
         reset.unwrap_err(),

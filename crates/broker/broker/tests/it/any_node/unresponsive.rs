@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{GapReason, Poll, Start};
+use broker::{GapReason, PollRequest, ReadStart};
 use model::{NodeId, PartitionId, PartitionIndex};
 use tokio::time::{Instant, timeout};
 
@@ -20,7 +20,7 @@ async fn a_dead_leader_affects_only_its_partitions() {
         nodes[0].send_one(&name, partition_of(owner), &text).await;
     }
     hub.cut(NodeId(2), true);
-    let read = polled(&nodes[0], wait(&name, Start::Earliest)).await;
+    let read = polled(&nodes[0], wait(&name, ReadStart::Earliest)).await;
     assert_eq!(sorted(&read.records), ["first of 0", "first of 1"]);
     assert!(read.gaps.is_empty());
     assert_eq!(
@@ -30,7 +30,7 @@ async fn a_dead_leader_affects_only_its_partitions() {
     );
 
     // A waiting poll still returns the records of live leaders.
-    let latest = polled(&nodes[0], peek(&name, Start::Latest)).await;
+    let latest = polled(&nodes[0], peek(&name, ReadStart::Latest)).await;
     let waiting = nodes[0].spawn_poll(wait(&name, after(&latest)));
     nodes[1]
         .send_one(&name, partition_of(1), "second of 1")
@@ -39,13 +39,17 @@ async fn a_dead_leader_affects_only_its_partitions() {
     assert_eq!(texts(&woken.records), ["second of 1"]);
 
     // Reads fail if they need only the dead leader, or need all leaders.
-    let only = Poll {
+    let only = PollRequest {
         partitions: Some(vec![PartitionIndex(partition_of(2))]),
-        ..wait(&name, Start::Latest)
+        ..wait(&name, ReadStart::Latest)
     };
     let begun = Instant::now();
-    for start in [Start::Earliest, Start::Latest, Start::Offset(offset(0))] {
-        let poll = Poll {
+    for start in [
+        ReadStart::Earliest,
+        ReadStart::Latest,
+        ReadStart::Offset(offset(0)),
+    ] {
+        let poll = PollRequest {
             start,
             ..only.clone()
         };
@@ -54,7 +58,7 @@ async fn a_dead_leader_affects_only_its_partitions() {
     }
     assert!(begun.elapsed() < Duration::from_secs(10));
     assert_code!(nodes[0].last(&name).await, "leader_unavailable");
-    let refused = nodes[0].poll(peek(&name, Start::Time(time(0)))).await;
+    let refused = nodes[0].poll(peek(&name, ReadStart::Time(time(0)))).await;
     assert_code!(refused, "leader_unavailable");
 
     // Once the leader is back, the cursor reads its partition from the start.
@@ -76,7 +80,7 @@ async fn a_hung_leader_delays_polls_only_briefly() {
     let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
     let partition_of = |node: u16| led_by(&nodes[0].broker, &name, NodeId(node))[0];
     hub.mute(NodeId(2));
-    let mut start = Start::Earliest;
+    let mut start = ReadStart::Earliest;
     for owner in [0, 1, 0, 1] {
         nodes[0].send_one(&name, partition_of(owner), "there").await;
         let begun = Instant::now();
@@ -108,10 +112,10 @@ async fn a_poll_outlasts_a_short_outage() {
     let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
     let partition = led_by(&nodes[0].broker, &name, NodeId(1))[0];
     nodes[1].send_one(&name, partition, "a").await;
-    let poll = Poll {
+    let poll = PollRequest {
         partitions: Some(vec![PartitionIndex(partition)]),
-        start: Start::Offset(offset(0)),
-        ..wait(&name, Start::Earliest)
+        start: ReadStart::Offset(offset(0)),
+        ..wait(&name, ReadStart::Earliest)
     };
     hub.cut(NodeId(1), true);
     let waiting = nodes[0].spawn_poll(poll);
@@ -138,7 +142,7 @@ async fn a_topic_just_created_through_another_node_is_served() {
     });
     assert_eq!(sent.offset.get(), 0);
     // A third node refreshes its catalog when a client names the unknown topic.
-    let read = polled(&nodes[2], wait(&name, Start::Earliest)).await;
+    let read = polled(&nodes[2], wait(&name, ReadStart::Earliest)).await;
     assert_eq!(texts(&read.records), ["a"]);
 }
 
@@ -156,7 +160,7 @@ async fn remote_damage_is_reported_once_and_skipped() {
         index: PartitionIndex(partition),
     };
     nodes[1].store.engine().damage(id, 1);
-    let (mut start, mut read, mut gaps) = (Start::Earliest, Vec::new(), Vec::new());
+    let (mut start, mut read, mut gaps) = (ReadStart::Earliest, Vec::new(), Vec::new());
     for _ in 0..4 {
         let polled = polled(&nodes[0], peek(&name, start)).await;
         read.extend(texts(&polled.records));

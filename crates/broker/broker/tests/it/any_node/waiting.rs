@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::Start;
+use broker::ReadStart;
 use model::{NodeId, TopicName};
 use test_broker::eventually;
 use tokio::time::{Instant, timeout};
@@ -15,7 +15,7 @@ use crate::fixtures::{after, texts};
 #[tokio::test(start_paused = true)]
 async fn a_record_on_any_node_wakes_a_long_poll() {
     let (hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
-    let mut start = Start::Earliest;
+    let mut start = ReadStart::Earliest;
     for round in 0..12_usize {
         let (reader, writer, owner) = (round % 3, (round / 3) % 3, (round + 1) % 3);
         let waiting = nodes[reader].spawn_poll(wait(&name, start));
@@ -39,7 +39,7 @@ async fn a_record_on_any_node_wakes_a_long_poll() {
 #[tokio::test(start_paused = true)]
 async fn a_dropped_poll_is_cancelled_on_all_nodes() {
     let (_hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
-    let waiting = nodes[0].spawn_poll(wait(&name, Start::Latest));
+    let waiting = nodes[0].spawn_poll(wait(&name, ReadStart::Latest));
     let waiters = || polls_waiting(&nodes);
     eventually("the poll waits on all nodes", || waiters() == 3).await;
     waiting.abort();
@@ -49,7 +49,7 @@ async fn a_dropped_poll_is_cancelled_on_all_nodes() {
 #[tokio::test(start_paused = true)]
 async fn a_thousand_idle_readers_are_woken_by_one_record() {
     let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
-    let readers = (0..1_000).map(|_| nodes[0].spawn_poll(wait(&name, Start::Latest)));
+    let readers = (0..1_000).map(|_| nodes[0].spawn_poll(wait(&name, ReadStart::Latest)));
     let readers: Vec<_> = readers.collect();
     let waiting = || nodes[0].polls_waiting() == 1_000 && nodes[1].polls_waiting() == 1;
     eventually("all share one wait at the other node", waiting).await;
@@ -66,7 +66,7 @@ async fn a_thousand_idle_readers_are_woken_by_one_record() {
 #[tokio::test(start_paused = true)]
 async fn a_waiting_poll_survives_topic_deletion_and_node_shutdown() {
     let (_hub, nodes, name) = Hub::with_spread_topic(3, 3).await;
-    let begin = |name: &TopicName| nodes[0].spawn_poll(wait(name, Start::Latest));
+    let begin = |name: &TopicName| nodes[0].spawn_poll(wait(name, ReadStart::Latest));
     let waiting = begin(&name);
     let waiters = || polls_waiting(&nodes);
     eventually("the read waits", || waiters() == 3).await;

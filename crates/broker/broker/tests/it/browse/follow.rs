@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Broker, Browse, Browsed};
+use broker::{Broker, BrowsePage, BrowseRequest};
 use model::{Mode, NodeId};
 use wire::cursor::BrowseKind;
 
@@ -12,15 +12,15 @@ use crate::calls::Calls as _;
 use crate::cluster::Hub;
 
 /// Returns a request that waits for the records after the current end of the topic.
-async fn from_now(broker: &Broker, request: Browse) -> Browse {
+async fn from_now(broker: &Broker, request: BrowseRequest) -> BrowseRequest {
     let head = broker.browse(request.clone()).await.unwrap().head;
-    Browse {
+    BrowseRequest {
         wait: Duration::from_secs(60),
         ..at(&head, &request)
     }
 }
 
-async fn next(broker: &Broker, request: &mut Browse) -> Browsed {
+async fn next(broker: &Broker, request: &mut BrowseRequest) -> BrowsePage {
     let page = broker.browse(request.clone()).await.unwrap();
     request.cursor = page.head.encode().parse().unwrap();
     page

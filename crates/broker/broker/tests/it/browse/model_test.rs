@@ -1,6 +1,6 @@
 //! Builds random topics, and compares all pages of each with the records that were published.
 
-use broker::{Acks, Browse, Delivered, ReadAllowance, Search, SearchFields};
+use broker::{Acks, BrowseRequest, Delivered, ReadAllowance, SearchFields, SearchFilter};
 use model::{Mode, PartitionIndex, Record, StartAt, TopicName};
 use proptest::prelude::*;
 use sorted::{SortedMap, SortedSet};
@@ -160,8 +160,8 @@ async fn check(case: Case) {
         .map(|it| [(it, None), (it, Some("NUMBER 2"))])
         .concat()
     {
-        let request = Browse {
-            search: search.map(|text| Search::new(text, SearchFields::ALL)),
+        let request = BrowseRequest {
+            search: search.map(|text| SearchFilter::new(text, SearchFields::ALL)),
             max_bytes: ReadAllowance::new(case.max_bytes),
             ..first_page(&name, kind, case.max_records)
         };
@@ -192,7 +192,7 @@ async fn check(case: Case) {
     }
     for (record, kind) in published.iter().step_by(9).zip(kinds.into_iter().cycle()) {
         let cursor = BrowseCursor::new(kind, StartAt::Offset(record.offset));
-        let request = Browse {
+        let request = BrowseRequest {
             partitions: Some(vec![record.partition]),
             ..at(&cursor, &first_page(&name, kind, 1))
         };

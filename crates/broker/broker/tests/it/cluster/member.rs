@@ -8,7 +8,7 @@ use broker::environment::{
     CallError, Cluster, ClusterError, ClusterOverview, LinkSpeed, ProposeError,
 };
 use bytes::Bytes;
-use catalog::{Catalog, Command, Outcome};
+use catalog::{Catalog, Command, CommandOutcome};
 use futures_util::future::BoxFuture;
 use model::NodeId;
 use tokio::sync::watch;
@@ -64,7 +64,7 @@ impl Cluster for Member {
         })
     }
 
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandOutcome, ProposeError>> {
         Box::pin(async move {
             self.majority().await;
             if self.is_cut() {

@@ -4,8 +4,8 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, GroupPoll, GroupPolled, PartitionBatches, Poll, Polled, ProducerGrant, Publish,
-    ReadRequest, Receipt, Start,
+    Acks, Broker, GroupPollRequest, GroupPollResponse, PartitionBatches, PollRequest, PollResponse,
+    ProducerGrant, Publish, ReadRequest, ReadStart, Receipt,
 };
 use model::{PartitionIndex, Record, TopicName};
 use proptest::sample::Index;
@@ -115,7 +115,7 @@ impl World {
     async fn read(&mut self, broker: &Broker, request: &Request) -> String {
         match request {
             Request::Poll { from, only } => {
-                let poll = Poll {
+                let poll = PollRequest {
                     topic: self.name.clone(),
                     partitions: only
                         .clone()
@@ -160,7 +160,7 @@ impl World {
                 auto_commit,
             } => {
                 let given = &self.given[usize::from(*group)];
-                let poll = GroupPoll {
+                let poll = GroupPollRequest {
                     group: name_of(*group),
                     consumer: "one".to_owned(),
                     topic: self.name.clone(),
@@ -175,8 +175,8 @@ impl World {
                 if let Ok(polled) = &polled {
                     self.given[usize::from(*group)] = Some(polled.polled.cursor.clone());
                 }
-                let polled =
-                    polled.map(|GroupPolled { polled, assignment }| (found(polled), assignment));
+                let polled = polled
+                    .map(|GroupPollResponse { polled, assignment }| (found(polled), assignment));
                 render!(polled)
             }
             Request::Commit { group } => {
@@ -209,13 +209,13 @@ impl World {
         }
     }
 
-    fn start(&self, from: &StartAt) -> Start {
+    fn start(&self, from: &StartAt) -> ReadStart {
         match from {
-            StartAt::Earliest => Start::Earliest,
-            StartAt::Latest => Start::Latest,
-            StartAt::Offset(at) => Start::Offset(offset(*at)),
-            StartAt::Time(millis) => Start::Time(time(*millis)),
-            StartAt::Cursor => Start::Cursor(self.cursor.clone()),
+            StartAt::Earliest => ReadStart::Earliest,
+            StartAt::Latest => ReadStart::Latest,
+            StartAt::Offset(at) => ReadStart::Offset(offset(*at)),
+            StartAt::Time(millis) => ReadStart::Time(time(*millis)),
+            StartAt::Cursor => ReadStart::Cursor(self.cursor.clone()),
         }
     }
 }
@@ -235,7 +235,7 @@ fn receipt(receipt: Receipt) -> (u32, u64, u64, bool) {
 }
 
 /// Sorts a poll response by partition, because the order of partitions is unspecified.
-fn found(polled: Polled) -> impl Debug {
+fn found(polled: PollResponse) -> impl Debug {
     let (mut records, mut gaps, cursor) = (polled.records, polled.gaps, polled.cursor);
     records.sort_by_key(|it| (it.partition, it.offset));
     gaps.sort_by_key(|gap| (gap.partition, gap.from));

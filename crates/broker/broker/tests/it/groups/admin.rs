@@ -1,6 +1,6 @@
 //! Describing, resetting and deleting groups.
 
-use broker::{GroupError, Start};
+use broker::{GroupError, ReadStart};
 use model::{Offset, PartitionIndex};
 
 use crate::calls::Calls as _;
@@ -18,7 +18,7 @@ async fn deleted_messages_do_not_count_as_lag(engine: Engine) {
         let texts = ["a", "b", "c", "d", "e"];
         node.send_to(&name, partition, &texts).await.unwrap();
     }
-    let mut some = poll(&name, Start::Earliest);
+    let mut some = poll(&name, ReadStart::Earliest);
     some.max_records = 1;
     let cursor = node.poll(some).await.unwrap().cursor;
     node.commit_for("g", cursor).await;
@@ -56,7 +56,7 @@ async fn groups_are_described_reset_and_deleted(engine: Engine) {
     let refused = node.delete_group("g").await;
     assert_eq!(refused.unwrap_err(), GroupError::NotEmpty);
     let reset = node
-        .reset_group("g", &name, &Start::Earliest)
+        .reset_group("g", &name, &ReadStart::Earliest)
         .await
         .unwrap_err();
     assert_eq!(reset, GroupError::NotEmpty);
@@ -66,7 +66,7 @@ async fn groups_are_described_reset_and_deleted(engine: Engine) {
     let group = node.group("g").await.unwrap();
     assert_eq!((group.state, group.commits.len()), ("empty", 2));
     let earliest = node
-        .reset_group("g", &name, &Start::Earliest)
+        .reset_group("g", &name, &ReadStart::Earliest)
         .await
         .unwrap();
     assert_eq!(earliest.commits[0].lag, Some(3));
@@ -94,7 +94,7 @@ async fn one_partition_is_reset_after_a_preview_also_into_a_predecessor() {
     for partition in 0..2 {
         node.send_to(&name, partition, &["x"; 5]).await.unwrap();
     }
-    node.commit_for("g", node.resolve(&name, &Start::Latest).await.unwrap())
+    node.commit_for("g", node.resolve(&name, &ReadStart::Latest).await.unwrap())
         .await;
     let lags = |group: broker::GroupDescription| {
         Vec::from_iter(group.commits.iter().take(2).map(|it| it.lag.unwrap()))
@@ -103,7 +103,7 @@ async fn one_partition_is_reset_after_a_preview_also_into_a_predecessor() {
         node.reset_group_with(broker::GroupReset {
             partition: Some(PartitionIndex(partition)),
             is_dry_run,
-            ..broker::GroupReset::new("g", &name, Start::Offset(Offset::new(offset).unwrap()))
+            ..broker::GroupReset::new("g", &name, ReadStart::Offset(Offset::new(offset).unwrap()))
         })
     };
     assert_eq!(lags(reset(1, 3, true).await.unwrap()), [0, 12]);
@@ -123,7 +123,7 @@ async fn a_flood_of_groups_is_refused_while_existing_ones_continue() {
         .await;
     let name = node.add_topic("t", 1).await;
     node.send(&name, &["a"]).await;
-    let cursor = node.poll_from(&name, Start::Earliest).await.cursor;
+    let cursor = node.poll_from(&name, ReadStart::Earliest).await.cursor;
     node.commit_for("g", cursor.clone()).await;
     let mut refusals = Vec::new();
     for number in 0..500 {

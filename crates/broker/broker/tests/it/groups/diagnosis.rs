@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{GroupPoll, GroupReport, LoginOptions};
+use broker::{GroupPollRequest, GroupReport, LoginOptions};
 use model::Mode;
 use test_broker::until;
 
@@ -23,7 +23,7 @@ fn reasons(report: &GroupReport) -> Vec<&str> {
 async fn a_consumer_is_diagnosed_as_not_committing_until_it_commits() {
     let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.send(&name, &["a"]).await;
-    let polling = GroupPoll {
+    let polling = GroupPollRequest {
         session_timeout: Duration::from_secs(600),
         ..group_poll(&name, "one")
     };
@@ -83,7 +83,7 @@ async fn leaving_during_a_poll_keeps_the_time_of_its_commit() {
     let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.send(&name, &["a"]).await;
     let polled = node.poll_group(group_poll(&name, "one")).await;
-    let polling = GroupPoll {
+    let polling = GroupPollRequest {
         done: Some(polled.polled.cursor),
         wait: Duration::from_secs(30),
         ..group_poll(&name, "one")

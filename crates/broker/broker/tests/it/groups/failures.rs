@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{GroupError, GroupPoll};
+use broker::{GroupError, GroupPollRequest};
 use seglog::AppendError;
 use wire::cursor::Cursor;
 
@@ -17,7 +17,7 @@ async fn invalid_names_timeouts_and_cursors_are_rejected() {
     for bad in ["", &long, "a\nb", "a\0"] {
         for (group, consumer) in [(bad, "one"), ("g", bad)] {
             let (group, consumer) = (group.to_owned(), consumer.to_owned());
-            let poll = GroupPoll {
+            let poll = GroupPollRequest {
                 group,
                 consumer,
                 ..group_poll(&name, "")
@@ -28,7 +28,7 @@ async fn invalid_names_timeouts_and_cursors_are_rejected() {
     }
     for seconds in [0, 1801] {
         let session_timeout = Duration::from_secs(seconds);
-        let poll = GroupPoll {
+        let poll = GroupPollRequest {
             session_timeout,
             ..group_poll(&name, "one")
         };

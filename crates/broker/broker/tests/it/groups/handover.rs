@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use broker::{Broker, GroupPoll, MemberOptions, Polled, Publish};
+use broker::{Broker, GroupPollRequest, MemberOptions, PollResponse, Publish};
 use model::{Mode, TopicName};
 use sorted::SortedMap;
 use test_broker::{eventually, until};
@@ -43,7 +43,7 @@ async fn a_reassigned_partition_is_withheld_until_its_old_owner_commits() {
     assert_eq!(after.positions().len(), 2, "the cursor keeps what is held");
 
     send("new").await;
-    let waiting = GroupPoll {
+    let waiting = GroupPollRequest {
         wait: Duration::from_secs(30),
         ..group_poll(&name, "two")
     };
@@ -70,7 +70,7 @@ async fn max_uncommitted_pauses_a_member_until_it_commits() {
             max_uncommitted: Some(2),
             ..MemberOptions::default()
         };
-        let poll = GroupPoll {
+        let poll = GroupPollRequest {
             wait,
             ..group_poll(&name, "one")
         };
@@ -103,7 +103,7 @@ impl Worker<'_> {
         while done(self.steps) < from {
             sleep(Duration::from_millis(5)).await;
         }
-        let mut poll = GroupPoll {
+        let mut poll = GroupPollRequest {
             max_records: 5,
             wait: Duration::from_millis(50),
             session_timeout: Duration::from_secs(60),
@@ -133,12 +133,12 @@ impl Worker<'_> {
         self.broker.group_unsubscribe("g", consumer).await.unwrap();
     }
 
-    async fn finish(&self, consumer: &str, polled: Polled) {
+    async fn finish(&self, consumer: &str, polled: PollResponse) {
         self.process(&polled).await;
         self.broker.commit_as(consumer, polled.cursor).await;
     }
 
-    async fn process(&self, polled: &Polled) {
+    async fn process(&self, polled: &PollResponse) {
         for text in texts(&polled.records) {
             let number: usize = text.parse().unwrap();
             let step = || {

@@ -72,7 +72,7 @@ async fn a_long_list_sums_up_the_partitions_without_a_commit() {
     for group in 0..GROUPS {
         let cursor =
             wire::Cursor::new(id, [(model::PartitionIndex(0), crate::fixtures::offset(1))]);
-        let commit = broker::Commit {
+        let commit = broker::CursorCommit {
             group: group.to_string(),
             consumer: None,
             cursor,

@@ -2,22 +2,22 @@
 
 use std::time::Duration;
 
-use broker::{GroupError, GroupPoll, Polled, Start};
+use broker::{GroupError, GroupPollRequest, PollResponse, ReadStart};
 use model::TopicName;
 
 use crate::calls::Calls as _;
 use crate::fixtures::{at, group_poll, group_poll_after};
 use crate::node::{Engine, Node};
 
-fn short_session(name: &TopicName, consumer: &str) -> GroupPoll {
-    GroupPoll {
+fn short_session(name: &TopicName, consumer: &str) -> GroupPollRequest {
+    GroupPollRequest {
         session_timeout: Duration::from_secs(1),
         ..group_poll(name, consumer)
     }
 }
 
 /// Lets `one` time out holding 100 of 200 records, and `two` take over. Returns both responses.
-async fn take_over() -> (Node, TopicName, Polled, Polled) {
+async fn take_over() -> (Node, TopicName, PollResponse, PollResponse) {
     let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.send(&name, &["m"; 200]).await;
     let one = node.poll_group(short_session(&name, "one")).await.polled;
@@ -33,7 +33,7 @@ async fn committed(node: &Node) -> u64 {
 #[tokio::test(start_paused = true)]
 async fn a_late_poll_commits_and_the_new_owner_skips_ahead() {
     let (node, name, one, two) = take_over().await;
-    let finished = |consumer, batch: Polled| group_poll_after(&name, consumer, batch.cursor);
+    let finished = |consumer, batch: PollResponse| group_poll_after(&name, consumer, batch.cursor);
     node.poll_group(finished("one", one)).await;
     assert_eq!(committed(&node).await, 100);
     let next = node.poll_until(finished("two", two), 1).await.polled;
@@ -64,7 +64,7 @@ async fn a_late_commit_needs_a_known_consumer_and_no_reset() {
     assert!(is_refused("unknown").await);
     node.group_unsubscribe("g", "two").await.unwrap();
     assert!(is_refused("two").await);
-    let reset = node.reset_group("g", &name, &Start::Earliest);
+    let reset = node.reset_group("g", &name, &ReadStart::Earliest);
     reset.await.unwrap();
     node.poll_group(group_poll(&name, "two")).await;
     assert!(is_refused("one").await);
@@ -79,7 +79,7 @@ async fn workers_that_are_slower_than_their_session_finish() {
         node.send_to(&name, partition, &["a", "b"]).await.unwrap();
     }
     let worker = async |consumer| {
-        let mut polling = GroupPoll {
+        let mut polling = GroupPollRequest {
             max_records: 1,
             wait: Duration::from_millis(200),
             ..short_session(&name, consumer)

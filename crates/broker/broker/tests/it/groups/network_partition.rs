@@ -12,12 +12,12 @@ use crate::fixtures::numbered_texts;
 /// A consumer that commits each response with its next poll.
 struct Member<'a> {
     node: &'a ClusterNode,
-    polling: GroupPoll,
+    polling: GroupPollRequest,
 }
 
 impl<'a> Member<'a> {
     fn new(node: &'a ClusterNode, name: &TopicName, consumer: &str) -> Self {
-        let polling = GroupPoll {
+        let polling = GroupPollRequest {
             wait: Duration::from_millis(100),
             session_timeout: Duration::from_secs(1),
             ..group_poll(name, consumer)

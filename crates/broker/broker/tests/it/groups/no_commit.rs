@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{GroupPoll, MemberOptions, Start};
+use broker::{GroupPollRequest, MemberOptions, ReadStart};
 use test_broker::Retry;
 use wire::cursor::Cursor;
 
@@ -12,7 +12,7 @@ use crate::node::{Engine, Node};
 
 async fn look(
     node: &Node,
-    poll: &GroupPoll,
+    poll: &GroupPollRequest,
     after: &mut Option<Cursor>,
     count: usize,
 ) -> Vec<String> {
@@ -37,7 +37,7 @@ async fn look(
 async fn a_member_that_never_commits_follows_a_repartitioning() {
     let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.send(&name, &["a", "b", "c"]).await;
-    let polling = GroupPoll {
+    let polling = GroupPollRequest {
         max_records: 1,
         wait: Duration::from_millis(50),
         ..group_poll(&name, "one")
@@ -56,8 +56,8 @@ async fn a_member_that_never_commits_follows_a_repartitioning() {
 async fn a_member_that_never_commits_stores_no_initial_offsets() {
     let (node, name) = Node::with_topic(Engine::Log, 2).await;
     node.send(&name, &["before"]).await;
-    let latest = GroupPoll {
-        start: Start::Latest,
+    let latest = GroupPollRequest {
+        start: ReadStart::Latest,
         ..group_poll(&name, "one")
     };
     let mut after = None;

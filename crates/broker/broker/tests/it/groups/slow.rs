@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{GroupError, GroupPoll, Start};
+use broker::{GroupError, GroupPollRequest, ReadStart};
 use model::PartitionIndex;
 use test_broker::until;
 use wire::cursor::Cursor;
@@ -27,14 +27,14 @@ async fn until_empty(node: &Node) {
 async fn a_lone_member_may_be_silent_for_longer_than_its_session(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 2).await;
     node.send(&name, &["a", "b", "c"]).await;
-    let polling = GroupPoll {
+    let polling = GroupPollRequest {
         max_records: 1,
         session_timeout: SESSION,
         ..group_poll(&name, "one")
     };
     let mut done = None;
     for text in ["a", "b", "c"] {
-        let polling = GroupPoll {
+        let polling = GroupPollRequest {
             done: done.take(),
             ..polling.clone()
         };
@@ -57,16 +57,16 @@ async fn a_lone_member_may_be_silent_for_longer_than_its_session(engine: Engine)
 async fn a_late_commit_does_not_undo_a_reset(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["a", "b"]).await;
-    let polling = GroupPoll {
+    let polling = GroupPollRequest {
         session_timeout: SESSION,
         ..group_poll(&name, "one")
     };
     let polled = node.poll_group(polling.clone()).await.polled;
     until_empty(&node).await;
-    let earliest = Start::Earliest;
+    let earliest = ReadStart::Earliest;
     let reset = node.reset_group("g", &name, &earliest).await;
     assert_eq!(reset.unwrap().commits[0].lag, Some(2));
-    let late = GroupPoll {
+    let late = GroupPollRequest {
         done: Some(polled.cursor.clone()),
         ..polling.clone()
     };
@@ -92,7 +92,7 @@ async fn a_member_reads_ahead_of_its_commits(engine: Engine) {
     news.sort();
     assert_eq!(news, ["b", "c"]);
     // Only the `done` cursor is committed, not the read-ahead position.
-    let finished = GroupPoll {
+    let finished = GroupPollRequest {
         done: Some(first.cursor),
         ..polling
     };
@@ -110,7 +110,7 @@ async fn commits_count_as_heartbeats_during_a_rebalance() {
     let (node, name) = Node::with_topic(Engine::Log, 2).await;
     node.send(&name, &["a", "b"]).await;
     node.send_to(&name, 1, &["c", "d"]).await.unwrap();
-    let polling = |consumer| GroupPoll {
+    let polling = |consumer| GroupPollRequest {
         session_timeout: SESSION,
         ..group_poll(&name, consumer)
     };

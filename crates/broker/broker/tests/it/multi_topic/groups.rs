@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    Assignment, Client, GroupPoll, MultiCommit, MultiGroupPoll, MultiPoll, MultiPolled, Start,
+    Assignment, Client, GroupPollRequest, MultiCommit, MultiGroupPollRequest, MultiPollRequest,
+    MultiPollResponse, ReadStart,
 };
 use futures_util::future::join;
 use model::{ErrorCode, Mode, NodeId};
@@ -21,19 +22,19 @@ use crate::fixtures::{assert_mentions, group_poll, subscription, topic};
 /// A member that commits each response with its next poll.
 pub(super) struct Member<'a> {
     client: &'a Client,
-    poll: MultiGroupPoll,
+    poll: MultiGroupPollRequest,
     assignment: Assignment,
 }
 
 impl<'a> Member<'a> {
     pub(super) fn new(client: &'a Client, consumer: &str, topics: &str) -> Self {
-        let poll = MultiGroupPoll {
+        let poll = MultiGroupPollRequest {
             group: "g".to_owned(),
             consumer: consumer.to_owned(),
             topics: set(topics),
             done: None,
             after: None,
-            start: Start::Earliest,
+            start: ReadStart::Earliest,
             auto_commit: false,
             never_commits: false,
             max_uncommitted: None,
@@ -67,15 +68,15 @@ impl<'a> Member<'a> {
             .sum()
     }
 
-    async fn peek(&self, wait: Duration) -> MultiPolled {
-        let polled = self.client.group_poll_topics(MultiGroupPoll {
+    async fn peek(&self, wait: Duration) -> MultiPollResponse {
+        let polled = self.client.group_poll_topics(MultiGroupPollRequest {
             wait,
             ..self.poll.clone()
         });
         timeout(TIMEOUT, polled).await.unwrap().unwrap()
     }
 
-    async fn next(&mut self, wait: Duration) -> MultiPolled {
+    async fn next(&mut self, wait: Duration) -> MultiPollResponse {
         let polled = self.peek(wait).await;
         self.poll.done = Some(polled.cursor.encode().parse().unwrap());
         self.assignment = polled.assignment.clone().unwrap();
@@ -107,7 +108,7 @@ async fn members_share_all_topics_and_a_new_topic_causes_one_rebalance() {
     until_applied(&nodes).await;
     let mut one = Member::new(&nodes[1].broker, "one", "t.*");
     let mut two = Member::new(&nodes[2].broker, "two", "t.*");
-    (one.poll.start, two.poll.start) = (Start::Latest, Start::Latest);
+    (one.poll.start, two.poll.start) = (ReadStart::Latest, ReadStart::Latest);
     one.join().await;
     share(&mut one, &mut two).await;
     assert_eq!(one.partitions(), two.partitions());
@@ -193,7 +194,7 @@ async fn a_member_follows_topics_that_appear_switch_and_are_deleted() {
     let (hub, nodes) = Hub::without_balancer(2).await;
     let (broker, name) = (&nodes[0].broker, topic("t.a"));
     let mut member = Member::new(broker, "one", "t.*");
-    member.poll.start = Start::Latest;
+    member.poll.start = ReadStart::Latest;
     member.join().await;
     put(broker, "t.a", "1").await;
     assert_eq!(member.read(1).await, ["t.a:1"]);
@@ -264,7 +265,7 @@ async fn a_partition_whose_end_is_unknown_is_reported_as_unavailable() {
     until_applied(&nodes).await;
     let (broker, gone) = (&nodes[0].broker, NodeId(2));
     let mut member = Member::new(broker, "one", "t.*");
-    member.poll.start = Start::Latest;
+    member.poll.start = ReadStart::Latest;
     member.poll.group = group_at(&hub, NodeId(0));
     hub.cut(gone, true);
     member.join().await;
@@ -290,7 +291,7 @@ async fn a_waiting_poll_does_not_restore_the_topics_that_its_consumer_gave_up() 
                 member.join().await;
                 member.next(LONG).await;
             } else {
-                let poll = GroupPoll {
+                let poll = GroupPollRequest {
                     wait: LONG,
                     ..group_poll(&topic(old), "one")
                 };
@@ -334,7 +335,7 @@ async fn a_group_with_commits_only_in_a_predecessor_reads_new_topics_from_their_
     put(broker, "t.a", "old").await;
     let at_latest = || {
         let mut member = Member::new(broker, "one", "t.*");
-        member.poll.start = Start::Latest;
+        member.poll.start = ReadStart::Latest;
         member
     };
     at_latest().join().await;
@@ -372,12 +373,12 @@ async fn nodes_of_an_earlier_release_get_no_new_requests() {
     broker
         .send_one(&name, led_by(broker, &name, older)[0], "1")
         .await;
-    let alone = MultiPoll {
+    let alone = MultiPollRequest {
         wait: LONG,
-        ..super::from("t.*", Start::Earliest)
+        ..super::from("t.*", ReadStart::Earliest)
     };
     assert_eq!(lines(&super::poll(broker, alone).await), ["t.a:1"]);
-    let member = MultiGroupPoll {
+    let member = MultiGroupPollRequest {
         group: group_at(&hub, older),
         ..Member::new(broker, "one", "t.*").poll
     };
@@ -390,9 +391,9 @@ async fn nodes_of_an_earlier_release_get_no_new_requests() {
     hub.cut(older, true);
     let mut member = Member::new(broker, "one", "t.*");
     member.poll.group = group_at(&hub, NodeId(0));
-    let alone = MultiPoll {
+    let alone = MultiPollRequest {
         wait: Duration::ZERO,
-        ..super::from("t.*", Start::Earliest)
+        ..super::from("t.*", ReadStart::Earliest)
     };
     member.join().await;
     for polled in [

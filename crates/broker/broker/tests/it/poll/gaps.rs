@@ -1,6 +1,6 @@
 //! Gaps in a poll: deleted, damaged and undecodable records.
 
-use broker::{Gap, GapReason, Poll, Start};
+use broker::{Gap, GapReason, PollRequest, ReadStart};
 use model::{PartitionId, PartitionIndex};
 use wire::{Batch, Compression};
 
@@ -13,9 +13,9 @@ on_both_engines!(deleted_records_are_reported_once);
 async fn deleted_records_are_reported_once(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 1).await;
     node.send(&name, &["a", "b", "c"]).await;
-    let one = Poll {
+    let one = PollRequest {
         max_records: 1,
-        ..poll(&name, Start::Earliest)
+        ..poll(&name, ReadStart::Earliest)
     };
     let first = node.poll(one).await.unwrap();
     node.send(&name, &["d"]).await;
@@ -37,9 +37,9 @@ async fn deleted_records_are_reported_once(engine: Engine) {
         (0, vec!["e".to_owned()])
     );
 
-    let earliest = node.peek(&name, Start::Earliest).await.unwrap();
+    let earliest = node.peek(&name, ReadStart::Earliest).await.unwrap();
     assert_eq!((earliest.gaps.len(), earliest.records.len()), (0, 3));
-    let below = node.peek(&name, Start::Offset(offset(1))).await;
+    let below = node.peek(&name, ReadStart::Offset(offset(1))).await;
     assert_code!(below, "offset_out_of_range");
     let past = node.delete_records(&name, index, offset(6)).await;
     assert_code!(past, "offset_out_of_range");
@@ -62,10 +62,10 @@ async fn damaged_records_are_reported_once_and_skipped() {
     let topic = node.topic(&name).unwrap().id;
     store.engine().damage(PartitionId { topic, index }, 2);
     let gap = gap(index, 2..4, GapReason::Damaged);
-    let polled = node.poll_from(&name, Start::Earliest).await;
+    let polled = node.poll_from(&name, ReadStart::Earliest).await;
     assert_eq!(texts(&polled.records), ["a", "b", "e", "f"]);
     assert_eq!(polled.gaps, [gap]);
-    let inside = node.poll_from(&name, Start::Offset(offset(3))).await;
+    let inside = node.poll_from(&name, ReadStart::Offset(offset(3))).await;
     let from = offset(3);
     assert_eq!(inside.gaps, [Gap { from, ..gap }]);
     assert_eq!(texts(&inside.records), ["e", "f"]);
@@ -80,7 +80,7 @@ async fn undecodable_records_are_skipped() {
     node.send_batch(&name, rubbish()).await;
     assert_code!(node.last(&name).await, "undecodable");
     node.send(&name, &["b"]).await;
-    let polled = node.poll_from(&name, Start::Earliest).await;
+    let polled = node.poll_from(&name, ReadStart::Earliest).await;
     assert_eq!(texts(&polled.records), ["a", "b"]);
     let gap = gap(index, 1..3, GapReason::Damaged);
     assert_eq!(polled.gaps, [gap]);

@@ -1,6 +1,6 @@
 //! Small polls of a large batch read and decompress it only once.
 
-use broker::{Poll, Start};
+use broker::{PollRequest, ReadStart};
 use sorted::SortedSet;
 use wire::Compression;
 
@@ -28,9 +28,9 @@ async fn small_polls_read_a_large_batch_once() {
         let store = MemoryStore::new();
         let node = node_with(&store, compression).await;
         let before = store.reads();
-        let mut next = Poll {
+        let mut next = PollRequest {
             max_records: 7,
-            ..poll(&topic("t"), Start::Earliest)
+            ..poll(&topic("t"), ReadStart::Earliest)
         };
         let mut seen = Vec::new();
         while seen.len() < 2 * RECORDS {
@@ -51,9 +51,9 @@ async fn several_readers_share_a_large_batch() {
     let store = MemoryStore::new();
     let node = node_with(&store, Compression::Zstd).await;
     let starts = [900, 10, 500];
-    let mut readers = starts.map(|at| Poll {
+    let mut readers = starts.map(|at| PollRequest {
         max_records: 3,
-        ..poll(&topic("t"), Start::Offset(offset(at)))
+        ..poll(&topic("t"), ReadStart::Offset(offset(at)))
     });
     let before = store.reads();
     let mut seen = SortedSet::new();

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use broker::{FetchError, Poll, Polled, Start};
+use broker::{FetchError, PollRequest, PollResponse, ReadStart};
 use model::{PartitionIndex, TopicName};
 use test_broker::eventually;
 use tokio::task::JoinHandle;
@@ -23,8 +23,11 @@ on_both_engines!(
     batches_between_two_cached_ones_are_not_skipped,
 );
 
-async fn start_waiting(node: &Node, name: &TopicName) -> JoinHandle<Result<Polled, FetchError>> {
-    let waiting = node.spawn_poll(poll(name, Start::Latest));
+async fn start_waiting(
+    node: &Node,
+    name: &TopicName,
+) -> JoinHandle<Result<PollResponse, FetchError>> {
+    let waiting = node.spawn_poll(poll(name, ReadStart::Latest));
     node.until_waiting(1).await;
     waiting
 }
@@ -40,7 +43,7 @@ async fn a_record_wakes_a_long_poll(engine: Engine) {
 
 async fn a_long_poll_ends_at_the_callers_deadline(engine: Engine) {
     let node = Node::new(engine).await;
-    let mut long = poll(&node.add_topic("t", 1).await, Start::Latest);
+    let mut long = poll(&node.add_topic("t", 1).await, ReadStart::Latest);
     long.wait = Duration::from_secs(300);
     let client = node.for_caller(broker::Caller {
         deadline: Some(Instant::now() + Duration::from_millis(60)),
@@ -53,9 +56,9 @@ async fn a_long_poll_ends_at_the_callers_deadline(engine: Engine) {
 async fn a_long_poll_times_out_with_a_cursor(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 1).await;
     let started = Instant::now();
-    let short = Poll {
+    let short = PollRequest {
         wait: Duration::from_millis(60),
-        ..poll(&name, Start::Latest)
+        ..poll(&name, ReadStart::Latest)
     };
     let polled = node.poll(short).await.unwrap();
     assert!(polled.records.is_empty());
@@ -69,7 +72,8 @@ async fn a_long_poll_times_out_with_a_cursor(engine: Engine) {
 
 async fn one_record_wakes_thousands_of_long_polls(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 2).await;
-    let readers = Vec::from_iter((0..2_000).map(|_| node.spawn_poll(poll(&name, Start::Latest))));
+    let readers =
+        Vec::from_iter((0..2_000).map(|_| node.spawn_poll(poll(&name, ReadStart::Latest))));
     node.until_waiting(2_000).await;
     node.send_one(&name, 1, "x").await;
     for reader in readers {
@@ -104,7 +108,7 @@ async fn shutdown_ends_waiting_polls() {
 #[tokio::test(start_paused = true)]
 async fn the_future_of_a_waiting_poll_is_small() {
     let (node, name) = Node::with_topic(Engine::Log, 1).await;
-    let waiting = node.poll(poll(&name, Start::Latest));
+    let waiting = node.poll(poll(&name, ReadStart::Latest));
     let size = size_of_val(&*waiting);
     assert!(size < 2048, "{size} bytes");
 }
@@ -112,10 +116,10 @@ async fn the_future_of_a_waiting_poll_is_small() {
 #[tokio::test(start_paused = true)]
 async fn a_reader_is_woken_only_for_its_partitions() {
     let (node, name) = Node::with_topic(Engine::Log, 2).await;
-    let mut read = Box::pin(node.poll(Poll {
+    let mut read = Box::pin(node.poll(PollRequest {
         partitions: Some(vec![PartitionIndex(1)]),
         wait: Duration::from_secs(60),
-        ..poll(&name, Start::Earliest)
+        ..poll(&name, ReadStart::Earliest)
     }));
     let woken = Arc::new(Woken::default());
     let waker = Waker::from(Arc::clone(&woken));

@@ -1,6 +1,6 @@
 //! Appends in flight to a store that is slow, full or closed.
 
-use broker::{PublishError, Start};
+use broker::{PublishError, ReadStart};
 use model::limits::APPEND_BYTES_IN_FLIGHT_MAX;
 use seglog::AppendError;
 use test_broker::eventually;
@@ -128,6 +128,6 @@ async fn publishes_fail_after_shutdown() {
     let (node, name) = Node::with_topic(Engine::Log, 1).await;
     node.close().await;
     assert_code!(node.send_to(&name, 0, &["x"]).await, "store_stopped");
-    let polled = node.poll_from(&name, Start::Earliest).await;
+    let polled = node.poll_from(&name, ReadStart::Earliest).await;
     assert!(polled.records.is_empty());
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Broker, NewQueue, Publish, QueueSettingsChange, Start, Take};
+use broker::{Broker, LeaseRequest, NewQueue, Publish, QueueSettingsChange, ReadStart};
 use model::{Mode, PartitionIndex};
 use test_broker::{options, until};
 
@@ -68,7 +68,7 @@ async fn queues_that_use_up_their_memory_leave_room_for_others() {
     until(taken, |it| it.records.is_empty()).await;
     until_queue(broker, |it| it.is_full).await;
     node.send(&topic("mail"), &["x"; 300]).await;
-    let other = Take {
+    let other = LeaseRequest {
         group: "mail".to_owned(),
         topic: topic("mail"),
         ..request(1_000, Duration::ZERO)
@@ -136,7 +136,7 @@ async fn the_limit_on_queues_covers_all_coordinators_of_a_node() {
     let create = async |number: usize| {
         let new = NewQueue {
             name: format!("q{number}"),
-            topic: Some((name.clone(), Start::Earliest)),
+            topic: Some((name.clone(), ReadStart::Earliest)),
             settings: QueueSettingsChange::default(),
         };
         node.create_queue(new).await

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::{
-    Acks, Client, DelayedMessage, DeliveryTime, NewQueue, Publish, QueueSettingsChange, Start,
+    Acks, Client, DelayedMessage, DeliveryTime, NewQueue, Publish, QueueSettingsChange, ReadStart,
 };
 use model::{Header, Record};
 
@@ -121,7 +121,7 @@ async fn a_writer_of_both_topics_may_publish_a_corrected_copy() {
     .await;
     let new = NewQueue {
         name: "q".to_owned(),
-        topic: Some((topic("t"), Start::Earliest)),
+        topic: Some((topic("t"), ReadStart::Earliest)),
         settings: with_failed_topic(),
     };
     ann.create_queue(new).await.unwrap();

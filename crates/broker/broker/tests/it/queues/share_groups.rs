@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker::{
     Broker, Client, LeasedRecord, LoginOptions, Publish, ShareFetch, ShareFetchTopic,
-    ShareFetchedTopic, ShareHeartbeat, ShareMemberError, ShareMemberIdentity, Verdict,
+    ShareHeartbeat, ShareMemberError, ShareMemberIdentity, ShareTopicOutcome, Verdict,
 };
 use model::{Mode, Offset, PartitionIndex};
 use test_broker::until;
@@ -43,7 +43,7 @@ pub(crate) async fn heartbeat(
     assigned.unwrap().map(|it| (it.epoch, it.topics.len()))
 }
 
-pub(crate) async fn fetch(client: &Client, name: &str, acks: &[LeasedRecord]) -> ShareFetchedTopic {
+pub(crate) async fn fetch(client: &Client, name: &str, acks: &[LeasedRecord]) -> ShareTopicOutcome {
     let fetch = ShareFetch {
         group: "q".to_owned(),
         member: "one".to_owned(),

@@ -6,7 +6,7 @@ use broker::{ClassicError, Client, CommittedOffset, GroupError, OffsetError, Par
 use groups::consumer_protocol::{
     decode_assignment, decode_subscription, encode_assignment, encode_subscription,
 };
-use groups::{Assignment, GroupName, Join, MemberFence, MemberSubscription};
+use groups::{Assignment, GroupName, JoinRequest, MemberFence, MemberSubscription};
 use model::{ErrorCode, NodeId, PartitionIndex};
 
 use super::Replicas;
@@ -24,7 +24,7 @@ async fn join(
     topics: &[&str],
 ) -> Result<MemberFence, ClassicError> {
     let topics = || topics.iter().map(|name| topic(name));
-    let joining = client.classic_join(Join {
+    let joining = client.classic_join(JoinRequest {
         group: group.clone(),
         member: None,
         instance: None,
@@ -46,7 +46,7 @@ async fn join(
         generation: joined.generation,
     };
     let own = encode_assignment(&topics().map(|name| (name, [FIRST].into())).collect());
-    let synced = client.classic_sync(groups::Sync {
+    let synced = client.classic_sync(groups::SyncRequest {
         group: group.clone(),
         fence: fence.clone(),
         protocol: None,

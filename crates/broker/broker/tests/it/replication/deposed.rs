@@ -1,6 +1,6 @@
 //! A deposed leader that does not know it yet, and lacks its successor's records.
 
-use broker::Start;
+use broker::ReadStart;
 use test_broker::options;
 
 use super::Replicas;
@@ -19,11 +19,11 @@ async fn a_deposed_leader_returns_retriable_errors() {
     cluster.hub.set_down(first, true);
     cluster.send_retrying(other, "b").await;
     new.send_batch(&cluster.name, batch(1)).await;
-    let read = new.poll_from(&cluster.name, Start::Earliest).await;
+    let read = new.poll_from(&cluster.name, ReadStart::Earliest).await;
     assert_eq!(read.records.len(), 3);
 
     let refused = old.append_to(&cluster.name, 0, batch(2)).await;
     assert_code!(refused, "leader_unavailable");
-    let refused = old.poll(poll(&cluster.name, Start::Cursor(read.cursor)));
+    let refused = old.poll(poll(&cluster.name, ReadStart::Cursor(read.cursor)));
     assert_code!(refused.await, "leader_unavailable");
 }

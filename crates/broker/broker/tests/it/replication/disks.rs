@@ -1,6 +1,6 @@
 //! All nodes know which disk is full.
 
-use broker::{Condition, NodeHealth};
+use broker::{NodeHealth, StoreCondition};
 use model::{ErrorCode, NodeId};
 use seglog::{AppendError, DiskSpace, Health};
 use test_broker::{eventually, options, until};
@@ -38,7 +38,7 @@ async fn every_node_reports_a_full_disk() {
         topic.partitions[0].note.clone().unwrap_or_default()
     };
     for node in [0, 1, 2].map(NodeId) {
-        all_say(node, Condition::Ok).await;
+        all_say(node, StoreCondition::Ok).await;
     }
     let leader = cluster.leader();
     let full = cluster.other_than(leader);
@@ -46,13 +46,13 @@ async fn every_node_reports_a_full_disk() {
     store.set_health(Health::Full);
     store.fail_with(Some(AppendError::Full));
     cluster.send_retrying(leader, "a").await;
-    all_say(full, Condition::DiskFull).await;
+    all_say(full, StoreCondition::DiskFull).await;
     eventually("it falls behind", || !cluster.in_sync().contains(&full)).await;
     let expected = format!("the disk of node {full} is full");
     until(async || notes(leader).await, |it| *it == expected).await;
     store.fail_with(None);
     store.set_health(Health::Ok);
-    all_say(full, Condition::Ok).await;
+    all_say(full, StoreCondition::Ok).await;
 }
 
 #[tokio::test(start_paused = true)]

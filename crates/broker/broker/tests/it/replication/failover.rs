@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{GroupPoll, Poll, Start};
+use broker::{GroupPollRequest, PollRequest, ReadStart};
 use catalog::{Command, TopicSettings};
 use futures_util::future::join;
 use model::{Mode, NodeId, Timestamp, TopicId};
@@ -41,9 +41,9 @@ async fn requests_on_a_cut_link_are_repeated_and_nothing_is_stored_twice() {
 async fn a_waiting_reader_moves_from_a_paused_leader_to_the_next() {
     let cluster = Replicas::new(3, Some(3), three_replicas()).await;
     let (leader, through) = (cluster.leader(), bystander(cluster.leader()));
-    let waiting = Poll {
+    let waiting = PollRequest {
         wait: LONG_POLL,
-        ..poll(&cluster.name, Start::Earliest)
+        ..poll(&cluster.name, ReadStart::Earliest)
     };
     let broker = &cluster.node(through).broker;
     let fail_over = async {
@@ -68,7 +68,7 @@ async fn a_waiting_member_moves_from_a_paused_coordinator_to_the_next() {
     let broker = &cluster.node(through).broker;
     let member = async {
         loop {
-            let waiting = GroupPoll {
+            let waiting = GroupPollRequest {
                 wait: LONG_POLL,
                 ..first.clone()
             };

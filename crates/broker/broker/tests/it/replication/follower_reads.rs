@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{GroupPoll, MemberOptions, Start};
+use broker::{GroupPollRequest, MemberOptions, ReadStart};
 use model::NodeId;
 use test_broker::{options, until};
 
@@ -20,20 +20,20 @@ async fn a_reader_that_prefers_a_node_reads_its_replicas() {
     }
     // A follower learns the high watermark slightly later than the leader.
     let read = async || {
-        let polled = broker.poll(from_replica(near, poll(&cluster.name, Start::Earliest)));
+        let polled = broker.poll(from_replica(near, poll(&cluster.name, ReadStart::Earliest)));
         texts(&polled.await.unwrap().records)
     };
     assert_eq!(until(read, |it| it.len() >= 2).await, ["a", "b"]);
 
     // The follower serves reads even while the leader is unreachable.
     cluster.hub.cut(leader, true);
-    let polled = broker.poll(from_replica(near, poll(&cluster.name, Start::Earliest)));
+    let polled = broker.poll(from_replica(near, poll(&cluster.name, ReadStart::Earliest)));
     assert_eq!(texts(&polled.await.unwrap().records), ["a", "b"]);
 
     // If the preferred node does not exist, the read falls back to the leader.
     cluster.hub.cut(leader, false);
     let gone = NodeId(9);
-    let polled = broker.poll(from_replica(gone, poll(&cluster.name, Start::Earliest)));
+    let polled = broker.poll(from_replica(gone, poll(&cluster.name, ReadStart::Earliest)));
     assert_eq!(texts(&polled.await.unwrap().records), ["a", "b"]);
 }
 
@@ -44,7 +44,7 @@ async fn a_member_that_prefers_a_node_reads_its_replicas() {
         let nodes = cluster.nodes.iter();
         Vec::from_iter(nodes.map(|node| node.monitor().counters().delivered.records))
     };
-    let mut poll = GroupPoll {
+    let mut poll = GroupPollRequest {
         wait: Duration::from_secs(20),
         ..group_poll(&cluster.name, "one")
     };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Condition};
+use broker::{Acks, StoreCondition};
 use model::{Mode, NodeId, PartitionId, PartitionIndex};
 use seglog::Health;
 use test_broker::eventually;
@@ -69,11 +69,11 @@ async fn publishes_bypass_a_hung_disk_until_it_has_recovered() {
         assert!(!stored_on.contains(&sick.id), "{mode:?}");
         sleep(Duration::from_secs(60)).await;
         assert!(send(sick).await.is_some() && send(well).await.is_some());
-        assert_eq!(condition(), Condition::DiskSlow);
+        assert_eq!(condition(), StoreCondition::DiskSlow);
 
         sick.store.release();
         sleep(Duration::from_secs(15)).await;
-        assert_eq!(condition(), Condition::Ok);
+        assert_eq!(condition(), StoreCondition::Ok);
         assert!(until_sent(sick).await.contains(&sick.id), "{mode:?}");
     }
 }
@@ -157,7 +157,7 @@ async fn a_node_keeps_its_work_if_the_others_cannot_take_it() {
     nodes[0].store.release();
     assert_eq!(
         nodes[0].monitor().health_of(nodes[0].id).unwrap().condition,
-        Condition::DiskSlow
+        StoreCondition::DiskSlow
     );
     assert_eq!(send(&nodes[0]).await, Some(vec![nodes[0].id]));
 }

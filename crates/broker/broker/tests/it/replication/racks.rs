@@ -1,6 +1,6 @@
 //! Readers that name their rack are served by an in-sync replica there.
 
-use broker::{ChainRead, FetchError, TopicKey};
+use broker::{ChainReadRequest, FetchError, TopicKey};
 use model::Mode;
 
 use super::*;
@@ -40,7 +40,7 @@ async fn a_follower_serves_its_rack_without_calling_the_leader() {
     nodes[0].send_texts(&created.name, &["a", "b"]).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     hub.part([leader]);
-    let read = ChainRead {
+    let read = ChainReadRequest {
         reads_followers: true,
         ..request(&[(0, Offset::ZERO)], Duration::ZERO)
     };
@@ -48,7 +48,7 @@ async fn a_follower_serves_its_rack_without_calling_the_leader() {
     assert_eq!((part.next, part.end), (offset(2), offset(2)));
 
     hub.part([]);
-    let beyond = ChainRead {
+    let beyond = ChainReadRequest {
         reads_followers: true,
         ..request(&[(0, offset(3))], Duration::ZERO)
     };

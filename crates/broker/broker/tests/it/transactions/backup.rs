@@ -1,6 +1,6 @@
 //! The pause of commits for a backup, and the holes of a restored topic.
 
-use archive::{Append, Read, Request, Response};
+use archive::{AppendLogRequest, ReadLogRequest, Request, Response};
 use model::PartitionId;
 use tokio::time::{sleep, timeout};
 
@@ -15,7 +15,7 @@ async fn call(client: &Client, request: Request) -> Response {
     archive::decode(&response.into()).unwrap()
 }
 
-async fn pause(client: &Client) -> archive::Pause {
+async fn pause(client: &Client) -> archive::CommitPause {
     match until(
         async || call(client, Request::PauseCommits).await,
         |it| *it != Response::Paused(None),
@@ -39,7 +39,7 @@ async fn copy(client: &Client, name: TopicName) -> TopicName {
     let (from, start, name) = (Offset::ZERO, Offset::ZERO, topic("copy"));
     let Response::Batches(page) = call(
         client,
-        Request::Read(Read {
+        Request::Read(ReadLogRequest {
             log,
             from,
             holders: Vec::new(),
@@ -69,7 +69,7 @@ async fn copy(client: &Client, name: TopicName) -> TopicName {
     };
     call(
         client,
-        Request::Append(Append {
+        Request::Append(AppendLogRequest {
             log,
             from,
             batches: page.batches,

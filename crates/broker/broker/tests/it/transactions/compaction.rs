@@ -123,7 +123,7 @@ async fn a_repair_brings_back_no_aborted_record_that_compaction_has_removed() {
     let damage_and_read = async || {
         corrupt(dirs[0].path(), GAP);
         let polled = brokers[0]
-            .poll(from_replica(NodeId(0), peek(&name, Start::Earliest)))
+            .poll(from_replica(NodeId(0), peek(&name, ReadStart::Earliest)))
             .await
             .unwrap();
         (

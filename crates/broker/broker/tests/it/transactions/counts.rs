@@ -1,6 +1,6 @@
 //! Lags, diagnoses and deletions.
 
-use broker::{Emptied, Omission};
+use broker::{EmptyTopicOutcome, UnreadableCause};
 use tokio::time::sleep;
 use wire::Cursor;
 
@@ -106,7 +106,7 @@ async fn deletions_stop_at_an_open_transaction() {
     nodes[0].send(&name, &["plain"]).await;
     assert_eq!(
         nodes[1].empty_topic(&name).await,
-        Ok(Emptied {
+        Ok(EmptyTopicOutcome {
             deleted: 1,
             kept: 2
         })
@@ -122,7 +122,7 @@ async fn deletions_stop_at_an_open_transaction() {
     assert_eq!(all_texts(&nodes[1], &name).await, ["open", "plain"]);
     assert_eq!(
         nodes[1].empty_topic(&name).await,
-        Ok(Emptied {
+        Ok(EmptyTopicOutcome {
             deleted: 2,
             kept: 0
         })
@@ -147,6 +147,6 @@ async fn an_export_omits_only_the_messages_of_an_open_transaction() {
     assert_eq!(texts(&read), ["plain"]);
     assert_eq!(
         Vec::from_iter(omitted.into_iter().map(|it| (it.from, it.cause))),
-        [(first, Omission::OpenTransaction)]
+        [(first, UnreadableCause::OpenTransaction)]
     );
 }

@@ -46,7 +46,7 @@ async fn a_follower_that_skips_a_deleted_marker_keeps_no_open_transaction() {
     hub.set_down(others[0].id, false);
     eventually("the follower is in sync", || in_sync() == 3).await;
     let read = async || {
-        let poll = crate::fixtures::peek(&name, Start::Earliest);
+        let poll = crate::fixtures::peek(&name, ReadStart::Earliest);
         texts(
             &others[0]
                 .poll(crate::fixtures::from_replica(others[0].id, poll))

@@ -1,6 +1,6 @@
 //! Readers behind aborted and open transactions.
 
-use broker::{ChainPart, GroupPoll, Isolation};
+use broker::{ChainReadResult, GroupPollRequest, Isolation};
 use model::Mode;
 
 use super::*;
@@ -8,7 +8,7 @@ use crate::chain_reads::request;
 use crate::fixtures::{after, at, group_poll};
 use crate::node::{Engine, Node};
 
-async fn read_chain(client: &Client, name: &TopicName, isolation: Isolation) -> ChainPart {
+async fn read_chain(client: &Client, name: &TopicName, isolation: Isolation) -> ChainReadResult {
     let mut request = request(&[(0, Offset::ZERO)], Duration::ZERO);
     (request.topics[0].0, request.isolation) = (broker::TopicKey::Name(name.clone()), isolation);
     request.max_bytes = 1 << 20;
@@ -25,7 +25,7 @@ async fn a_read_without_a_wait_passes_12_mb_of_aborted_records_in_several_passes
     producer.end(Abort).await;
     producer.run(&name, "committed", Commit).await;
     for node in &nodes {
-        let polled = node.peek(&name, Start::Earliest).await.unwrap();
+        let polled = node.peek(&name, ReadStart::Earliest).await.unwrap();
         assert_eq!(texts(&polled.records), ["committed"]);
         // A Kafka client learns how far one pass has come.
         let part = read_chain(node, &name, Isolation::Committed).await;
@@ -43,7 +43,7 @@ async fn a_read_without_a_wait_passes_12_mb_of_aborted_records_in_several_passes
                 .remove(0)
                 .unwrap(),
         );
-        let poll = GroupPoll {
+        let poll = GroupPollRequest {
             group: group.to_owned(),
             ..group_poll(&name, "one")
         };
@@ -101,10 +101,10 @@ async fn the_latest_position_precedes_a_transaction_that_is_open_in_a_predecesso
     hub.until_switched(&nodes).await;
     let mut starts = Vec::new();
     for node in &nodes {
-        starts.push(after(&node.peek(&name, Start::Latest).await.unwrap()));
+        starts.push(after(&node.peek(&name, ReadStart::Latest).await.unwrap()));
     }
-    let member = GroupPoll {
-        start: Start::Latest,
+    let member = GroupPollRequest {
+        start: ReadStart::Latest,
         wait: Duration::from_secs(2),
         ..group_poll(&name, "one")
     };
@@ -112,7 +112,7 @@ async fn the_latest_position_precedes_a_transaction_that_is_open_in_a_predecesso
     producer.end(Commit).await;
     for (node, start) in nodes.iter().zip(starts) {
         assert_eq!(texts(&node.poll_from(&name, start).await.records), ["open"]);
-        let latest = node.resolve(&name, &Start::Latest).await.unwrap();
+        let latest = node.resolve(&name, &ReadStart::Latest).await.unwrap();
         assert_eq!(latest.topic(), node.topic(&name).unwrap().id);
     }
     assert_eq!(
@@ -126,7 +126,7 @@ async fn a_member_that_reads_ahead_passes_a_predecessor_whose_records_are_delete
     let (hub, nodes, name) = leader_and_other().await;
     nodes[0].send(&name, &["deleted"]).await;
     nodes[0].empty_topic(&name).await.unwrap();
-    let mut after = Some(nodes[0].resolve(&name, &Start::Earliest).await.unwrap());
+    let mut after = Some(nodes[0].resolve(&name, &ReadStart::Earliest).await.unwrap());
     nodes[0].switch(&name, Mode::Gossip, None).await;
     hub.until_switched(&nodes).await;
     nodes[0].send_texts(&name, &["kept"]).await;

@@ -1,6 +1,6 @@
 //! Finds the transaction of a batch, and translates the refusals of its coordinator.
 
-use broker::{InTransaction, TransactionError};
+use broker::{TransactionContext, TransactionError};
 use kafka_protocol::ResponseError;
 use transactions::{Producer, TransactionalId};
 use wire::Batch;
@@ -17,12 +17,12 @@ pub(super) fn of_batch(
     version: i16,
     id: Option<&TransactionalId>,
     batch: &Batch,
-) -> Result<Option<InTransaction>, KafkaError> {
+) -> Result<Option<TransactionContext>, KafkaError> {
     let Some(producer) = batch.header().transactional_producer() else {
         return Ok(None);
     };
     let missing = "a transactional batch needs a valid transactional id in its request";
-    Ok(Some(InTransaction {
+    Ok(Some(TransactionContext {
         id: id
             .cloned()
             .ok_or_else(|| fixed(ResponseError::TransactionalIdAuthorizationFailed, missing))?,

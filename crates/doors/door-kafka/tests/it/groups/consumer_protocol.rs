@@ -1,6 +1,6 @@
 //! Members of the consumer group protocol (KIP-848).
 
-use broker::Commit;
+use broker::CursorCommit;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -164,7 +164,7 @@ async fn a_member_waits_for_the_records_that_a_member_of_another_door_holds() {
     for _ in 0..3 {
         assert_eq!((a.beat().await, a.interval_ms), (vec![], 200));
     }
-    let commit = Commit {
+    let commit = CursorCommit {
         group: "g".to_owned(),
         consumer: Some("hark".to_owned()),
         cursor,

@@ -1,6 +1,6 @@
 //! Groups with both Kafka members and members of other doors.
 
-use broker::{Commit, GroupError, GroupPoll, GroupPolled, Start};
+use broker::{CursorCommit, GroupError, GroupPollRequest, GroupPollResponse, ReadStart};
 use test_broker::until;
 use wire::cursor::Cursor;
 
@@ -8,13 +8,13 @@ use super::offsets::fetch;
 use super::*;
 
 /// Polls `t` as the consumer `hark`. A poll that does not wait may return before its join is complete.
-async fn try_poll(server: &Server, after: Option<Cursor>) -> Result<GroupPolled, GroupError> {
-    let poll = GroupPoll {
+async fn try_poll(server: &Server, after: Option<Cursor>) -> Result<GroupPollResponse, GroupError> {
+    let poll = GroupPollRequest {
         group: "g".to_owned(),
         consumer: "hark".to_owned(),
         topic: "t".parse().unwrap(),
         done: None,
-        start: Start::Earliest,
+        start: ReadStart::Earliest,
         auto_commit: false,
         max_records: 100,
         wait: Duration::ZERO,
@@ -28,7 +28,7 @@ pub(super) async fn poll_after(
     server: &Server,
     generation: i32,
     after: Option<&Cursor>,
-) -> GroupPolled {
+) -> GroupPollResponse {
     let poll = async || try_poll(server, after.cloned()).await.unwrap();
     until(poll, |it| {
         it.assignment.generation.cast_signed() > generation.max(0)
@@ -37,7 +37,7 @@ pub(super) async fn poll_after(
 }
 
 /// Takes both members through the next rebalance. Returns the Kafka member's partitions and the other's poll.
-async fn rebalance(server: &Server, kafka: &mut Member) -> (Vec<i32>, GroupPolled) {
+async fn rebalance(server: &Server, kafka: &mut Member) -> (Vec<i32>, GroupPollResponse) {
     let (polled, joined) = tokio::join!(poll_after(server, kafka.generation, None), async {
         kafka.until_rebalance().await;
         kafka.join(9).await
@@ -46,7 +46,7 @@ async fn rebalance(server: &Server, kafka: &mut Member) -> (Vec<i32>, GroupPolle
     (assigned(&kafka.sync(5, &[]).await.assignment), polled)
 }
 
-fn read(polled: &GroupPolled) -> Vec<i32> {
+fn read(polled: &GroupPollResponse) -> Vec<i32> {
     let records = polled.polled.records.iter();
     let mut partitions = Vec::from_iter(records.map(|it| it.partition.0.cast_signed()));
     partitions.sort_unstable();
@@ -112,7 +112,7 @@ async fn a_kafka_member_waits_for_the_records_that_another_member_holds() {
     let refused = kafka.sync(5, &[]).await;
     assert_eq!(error(refused.error_code), Some(RebalanceInProgress));
 
-    let commit = Commit {
+    let commit = CursorCommit {
         group: "g".to_owned(),
         consumer: Some("hark".to_owned()),
         cursor,

@@ -1,6 +1,6 @@
 //! A record that a redrive would deliver needs the right to write to the queue's topic.
 
-use broker::{NewQueue, QueueSettingsChange, Start};
+use broker::{NewQueue, QueueSettingsChange, ReadStart};
 use kafka_protocol::ResponseError::TopicAuthorizationFailed;
 use model::{Header, Record};
 use wire::Compression;
@@ -14,7 +14,7 @@ async fn a_batch_with_a_copy_for_a_queue_needs_the_right_on_its_topic() {
     server.create_topic("jobs", 1).await;
     let queue = NewQueue {
         name: "q".to_owned(),
-        topic: Some(("jobs".parse().unwrap(), Start::Earliest)),
+        topic: Some(("jobs".parse().unwrap(), ReadStart::Earliest)),
         settings: QueueSettingsChange {
             failed_topic: Some(Some("news".parse().unwrap())),
             ..QueueSettingsChange::default()

@@ -118,7 +118,7 @@ async fn the_largest_timestamp_is_computed_from_the_records() {
         let batch = compress::build(builder, codec).unwrap();
         let batch = changed(batch.bytes(), MAX_TIMESTAMP, &stated.to_be_bytes());
         let offset = produce(&mut connection, batch).await.unwrap();
-        let poll = poll(Start::Time(time(base + 15)));
+        let poll = poll(ReadStart::Time(time(base + 15)));
         let found = server.broker.poll(poll).await.unwrap().records.remove(0);
         assert_eq!(found.offset.to_wire(), offset + 1);
     }

@@ -267,7 +267,7 @@ async fn the_description_of_the_queue_lists_its_members() {
     let [found] = listed().await.try_into().unwrap();
     assert_eq!((&*found.member_id, found.partitions[0].1.len()), ("a", 2));
     assert!(found.heard.is_some() && found.client.unwrap().ends_with(" (test)"));
-    let reset = broker::GroupReset::new("g", &"t".parse().unwrap(), broker::Start::Earliest);
+    let reset = broker::GroupReset::new("g", &"t".parse().unwrap(), broker::ReadStart::Earliest);
     let refused = server.door.client().reset_group_with(reset).await;
     assert!(matches!(refused, Err(broker::GroupError::NotEmpty)));
     member.leave().await;

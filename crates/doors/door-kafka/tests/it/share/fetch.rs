@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{NewTopic, Publish, Start, Take};
+use broker::{LeaseRequest, NewTopic, Publish, ReadStart};
 use kafka_protocol::ResponseError::*;
 use kafka_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
@@ -48,11 +48,11 @@ async fn a_group_begins_at_the_end_and_shares_its_jobs_with_a_worker_of_another_
     let mut member = Member::join(&server, "a").await;
     server.publish(0, 4).await;
     assert_eq!(member.fetch(1).await, [(0, 2, 1)]);
-    let take = Take {
+    let take = LeaseRequest {
         group: "g".to_owned(),
         consumer: String::new(),
         topic: "t".parse().unwrap(),
-        start: Start::Earliest,
+        start: ReadStart::Earliest,
         max_records: 1,
         wait: Duration::ZERO,
         lease: None,

@@ -12,8 +12,8 @@ use super::Sender;
 use crate::group::{Context, Group};
 use crate::member::Member;
 use crate::{
-    CallId, Error, GroupReply, MemberEpoch, MemberId, PatternMatches, Reconcile, ReconcilingMember,
-    Rematch, Timing, TopicSelection,
+    CallId, Error, GroupReply, MemberEpoch, MemberId, PatternMatches, PatternUpdate,
+    ReconcileRequest, ReconcilingMember, TimingSetting, TopicSelection,
 };
 
 impl Group {
@@ -21,7 +21,7 @@ impl Group {
     pub(super) fn admit(
         &mut self,
         cx: &mut Context<'_>,
-        request: &Reconcile,
+        request: &ReconcileRequest,
     ) -> Result<Sender, Error> {
         let id = match &request.member {
             Some(id) => id.clone(),
@@ -47,7 +47,11 @@ impl Group {
                 .unwrap_or_default(),
             ..ReconcilingMember::default()
         };
-        let state = updated(&joiner, request, self.timings.get(Timing::SessionTimeout));
+        let state = updated(
+            &joiner,
+            request,
+            self.timings.get(TimingSetting::SessionTimeout),
+        );
         let needs_targets = before.is_none_or(|it| it.selection != state.selection);
         let member = Member::reconciling(id.clone(), Arc::new(state), cx.now);
         self.check_member(cx, &member, replaced.as_ref())?;
@@ -69,7 +73,7 @@ impl Group {
     pub(super) fn readmit(
         &mut self,
         cx: &mut Context<'_>,
-        request: &Reconcile,
+        request: &ReconcileRequest,
         epoch: u32,
     ) -> Result<Sender, Error> {
         let (id, before) = self.sender_of(request)?;
@@ -79,7 +83,11 @@ impl Group {
         if before.is_away || epoch != before.epoch && !has_missed_reply {
             return Err(Error::FencedMemberEpoch);
         }
-        let state = updated(&before, request, self.timings.get(Timing::SessionTimeout));
+        let state = updated(
+            &before,
+            request,
+            self.timings.get(TimingSetting::SessionTimeout),
+        );
         let is_changed = self.update(cx, &id, state)?;
         self.note_matches(&id, request.pattern.as_ref());
         Ok(Sender { id, is_changed })
@@ -88,7 +96,7 @@ impl Group {
     pub(super) fn withdraw(
         &mut self,
         cx: &mut Context<'_>,
-        request: &Reconcile,
+        request: &ReconcileRequest,
     ) -> Result<Sender, Error> {
         let (id, state) = self.sender_of(request)?;
         let stays = request.epoch == MemberEpoch::Restarting && state.instance.is_some();
@@ -111,8 +119,8 @@ impl Group {
     }
 
     /// Replaces the matches of a member's pattern. The member learns of the effect in its next heartbeat.
-    pub(crate) fn rematch(&mut self, cx: &mut Context<'_>, token: CallId, request: &Rematch) {
-        let Rematch {
+    pub(crate) fn rematch(&mut self, cx: &mut Context<'_>, token: CallId, request: &PatternUpdate) {
+        let PatternUpdate {
             member, matches, ..
         } = request;
         let Some(before) = self.members.state_of(member).cloned() else {
@@ -138,7 +146,11 @@ impl Group {
 
     /// Returns the member that a joining one replaces. A static member of another kind cannot announce its restart, so it is
     /// always replaced.
-    fn replaced_by(&self, id: &MemberId, request: &Reconcile) -> Result<Option<MemberId>, Error> {
+    fn replaced_by(
+        &self,
+        id: &MemberId,
+        request: &ReconcileRequest,
+    ) -> Result<Option<MemberId>, Error> {
         let instance = request.instance.as_ref();
         let twin = instance.and_then(|it| self.members.of_instance(it));
         let twin = twin.filter(|it| *it != id);
@@ -153,7 +165,10 @@ impl Group {
         }
     }
 
-    fn sender_of(&self, request: &Reconcile) -> Result<(MemberId, Arc<ReconcilingMember>), Error> {
+    fn sender_of(
+        &self,
+        request: &ReconcileRequest,
+    ) -> Result<(MemberId, Arc<ReconcilingMember>), Error> {
         let id = request.member.as_ref().ok_or(Error::UnknownMember)?;
         self.members.check(id, request.instance.as_ref())?;
         let state = self.members.state_of(id).ok_or(Error::UnknownMember)?;
@@ -202,7 +217,7 @@ impl Group {
 /// Returns a member's state with the fields that a heartbeat sets.
 fn updated(
     before: &ReconcilingMember,
-    request: &Reconcile,
+    request: &ReconcileRequest,
     session_timeout: Duration,
 ) -> ReconcilingMember {
     let mut state = before.clone();

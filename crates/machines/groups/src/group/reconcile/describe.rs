@@ -8,7 +8,7 @@ use sorted::SortedSet;
 use crate::group::{Group, State};
 use crate::insert::InsertAll;
 use crate::member::Member;
-use crate::record::Assigner;
+use crate::record::AssignmentSource;
 use crate::topics::Topics;
 use crate::{GroupTargets, MemberTargets, ReconciliationState};
 
@@ -17,7 +17,7 @@ impl Group {
     pub(in crate::group) fn reconciliation_state(&self) -> Option<ReconciliationState> {
         let mut states = self.members.iter().filter_map(Member::state);
         match self.state {
-            State::Empty { .. } if self.assigner == Assigner::Reconciler => {
+            State::Empty { .. } if self.assigner == AssignmentSource::Reconciler => {
                 Some(ReconciliationState::Empty)
             }
             _ if self.members.reconciling() == 0 => None,

@@ -9,7 +9,7 @@ use crate::group::{Context, Group, State};
 use crate::member::Member;
 use crate::member_records::MemberValue;
 use crate::outbox::{Reply, Write};
-use crate::record::Assigner;
+use crate::record::AssignmentSource;
 use crate::{MemberId, ReconcilingMember, StateRecord, WriteId};
 
 impl Group {
@@ -39,9 +39,9 @@ impl Group {
         let epochs = self.members.iter().filter_map(|it| Some(it.state()?.epoch));
         let latest = epochs.max().unwrap_or(0);
         let is_torn = match self.members.reconciling() {
-            0 => self.assigner == Assigner::Reconciler && !self.members.is_empty(),
+            0 => self.assigner == AssignmentSource::Reconciler && !self.members.is_empty(),
             _ => {
-                self.assigner != Assigner::Reconciler
+                self.assigner != AssignmentSource::Reconciler
                     || latest > self.generation
                     || !self.has_planned_shares(cx.topics)
             }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use groups::{
     CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, FetchCommits, GroupName, Input,
-    InstanceId, Join, Leave, LeavingMember, MemberFence, MemberId, MemberSubscription, Options,
-    Output, Request, StateRecord, Sync, WriteId,
+    InstanceId, JoinRequest, LeaveRequest, LeavingMember, MemberFence, MemberId,
+    MemberSubscription, Options, Output, Request, StateRecord, SyncRequest, WriteId,
 };
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use sorted::{SortedMap, SortedSet};
@@ -150,7 +150,7 @@ impl World {
         let followers = self.clients[client].followers.iter();
         let assignments = followers.map(|id| (id.clone(), "share".into())).collect();
         let (group, generation) = (group_of(client), fence.generation);
-        let sync = Sync {
+        let sync = SyncRequest {
             group: group.clone(),
             fence,
             protocol: None,
@@ -180,7 +180,7 @@ impl World {
             instance: None,
         }];
         let group = group_of(client);
-        let request = Request::Leave(Leave {
+        let request = Request::Leave(LeaveRequest {
             group: group.clone(),
             members,
         });
@@ -223,7 +223,7 @@ impl World {
         assert_eq!(live, stored, "the live records are the compacted log");
     }
 
-    pub(super) fn join(&self, client: usize, topics: u8, member_id_required: bool) -> Join {
+    pub(super) fn join(&self, client: usize, topics: u8, member_id_required: bool) -> JoinRequest {
         let topics = (0..TOPICS).filter(|topic| topics & (1 << topic) != 0);
         let topics = topics
             .map(|topic| format!("t{topic}").parse().unwrap())
@@ -238,7 +238,7 @@ impl World {
                 topics,
             }
         };
-        Join {
+        JoinRequest {
             group: group_of(client),
             member: self.clients[client].member.clone(),
             instance: instance_of(client),

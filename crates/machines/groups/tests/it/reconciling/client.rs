@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use groups::{
-    Error, GroupName, GroupReply, Join, Leave, LeavingMember, MemberEpoch, MemberFence, MemberId,
-    MemberSubscription, Reconcile, Request, Timing,
+    Error, GroupName, GroupReply, JoinRequest, LeaveRequest, LeavingMember, MemberEpoch,
+    MemberFence, MemberId, MemberSubscription, ReconcileRequest, Request, TimingSetting,
 };
 use model::{Instant, PartitionId, TopicName};
 use sorted::SortedSet;
 
 use super::RECONCILING;
 
-const SESSION: Duration = Timing::SessionTimeout.default_value();
+const SESSION: Duration = TimingSetting::SessionTimeout.default_value();
 /// Longer than any history. A member that overruns it still reads its partitions, as it would with Kafka.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -82,7 +82,7 @@ impl Client {
         let request = match self.index {
             0 | 1 => self.heartbeat(MemberEpoch::Restarting),
             ..RECONCILING => self.heartbeat(MemberEpoch::Leaving),
-            _ => Request::Leave(Leave {
+            _ => Request::Leave(LeaveRequest {
                 group: group(),
                 members: vec![LeavingMember {
                     member: self.member.clone(),
@@ -149,7 +149,7 @@ impl Client {
     /// Sends only the fields that have changed. Clients 0 and 1 are static.
     fn heartbeat(&mut self, epoch: MemberEpoch) -> Request {
         let before = self.reported.replace((self.topics, self.reading.clone()));
-        let heartbeat = Box::new(Reconcile {
+        let heartbeat = Box::new(ReconcileRequest {
             group: group(),
             member: self.member.clone(),
             instance: (self.index < 2).then(|| format!("i{}", self.index).parse().unwrap()),
@@ -178,7 +178,7 @@ impl Client {
         self.give_up();
         self.reported = Some((self.topics, SortedSet::new()));
         let topics = self.names();
-        Request::Join(Join {
+        Request::Join(JoinRequest {
             group: group(),
             member: self.member.clone(),
             instance: None,

@@ -2,7 +2,9 @@
 
 use std::fmt::Write;
 
-use groups::{Assignor, GroupName, MemberEpoch, PatternMatches, Reconcile, Rematch, Request};
+use groups::{
+    Assignor, GroupName, MemberEpoch, PatternMatches, PatternUpdate, ReconcileRequest, Request,
+};
 use model::TopicName;
 use sorted::{SortedMap, SortedSet};
 
@@ -22,7 +24,7 @@ impl Script {
                 .map(|it| self.partition(it))
                 .collect()
         };
-        let heartbeat = Box::new(Reconcile {
+        let heartbeat = Box::new(ReconcileRequest {
             group,
             member: Some(self.id(who)),
             instance: options.get("instance").map(|it| it.parse().unwrap()),
@@ -48,7 +50,7 @@ impl Script {
     }
 
     pub(super) fn rematch(&self, group: GroupName, who: &str, rest: &[&str]) -> Request {
-        Request::Rematch(Rematch {
+        Request::Rematch(PatternUpdate {
             group,
             member: self.id(who),
             matches: matches(&options(rest)).unwrap(),

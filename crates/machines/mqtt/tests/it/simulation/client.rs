@@ -3,9 +3,10 @@
 mod receiving;
 
 use model::{Offset, PartitionIndex, Rng, TopicId};
-use mqtt::coordinator::Connect;
+use mqtt::coordinator::ConnectRequest;
 use mqtt::session::{
-    Inbound, Input, Options, Outbound, Outgoing, RetainHandling, SubscriptionRequest,
+    InboundPacket, Input, Options, OutboundPacket, OutboundPublish, RetainHandling,
+    SubscriptionRequest,
 };
 use mqtt::{ClientId, ConnectionId, Message, PacketId, Position, Qos, SubscriptionOptions};
 use sorted::{SortedMap, SortedSet};
@@ -51,7 +52,7 @@ struct Link {
 #[derive(Default)]
 struct ClientSession {
     /// The open publishes in their order: the serial number, and the packet to repeat.
-    outbox: Vec<(PacketId, usize, Inbound)>,
+    outbox: Vec<(PacketId, usize, InboundPacket)>,
     /// The QoS 2 messages that wait for PUBREL.
     held: SortedSet<PacketId>,
     interests: [Interest; FILTERS.len()],
@@ -66,7 +67,7 @@ struct Interest {
     requested_at: Option<usize>,
     /// The SUBACK, unless an UNSUBSCRIBE has followed.
     granted_at: Option<usize>,
-    unanswered: Option<Inbound>,
+    unanswered: Option<InboundPacket>,
 }
 
 impl Client {
@@ -87,9 +88,9 @@ impl Client {
         }
     }
 
-    pub(super) fn connect(&self, connection: ConnectionId) -> Connect {
+    pub(super) fn connect(&self, connection: ConnectionId) -> ConnectRequest {
         let expiry = u32::from(self.is_persistent) * SESSION_EXPIRY_SECONDS;
-        Connect {
+        ConnectRequest {
             client: self.id.clone(),
             is_clean: !self.is_persistent,
             ..fixtures::connect(connection, expiry, self.will_delay)
@@ -195,9 +196,9 @@ impl World {
         self.transfer(client, number, move |world| world.reconnect(client));
     }
 
-    pub(super) fn send_to_client(&mut self, client: usize, number: u64, packet: Outbound) {
+    pub(super) fn send_to_client(&mut self, client: usize, number: u64, packet: OutboundPacket) {
         // Drops the entry, as a write to a socket does.
-        let Outbound::Publish(Outgoing {
+        let OutboundPacket::Publish(OutboundPublish {
             delivery,
             id,
             is_duplicate,
@@ -240,7 +241,7 @@ impl World {
         });
     }
 
-    fn send(&mut self, client: usize, packet: Inbound) {
+    fn send(&mut self, client: usize, packet: InboundPacket) {
         self.send_with(client, move |world, number| {
             world.feed(number, Input::Packet(packet));
         });
@@ -291,7 +292,7 @@ impl World {
             ..fixtures::message(name)
         };
         let id = Some(id).filter(|_| qos > Qos::AtMostOnce);
-        let packet = Inbound::Publish(id, message);
+        let packet = InboundPacket::Publish(id, message);
         outbox.extend(id.map(|id| (id, serial, packet.clone())));
         self.published.push(Published {
             client,
@@ -312,7 +313,7 @@ impl World {
         let filter = FILTERS[index].parse().unwrap();
         let packet = if self.rng.chance(15) {
             it.granted_at = None;
-            Inbound::Unsubscribe(id, vec![filter])
+            InboundPacket::Unsubscribe(id, vec![filter])
         } else {
             it.requested_at.get_or_insert(self.appended.len());
             let options = SubscriptionOptions {
@@ -320,7 +321,7 @@ impl World {
                 ..SubscriptionOptions::default()
             };
             let retained = RetainHandling::Never;
-            Inbound::Subscribe(
+            InboundPacket::Subscribe(
                 id,
                 vec![SubscriptionRequest {
                     filter,

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Wake, Waker};
 
 use model::Instant;
-use mqtt::coordinator::{Connect, Disconnection, Reply, Request};
+use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request};
 use mqtt::fanout::SubscriberId;
 use mqtt::session::{Input, Output, Publication, Session};
-use mqtt::{ConnectionId, Entry, Owner, StoredSession};
+use mqtt::{ConnectionId, NodeRun, SharedMessage, StoredSession};
 use wire::Cursor;
 
 use super::World;
@@ -71,7 +71,7 @@ impl World {
         id.number
     }
 
-    pub(super) fn connections_of(&self, owner: Owner) -> Vec<u64> {
+    pub(super) fn connections_of(&self, owner: NodeRun) -> Vec<u64> {
         let own = self.connections.values().filter(|it| it.id.owner == owner);
         own.map(|it| it.id.number).collect()
     }
@@ -153,7 +153,7 @@ impl World {
         }
     }
 
-    fn take_session(&mut self, mut connect: Connect) {
+    fn take_session(&mut self, mut connect: ConnectRequest) {
         let id = connect.connection;
         let request = Request::Connect(Box::new(connect.clone()));
         self.call(id, request, move |world, reply| match reply {
@@ -241,8 +241,12 @@ impl World {
             Output::Reread(open) => self.on_node(node, 20, move |world| {
                 let meter = &world.nodes[node].meter;
                 let some = open[..=world.rng.index(open.len())].iter();
-                let entries = some
-                    .map(|(packet, at)| (*packet, Entry::of(at.link, world.log.get(*at), meter)));
+                let entries = some.map(|(packet, at)| {
+                    (
+                        *packet,
+                        SharedMessage::of(at.link, world.log.get(*at), meter),
+                    )
+                });
                 let input = Input::Reread(entries.collect());
                 world.feed(id.number, input);
             }),

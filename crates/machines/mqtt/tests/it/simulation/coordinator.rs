@@ -8,7 +8,7 @@ use model::Timestamp;
 use mqtt::coordinator::{
     Coordinator, DueWill, Input, Output, Reply, Request, SessionTable, StateRecord, WriteId,
 };
-use mqtt::{ClientId, ConnectionId, Owner};
+use mqtt::{ClientId, ConnectionId, NodeRun};
 use sorted::{SortedMap, SortedSet};
 
 use super::{SESSION_EXPIRY_SECONDS, World};
@@ -16,7 +16,7 @@ use super::{SESSION_EXPIRY_SECONDS, World};
 type OnReply = Box<dyn FnOnce(&mut World, Reply)>;
 
 pub(super) struct Cluster {
-    pub(super) own: Owner,
+    pub(super) own: NodeRun,
     machine: Coordinator,
     /// Counts the failovers. A request names the epoch that it is meant for.
     epoch: u64,
@@ -47,7 +47,7 @@ impl History {
 }
 
 impl Cluster {
-    pub(super) fn new(own: Owner) -> Self {
+    pub(super) fn new(own: NodeRun) -> Self {
         Self {
             own,
             machine: Coordinator::new(SessionTable::default(), own, Timestamp::default()),

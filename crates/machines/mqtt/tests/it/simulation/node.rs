@@ -1,9 +1,9 @@
 //! A node with the reads that feed its subscribers, and the appends to the log.
 
 use model::{NodeId, Rng};
-use mqtt::fanout::{CatchUp, Dispatched, Fanout};
+use mqtt::fanout::{CatchUpStrategy, DispatchOutcome, Fanout};
 use mqtt::session::Publication;
-use mqtt::{ConnectionId, Meter, Owner, Qos};
+use mqtt::{ConnectionId, MemoryMeter, NodeRun, Qos};
 use wire::Cursor;
 
 use super::{Appended, World};
@@ -11,8 +11,8 @@ use crate::fixtures::topic;
 use crate::log::{Read, follows};
 
 pub(super) struct Node {
-    pub(super) owner: Owner,
-    pub(super) meter: Meter,
+    pub(super) owner: NodeRun,
+    pub(super) meter: MemoryMeter,
     pub(super) fanout: Fanout,
     is_reading_live: bool,
     /// The starts of the catch-up reads in flight.
@@ -21,9 +21,9 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn new(index: usize, rng: &mut Rng) -> Self {
-        let meter = Meter::new([5 << 10, 12 << 10, 1 << 20][rng.index(3)]);
+        let meter = MemoryMeter::new([5 << 10, 12 << 10, 1 << 20][rng.index(3)]);
         Self {
-            owner: Owner {
+            owner: NodeRun {
                 node: NodeId(index as u16),
                 boot: rng.next(),
             },
@@ -68,7 +68,7 @@ impl World {
         }
     }
 
-    pub(super) fn is_running(&self, owner: Owner) -> bool {
+    pub(super) fn is_running(&self, owner: NodeRun) -> bool {
         self.nodes[usize::from(owner.node.0)].owner == owner
     }
 
@@ -138,7 +138,10 @@ impl World {
     }
 
     pub(super) fn request_catch_up(&mut self, node: usize) {
-        for (index, kind) in [CatchUp::Sweep, CatchUp::Turn].into_iter().enumerate() {
+        for (index, kind) in [CatchUpStrategy::Sweep, CatchUpStrategy::Turn]
+            .into_iter()
+            .enumerate()
+        {
             let Node {
                 fanout, reading, ..
             } = &mut self.nodes[node];
@@ -203,7 +206,7 @@ impl World {
         });
     }
 
-    fn wake(&mut self, node: usize, dispatched: Dispatched) {
+    fn wake(&mut self, node: usize, dispatched: DispatchOutcome) {
         if !dispatched.wakers.is_empty() {
             dispatched
                 .wakers

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::Instant;
-use queue::{KeyHash, Lease, LeaseError, Message, Settings, State, Take, Verdict};
+use queue::{KeyHash, Lease, LeaseError, Message, MessageState, Settings, TakeRequest, Verdict};
 use sorted::{SortedMap, SortedSet};
 
 use crate::host::{ID, lease};
@@ -39,7 +39,7 @@ enum Phase {
 }
 
 /// The observable state of an open message: its latest lease, state, attempts and remaining time.
-pub(super) type View = (Lease, State, u32, Option<Duration>);
+pub(super) type View = (Lease, MessageState, u32, Option<Duration>);
 /// A lease and its attempt.
 pub(super) type Delivery = (Lease, u32);
 
@@ -60,14 +60,14 @@ impl Reference {
         let view = |(job, number): (&Job, u64)| {
             let state = match job.phase {
                 Phase::Acked => return None,
-                Phase::Failed => State::Failed,
-                Phase::Leased => State::Leased,
+                Phase::Failed => MessageState::Failed,
+                Phase::Leased => MessageState::Leased,
                 Phase::Queued | Phase::Waiting => {
                     let is_first = job.key.is_none_or(|key| busy.insert(key));
                     match job.phase {
-                        Phase::Waiting => State::Waiting,
-                        _ if is_first || !self.settings.key_order => State::Ready,
-                        _ => State::Blocked,
+                        Phase::Waiting => MessageState::Waiting,
+                        _ if is_first || !self.settings.key_order => MessageState::Ready,
+                        _ => MessageState::Blocked,
                     }
                 }
             };
@@ -80,13 +80,13 @@ impl Reference {
     /// Serves the waiting takes in order, and returns their leases.
     pub(super) fn serve<T: Ord>(
         &mut self,
-        takes: &mut SortedMap<T, Take>,
+        takes: &mut SortedMap<T, TakeRequest>,
     ) -> Vec<(T, Vec<Delivery>)> {
         if self.settings.paused || takes.is_empty() {
             return Vec::new();
         }
         let mut ready = self.views(Instant::ZERO);
-        ready.retain(|it| it.1 == State::Ready);
+        ready.retain(|it| it.1 == MessageState::Ready);
         let (mut ready, mut served) = (ready.into_iter(), Vec::new());
         while ready.len() > 0
             && let Some((token, take)) = takes.pop_first()
@@ -104,7 +104,7 @@ impl Reference {
     }
 
     /// Returns new leases for the messages that an earlier attempt of the take holds.
-    pub(super) fn reissue(&mut self, take: &Take) -> Vec<Delivery> {
+    pub(super) fn reissue(&mut self, take: &TakeRequest) -> Vec<Delivery> {
         let jobs = self.jobs.iter_mut().zip(0..);
         let own = jobs.filter(|(job, _)| job.phase == Phase::Leased && job.take == take.id);
         let leases = Vec::from_iter(own.map(|(job, number)| job.lease(number, take.id)));

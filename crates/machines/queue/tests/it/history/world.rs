@@ -1,7 +1,7 @@
 //! Feeds the same inputs to a queue and to the reference model, and compares every reply and every state.
 
 use queue::{
-    CallId, Error, Input, Lease, MessageNumber, QueueReply, Request, Settings, Take, Verdict,
+    CallId, Error, Input, Lease, MessageNumber, QueueReply, Request, Settings, TakeRequest, Verdict,
 };
 use sorted::SortedMap;
 
@@ -13,12 +13,12 @@ pub(super) struct World {
     pub(super) host: Host,
     pub(super) workers: Workers,
     /// The takes without a reply.
-    pub(super) takes: SortedMap<CallId, Take>,
+    pub(super) takes: SortedMap<CallId, TakeRequest>,
     /// The takes whose worker received nothing because of a fault.
-    pub(super) interrupted: Vec<Take>,
+    pub(super) interrupted: Vec<TakeRequest>,
     pub(super) loses_replies: bool,
     reference: Reference,
-    waiting: SortedMap<CallId, Take>,
+    waiting: SortedMap<CallId, TakeRequest>,
     /// The reference model as of the last stored write, and as of the write in flight.
     stored: Reference,
     writing: Option<Reference>,
@@ -206,7 +206,7 @@ impl World {
         let views = Vec::from_iter(open.map(|it| (it.lease, it.state, it.attempts, it.remaining)));
         assert_eq!(views, self.reference.views(self.host.now));
         assert_eq!(*queue.settings(), self.reference.settings);
-        for state in queue::State::ALL {
+        for state in queue::MessageState::ALL {
             let count = views.iter().filter(|it| it.1 == state).count();
             assert_eq!(queue.counts().of(state), count as u64);
         }

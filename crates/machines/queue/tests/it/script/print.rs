@@ -1,8 +1,8 @@
 //! Formats replies and the state of a queue for a scenario's trace.
 
 use queue::{
-    Error, GrantedLease, KeyHash, Lease, Message, MessageNumber, OpenMessage, Queue, QueueReply,
-    State,
+    Error, GrantedLease, KeyHash, Lease, Message, MessageNumber, MessageState, OpenMessage, Queue,
+    QueueReply,
 };
 
 use crate::host::PARTITION;
@@ -32,7 +32,7 @@ pub(super) fn list(queue: &Queue) -> Vec<String> {
 pub(super) fn summary(queue: &Queue) -> String {
     let summary = queue.summary();
     let totals = summary.totals;
-    let open = State::ALL.map(|it| (summary.open.of(it), it.as_str()));
+    let open = MessageState::ALL.map(|it| (summary.open.of(it), it.as_str()));
     let totals = [
         (totals.acked, "acked"),
         (totals.nacked, "nacked"),

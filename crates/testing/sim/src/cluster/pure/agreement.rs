@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use catalog::{Command, Outcome, RaftId, Refusal};
+use catalog::{Command, CommandOutcome, RaftId, Refusal};
 use control::decide::{Action, ControllerInput, LeaderProgress, NodeFacts, decide};
 use model::Instant;
 use sorted::{SortedMap, SortedSet};
@@ -44,7 +44,7 @@ impl World {
         &mut self,
         from: Process,
         command: &Command,
-    ) -> Result<Option<Result<Outcome, Refusal>>, Violation> {
+    ) -> Result<Option<Result<CommandOutcome, Refusal>>, Violation> {
         let Some(leader) = self.agreement.leader else {
             return Ok(None);
         };
@@ -60,7 +60,7 @@ impl World {
     pub(super) fn agree(
         &mut self,
         command: &Command,
-    ) -> Result<Result<Outcome, Refusal>, Violation> {
+    ) -> Result<Result<CommandOutcome, Refusal>, Violation> {
         self.agreement.log.push(command.clone());
         self.report.commands += 1;
         let answer = self.ledger.apply(command)?;

@@ -1,6 +1,6 @@
 //! Process registration. Mirrors both the joining side and the controller side of `control`.
 
-use catalog::{Addresses, Command, Outcome, RaftId, Refusal, Registration};
+use catalog::{Addresses, Command, CommandOutcome, RaftId, Refusal, Registration};
 use model::{Site, Timestamp};
 use peer::membership::{Liveness, MemberId};
 
@@ -67,8 +67,8 @@ impl World {
         self.are_connected(leader, *process) || row.is_none_or(|row| row.liveness != Liveness::Down)
     }
 
-    fn registered(&mut self, id: Process, outcome: &Outcome) {
-        let Outcome::Registered {
+    fn registered(&mut self, id: Process, outcome: &CommandOutcome) {
+        let CommandOutcome::Registered {
             id: node,
             raft_id,
             incarnation,

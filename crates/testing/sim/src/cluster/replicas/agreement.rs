@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::{Catalog, Command, Outcome, Refusal};
+use catalog::{Catalog, Command, CommandOutcome, Refusal};
 use model::{ClusterId, Instant, NodeId};
 use tokio::time::sleep;
 
@@ -89,7 +89,7 @@ impl World {
         &self,
         from: Machine,
         command: Option<Command>,
-    ) -> Option<(Arc<Catalog>, Result<Outcome, Refusal>)> {
+    ) -> Option<(Arc<Catalog>, Result<CommandOutcome, Refusal>)> {
         let (controller, delay) = {
             let mut state = self.lock();
             let controller = state.agreement.controller?;
@@ -112,7 +112,7 @@ impl World {
             if state.agreement.controller != Some(controller) || !state.has_majority(controller) {
                 return None;
             }
-            let outcome = command.map_or(Ok(Outcome::Done), |command| state.apply(&command));
+            let outcome = command.map_or(Ok(CommandOutcome::Done), |command| state.apply(&command));
             let catalog = Arc::clone(&state.agreement.newest);
             (catalog, outcome, state.links.stream(controller, from))
         };
@@ -127,7 +127,7 @@ impl World {
 
 impl State {
     /// Commits a command and checks the invariants that it affects.
-    pub(super) fn apply(&mut self, command: &Command) -> Result<Outcome, Refusal> {
+    pub(super) fn apply(&mut self, command: &Command) -> Result<CommandOutcome, Refusal> {
         let before = Arc::clone(&self.agreement.newest);
         let mut catalog = Catalog::clone(&before);
         let outcome = catalog.apply(command);

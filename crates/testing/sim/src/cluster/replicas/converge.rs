@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Start;
+use broker::ReadStart;
 use model::{Offset, PartitionId};
 use sorted::SortedMap;
 
@@ -45,13 +45,13 @@ impl World {
             partitions.map(|(id, known)| (*id, known.end())).collect()
         };
         let until = self.now().after(CONVERGENCE_TIMEOUT);
-        let (mut start, mut next) = (Start::Earliest, SortedMap::new());
+        let (mut start, mut next) = (ReadStart::Earliest, SortedMap::new());
         let mut reached = SortedMap::new();
         loop {
             if let Some(polled) = self.poll(topic, &start).await {
                 self.seen(topic, &polled, &mut next)?;
                 reached.extend(polled.cursor.positions().iter().copied());
-                start = Start::Cursor(polled.cursor);
+                start = ReadStart::Cursor(polled.cursor);
             }
             self.pass(Duration::from_millis(1)).await?;
             let lacks = known

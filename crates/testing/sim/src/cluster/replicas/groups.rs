@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Commit, GroupDescription, GroupPoll, Start};
+use broker::{CursorCommit, GroupDescription, GroupPollRequest, ReadStart};
 use model::{Offset, PartitionIndex};
 use wire::cursor::Cursor;
 
@@ -39,7 +39,7 @@ impl World {
                 tried
             };
             let at = Offset::new(tried).unwrap_or_default();
-            let commit = Commit {
+            let commit = CursorCommit {
                 group: COMMITTING.to_owned(),
                 consumer: None,
                 cursor: Cursor::new(topic.id, [(PartitionIndex(0), at)]),
@@ -58,12 +58,12 @@ impl World {
         let mut done = None;
         loop {
             self.think(100).await;
-            let poll = GroupPoll {
+            let poll = GroupPollRequest {
                 group: READING.to_owned(),
                 consumer: format!("member-{number}"),
                 topic: topic.name.clone(),
                 done: done.clone(),
-                start: Start::Earliest,
+                start: ReadStart::Earliest,
                 auto_commit: false,
                 max_records: 50,
                 wait: Duration::from_millis(300),

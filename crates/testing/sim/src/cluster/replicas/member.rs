@@ -9,7 +9,7 @@ use broker::environment::{
     CallError, Cluster, ClusterError, ClusterOverview, LinkSpeed, ProposeError,
 };
 use bytes::Bytes;
-use catalog::{Catalog, Command, Outcome};
+use catalog::{Catalog, Command, CommandOutcome};
 use futures_util::future::BoxFuture;
 use model::NodeId;
 use tokio::sync::{oneshot, watch};
@@ -56,7 +56,7 @@ impl Member {
     }
 
     /// Sends a command to the controller. The request stays in flight even if the caller gives up.
-    async fn decide(&self, command: Option<Command>) -> Result<Outcome, ProposeError> {
+    async fn decide(&self, command: Option<Command>) -> Result<CommandOutcome, ProposeError> {
         let (answer, answered) = oneshot::channel();
         let this = self.clone();
         drop(tokio::spawn(async move {
@@ -153,7 +153,7 @@ impl Cluster for Member {
         })
     }
 
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandOutcome, ProposeError>> {
         Box::pin(self.decide(Some(command)))
     }
 

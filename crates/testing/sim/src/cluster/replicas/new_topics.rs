@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Broker, NewTopic, Publish, Start};
+use broker::{Acks, Broker, NewTopic, Publish, ReadStart};
 use model::{Instant, Mode, Record, TopicName};
 use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
@@ -144,7 +144,7 @@ impl World {
 
 /// Reads a topic from its beginning, until its end or the first error.
 async fn read_once_each(broker: &Broker, name: &TopicName) -> Result<SortedSet<u64>, Violation> {
-    let (mut start, mut read) = (Start::Earliest, SortedSet::new());
+    let (mut start, mut read) = (ReadStart::Earliest, SortedSet::new());
     let mut topic = None;
     loop {
         let poll = poll_of(name, start, 1_000, Duration::from_millis(100));
@@ -163,6 +163,6 @@ async fn read_once_each(broker: &Broker, name: &TopicName) -> Result<SortedSet<u
                 format!("{name} has message {number} twice")
             })?;
         }
-        start = Start::Cursor(polled.cursor);
+        start = ReadStart::Cursor(polled.cursor);
     }
 }

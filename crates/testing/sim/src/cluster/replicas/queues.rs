@@ -10,7 +10,7 @@ mod ledger;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{NewQueue, QueueSettingsChange, Start};
+use broker::{NewQueue, QueueSettingsChange, ReadStart};
 use model::{Mode, Rng, TopicName};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -90,7 +90,7 @@ impl Workload {
         let is_small = plan.has_failed_topic && world.chance(40);
         let new = NewQueue {
             name: QUEUE.to_owned(),
-            topic: Some((topic.clone(), Start::Earliest)),
+            topic: Some((topic.clone(), ReadStart::Earliest)),
             settings: QueueSettingsChange {
                 lease: Some(Some(Duration::from_secs(2))),
                 max_attempts: Some(Some(plan.max_attempts)),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{GapReason, Poll, Polled, Start};
+use broker::{GapReason, PollRequest, PollResponse, ReadStart};
 use model::{Offset, PartitionIndex, TopicName};
 use sorted::SortedMap;
 
@@ -17,12 +17,12 @@ pub(super) const POLL_WAIT: Duration = Duration::from_millis(300);
 impl World {
     /// Reads the topic from the beginning, forever.
     pub(super) async fn read(self, topic: Topic) {
-        let mut start = Start::Earliest;
+        let mut start = ReadStart::Earliest;
         let mut next = SortedMap::new();
         loop {
             if let Some(polled) = self.poll(&topic, &start).await {
                 self.record_violation(self.seen(&topic, &polled, &mut next));
-                start = Start::Cursor(polled.cursor);
+                start = ReadStart::Cursor(polled.cursor);
             }
             self.think(100).await;
             self.record_violation(self.check_ends(&topic, &next));
@@ -52,7 +52,7 @@ impl World {
         Ok(())
     }
 
-    pub(super) async fn poll(&self, topic: &Topic, start: &Start) -> Option<Polled> {
+    pub(super) async fn poll(&self, topic: &Topic, start: &ReadStart) -> Option<PollResponse> {
         let (machine, life, broker) = self.any_broker()?;
         let poll = poll_of(&topic.name, start.clone(), 50, POLL_WAIT);
         let polled = life.request(broker.poll(poll)).await?;
@@ -68,7 +68,7 @@ impl World {
     pub(super) fn seen(
         &self,
         topic: &Topic,
-        polled: &Polled,
+        polled: &PollResponse,
         next: &mut SortedMap<PartitionIndex, Offset>,
     ) -> Result<(), Violation> {
         let mut state = self.lock();
@@ -105,8 +105,13 @@ impl World {
 }
 
 /// Returns a poll of all partitions of a topic.
-pub(super) fn poll_of(topic: &TopicName, start: Start, max_records: usize, wait: Duration) -> Poll {
-    Poll {
+pub(super) fn poll_of(
+    topic: &TopicName,
+    start: ReadStart,
+    max_records: usize,
+    wait: Duration,
+) -> PollRequest {
+    PollRequest {
         topic: topic.clone(),
         partitions: None,
         start,

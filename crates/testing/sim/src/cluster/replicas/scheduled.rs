@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::Start;
+use broker::ReadStart;
 use model::{Mode, TopicName};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -70,7 +70,7 @@ impl Workload {
 
     /// Reads the topic from the beginning, forever.
     async fn read(self) {
-        let mut start = Start::Earliest;
+        let mut start = ReadStart::Earliest;
         loop {
             self.world.think(10).await;
             let poll = poll_of(&self.topic, start.clone(), 500, POLL_WAIT);
@@ -86,7 +86,7 @@ impl Workload {
                 let checked = self.ledger.lock().on_delivery(delivered, now);
                 self.world.record_violation(checked);
             }
-            start = Start::Cursor(polled.cursor);
+            start = ReadStart::Cursor(polled.cursor);
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker::environment::{Clock, Entropy};
 use broker::{Broker, BrokerOptions, TopicSettings};
-use catalog::{Addresses, Command, Outcome, PeerIdentity, Registration};
+use catalog::{Addresses, Command, CommandOutcome, PeerIdentity, Registration};
 use model::{Instant, Mode, Rng, Site, Timestamp};
 use parking_lot::Mutex;
 use seglog::StepOutcome;
@@ -167,7 +167,7 @@ impl World {
         while !process.life.has_ended() {
             let command = Command::Register(registration.clone());
             match self.agree(machine, Some(command)).await {
-                Some((catalog, Ok(Outcome::Registered { incarnation, .. }))) => {
+                Some((catalog, Ok(CommandOutcome::Registered { incarnation, .. }))) => {
                     process.view.install(&catalog);
                     process.is_registered.store(true, Ordering::SeqCst);
                     let place = &mut self.lock().machines[machine];

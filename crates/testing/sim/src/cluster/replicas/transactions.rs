@@ -10,7 +10,7 @@ mod requests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Start;
+use broker::ReadStart;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
@@ -87,7 +87,7 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
 impl Workload {
     /// Reads a topic from the beginning, forever.
     async fn read(self, topic: Topic, on_message: OnMessage) {
-        let mut start = Start::Earliest;
+        let mut start = ReadStart::Earliest;
         loop {
             self.world.think(30).await;
             let poll = poll_of(&topic.name, start.clone(), 500, POLL_WAIT);
@@ -106,7 +106,7 @@ impl Workload {
                 self.world
                     .record_violation(checked.map_err(|it| it.at(format!("{delivered:?}"))));
             }
-            start = Start::Cursor(polled.cursor);
+            start = ReadStart::Cursor(polled.cursor);
         }
     }
 

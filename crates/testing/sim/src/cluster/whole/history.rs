@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use catalog::{Command, Outcome};
+use catalog::{Command, CommandOutcome};
 use control::{Control, ProposeError};
 
 use super::super::check::{E6, M4};
@@ -94,13 +94,13 @@ impl State {
         self.rng.pick(&serving).cloned()
     }
 
-    fn acknowledge(&mut self, control: &Control, command: Vec<u8>, outcome: &Outcome) {
+    fn acknowledge(&mut self, control: &Control, command: Vec<u8>, outcome: &CommandOutcome) {
         self.history.acknowledged += 1;
         let applied = control.status().applied.unwrap_or_default();
         self.history.pending.push((command, applied));
         let catalog = control.view();
         self.watch.newest_revision = self.watch.newest_revision.max(catalog.revision());
-        if let Outcome::Topic(topic) = outcome {
+        if let CommandOutcome::Topic(topic) = outcome {
             let shown = catalog.topic_by_id(topic.id).is_some() || catalog.is_deleted(topic.id);
             let held = ensure(shown, E6, || {
                 format!("topic {} was acknowledged, and is not shown", topic.name)

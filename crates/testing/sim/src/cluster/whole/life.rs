@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::{Addresses, Outcome, Registration};
+use catalog::{Addresses, CommandOutcome, Registration};
 use control::{Control, ControlDeps, ControlError, ControlOptions, JoinSettings, JoiningNode};
 use model::{Rng, Site};
 use parking_lot::Mutex;
@@ -62,7 +62,7 @@ async fn live(world: World, process: Process, machine: Machine, founds: bool) {
         Ok(entered) => entered,
         Err(end) => return world.lock().end_soon(process, end),
     };
-    if let Outcome::Registered {
+    if let CommandOutcome::Registered {
         id, incarnation, ..
     } = entered
     {
@@ -84,7 +84,7 @@ async fn arrive(
     process: Process,
     control: &Control,
     founds: bool,
-) -> Result<Outcome, End> {
+) -> Result<CommandOutcome, End> {
     let machine = world.lock().machine_of(process).unwrap_or_default();
     let introduction = introduction(world, machine);
     let entered = loop {
@@ -187,7 +187,7 @@ async fn enter(
     control: &Control,
     introduction: &JoinSettings,
     founds: bool,
-) -> Result<Outcome, ControlError> {
+) -> Result<CommandOutcome, ControlError> {
     if let Some(id) = control.identity().node() {
         let introduction = JoinSettings {
             id: Some(id),
@@ -209,7 +209,7 @@ async fn join(
     world: &World,
     process: Process,
     registration: Registration,
-) -> Result<Outcome, ControlError> {
+) -> Result<CommandOutcome, ControlError> {
     let no_response = || ControlError::Unavailable("no member responds".to_owned());
     let here = world.lock().machine_of(process).ok_or_else(no_response)?;
     let others: Vec<(Process, Machine, Control)> = {

@@ -1,16 +1,16 @@
 //! A client's answers to the node's packets, and its checks of the messages.
 
-use mqtt::session::{Inbound, Outbound};
+use mqtt::session::{InboundPacket, OutboundPacket};
 use mqtt::{Filter, PacketId, Position, Qos};
 
 use super::{FILTERS, FIRST_FILTER_ID, Interest, Published, World};
 
 impl World {
-    pub(super) fn on_packet(&mut self, client: usize, packet: Outbound) {
+    pub(super) fn on_packet(&mut self, client: usize, packet: OutboundPacket) {
         let session = self.clients[client].session();
         let place = |id| session.outbox.iter().position(|it| it.0 == id).unwrap();
         match packet {
-            Outbound::PubAck(id, Ok(())) | Outbound::PubRec(id, Ok(())) => {
+            OutboundPacket::PubAck(id, Ok(())) | OutboundPacket::PubRec(id, Ok(())) => {
                 let (_, serial, _) = session.outbox.remove(place(id));
                 let Published { copies, qos, .. } = self.published[serial];
                 assert!(
@@ -18,18 +18,18 @@ impl World {
                     "\nM1 is broken: message {serial} is acknowledged, but not stored"
                 );
                 if qos == Qos::ExactlyOnce {
-                    session.outbox.push((id, serial, Inbound::PubRel(id)));
-                    self.send(client, Inbound::PubRel(id));
+                    session.outbox.push((id, serial, InboundPacket::PubRel(id)));
+                    self.send(client, InboundPacket::PubRel(id));
                 }
             }
-            Outbound::PubComp { id, .. } => drop(session.outbox.remove(place(id))),
-            Outbound::PubRel { id, .. } => {
+            OutboundPacket::PubComp { id, .. } => drop(session.outbox.remove(place(id))),
+            OutboundPacket::PubRel { id, .. } => {
                 session.held.remove(&id);
-                self.complete(client, id, Inbound::PubComp(id));
+                self.complete(client, id, InboundPacket::PubComp(id));
             }
-            Outbound::SubAck(id, _) | Outbound::UnsubAck(id, _) => {
+            OutboundPacket::SubAck(id, _) | OutboundPacket::UnsubAck(id, _) => {
                 let it = &mut session.interests[usize::from(id.get()) - FIRST_FILTER_ID];
-                if matches!(it.unanswered.take(), Some(Inbound::Subscribe(..))) {
+                if matches!(it.unanswered.take(), Some(InboundPacket::Subscribe(..))) {
                     it.granted_at.get_or_insert(self.appended.len());
                 }
             }
@@ -48,7 +48,7 @@ impl World {
             None => self.deliver(client, position, qos),
             Some(id) if qos == Qos::AtLeastOnce => {
                 self.deliver(client, position, qos);
-                self.complete(client, id, Inbound::PubAck(id));
+                self.complete(client, id, InboundPacket::PubAck(id));
             }
             Some(id) => {
                 match self.clients[client].session().held.insert(id) {
@@ -57,7 +57,7 @@ impl World {
                 }
                 self.send(
                     client,
-                    Inbound::PubRec {
+                    InboundPacket::PubRec {
                         id,
                         is_accepted: true,
                     },
@@ -66,7 +66,7 @@ impl World {
         }
     }
 
-    fn complete(&mut self, client: usize, id: PacketId, packet: Inbound) {
+    fn complete(&mut self, client: usize, id: PacketId, packet: InboundPacket) {
         self.clients[client].link.as_mut().unwrap().open.remove(&id);
         self.send(client, packet);
     }

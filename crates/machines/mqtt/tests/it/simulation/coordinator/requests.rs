@@ -1,7 +1,7 @@
 //! The nodes' requests, over a network that delays and repeats them.
 
 use mqtt::coordinator::{CallId, Input, Reply, Request, digest};
-use mqtt::{ConnectionId, Owner};
+use mqtt::{ConnectionId, NodeRun};
 
 use super::World;
 
@@ -36,7 +36,7 @@ impl World {
         self.on_node(node, 3000, move |world| world.send_heartbeats(node));
     }
 
-    fn reconcile(&mut self, owner: Owner) {
+    fn reconcile(&mut self, owner: NodeRun) {
         let (open, below) = (self.connections_of(owner), self.last_connection + 1);
         let established =
             Vec::from_iter(open.iter().copied().filter(|it| self.is_established(*it)));
@@ -80,7 +80,7 @@ impl World {
         });
     }
 
-    fn transmit(&mut self, from: Owner, call: usize) {
+    fn transmit(&mut self, from: NodeRun, call: usize) {
         let epoch = self.cluster.epoch;
         for is_repeat in [false, true] {
             if is_repeat && !self.fault(10) {

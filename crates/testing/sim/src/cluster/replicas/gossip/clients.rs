@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Receipt, Start};
+use broker::{ReadStart, Receipt};
 use model::{Instant, Mode, PartitionIndex, Sequence};
 use tokio::time::timeout;
 use wire::Batch;
@@ -128,11 +128,11 @@ impl World {
     /// Reads the topic from the beginning, forever.
     pub(super) async fn follow(self, topic: Topic) {
         let mut check = ReaderCheck::during_faults(self.lock().witness.origins.clone());
-        let mut start = Start::Earliest;
+        let mut start = ReadStart::Earliest;
         loop {
             if let Some(polled) = self.poll(&topic, &start).await {
                 self.record_violation(check.receive(&topic, &polled));
-                start = Start::Cursor(polled.cursor);
+                start = ReadStart::Cursor(polled.cursor);
             }
             self.think(60).await;
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::Start;
+use broker::ReadStart;
 
 use super::super::check::{G6, G7, HARNESS};
 use super::super::publishers::Topic;
@@ -42,7 +42,7 @@ impl World {
             };
             let origins = self.lock().witness.origins.clone();
             let mut check = ReaderCheck::after_convergence(origins.clone());
-            let mut start = Start::Earliest;
+            let mut start = ReadStart::Earliest;
             loop {
                 let poll = poll_of(&topic.name, start, 1_000, Duration::ZERO);
                 let polled = broker.poll(poll).await.map_err(|error| {
@@ -52,7 +52,7 @@ impl World {
                 if polled.records.is_empty() {
                     break;
                 }
-                start = Start::Cursor(polled.cursor);
+                start = ReadStart::Cursor(polled.cursor);
             }
             for index in origins.counts().into_keys() {
                 let more = check.next_unread(topic.partition(index), None);

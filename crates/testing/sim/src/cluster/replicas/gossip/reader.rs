@@ -1,6 +1,6 @@
 //! Checks G7 on the records that one reader of a gossip topic receives.
 
-use broker::Polled;
+use broker::PollResponse;
 use model::{Offset, PartitionId};
 use sorted::{SortedMap, SortedSet};
 
@@ -35,7 +35,11 @@ impl ReaderCheck {
         }
     }
 
-    pub(super) fn receive(&mut self, topic: &Topic, polled: &Polled) -> Result<(), Violation> {
+    pub(super) fn receive(
+        &mut self,
+        topic: &Topic,
+        polled: &PollResponse,
+    ) -> Result<(), Violation> {
         ensure(polled.gaps.is_empty(), G7, || {
             format!("a reader got an unexpected gap: {:?}", polled.gaps)
         })?;

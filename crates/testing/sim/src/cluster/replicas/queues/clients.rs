@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    Acks, Broker, GroupError, Lease, LeaseAnswer, LeaseResult, LeasedRecord, Publish, Start, Take,
-    Verdict,
+    Acks, Broker, GroupError, Lease, LeaseAnswer, LeaseRequest, LeaseResult, LeasedRecord, Publish,
+    ReadStart, Verdict,
 };
 use futures_util::future::{BoxFuture, join_all};
 use model::{Instant, Mode, Record};
@@ -64,11 +64,11 @@ impl Workload {
     }
 
     async fn take(&self, worker: u32, acks: &[Lease]) -> Option<Vec<LeasedRecord>> {
-        let take = Take {
+        let take = LeaseRequest {
             group: QUEUE.to_owned(),
             consumer: format!("worker-{worker}"),
             topic: self.topic.clone(),
-            start: Start::Earliest,
+            start: ReadStart::Earliest,
             max_records: 1 + self.world.below(4) as usize,
             wait: Duration::from_millis([0, 400, 1_200][self.world.below(3) as usize]),
             lease: self.world.chance(50).then(|| self.millis(1_000, 4_000)),

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use broker::{
-    Acks, AddedPartitions, Broker, ChainAppend, InTransaction, PartitionSet, TransactionError,
+    Acks, AddedPartitions, Broker, ChainAppend, PartitionSet, TransactionContext, TransactionError,
 };
 use model::{PartitionIndex, Sequence};
 use tokio::sync::Notify;
-use transactions::{End, EndProtocol, Error, Producer, TransactionalId};
+use transactions::{EndProtocol, EndRequest, Error, Producer, TransactionalId};
 use wire::transaction::{Outcome, Serial};
 use wire::{Batch, BatchBuilder};
 
@@ -19,7 +19,7 @@ const ATTEMPTS: u32 = 8;
 
 /// One incarnation of a transactional id.
 struct Session {
-    transaction: InTransaction,
+    transaction: TransactionContext,
     sequences: Vec<Sequence>,
 }
 
@@ -33,7 +33,7 @@ impl Workload {
                 continue;
             };
             let mut session = Session {
-                transaction: InTransaction {
+                transaction: TransactionContext {
                     id: id.clone(),
                     producer,
                     enrols: renews_epoch,
@@ -73,7 +73,7 @@ impl Workload {
                 return None;
             }
         };
-        let InTransaction {
+        let TransactionContext {
             id,
             producer,
             enrols,
@@ -83,7 +83,7 @@ impl Workload {
         } else {
             EndProtocol::SameEpoch(serial)
         };
-        let end = End {
+        let end = EndRequest {
             id,
             producer,
             outcome,
@@ -109,7 +109,7 @@ impl Workload {
 
     async fn enrol(
         &self,
-        transaction: &InTransaction,
+        transaction: &TransactionContext,
         partition: PartitionIndex,
     ) -> Option<Serial> {
         for _ in 0..ATTEMPTS {

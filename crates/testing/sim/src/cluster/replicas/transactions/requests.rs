@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{GroupPoll, Start, Transact, TransactInput, TransactMessage};
+use broker::{GroupPollRequest, ReadStart, TransactInput, TransactMessage, TransactRequest};
 use model::PartitionIndex;
 
 use super::Workload;
@@ -33,7 +33,7 @@ impl Workload {
             record: self.ledger.lock().new_message(number),
         };
         let messages = partitions.into_iter().map(message).collect();
-        let request = Transact {
+        let request = TransactRequest {
             id: number.to_string(),
             messages,
             input: None,
@@ -52,12 +52,12 @@ impl Workload {
     pub(super) async fn copy(self, name: &'static str) {
         loop {
             self.world.think(100).await;
-            let poll = GroupPoll {
+            let poll = GroupPollRequest {
                 group: GROUP.to_owned(),
                 consumer: name.to_owned(),
                 topic: self.input.name.clone(),
                 done: None,
-                start: Start::Earliest,
+                start: ReadStart::Earliest,
                 auto_commit: false,
                 max_records: 1 + self.world.below(30) as usize,
                 wait: Duration::from_millis(300),
@@ -80,7 +80,7 @@ impl Workload {
                 partition: None,
                 record: it.record,
             });
-            let request = Transact {
+            let request = TransactRequest {
                 id: self.world.next_batch().to_string(),
                 messages: messages.collect(),
                 input: Some(TransactInput::Commit {
@@ -94,7 +94,7 @@ impl Workload {
     }
 
     /// Returns true if the transaction was acknowledged.
-    async fn transact(&self, request: &Transact) -> bool {
+    async fn transact(&self, request: &TransactRequest) -> bool {
         for _ in 0..ATTEMPTS {
             let outcome = self
                 .world
