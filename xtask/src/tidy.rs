@@ -1,10 +1,11 @@
-//! Checks that the compiler cannot do: layers, links between docs, forgotten files, file sizes, debug output in log
-//! lines, tests that never run, and the programs and clocks that tests use.
+//! Checks that the compiler cannot do: layers, optimisation levels, links between docs, forgotten files, file sizes,
+//! debug output in log lines, tests that never run, and the programs and clocks that tests use.
 
 mod clocks;
 mod disabled_tests;
 mod docs;
 mod layers;
+mod levels;
 mod logs;
 mod modules;
 mod probes;
@@ -24,6 +25,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     let metadata = crate::metadata::workspace(root)?;
     found.extend(layers::check(root, &metadata)?);
     found.extend(disabled_tests::check(root, &metadata)?);
+    found.extend(levels::check(root)?);
     found.extend(modules::check(root)?);
     found.extend(docs::check(root)?);
     found.extend(sources::check(root)?);

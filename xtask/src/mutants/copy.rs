@@ -89,8 +89,6 @@ fn compile(copy: &Path, target: &Path) -> Result<PathBuf> {
             MQTT_TESTS,
             "--message-format=json-render-diagnostics",
         ])
-        // Most mutants need a single seed, so optimising the simulator would cost more than it saves.
-        .arg("--config=profile.dev.package.sim.opt-level=0")
         .env("CARGO_TARGET_DIR", target)
         .env("CARGO_INCREMENTAL", "0")
         .current_dir(copy)

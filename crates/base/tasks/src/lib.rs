@@ -3,8 +3,6 @@
 //! tokio and futures-util compile their schedulers again for each type of future. These functions box the futures and
 //! pass their outputs aside, so that the schedulers see one type. That costs an allocation for each future.
 
-#![expect(clippy::disallowed_methods, reason = "these are the shared copies")]
-
 mod join;
 mod stream;
 #[cfg(test)]
