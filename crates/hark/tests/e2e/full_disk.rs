@@ -46,6 +46,38 @@ fn workers_drain_a_full_disk() {
     });
 }
 
+#[test]
+fn sqlite_reuses_the_space_of_a_deleted_topic() {
+    on_small_disk(FileSystem::Tmpfs, &test_name(), |root| {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().build().unwrap().block_on(refill(root));
+    });
+}
+
+async fn refill(root: &Path) {
+    let mut node = crate::fixtures::node(&root.join("data"));
+    node.options(["--store", "sqlite"]);
+    node.up().await.unwrap();
+    let client = http();
+    let large = Bytes::from(vec![b'x'; 900_000]);
+    let url = node.url() + "/topics/large/records";
+    let send = async || {
+        let answer = client.post(&url).body(large.clone()).send().await;
+        answer.is_ok_and(|it| it.status().is_success())
+    };
+    let mut published = 0;
+    while send().await {
+        published += 1;
+    }
+    assert!(published > 100);
+    let deleted = node.ask(Method::DELETE, "/admin/topics/large", None).await;
+    deleted.unwrap();
+    for _ in 0..published / 2 {
+        until("records are accepted again", send).await;
+    }
+    node.stop().await.unwrap();
+}
+
 /// Checks that finishing the jobs that have filled a disk frees it, even if the last one stays. So does emptying their topic.
 async fn drain(root: &Path) {
     let mut node = crate::fixtures::node(&root.join("data"));

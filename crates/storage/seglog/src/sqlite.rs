@@ -374,8 +374,14 @@ impl Store for SqliteStore {
         self.shared.lock().health.clone()
     }
 
+    /// Counts the database's free pages as free space, because deletions do not shrink its file.
     fn space(&self) -> Option<DiskSpace> {
-        self.disk.space().ok().flatten()
+        let disk = self.disk.space().ok()??;
+        let reusable = self.shared.lock().reusable_bytes.min(disk.used_bytes);
+        Some(DiskSpace {
+            used_bytes: disk.used_bytes - reusable,
+            free_bytes: disk.free_bytes + reusable,
+        })
     }
 
     fn waits(&self) -> AppendWaits {

@@ -31,6 +31,8 @@ pub(super) struct State {
     pub(super) health: Health,
     /// The time spent writing and syncing group commits.
     pub(super) disk: WaitStats,
+    /// The size of the database's free pages.
+    pub(super) reusable_bytes: u64,
     queue: VecDeque<Job>,
     closing: bool,
 }
@@ -106,6 +108,7 @@ impl SharedState {
             partitions,
             health,
             disk: WaitStats::default(),
+            reusable_bytes: 0,
             queue: VecDeque::new(),
             closing: false,
         };

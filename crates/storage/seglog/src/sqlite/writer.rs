@@ -59,7 +59,7 @@ impl Writer {
             Err(Fault::Full) => shared.refuse(Vec::new(), Fault::Full),
             Err(fault) => return Err(fault.store_error("reserve space")),
         }
-        Ok(Self {
+        let writer = Self {
             connection,
             growth,
             shared,
@@ -68,7 +68,9 @@ impl Writer {
             purge,
             unchecked_bytes: 0,
             purged_last: false,
-        })
+        };
+        writer.count_free_pages();
+        Ok(writer)
     }
 
     /// Runs until the store is closed. A panic in a `done` callback stops the store, so that no caller waits forever.
@@ -93,6 +95,7 @@ impl Writer {
             }
             self.take_turns();
             self.checkpoint_when_due();
+            self.count_free_pages();
         }
         if !self.shared.has_failed() {
             // If the checkpoint fails, the data stays in the WAL for the next startup.
@@ -205,6 +208,17 @@ impl Writer {
         match space {
             Ok(()) => self.shared.recovered(),
             Err(fault) => self.refuse(Vec::new(), fault),
+        }
+    }
+
+    /// Keeps the previous count after an error, which the next write reports.
+    fn count_free_pages(&self) {
+        let pages = self
+            .connection
+            .pragma_query_value(None, "freelist_count", |row| row.get::<_, u32>(0));
+        if let Ok(pages) = pages {
+            self.shared.lock().reusable_bytes =
+                u64::from(pages) * u64::from(SqliteOptions::PAGE_BYTES);
         }
     }
 
