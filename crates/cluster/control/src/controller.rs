@@ -99,7 +99,7 @@ impl Inner {
             nodes: self.node_facts(),
             members: self.deps.liveness.members().into_iter().collect(),
             voters: membership.voter_ids().map(RaftId).collect(),
-            learners: membership.learner_ids().map(RaftId).collect(),
+            learners: membership.non_write_voter_ids().map(RaftId).collect(),
             stable: is_stable(&metrics),
             half_done: is_half_done(&metrics),
             transfer_seen: *self.transfer_seen.lock(),

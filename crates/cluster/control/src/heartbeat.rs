@@ -34,7 +34,7 @@ impl RaftMembers {
     pub(crate) fn is_learner(&self, node: RaftId) -> bool {
         self.0.get().is_some_and(|metrics| {
             let metrics = metrics.borrow_watched();
-            let mut learners = metrics.membership_config.membership().learner_ids();
+            let mut learners = metrics.membership_config.membership().non_write_voter_ids();
             learners.any(|learner| learner == node.0)
         })
     }
@@ -78,7 +78,7 @@ impl HeartbeatThrottle {
 }
 
 /// The state of the heartbeats to an edge node. They serve only to deliver a commit index that replication has failed
-/// to deliver. Each runs in a task, because openraft waits no longer for one than for a voter's.
+/// to deliver. Each runs in a task, because openraft expects a response as quickly as from a voter.
 #[derive(Debug, Default)]
 pub(crate) struct EdgeHeartbeats {
     acknowledged: Option<Heartbeat>,

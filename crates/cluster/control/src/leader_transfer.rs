@@ -100,13 +100,13 @@ fn votes_alone(metrics: &Metrics) -> bool {
     voters.all(|voter| voter == metrics.id)
 }
 
-/// Starts the transfer. With `with_vote`, replaces the sole voter, and leadership follows once that change commits.
+/// Starts the transfer. With `with_vote`, first makes the successor the sole voter.
 async fn transfer_to(running: &RaftNode, successor: RaftId, with_vote: bool) -> Result<(), String> {
-    if !with_vote {
-        let asked = running.raft.trigger().transfer_leader(successor.0).await;
-        return asked.map_err(|error| error.to_string());
+    if with_vote {
+        let vote = ChangeMembers::ReplaceAllVoters(BTreeSet::from([successor.0]));
+        let changed = running.raft.change_membership(vote, true).await;
+        changed.map_err(|error| error.to_string())?;
     }
-    let vote = ChangeMembers::ReplaceAllVoters(BTreeSet::from([successor.0]));
-    let changed = running.raft.change_membership(vote, true).await;
-    changed.map(drop).map_err(|error| error.to_string())
+    let asked = running.raft.trigger().transfer_leader(successor.0).await;
+    asked.map_err(|error| error.to_string())
 }

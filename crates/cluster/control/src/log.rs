@@ -16,6 +16,7 @@ use wire::codec::Coded;
 
 use crate::codec::{RaftFormat, sealed, unsealed};
 use crate::raft_types::{Entry, Position, TypeConfig, Vote};
+use crate::runtime::watch;
 use crate::writer::Writer;
 use crate::{Change, Key, SavedState, StoreError};
 
@@ -24,6 +25,8 @@ use crate::{Change, Key, SavedState, StoreError};
 pub(crate) struct LogStore {
     cache: Arc<Mutex<LogCache>>,
     writer: Writer,
+    /// The number of appends that the writer has finished.
+    finished: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -35,6 +38,8 @@ struct LogCache {
     committed_dirty: bool,
     purged: Option<Position>,
     entries: BTreeMap<u64, Entry>,
+    /// The number of appends submitted to the writer.
+    submitted: u64,
 }
 
 impl LogStore {
@@ -45,11 +50,13 @@ impl LogStore {
             committed_dirty: false,
             purged: read(saved, Key::Purged)?,
             entries: read_entries(saved)?,
+            submitted: 0,
         };
         cache.check()?;
         Ok(Self {
             cache: Arc::new(Mutex::new(cache)),
             writer,
+            finished: watch::Sender::new(0),
         })
     }
 
@@ -66,6 +73,15 @@ impl LogStore {
         let mut cache = self.cache.lock();
         if let Some(change) = cache.committed_change() {
             self.writer.submit(vec![change], Box::new(|_| {}));
+        }
+    }
+
+    /// Returns a future that completes when the appends submitted before this call are durable or have failed.
+    pub(crate) fn appends_finished(&self) -> impl Future<Output = ()> {
+        let submitted = self.cache.lock().submitted;
+        async move {
+            let mut finished = self.finished.subscribe();
+            let _ = finished.wait_for(|count| *count >= submitted).await;
         }
     }
 
@@ -165,8 +181,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             changes.push(Change::Append(entry.index(), sealed(&entry)));
             cache.entries.insert(entry.index(), entry);
         }
+        cache.submitted += 1;
+        let count = cache.submitted;
+        let finished = self.finished.clone();
         let done = move |outcome: Result<(), StoreError>| {
             callback.io_completed(outcome.map_err(io::Error::other));
+            finished.send_replace(count);
         };
         self.writer.submit(changes, Box::new(done));
         Ok(())

@@ -28,12 +28,12 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 pub(crate) type LeaderId = leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type Position = openraft::LogId<LeaderId>;
-pub(crate) type Payload = openraft::EntryPayload<Proposal, u64, EmptyNode>;
+pub(crate) type Payload = openraft::EntryPayload<Proposal, Membership>;
 pub(crate) type Entry = openraft::Entry<LeaderId, Payload>;
 pub(crate) type Membership = openraft::Membership<u64, EmptyNode>;
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, EmptyNode>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, EmptyNode>;
-pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, EmptyNode, Bytes>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, Bytes>;
 
 /// A catalog command in the Raft log. Retries with the same id take effect only once.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,7 +77,7 @@ pub(crate) fn config(timings: &Timings, snapshot_after: Option<u64>) -> Result<C
         enable_leader_restore: Some(false),
         // A learner discards its log to rejoin after a restore. The chain of boots keeps a voter from doing so.
         allow_log_reversion: Some(true),
-        backoff: "100ms 200ms ...1000ms".to_owned(),
+        backoff: Some("100ms 200ms ...1000ms".to_owned()),
         ..Config::default()
     };
     config

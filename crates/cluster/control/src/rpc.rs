@@ -35,19 +35,19 @@ use bytes::Bytes;
 use catalog::{CommandOutcome, RaftId, Refusal, Rollback};
 use model::{BootId, limits};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteResponse,
 };
 use wire::codec::{Coded, DecodeError};
 
 use crate::Status;
 use crate::codec::{RaftFormat, Reader, Writer};
-use crate::raft_types::{Proposal, SnapshotMeta, TypeConfig, Vote};
+use crate::raft_types::{Position, Proposal, SnapshotMeta, TypeConfig, Vote};
 
 #[derive(Debug, Clone)]
 pub(crate) enum Request {
     Append(AppendEntriesRequest<TypeConfig>),
-    Vote(VoteRequest<TypeConfig>),
-    PreVote(VoteRequest<TypeConfig>),
+    Vote(VoteRequest),
+    PreVote(VoteRequest),
     Snapshot(SnapshotChunk),
     Transfer(TransferLeaderRequest<TypeConfig>),
     Propose(Proposal),
@@ -76,7 +76,7 @@ pub(crate) struct SnapshotChunk {
 #[derive(Debug, Clone)]
 pub(crate) enum Response {
     Failed(String),
-    Appended(AppendEntriesResponse<TypeConfig>),
+    Appended(AppendEntriesResponse),
     Voted(VoteResponse<TypeConfig>),
     SnapshotNext(u64),
     SnapshotInstalled(Vote),
@@ -89,6 +89,65 @@ pub(crate) enum Response {
     /// The revision of the catalog, and whether it has users.
     Users(u64, bool),
     Rollback(Option<Rollback>),
+}
+
+/// A vote or pre-vote request. Unlike openraft's, it does not name the leader that authorised a transfer.
+#[derive(Debug, Clone)]
+pub(crate) struct VoteRequest {
+    pub(crate) vote: Vote,
+    pub(crate) last_log_id: Option<Position>,
+    pub(crate) leadership_transfer: bool,
+}
+
+/// An [`AppendResult`] without the conflict hint, and without the positions that the request implies.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum AppendEntriesResponse {
+    Success,
+    PartialSuccess(Option<Position>),
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl From<openraft::raft::VoteRequest<TypeConfig>> for VoteRequest {
+    fn from(request: openraft::raft::VoteRequest<TypeConfig>) -> Self {
+        Self {
+            vote: request.vote,
+            last_log_id: request.last_log_id,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
+        }
+    }
+}
+
+impl From<AppendResult<TypeConfig>> for AppendEntriesResponse {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
+        match result {
+            // openraft accepts all entries of a request or none.
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
+
+impl AppendEntriesResponse {
+    /// Returns the result of `request`, or `None` if no correct follower responds to it like this.
+    pub(crate) fn result_of(
+        self,
+        request: &AppendEntriesRequest<TypeConfig>,
+    ) -> Option<AppendResult<TypeConfig>> {
+        match self {
+            Self::Success => Some(Ok(request.last_log_id())),
+            Self::PartialSuccess(position) => {
+                let sent = request.prev_log_id..=request.last_log_id();
+                sent.contains(&position).then_some(Ok(position))
+            }
+            Self::Conflict => {
+                let log_id = request.prev_log_id?;
+                Some(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            Self::HigherVote(vote) => Some(Err(AppendError::HigherVote(vote))),
+        }
+    }
 }
 
 impl Request {
@@ -157,13 +216,13 @@ wire::coded! { RaftFormat:
     }
     struct Rollback { at, node, incarnation }
     struct AppendEntriesRequest<TypeConfig> { vote, prev_log_id, leader_commit, entries => is_consecutive }
-    enum AppendEntriesResponse<TypeConfig> {
+    enum AppendEntriesResponse {
         0 => Success,
         1 => PartialSuccess(position),
         2 => Conflict,
         3 => HigherVote(vote),
     }
-    struct VoteRequest<TypeConfig> { vote, last_log_id, leadership_transfer }
+    struct VoteRequest { vote, last_log_id, leadership_transfer }
     struct VoteResponse<TypeConfig> { vote, vote_granted, last_log_id }
     struct SnapshotChunk { vote, meta, checksum, length, offset, bytes => is_within_limits }
 }

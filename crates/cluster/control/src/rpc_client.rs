@@ -18,7 +18,7 @@ use openraft::errors::{
 use openraft::impls::EmptyNode;
 use openraft::network::{RPCOption, RPCTypes};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -28,7 +28,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::heartbeat::{EdgeHeartbeats, HeartbeatThrottle, RaftMembers};
 use crate::raft_types::{Snapshot, TypeConfig, Vote};
-use crate::rpc::{Request, Response, SnapshotChunk};
+use crate::rpc::{AppendEntriesResponse, Request, Response, SnapshotChunk};
 use crate::runtime::Scope;
 use crate::{Network, NetworkError, Timings};
 
@@ -68,7 +68,7 @@ impl ClientFactory {
         self.timings.at(self.scope.time_scale()).call
     }
 
-    /// Returns a timeout slightly below openraft's own timeout for the RPC.
+    /// Returns the timeout that openraft suggests for the RPC. openraft does not cancel a late RPC itself.
     fn wait(&self, option: &RPCOption) -> Duration {
         self.scope.time_scale().timeout(option.soft_ttl())
     }
@@ -257,7 +257,7 @@ impl RaftNetworkV2<TypeConfig> for RpcClient {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         self.pass_gate()?;
         let is_to_edge = self.is_to_edge();
         if is_to_edge && self.throttle.is_some() {
@@ -284,7 +284,8 @@ impl RaftNetworkV2<TypeConfig> for RpcClient {
                 {
                     throttle.note(&request, begin);
                 }
-                Ok(response)
+                let result = response.result_of(&request);
+                result.ok_or_else(|| unexpected(&Response::Appended(response)))
             }
             other => Err(unexpected(&other)),
         }
@@ -295,7 +296,7 @@ impl RaftNetworkV2<TypeConfig> for RpcClient {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let request = Request::Vote(request);
+        let request = Request::Vote(request.into());
         match self
             .send_request(&request, RPCTypes::Vote, self.factory.wait(&option))
             .await?
@@ -310,9 +311,9 @@ impl RaftNetworkV2<TypeConfig> for RpcClient {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let request = Request::PreVote(request);
+        let request = Request::PreVote(request.into());
         match self
-            .send_request(&request, RPCTypes::Vote, self.factory.wait(&option))
+            .send_request(&request, RPCTypes::PreVote, self.factory.wait(&option))
             .await?
         {
             Response::Voted(response) => Ok(response),

@@ -9,13 +9,12 @@ use model::{BootId, limits};
 use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
-use openraft::raft::{AppendEntriesResponse, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, VoteRequest, VoteResponse};
 
 use crate::control::{Inner, RaftNode};
 use crate::install_snapshot::{ChunkOutcome, SnapshotReceiver};
-use crate::raft_types::{Proposal, Snapshot, Vote};
-use crate::rpc::{Request, Response, SnapshotChunk};
-use crate::rpc_client::INSTALL_TIMEOUT_FACTOR;
+use crate::raft_types::{Proposal, Raft, Snapshot, TypeConfig, Vote};
+use crate::rpc::{self, Request, Response, SnapshotChunk};
 use crate::runtime::compute;
 use crate::{Control, Status, snapshot};
 
@@ -94,20 +93,16 @@ impl Inner {
     async fn dispatch(&self, running: &RaftNode, from: RaftId, request: Request) -> Response {
         let raft = &running.raft;
         match request {
-            Request::Append(request) => {
-                let answer = raft.append_entries(request).await;
-                if matches!(&answer, Ok(answer) if !matches!(answer, AppendEntriesResponse::HigherVote(_)))
-                {
-                    self.record_leader_contact();
-                }
-                reply(answer, Response::Appended)
-            }
-            Request::Vote(request) => reply(raft.vote(request).await, Response::Voted),
+            Request::Append(request) => self.handle_append(raft, request).await,
+            Request::Vote(request) => handle_vote(raft, request).await,
             Request::PreVote(_) if self.awaits_leader(running, from) => {
                 let vote = raft.server_metrics().borrow_watched().vote;
                 Response::Voted(VoteResponse::new(vote, None, false))
             }
-            Request::PreVote(request) => reply(raft.pre_vote(request).await, Response::Voted),
+            Request::PreVote(request) => {
+                let request = VoteRequest::new(request.vote, request.last_log_id);
+                reply(raft.pre_vote(request).await, Response::Voted)
+            }
             Request::Snapshot(chunk) => self.handle_snapshot_chunk(running, from, chunk).await,
             Request::Transfer(request) => {
                 *self.transfer_seen.lock() = Some(self.deps.clock.now());
@@ -123,6 +118,24 @@ impl Inner {
                 Response::Failed("asked already".to_owned())
             }
         }
+    }
+
+    async fn handle_append(
+        &self,
+        raft: &Raft,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Response {
+        let earlier_appends = self.log.appends_finished();
+        let answer = raft.append_entries(request).await;
+        if matches!(answer, Ok(Ok(_))) {
+            // openraft acknowledges a heartbeat even if the disk has stalled. The leader would then consider this node
+            // responsive, and could start a change of voters that cannot commit without it.
+            earlier_appends.await;
+        }
+        if matches!(answer, Ok(Ok(_) | Err(AppendError::Conflict { .. }))) {
+            self.record_leader_contact();
+        }
+        reply(answer, |result| Response::Appended(result.into()))
     }
 
     async fn handle_snapshot_chunk(
@@ -149,33 +162,12 @@ impl Inner {
         if let Err(error) = read {
             return Response::Failed(format!("the snapshot cannot be read: {error}"));
         }
-        let last = chunk.meta.last_log_id;
         let snapshot = Snapshot {
             meta: chunk.meta,
             snapshot: contents,
         };
         let installed = running.raft.install_full_snapshot(chunk.vote, snapshot);
-        match (installed.await, last) {
-            (Ok(response), Some(last)) if response.vote == chunk.vote => {
-                let durable = self.wait_durable(last.index).await;
-                reply(durable, |()| Response::SnapshotInstalled(response.vote))
-            }
-            (outcome, _) => reply(outcome, |it| Response::SnapshotInstalled(it.vote)),
-        }
-    }
-
-    /// Waits until the state at `index` is on disk. openraft acknowledges a snapshot at once if this node knows its
-    /// entries to be committed, even if their write is still queued.
-    async fn wait_durable(&self, index: u64) -> Result<(), String> {
-        let timeout = self.timings().call.saturating_mul(INSTALL_TIMEOUT_FACTOR);
-        // Entries and snapshots are queued for writing before they are applied, and the writer preserves their order.
-        if !self.wait_applied(index, timeout).await {
-            return Err(format!("entry {index} is not applied yet"));
-        }
-        match tokio::time::timeout(timeout, self.writer.write(Vec::new())).await {
-            Ok(written) => written.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("entry {index} is not on disk yet")),
-        }
+        reply(installed.await, |it| Response::SnapshotInstalled(it.vote))
     }
 
     async fn handle_proposal(&self, running: &RaftNode, proposal: Proposal) -> Response {
@@ -294,6 +286,18 @@ impl Inner {
             Err(error) => Response::Failed(error.to_string()),
         }
     }
+}
+
+/// Handles a vote request. A transfer counts as authorised by the leader that this node follows, and so overrides its
+/// lease. That is safe for a delayed request too, because no read relies on a lease.
+async fn handle_vote(raft: &Raft, received: rpc::VoteRequest) -> Response {
+    let mut request = VoteRequest::new(received.vote, received.last_log_id);
+    if received.leadership_transfer {
+        // The vote in the metrics may lag. If Raft has stopped, the call below reports it.
+        let vote = raft.with_raft_state(|state| *state.vote_ref()).await;
+        request.leadership_transfer_from = vote.ok();
+    }
+    reply(raft.vote(request).await, Response::Voted)
 }
 
 /// Returns the reason why a correct node cannot have sent `vote`, if there is one.

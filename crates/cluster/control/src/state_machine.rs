@@ -188,7 +188,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             meta: meta.clone(),
             snapshot: contents,
         };
-        // Queue the write before publishing the applied index; `Inner::wait_durable` relies on that order.
         let written = save(snapshot, &self.current, &self.writer);
         self.restore(meta, catalog, dedup);
         written.await

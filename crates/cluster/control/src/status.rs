@@ -86,7 +86,7 @@ impl Status {
         self.term = metrics.current_term;
         self.controller = metrics.current_leader.filter(|_| !unheard).map(RaftId);
         self.voters = membership.voter_ids().map(RaftId).collect();
-        self.learners = membership.learner_ids().map(RaftId).collect();
+        self.learners = membership.non_write_voter_ids().map(RaftId).collect();
         self.stable = is_stable(&metrics);
         self.last = metrics.last_log_index;
         self.committed = metrics.local_committed.map(|position| position.index);

@@ -46,6 +46,9 @@ impl Coded<RaftFormat> for Membership {
         if sets.is_empty() && nodes.is_empty() {
             return Ok(Self::default());
         }
+        if sets.iter().any(BTreeSet::is_empty) {
+            return Err(from.invalid("membership"));
+        }
         Self::new(sets, nodes).map_err(|_| from.invalid("membership"))
     }
 }

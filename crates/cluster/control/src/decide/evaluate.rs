@@ -94,8 +94,7 @@ impl Evaluation<'_> {
         self.next_voters().map(Action::Vote)
     }
 
-    /// Returns the action that moves leadership, if one is due. A sole voter moves its vote instead, and leadership
-    /// follows.
+    /// Returns the action that moves leadership, if one is due. A sole voter moves its vote first.
     pub(super) fn hand_over(&self) -> Option<Action> {
         let (me, voters) = (self.facts.me, &self.facts.voters);
         let votes_alone = voters.iter().eq([&me]);
@@ -116,7 +115,9 @@ impl Evaluation<'_> {
             self.timings.between_transfers
         };
         let last = self.memory.last_transfer;
-        let is_early = last.is_some_and(|at| self.since(at) < cooldown);
+        // A new sole voter does not campaign while this node leads, so the transfer follows the vote at once.
+        let has_moved_vote = voters.iter().eq([&target]);
+        let is_early = !has_moved_vote && last.is_some_and(|at| self.since(at) < cooldown);
         if !self.facts.stable || is_early || !self.can_take_over(target) {
             return None;
         }

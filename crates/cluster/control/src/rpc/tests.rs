@@ -154,6 +154,26 @@ fn entries_that_do_not_follow_each_other_are_refused() {
 }
 
 #[test]
+fn an_append_response_takes_its_positions_from_the_request() {
+    use AppendEntriesResponse::{Conflict, PartialSuccess, Success};
+
+    let Request::Append(mut append) = requests().remove(0) else {
+        unreachable!("the first is an append");
+    };
+    let at = |index| Some(position(3, index));
+    let conflict = AppendError::Conflict {
+        log_id: position(2, 8),
+        hint: None,
+    };
+    assert_eq!(Success.result_of(&append), Some(Ok(at(10))));
+    assert_eq!(PartialSuccess(at(9)).result_of(&append), Some(Ok(at(9))));
+    assert_eq!(PartialSuccess(at(11)).result_of(&append), None);
+    assert_eq!(Conflict.result_of(&append), Some(Err(conflict)));
+    append.prev_log_id = None;
+    assert_eq!(Conflict.result_of(&append), None);
+}
+
+#[test]
 fn a_snapshot_beyond_the_limit_is_refused() {
     let Request::Snapshot(mut chunk) = requests().remove(3) else {
         unreachable!("the fourth is a snapshot");

@@ -1,7 +1,7 @@
 //! openraft's clock, slowed down by the node's [`TimeScale`](crate::time_scale::TimeScale).
 //!
-//! An instant is a plain tokio instant. Only durations are scaled, when they are added or computed, so a new scale also
-//! applies to timeouts that are already running.
+//! An instant is a plain tokio instant. Only durations are scaled, when they are added or computed, so a slower clock
+//! also extends an election timeout that is already running.
 
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::time::Duration;
@@ -23,6 +23,14 @@ impl Instant {
 impl async_runtime::Instant for Instant {
     fn now() -> Self {
         Self(tokio::time::Instant::now())
+    }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_add(time_scale().stretch(duration)).map(Self)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_sub(time_scale().stretch(duration)).map(Self)
     }
 }
 

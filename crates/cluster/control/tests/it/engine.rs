@@ -1,4 +1,4 @@
-//! Defects of the pinned openraft release that `control` compensates for. See `docs/decisions/2026-11-21-consensus.md`.
+//! Guarantees that an update of openraft must preserve. See `docs/decisions/2026-11-21-consensus.md`.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -71,4 +71,16 @@ async fn a_read_does_not_wait_for_an_entry_that_a_new_leader_has_dropped() {
     assert_eq!(catalog.topics().count(), 1);
     let timings = &world.timings;
     assert!((timings.election_min..timings.election_max).contains(&started.elapsed()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_vote_does_not_move_to_a_node_whose_disk_has_stalled() {
+    let world = World::of(2).await;
+    let leader = world.leader().unwrap();
+    world.nodes[&(3 - leader)].disk.set_full(true);
+    world.control(leader).propose(topic(1)).await.unwrap();
+    sleep(world.timings.election_max * 2).await;
+    world.control(leader).hand_over(world.timings.call).await;
+    assert!(world.control(leader).status().stable);
+    world.control(leader).propose(topic(2)).await.unwrap();
 }

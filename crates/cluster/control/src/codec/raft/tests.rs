@@ -85,6 +85,14 @@ fn forged_counts_indexes_and_lengths_are_rejected() {
 }
 
 #[test]
+fn an_empty_voter_set_is_rejected() {
+    let nodes = BTreeSet::from([1]);
+    let membership = Membership::new(vec![nodes.clone(), BTreeSet::new()], nodes).unwrap();
+    let bytes = Writer::encode(&membership);
+    assert!(Reader::new(&bytes).last::<Membership>().is_err());
+}
+
+#[test]
 fn released_bytes_keep_their_meaning() {
     test_support::check_golden("stored", |kind, bytes| {
         let read = match kind {
