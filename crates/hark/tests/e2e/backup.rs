@@ -8,9 +8,13 @@ mod transactions;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use test_support::scaled;
 
 use crate::fixtures::{Cluster, Node, run, single};
 use crate::until;
+
+/// The time without records after which a reader assumes that it has reached the end.
+const QUIET_MS: u32 = 500;
 
 /// Publishes numbered messages, each in a batch of its own, with keys that repeat.
 async fn publish(node: &Node, topic: &str, numbers: std::ops::Range<usize>) {
@@ -22,11 +26,21 @@ async fn publish(node: &Node, topic: &str, numbers: std::ops::Range<usize>) {
 
 /// Reads to the end from `start`, which is `from=…` or `cursor=…`. Returns the records, by partition and offset, and the cursor.
 async fn read(node: &Node, topic: &str, start: &str) -> (Vec<Value>, String) {
-    let (mut start, mut all) = (start.to_owned(), Vec::new());
+    read_until_quiet(node, topic, start, QUIET_MS).await
+}
+
+async fn read_until_quiet(
+    node: &Node,
+    topic: &str,
+    start: &str,
+    quiet_ms: u32,
+) -> (Vec<Value>, String) {
+    let mut start = start.to_owned();
+    let mut all = Vec::new();
     loop {
         let page = node
             .get(&format!(
-                "/poll?topic={topic}&{start}&max=1000&timeout_ms=500"
+                "/poll?topic={topic}&{start}&max=1000&timeout_ms={quiet_ms}"
             ))
             .await
             .unwrap();
@@ -48,7 +62,9 @@ async fn read(node: &Node, topic: &str, start: &str) -> (Vec<Value>, String) {
 async fn records(node: &Node, topic: &str, count: usize) -> Vec<Value> {
     let mut all = Vec::new();
     until("the topic has its records", async || {
-        all = read(node, topic, "from=earliest").await.0;
+        all = read_until_quiet(node, topic, "from=earliest", scaled(50, QUIET_MS))
+            .await
+            .0;
         all.len() >= count
     })
     .await;

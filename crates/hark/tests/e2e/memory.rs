@@ -1,10 +1,11 @@
-//! A memory-limited node under many concurrent, memory-hungry clients.
+//! A memory-limited node under many concurrent, memory-hungry clients. Only a thorough run has enough clients to exhaust
+//! the memory of a node without budgets.
 
 use std::time::Duration;
 
 use model::{Record, Timestamp};
 use tempfile::TempDir;
-use test_support::{allow_open_files, running_time};
+use test_support::{allow_open_files, running_time, scaled};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinHandle;
@@ -36,7 +37,7 @@ async fn a_node_survives_all_memory_heavy_clients_at_once() {
     };
     prepare(&node).await;
     let mut slow = Vec::new();
-    for client in 0..CLIENTS {
+    for client in 0..scaled(10, CLIENTS) {
         for (path, headers) in [
             ("/poll?topic=large&from=earliest", ""),
             ("/topics/large/stream?from=earliest", ""),
@@ -103,7 +104,7 @@ async fn readers_stalled_in_a_backlog_of_small_records_do_not_exhaust_memory() {
         fill_with_small_records(&node).await;
         let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n");
         let mut readers = Vec::new();
-        for _ in 0..READERS {
+        for _ in 0..scaled(100, READERS) {
             readers.push(connect(&node, &head).await);
         }
         for reader in &mut readers {
@@ -255,7 +256,7 @@ async fn publish_quietly(node: &Node) -> Duration {
     let client = http();
     let url = format!("{}/publish", node.url());
     let mut times = Vec::new();
-    for _ in 0..SMALL_PUBLISHES {
+    for _ in 0..scaled(150, SMALL_PUBLISHES) {
         tokio::time::sleep(Duration::from_millis(20)).await;
         let begun = running_time();
         let message = r#"{"topic":"quiet","message":"small"}"#;
@@ -270,7 +271,7 @@ async fn publish_quietly(node: &Node) -> Duration {
 async fn write_beside() -> Duration {
     let file = tempfile::tempfile().unwrap();
     let mut times = Vec::new();
-    for _ in 0..SMALL_PUBLISHES {
+    for _ in 0..scaled(150, SMALL_PUBLISHES) {
         tokio::time::sleep(Duration::from_millis(20)).await;
         let begun = running_time();
         let mut file = file.try_clone().unwrap();

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use serde_json::Value;
+use test_support::scaled;
 
 use crate::support::{Process, Signal, hark, run, signal, unreachable_url, until};
 
@@ -141,8 +142,9 @@ fn an_interrupted_benchmark_leaves_no_nodes_and_no_data() {
             3,
         ),
     ];
-    for (args, file, processes) in cases {
-        for stop in [Signal::INT, Signal::TERM, Signal::HUP] {
+    let signals = [Signal::INT, Signal::TERM, Signal::HUP];
+    for ((args, file, processes), one) in cases.into_iter().zip(signals) {
+        for stop in scaled(vec![one], signals.to_vec()) {
             let directory = tempfile::tempdir().unwrap();
             let mut command = hark(&format!("bench {args}"));
             command.arg("--dir").arg(directory.path());

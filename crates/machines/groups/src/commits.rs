@@ -8,7 +8,7 @@ use sorted::{SortedMap, SortedSet};
 
 use crate::insert::InsertAll;
 
-/// The memory of a commit, in B-tree nodes that are half full.
+/// The memory of a commit, in chunks that are half full.
 const SLOT_BYTES: usize = 128;
 
 /// A group's committed position in one partition.

@@ -19,7 +19,7 @@ use crate::{
     ReconcileRequest, Request, StateRecord, TimingSetting, Transaction, WriteId,
 };
 
-/// Boxed, because the nodes of a B-tree may be half empty.
+/// Boxed, because the chunks of a map may be half empty.
 type Groups = SortedMap<GroupName, Box<Group>>;
 
 /// The coordinator of a node's groups. Created by [`CoordinatorLoader`](crate::CoordinatorLoader).

@@ -1,7 +1,7 @@
 //! An ordered map and an ordered set for keys that mostly come in runs, such as offsets and message numbers.
 //!
-//! As in a Roaring bitmap, neighbouring keys share a *block*, which has one bit for each. The B-tree of blocks is up to 64
-//! times smaller than a B-tree of keys, and most insertions and removals leave it unchanged.
+//! As in a Roaring bitmap, neighbouring keys share a *block*, which has one bit for each. The map of blocks is up to 64
+//! times smaller than a map of keys, and most insertions and removals leave it unchanged.
 
 use alloc::collections::VecDeque;
 use core::fmt::Debug;

@@ -20,7 +20,7 @@ use crate::{
     SingleRequest, StateRecord, TransactionalId, TransactionalIdState, WriteId, routed_like,
 };
 
-/// The memory of an id beside its text: its entry and its timer, in B-tree nodes that are two thirds full.
+/// The memory of an id beside its text: its entry and its timer, in chunks that are two thirds full.
 const ID_BYTES: usize = 256;
 
 #[derive(Debug, Clone, Copy)]

@@ -164,7 +164,7 @@ impl SingleRequest {
 }
 
 impl Participant {
-    /// Returns the memory in B-tree nodes that are half full.
+    /// Returns the memory in chunks that are half full.
     pub(crate) fn bytes(&self) -> usize {
         let name = match &self.target {
             ParticipantTarget::Log(_) => 0,

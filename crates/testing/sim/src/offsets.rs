@@ -348,8 +348,9 @@ fn registration(at: Timestamp) -> Registration {
 mod tests {
     #[test]
     fn offsets_are_dense_and_never_reused() {
-        let appends = (0..10_000)
+        let seeds = test_support::scaled(1_000, 10_000_u32);
+        let appends = (0..seeds.into())
             .map(|seed| super::run(seed).unwrap_or_else(|it| panic!("seed {seed}: {it:?}")));
-        assert!(appends.sum::<u32>() > 40_000);
+        assert!(appends.sum::<u32>() > 4 * seeds);
     }
 }

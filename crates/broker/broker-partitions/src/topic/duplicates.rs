@@ -25,7 +25,7 @@ const RECENT_MAX: usize = 64;
 const PAIRS_MAX: usize = 100_000;
 /// A producer that changes its node starts a new run. Only its last few batches can be retried.
 const RUNS_PER_PRODUCER_MAX: usize = 8;
-/// The approximate memory of the entries, in B-tree nodes that are half full.
+/// The approximate memory of the entries, in chunks that are half full.
 const PRODUCER_BYTES: usize = 192;
 const PAIR_BYTES: usize = 64;
 /// The size and the maximum number of reads when searching another log for a batch.

@@ -142,7 +142,7 @@ fn a_node_of_512_mib_holds_a_million_aborted_transactions_of_100_000_ids() {
         .values()
         .map(|it| it.capacity() * size_of::<(Offset, Offset)>())
         .sum();
-    // Ascending keys leave the nodes of a B-tree half full.
+    // The chunks of a map may be half full.
     let entries = 2 * IDS * size_of::<(ProducerId, Vec<()>)>();
     assert!(ranges + entries <= table.bytes(), "{ranges} + {entries}");
     let limit = memory::MemoryLimit {

@@ -7,6 +7,7 @@ use model::{Offset, PartitionIndex, TopicName};
 use proptest::prelude::*;
 use seglog::AppendError;
 use sorted::SortedMap;
+use test_support::scaled;
 
 use crate::calls::Calls as _;
 use crate::fixtures::{producer_batch, texts};
@@ -131,7 +132,7 @@ fn check(acknowledged: &Records, read: &[Delivered]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(60))]
+    #![proptest_config(ProptestConfig::with_cases(scaled(10, 60)))]
 
     #[test]
     fn exactly_the_acknowledged_records_are_read(steps in steps()) {

@@ -5,6 +5,7 @@ mod world;
 use model::NodeId;
 use proptest::prelude::*;
 use proptest::sample::Index;
+use test_support::scaled;
 
 use self::world::World;
 
@@ -122,7 +123,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 24,
+        cases: scaled(4, 24),
         max_shrink_iters: 200,
         failure_persistence: None,
         ..ProptestConfig::default()

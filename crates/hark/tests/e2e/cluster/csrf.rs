@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
+use test_support::{is_thorough, scaled};
 
 use crate::fixtures::{Cluster, http};
 
@@ -118,7 +119,8 @@ async fn cross_site_requests_do_not_change_the_cluster() {
     assert!(routes.len() > 40, "{table}");
 
     let before = state(&cluster).await;
-    for (method, path) in routes {
+    let last = routes.len() - 1;
+    for (number, (method, path)) in routes.into_iter().enumerate() {
         let queries = queries(&description["paths"][path], &method, &cursor);
         let path = path
             .replace("{topic}", TOPIC)
@@ -130,7 +132,8 @@ async fn cross_site_requests_do_not_change_the_cluster() {
             let urls = Vec::from_iter(cluster.nodes.iter().map(|it| it.url() + &target));
             if method == Method::GET {
                 let from_all = |url| ELEMENTS.iter().map(move |element| (url, element));
-                let requests = urls.iter().flat_map(from_all);
+                // A small run sends each element to one of the nodes.
+                let requests = urls.iter().flat_map(from_all).step_by(scaled(NODES, 1));
                 join_all(requests.map(|(url, it)| send(&client, &it.1, url, it.2))).await;
             } else {
                 for url in &urls {
@@ -138,9 +141,12 @@ async fn cross_site_requests_do_not_change_the_cluster() {
                 }
             }
         }
-        // No request undoes another, so one costly comparison covers all queries of the route.
+        // No request undoes another, so one costly comparison covers all before it. A thorough run names the route.
+        if number < last && !is_thorough() {
+            continue;
+        }
         for (after, before) in state(&cluster).await.iter().zip(&before) {
-            assert_eq!(after, before, "{method} {path}");
+            assert_eq!(after, before, "up to {method} {path}");
         }
     }
     // Control: the same GET from a non-browser client does change the state.

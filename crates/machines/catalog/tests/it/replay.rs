@@ -5,6 +5,7 @@ use model::{ClusterId, Incarnation, NodeId, TopicId};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use sorted::{SortedMap, SortedSet};
+use test_support::scaled;
 
 use crate::clusters::CLUSTER;
 use crate::strategies::command;
@@ -108,7 +109,7 @@ impl CheckedCatalog {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(scaled(100, 400)))]
 
     #[test]
     fn random_commands_preserve_the_invariants(commands in vec(command(), 0..120)) {

@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use sorted::SortedMap;
+use test_support::scaled;
 
 use self::world::World;
 
@@ -97,7 +98,7 @@ fn config() -> ProptestConfig {
     ProptestConfig {
         // Unoptimised, the default generator takes longer than the histories.
         rng_algorithm: RngAlgorithm::XorShift,
-        ..ProptestConfig::with_cases(1000)
+        ..ProptestConfig::with_cases(scaled(200, 1000))
     }
 }
 

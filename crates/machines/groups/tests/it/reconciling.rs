@@ -7,6 +7,7 @@ mod world;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngAlgorithm;
+use test_support::scaled;
 
 use self::world::World;
 
@@ -98,7 +99,7 @@ fn a_large_group_rebalances_once_for_many_changes_and_assigns_meanwhile() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_algorithm: RngAlgorithm::XorShift, ..ProptestConfig::with_cases(400) })]
+    #![proptest_config(ProptestConfig { rng_algorithm: RngAlgorithm::XorShift, ..ProptestConfig::with_cases(scaled(100, 400)) })]
 
     #[test]
     fn a_partition_never_has_two_readers_and_ends_with_one((clients, ops) in history()) {

@@ -12,6 +12,7 @@ use proptest::prelude::*;
 use queue::{
     Input, MessageNumber, Request, Settings, SettingsChange, ShareGroupConfig, TakeRequest, Verdict,
 };
+use test_support::scaled;
 
 use self::workers::Workers;
 use self::world::World;
@@ -28,7 +29,7 @@ struct History {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, max_shrink_iters: 0, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(20, 100), max_shrink_iters: 0, ..ProptestConfig::default() })]
 
     #[test]
     fn a_queue_behaves_like_its_reference_model(seed: u64) {

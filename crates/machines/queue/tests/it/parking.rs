@@ -7,6 +7,7 @@ use queue::{
     reread,
 };
 use sorted::SortedMap;
+use test_support::scaled;
 
 use crate::host::{Host, PARTITION, cursor, message};
 
@@ -85,7 +86,7 @@ impl Finished {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 60, max_shrink_iters: 0, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(12, 60), max_shrink_iters: 0, ..ProptestConfig::default() })]
 
     #[test]
     fn every_message_is_delivered_once_and_in_the_order_of_its_key(seed: u64) {

@@ -5,6 +5,7 @@ use model::{Mode, PartitionIndex, Record, StartAt, TopicName};
 use proptest::prelude::*;
 use sorted::{SortedMap, SortedSet};
 use test_broker::{options, until};
+use test_support::scaled;
 use wire::cursor::{BrowseCursor, BrowseKind};
 use wire::{BatchBuilder, Compression};
 
@@ -202,7 +203,7 @@ async fn check(case: Case) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 8, max_shrink_iters: 0, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(2, 8), max_shrink_iters: 0, ..ProptestConfig::default() })]
 
     #[test]
     fn all_pages_together_equal_the_topic(case in case()) {
