@@ -76,7 +76,7 @@ impl Transactions {
             match target {
                 ParticipantTarget::Log(log) => logs.push((log, producer)),
                 ParticipantTarget::Group(name) => {
-                    groups.push(self.mark_group(name, producer, &decision))
+                    groups.push(self.mark_group(name, producer, &decision));
                 }
             }
         }

@@ -177,16 +177,12 @@ impl LogCopier {
             self.is_past_cut.set(true);
         }
         copying.log.chunks.retain(|it| it.end > start);
-        let end = next.max(start);
-        let holders = Vec::new();
-        Ok((
-            copying.log,
-            SavedLog {
-                start,
-                end,
-                holders,
-            },
-        ))
+        let saved = SavedLog {
+            start,
+            end: next.max(start),
+            holders: Vec::new(),
+        };
+        Ok((copying.log, saved))
     }
 
     async fn add(

@@ -30,7 +30,7 @@ impl Control {
             return;
         };
         let handed_over = async {
-            transfer_to(running, successor, votes_alone(&begin)).await?;
+            Box::pin(transfer_to(running, successor, votes_alone(&begin))).await?;
             while metrics().state.is_leader() {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }

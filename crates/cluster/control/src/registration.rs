@@ -85,7 +85,7 @@ impl Control {
         let initialized = running.raft.is_initialized().await;
         if !initialized.map_err(|error| ControlError::Engine(error.to_string()))? {
             let alone = BTreeSet::from([running.me.0]);
-            let begun = running.raft.initialize(alone).await;
+            let begun = Box::pin(running.raft.initialize(alone)).await;
             begun.map_err(|error| ControlError::Engine(error.to_string()))?;
         }
         self.fresh().await?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::{Command, RaftId, Registration};
+use futures_util::future::BoxFuture;
 use model::{BootId, limits};
 use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver;
@@ -90,34 +91,42 @@ impl Inner {
         ))
     }
 
-    async fn dispatch(&self, running: &RaftNode, from: RaftId, request: Request) -> Response {
-        let raft = &running.raft;
-        match request {
-            Request::Append(request) => self.handle_append(raft, request).await,
-            Request::Vote(request) => handle_vote(raft, request).await,
-            Request::PreVote(_) if self.awaits_leader(running, from) => {
-                let vote = raft.server_metrics().borrow_watched().vote;
-                Response::Voted(VoteResponse::new(vote, None, false))
-            }
-            Request::PreVote(request) => {
-                let request = VoteRequest::new(request.vote, request.last_log_id);
-                reply(raft.pre_vote(request).await, Response::Voted)
-            }
-            Request::Snapshot(chunk) => self.handle_snapshot_chunk(running, from, chunk).await,
-            Request::Transfer(request) => {
-                *self.transfer_seen.lock() = Some(self.deps.clock.now());
-                match raft.handle_transfer_leader(request).await {
-                    Ok(Ok(())) => Response::TransferAccepted,
-                    Ok(Err(error)) => Response::Failed(error.to_string()),
-                    Err(error) => Response::Failed(error.to_string()),
+    /// Boxed, because openraft's futures nest too deeply to be a part of the callers'.
+    fn dispatch<'a>(
+        &'a self,
+        running: &'a RaftNode,
+        from: RaftId,
+        request: Request,
+    ) -> BoxFuture<'a, Response> {
+        Box::pin(async move {
+            let raft = &running.raft;
+            match request {
+                Request::Append(request) => self.handle_append(raft, request).await,
+                Request::Vote(request) => handle_vote(raft, request).await,
+                Request::PreVote(_) if self.awaits_leader(running, from) => {
+                    let vote = raft.server_metrics().borrow_watched().vote;
+                    Response::Voted(VoteResponse::new(vote, None, false))
+                }
+                Request::PreVote(request) => {
+                    let request = VoteRequest::new(request.vote, request.last_log_id);
+                    reply(raft.pre_vote(request).await, Response::Voted)
+                }
+                Request::Snapshot(chunk) => self.handle_snapshot_chunk(running, from, chunk).await,
+                Request::Transfer(request) => {
+                    *self.transfer_seen.lock() = Some(self.deps.clock.now());
+                    match raft.handle_transfer_leader(request).await {
+                        Ok(Ok(())) => Response::TransferAccepted,
+                        Ok(Err(error)) => Response::Failed(error.to_string()),
+                        Err(error) => Response::Failed(error.to_string()),
+                    }
+                }
+                Request::Propose(proposal) => self.handle_proposal(running, proposal).await,
+                Request::Read => self.handle_read_index(running).await,
+                Request::GetBootId | Request::Status | Request::Users | Request::GetRollback => {
+                    Response::Failed("asked already".to_owned())
                 }
             }
-            Request::Propose(proposal) => self.handle_proposal(running, proposal).await,
-            Request::Read => self.handle_read_index(running).await,
-            Request::GetBootId | Request::Status | Request::Users | Request::GetRollback => {
-                Response::Failed("asked already".to_owned())
-            }
-        }
+        })
     }
 
     async fn handle_append(

@@ -27,6 +27,7 @@ impl fmt::Debug for BrokerMapListener {
     }
 }
 
+#[expect(clippy::unused_async, reason = "the router awaits every handler")]
 pub async fn receive(door: Door, _: NoQuery, Json(map, _memory): Json<BrokerMap>) -> Reply {
     door.client()
         .check(Operation::ClusterAction, Resource::Cluster)?;

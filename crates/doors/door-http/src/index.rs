@@ -44,6 +44,7 @@ pub(crate) async fn index(door: Door, uri: Uri, headers: HeaderMap, _: NoQuery) 
     ))
 }
 
+#[expect(clippy::unused_async, reason = "the router awaits every handler")]
 pub async fn openapi(_: NoQuery) -> Reply {
     reply::encoded(OPENAPI)
 }

@@ -119,7 +119,7 @@ impl Reconciler {
             let count = u32::try_from(count).unwrap_or(u32::MAX);
             match self.propose(Command::TakeProducerIds { count }).await {
                 Ok(CommandOutcome::ProducerIds { first, count }) => {
-                    given = first + u64::from(count)
+                    given = first + u64::from(count);
                 }
                 Ok(_) => return Err("the cluster returned an unexpected response".to_owned()),
                 Err(error) => return Err(error.to_string()),
