@@ -1,5 +1,6 @@
 //! The leader's view of each follower's progress.
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
@@ -16,7 +17,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) struct Followers {
     current: SortedMap<NodeId, Follower>,
     /// The last state of forgotten followers. It is reported, but never counts towards a commit.
-    forgotten: SortedMap<NodeId, Follower>,
+    /// Boxed, because most replicas have none.
+    forgotten: Option<Box<SortedMap<NodeId, Follower>>>,
 }
 
 #[derive(Debug, Clone)]
@@ -76,8 +78,11 @@ impl Followers {
     }
 
     pub(crate) fn forget(&mut self, is_gone: impl Fn(&NodeId) -> bool) {
-        let gone = self.current.extract_if(.., |node, _| is_gone(node));
-        self.forgotten.extend(gone);
+        for (node, follower) in self.current.extract_if(.., |node, _| is_gone(node)) {
+            self.forgotten
+                .get_or_insert_default()
+                .insert(node, follower);
+        }
     }
 
     /// Stops counting a follower as keeping up until its next fetch.
@@ -120,7 +125,8 @@ impl Followers {
     }
 
     pub(crate) fn last_ends(&self) -> impl Iterator<Item = (NodeId, Offset, Instant)> {
-        let forgotten = self.forgotten.iter().filter(|(node, _)| !self.has(**node));
+        let forgotten = self.forgotten.iter().flat_map(|it| it.iter());
+        let forgotten = forgotten.filter(|(node, _)| !self.has(**node));
         let all = self.current.iter().chain(forgotten);
         all.map(|(node, it)| (*node, it.end, it.last_fetch.0))
     }

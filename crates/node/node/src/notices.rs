@@ -74,10 +74,10 @@ impl Notice {
             Self::Down(node) => tracing::warn!(target: TARGET, "node {node} is down"),
             Self::Back(node) => tracing::info!(target: TARGET, "node {node} is back"),
             Self::MajorityLost(silent) => {
-                tracing::warn!(target: TARGET, "{}", majority::lost(silent))
+                tracing::warn!(target: TARGET, "{}", majority::lost(silent));
             }
             Self::MajorityBack => {
-                tracing::info!(target: TARGET, "a majority of the voters answers again")
+                tracing::info!(target: TARGET, "a majority of the voters answers again");
             }
         }
     }

@@ -11,6 +11,8 @@ use crate::{MEMORY, alone};
 
 /// The size of hyper's read buffer, and of its write buffer.
 const BUFFER_BYTES: usize = 8 * 1024;
+/// The read buffer of a connection in memory, which a socket does not have.
+const PIPE_BYTES: usize = 8 * 1024;
 const CLIENTS: usize = 25;
 const POLL: &str = "/poll?topic=t&timeout_ms=300000";
 const GROUP: &str = "auto_commit=true&consumer=c&from=latest&session_timeout_ms=1800000&group=g";
@@ -126,8 +128,9 @@ async fn measure(node: &Node, raw_request: &str) -> ConnectionMemory {
     }
     let median = |mut bytes: [usize; CLIENTS]| *bytes.select_nth_unstable(CLIENTS / 2).1;
     ConnectionMemory {
-        waiting: median(added),
-        afterwards: median(freed),
+        waiting: median(added) - PIPE_BYTES,
+        // The node may have closed the connection already.
+        afterwards: median(freed).saturating_sub(PIPE_BYTES),
     }
 }
 

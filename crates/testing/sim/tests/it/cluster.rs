@@ -56,7 +56,7 @@ fn whole_nodes_survive_seeded_faults() {
 
 #[test]
 fn an_impaired_leader_is_replaced() {
-    for (script, seed) in whole::SCRIPTS.iter().zip(1..) {
+    for (script, seed) in whole::SCRIPTS.iter().zip(1..).step_by(scaled(4, 1)) {
         run_seeds("scripts", [seed], |seed| whole::play(script, seed));
     }
 }

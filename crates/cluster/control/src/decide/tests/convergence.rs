@@ -169,7 +169,7 @@ impl Scene {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(200, 2000)))]
 
     #[test]
     fn every_cluster_converges_to_an_odd_number_of_voters(
