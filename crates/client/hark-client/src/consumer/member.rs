@@ -105,7 +105,7 @@ impl GroupMember {
         let topics = Topics::parse(&self.topics.selection, response)?;
         let after = sent.after.as_ref();
         let fetched = self.revocations.owned(&topics, response.generation, after);
-        let obsolete = self.topics.update(topics);
+        let obsolete = self.topics.update(topics).into_iter().collect();
         self.progress.fetch(fetched, after, &obsolete);
         let has_records = !response.records.is_empty();
         self.buffered = std::mem::take(&mut response.records).into();

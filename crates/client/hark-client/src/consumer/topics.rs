@@ -1,5 +1,6 @@
 //! Converts between [`Positions`] and the cursors of a poll, which differ for one topic and for several.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -107,7 +108,7 @@ impl Topics {
 
     /// Replaces this state. Returns the topic ids that now have another id under their name. Such a topic is fully
     /// read or was deleted, so its positions are obsolete.
-    pub fn update(&mut self, next: Self) -> SortedSet<TopicId> {
+    pub fn update(&mut self, next: Self) -> BTreeSet<TopicId> {
         let before = std::mem::replace(self, next).cursors.into_iter();
         let ids = before.map(|(name, cursor)| (name, cursor.topic()));
         let replaced =

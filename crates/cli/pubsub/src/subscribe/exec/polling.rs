@@ -150,7 +150,7 @@ impl Runner {
         let topics = Topics::parse(&self.topics.selection, &answer)?;
         let after = self.after.as_ref();
         let up_to = self.revocations.owned(&topics, answer.generation, after);
-        let obsolete = self.topics.update(topics);
+        let obsolete = self.topics.update(topics).into_iter().collect();
         self.queue.drop_topics(&obsolete);
         let came = answer.records.len();
         let records = answer.records.into_iter();
