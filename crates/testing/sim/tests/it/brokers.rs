@@ -3,20 +3,21 @@
 use sim::cluster::replicas::{Report, Scenario};
 use test_support::scaled;
 
-use crate::{assert_same_trace_in_two_processes, run_seeds, seeds, sum};
+use crate::{assert_same_trace_in_two_processes, explore, seeds, sum};
 
 /// Seeds that once broke an invariant of replicated partitions.
 const KNOWN_REPLICAS: [u64; 5] = [2, 12, 2_220, 6_059, 12_970_341_498_901];
 
-fn run(scenario: Scenario, seeds: impl Iterator<Item = u64>) -> Vec<Report> {
-    run_seeds(scenario.name(), seeds, |seed| scenario.run(seed))
+fn run(scenario: Scenario, seeds: impl Iterator<Item = u64>, further: u64) -> Vec<Report> {
+    explore(scenario.name(), seeds, further, |seed| scenario.run(seed))
 }
 
 #[test]
 fn replicated_partitions_survive_seeded_faults() {
     let reports = run(
         Scenario::Replicas,
-        seeds(1, (100..115).chain(KNOWN_REPLICAS), 6),
+        seeds(1, (100..115).chain(KNOWN_REPLICAS)),
+        6,
     );
     let acknowledged = sum(&reports, |it| it.acknowledged);
     let starts = sum(&reports, |it| it.starts);
@@ -33,7 +34,7 @@ fn replicated_partitions_survive_seeded_faults() {
 
 #[test]
 fn gossip_topics_survive_seeded_faults() {
-    let reports = run(Scenario::Gossip, seeds(1, 100..110, 4));
+    let reports = run(Scenario::Gossip, seeds(1, 100..110), 4);
     let acknowledged = sum(&reports, |it| it.acknowledged);
     let starts = sum(&reports, |it| it.starts);
     let emptied = sum(&reports, |it| it.replaced);
@@ -49,7 +50,7 @@ fn gossip_topics_survive_seeded_faults() {
 
 #[test]
 fn topics_created_without_a_majority_survive_seeded_faults() {
-    let reports = run(Scenario::NewTopics, seeds(1, 100..114, 6));
+    let reports = run(Scenario::NewTopics, seeds(1, 100..114), 6);
     let messages = sum(&reports, |it| it.acknowledged);
     let merged = sum(&reports, |it| it.merged);
     assert!(
@@ -60,7 +61,7 @@ fn topics_created_without_a_majority_survive_seeded_faults() {
 
 #[test]
 fn changes_are_authorized_under_seeded_faults() {
-    let reports = run(Scenario::Access, seeds(1, 100..106, 6));
+    let reports = run(Scenario::Access, seeds(1, 100..106), 6);
     let changes = sum(&reports, |it| it.acknowledged);
     let stale = sum(&reports, |it| it.stale_guards);
     assert!(
@@ -71,7 +72,7 @@ fn changes_are_authorized_under_seeded_faults() {
 
 #[test]
 fn queues_survive_seeded_faults() {
-    let reports = run(Scenario::Queues, seeds(1, 100..106, 2));
+    let reports = run(Scenario::Queues, seeds(1, 100..106), 2);
     let jobs = sum(&reports, |it| it.acknowledged);
     let deliveries = sum(&reports, |it| it.deliveries);
     let redriven = sum(&reports, |it| it.redriven);
@@ -84,7 +85,7 @@ fn queues_survive_seeded_faults() {
 
 #[test]
 fn delayed_messages_survive_seeded_faults() {
-    let reports = run(Scenario::Scheduled, seeds(1, 100..104, 1));
+    let reports = run(Scenario::Scheduled, seeds(1, 100..104), 1);
     let messages = sum(&reports, |it| it.acknowledged);
     let cancelled = sum(&reports, |it| it.cancelled);
     assert!(
@@ -95,7 +96,7 @@ fn delayed_messages_survive_seeded_faults() {
 
 #[test]
 fn transactions_survive_seeded_faults() {
-    let reports = run(Scenario::Transactions, seeds(1, 100..103, 1));
+    let reports = run(Scenario::Transactions, seeds(1, 100..103), 1);
     let (committed, aborted) = (
         sum(&reports, |it| it.acknowledged),
         sum(&reports, |it| it.aborted),

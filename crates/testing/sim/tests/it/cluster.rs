@@ -3,7 +3,7 @@
 use sim::cluster::{pure, whole};
 use test_support::{is_thorough, scaled};
 
-use crate::{assert_same_trace_in_two_processes, run_seeds, seeds, sum};
+use crate::{assert_same_trace_in_two_processes, explore, run_seeds, seeds, sum};
 
 /// Seeds that once broke an invariant.
 const KNOWN_PURE: [u64; 17] = [
@@ -14,7 +14,7 @@ const KNOWN_WHOLE: [u64; 4] = [114, 900_222, 902_081, 902_678];
 
 #[test]
 fn pure_machines_survive_seeded_faults() {
-    let reports = run_seeds("pure", seeds(5, 0..150, 100).chain(KNOWN_PURE), pure::run);
+    let reports = explore("pure", seeds(5, 0..150).chain(KNOWN_PURE), 100, pure::run);
     let commands = sum(&reports, |it| it.commands);
     let refused = sum(&reports, |it| it.refused);
     let terms = sum(&reports, |it| it.terms);
@@ -26,9 +26,10 @@ fn pure_machines_survive_seeded_faults() {
 
 #[test]
 fn whole_nodes_survive_seeded_faults() {
-    let reports = run_seeds(
+    let reports = explore(
         "cluster",
-        seeds(2, (0..16).chain(KNOWN_WHOLE), 8),
+        seeds(2, (0..16).chain(KNOWN_WHOLE)),
+        8,
         whole::run,
     );
     let acknowledged = sum(&reports, |it| it.acknowledged);

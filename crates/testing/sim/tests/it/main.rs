@@ -42,9 +42,10 @@ fn a_flipped_bit_is_found_and_never_served() {
 
 #[test]
 fn the_log_survives_seeded_faults() {
-    run_seeds(
+    explore(
         "chaos",
-        seeds(10, 0..100, 40).chain(chaos::KNOWN_SEEDS),
+        seeds(10, 0..100).chain(chaos::KNOWN_SEEDS),
+        40,
         chaos::run,
     );
 }
@@ -80,11 +81,21 @@ fn run_seeds<R>(
     seeds.into_iter().map(run).collect()
 }
 
-/// Returns the first `few` of the fixed seeds. A thorough run takes all of them, and `further` others.
-fn seeds(few: usize, fixed: impl Iterator<Item = u64>, further: u64) -> impl Iterator<Item = u64> {
-    fixed
-        .take(scaled(few, usize::MAX))
-        .chain(further_seeds(scaled(0, further)))
+/// Returns the first `few` of the fixed seeds, or all of them in a thorough run.
+fn seeds(few: usize, fixed: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
+    fixed.take(scaled(few, usize::MAX))
+}
+
+/// Runs the fixed seeds, and `further` others in a thorough run. Returns only the reports of the fixed ones.
+fn explore<R>(
+    command: &str,
+    fixed: impl Iterator<Item = u64>,
+    further: u64,
+    run: impl Fn(u64) -> Result<R, Violation>,
+) -> Vec<R> {
+    let reports = run_seeds(command, fixed, &run);
+    run_seeds(command, further_seeds(scaled(0, further)), run);
+    reports
 }
 
 /// Returns `count` constant seeds. If `HARK_SIM_SECONDS` is set, they are random and continue for that long.
