@@ -85,7 +85,7 @@ impl World {
             6 if storm.slow_disks => self.lock().slow_down(machine, rng),
             7 if storm.slow_disks => self.fail_disk(machine),
             8 if storm.lost_disks => self.lock().lose_disk(machine),
-            9 | 10 if storm.copies => self.back_up_or_restore(machine, rng),
+            9 | 10 if storm.copies => self.back_up_or_restore(machine),
             11 | 12 if storm.operator => self.operate(machine, rng),
             13 | 14 if storm.operator => self.join_as_new(rng),
             15 if storm.kills => self.stop(machine),

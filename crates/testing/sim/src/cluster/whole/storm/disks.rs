@@ -29,9 +29,9 @@ impl World {
         });
     }
 
-    /// Backs up a data directory, or restores a backup that every other node can recognise as stale.
-    pub(super) fn back_up_or_restore(&self, machine: Machine, rng: &mut Rng) {
-        let old = self.lock().old_backup().filter(|_| rng.chance(60));
+    /// Restores a backup that every other node can recognise as stale, which is rare. Otherwise backs up a data directory.
+    pub(super) fn back_up_or_restore(&self, machine: Machine) {
+        let old = self.lock().old_backup();
         let Some((machine, backup)) = old else {
             self.lock().back_up(machine);
             return;
