@@ -1,4 +1,4 @@
-//! Fuzzes the encodings of subscriptions, producer state, transactions and scheduled messages.
+//! Fuzzes the encodings of subscriptions, producer state, transactions, their receipts, and scheduled messages.
 //! Accepted input must round-trip.
 
 #![no_main]
@@ -33,8 +33,13 @@ fuzz_target!(|input: &[u8]| {
         check(&bytes, reread_transactions);
         check(&bytes, reread_coordinator_record);
         check(&bytes, broker::reread_scheduled);
+        check(&bytes, reread_receipts);
     }
 });
+
+fn reread_receipts(bytes: &[u8]) -> Option<Bytes> {
+    Some(broker::encode_receipts(&broker::decode_receipts(bytes)?, true).into())
+}
 
 fn check(bytes: &[u8], reread: fn(&[u8]) -> Option<Bytes>) {
     if let Some(once) = in_proportion(bytes, || reread(bytes)) {

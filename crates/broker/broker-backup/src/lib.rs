@@ -10,7 +10,6 @@
 
 mod copies;
 mod cut;
-mod fill;
 mod read;
 mod restore;
 pub mod rpc;

@@ -7,6 +7,7 @@ use archive::{AppendLogRequest, Response};
 use broker_api::ScheduledMessage;
 use broker_api::environment::ProposeError;
 use broker_api::error::{BackupError, Outage, PublishError, TopicError};
+use broker_partitions::replica::jumps::fill_hole;
 use broker_partitions::replica::{Replica, bytes_of};
 use broker_partitions::topic::{Topic, led_locally};
 use catalog::{Command, EARLIER_USERS_MAX, Refusal, Resource, VERSION_OF_MQTT};
@@ -17,7 +18,6 @@ use tasks::Concurrently as _;
 use wire::{Batch, CompactedRange};
 
 use crate::Backups;
-use crate::fill::fill;
 use crate::read::until_committed;
 
 const COMMANDS_AT_ONCE: usize = 32;
@@ -178,11 +178,11 @@ fn continuation(
                 header.base_offset
             )));
         }
-        all.extend(fill(end, header.base_offset)?);
+        all.extend(fill_hole(end, header.base_offset)?);
         // This cluster gives the same producer ids to other producers, whose batches would count as retries.
         all.push(batch.without_signature().without_producer());
         end = header.next_offset();
     }
-    all.extend(fill(end, until)?);
+    all.extend(fill_hole(end, until)?);
     Ok(all)
 }

@@ -4,7 +4,6 @@
 
 mod deletion;
 mod lists;
-mod page;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

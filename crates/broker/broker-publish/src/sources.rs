@@ -51,13 +51,7 @@ impl PublisherEntry {
 }
 
 impl Publishers {
-    pub(crate) fn note(
-        &self,
-        topic: TopicId,
-        source: &PublishSource<'_>,
-        records: u64,
-        now: Instant,
-    ) {
+    pub fn note(&self, topic: TopicId, source: &PublishSource<'_>, records: u64, now: Instant) {
         let mut known = self.0.lock();
         let PublisherTable { topics, count } = &mut *known;
         let heard = topics.entry(topic).or_default();
@@ -105,7 +99,7 @@ impl Publishers {
         counts.filter(|(_, count)| *count > 0).collect()
     }
 
-    pub(crate) fn of(&self, topic: TopicId, now: Instant) -> Vec<Publisher> {
+    pub fn of(&self, topic: TopicId, now: Instant) -> Vec<Publisher> {
         let known = self.0.lock();
         let heard = known.topics.get(&topic).into_iter().flatten();
         let publishers = heard.map(|heard| Publisher {
@@ -187,51 +181,4 @@ fn merge(total: &mut Publisher, other: &Publisher) {
 fn shortened(agent: &str) -> &str {
     let end = agent.char_indices().nth(AGENT_CHARS_MAX);
     end.map_or(agent, |(end, _)| agent.get(..end).unwrap_or_default())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(seconds: u64) -> Instant {
-        Instant::ZERO.after(Duration::from_secs(seconds))
-    }
-
-    fn source(client: u32) -> PublishSource<'static> {
-        PublishSource {
-            client: IpAddr::from(client.to_be_bytes()),
-            agent: Some("test/1"),
-            producer: None,
-        }
-    }
-
-    #[test]
-    fn the_most_recent_publishers_are_kept() {
-        let publishers = Publishers::default();
-        let topic = |number: u16| {
-            let mut id = [0; 16];
-            id[..2].copy_from_slice(&number.to_be_bytes());
-            TopicId::from_bytes(id)
-        };
-        for time in 0..1_000 {
-            publishers.note(topic(0), &source(7), 2, at(time));
-            publishers.note(topic(0), &source(1_000 + time as u32), 1, at(time));
-        }
-        let of = |number, now| publishers.of(topic(number), at(now));
-        let first = of(0, 1_000);
-        assert_eq!(first.len(), PUBLISHERS_PER_TOPIC_MAX);
-        let constant = first.iter().find(|it| it.client == "0.0.0.7").unwrap();
-        assert_eq!(
-            (constant.records, constant.silent),
-            (2_000, Duration::from_secs(1))
-        );
-        for number in 1..60_000 {
-            publishers.note(topic(number), &source(1), 1, at(1_000 + u64::from(number)));
-        }
-        let known = publishers.0.lock().count;
-        assert!(known <= PUBLISHERS_REMEMBERED_MAX, "{known}");
-        assert_eq!((of(1, 61_000).len(), of(59_999, 61_000).len()), (0, 1));
-        publishers.forget_silent(at(400_000));
-        assert_eq!(publishers.0.lock().count, 0);
-    }
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
+use broker_partitions::replica::jumps::end_before_late;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_topics::Topics;
@@ -22,7 +23,6 @@ use model::{LeaderEpoch, PartitionIndex, TopicId};
 use sorted::SortedMap;
 use tokio::time::{Instant, sleep};
 
-use self::late::end_before_late;
 use crate::PublishService;
 
 const LOCAL_RETRY_INTERVAL: Duration = Duration::from_millis(20);

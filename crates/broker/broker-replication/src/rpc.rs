@@ -358,17 +358,3 @@ pub(crate) async fn committed_batches(
         aborted,
     })
 }
-
-#[cfg(test)]
-mod tests {
-    use broker_remote::codec::{Reader, Writer};
-    use broker_remote::version::EMPTY_FOLLOW;
-
-    use super::*;
-
-    #[test]
-    fn the_version_probe_is_a_fetch_without_replicas() {
-        let probe = Reader::new(&Writer::encode(&EMPTY_FOLLOW)).last();
-        assert!(matches!(probe, Ok(Request::Follow { replicas, .. }) if replicas.is_empty()));
-    }
-}

@@ -16,7 +16,7 @@ const VERSION: u8 = 1;
 const FRAMING_BYTES: u64 = 80;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Entry {
+pub enum Entry {
     /// A message waits. Compaction repeats the entry unchanged.
     Add {
         target: TargetTopic,
@@ -39,7 +39,7 @@ pub(super) enum Entry {
 
 /// The facts that remove a message from the index without reading it again.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct MessageRef {
+pub struct MessageRef {
     pub(super) position: SchedulePosition,
     pub(super) id: String,
     /// The [`stored_size`] of its `Add`.
@@ -48,7 +48,7 @@ pub(super) struct MessageRef {
 
 /// Messages that may have been published. It ends when all of them are removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Release {
+pub struct Release {
     /// Sorted.
     pub(super) positions: Vec<SchedulePosition>,
     pub(super) ends: TopicEnds,
@@ -56,7 +56,7 @@ pub(super) struct Release {
 
 /// The end offsets of some partitions at one moment. Messages that were published to them later lie above.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct TopicEnds {
+pub struct TopicEnds {
     pub(super) topic: TopicId,
     pub(super) offsets: Vec<(PartitionIndex, Offset)>,
 }
@@ -69,13 +69,13 @@ impl Format for Stored {
 }
 
 impl Entry {
-    pub(super) fn encode(&self) -> Bytes {
+    pub fn encode(&self) -> Bytes {
         let mut out = Writer::<Stored>::with_capacity(128);
         out.u8(VERSION).put(self).finish().into()
     }
 
     /// Copies the bytes, so that the entry does not keep a whole read buffer alive.
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         Reader::<Stored>::new(bytes).version(VERSION)?.last()
     }
 }
@@ -113,20 +113,4 @@ wire::coded! { Stored:
     struct SchedulePosition { deliver_at, sequence }
     struct Release { positions, ends => |it| it.positions.is_sorted() }
     struct TopicEnds { topic, offsets }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn released_bytes_keep_their_meaning() {
-        test_support::check_golden("scheduled", |_, bytes| {
-            for cut in 0..bytes.len() {
-                assert!(Entry::decode(&bytes[..cut]).is_err());
-            }
-            let entry = Entry::decode(&bytes).unwrap();
-            (entry.encode(), format!("{entry:?}"))
-        });
-    }
 }

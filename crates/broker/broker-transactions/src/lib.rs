@@ -35,6 +35,8 @@ use broker_topics::internal::TRANSACTIONS_ID;
 use self::coordinator::Coordinator;
 use self::pause::Pauses;
 
+pub use self::single::receipts::{decode_receipts, encode_receipts};
+
 static TRANSACTIONS: StateTopic = StateTopic {
     id: TRANSACTIONS_ID,
     name: "__transactions",

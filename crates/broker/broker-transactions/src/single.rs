@@ -4,7 +4,7 @@
 //! build batches ─► Begin ─► append to each partition, and stage the input ─► Finish ─► markers ─► receipts
 //! ```
 
-mod receipts;
+pub(crate) mod receipts;
 
 use std::sync::Arc;
 
@@ -27,6 +27,7 @@ use transactions::limits::{HOLD_MAX, REQUEST_TIMEOUT};
 use transactions::{BeginRequest, Error, ParticipantTarget, Reply, Request, TransactionalId};
 use wire::transaction::Transaction;
 
+use self::receipts::{decode_receipts, encode_receipts};
 use crate::Transactions;
 use crate::route::unavailable;
 
@@ -89,7 +90,7 @@ impl Transactions {
             Reply::Committed(stored) => {
                 attempt.is_finished = true;
                 let receipts =
-                    receipts::decode(&stored).ok_or(unavailable(Outage::UnexpectedOutcome))?;
+                    decode_receipts(&stored).ok_or(unavailable(Outage::UnexpectedOutcome))?;
                 return Ok(TransactResponse {
                     receipts,
                     is_repeat: true,
@@ -237,7 +238,7 @@ impl Attempt {
             .catalog()
             .all_understand(VERSION_OF_OUTCOMES);
         match self
-            .finish(Some(receipts::encode(&receipts, with_nodes)))
+            .finish(Some(encode_receipts(&receipts, with_nodes)))
             .await
         {
             // The commit is on disk, and a partition that is slow to take its marker gets it later.

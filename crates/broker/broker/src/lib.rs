@@ -37,6 +37,8 @@ pub use broker_partitions::stored::{
 };
 pub use broker_publish::check::check_records;
 pub use broker_schedule::entry::reread_scheduled;
+#[cfg(any(test, feature = "testing"))]
+pub use broker_transactions::{decode_receipts, encode_receipts};
 pub use catalog::{Encryption, NodeState};
 pub use client::*;
 pub use login::{Operation, Resource};

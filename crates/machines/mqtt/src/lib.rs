@@ -18,6 +18,7 @@ mod entry;
 pub mod fanout;
 pub mod limits;
 mod message;
+mod page;
 mod refusal;
 mod relocation;
 mod retained;
@@ -31,6 +32,7 @@ pub use wire::mqtt::{DEFAULT_TOPIC, Filter, NameError, SHARE_PREFIX, check_name}
 
 pub use self::entry::{Delivery, DeliveryOptions, MemoryMeter, Position, SharedMessage};
 pub use self::message::{Message, MessageId, Properties, Qos};
+pub use self::page::MergedPage;
 pub use self::refusal::{Refusal, RefusalReason};
 pub use self::relocation::RestoredTopics;
 pub use self::retained::{RetainedIndex, RetainedPage, RetainedSummary, RetainedView};

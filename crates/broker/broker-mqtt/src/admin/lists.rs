@@ -5,12 +5,11 @@ use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::BoxFuture;
 use model::{PartitionIndex, TopicName};
 use mqtt::coordinator::{COORDINATORS, Reply, Request, SessionSummary};
-use mqtt::limits::LIST_BYTES_MAX;
-use mqtt::{ByteString, Filter, RetainedPage, RetainedSummary};
+use mqtt::limits::{LIST_BYTES_MAX, LIST_MAX};
+use mqtt::{ByteString, Filter, MergedPage, RetainedPage, RetainedSummary};
 use tasks::join_all;
 use tokio::time::{Instant, timeout_at};
 
-use super::page::MergedPage;
 use super::{REQUEST_TIMEOUT, check_length};
 use crate::rights::Rights;
 use crate::{Mqtt, MqttCaller};
@@ -54,7 +53,8 @@ impl Mqtt {
         max: usize,
     ) -> BoxFuture<'_, Result<MqttSessionList, MqttError>> {
         Box::pin(async move {
-            let mut page = MergedPage::<(SessionSummary, bool)>::new(max)?;
+            let mut page = MergedPage::<(SessionSummary, bool)>::new(max)
+                .ok_or(MqttError::PageSize(LIST_MAX))?;
             check_length(&prefix)?;
             check_length(after.as_deref().unwrap_or_default())?;
             let request = Request::List { prefix, after, max };
@@ -96,7 +96,7 @@ impl Mqtt {
         max: usize,
     ) -> BoxFuture<'_, Result<MqttRetainedList, MqttError>> {
         Box::pin(async move {
-            let mut page = MergedPage::new(max)?;
+            let mut page = MergedPage::new(max).ok_or(MqttError::PageSize(LIST_MAX))?;
             check_length(after.as_deref().unwrap_or_default())?;
             // The login has ended since the request was authorized.
             let Ok(rights) = self.rights_of(&caller) else {

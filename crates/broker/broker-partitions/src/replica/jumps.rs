@@ -2,15 +2,16 @@
 //!
 //! A jump is an [`EpochStart`] at a multiple of 2²², as in an origin log. Followers copy it like any other batch.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use broker_api::Acks;
 use broker_api::error::{PublishError, StoreFailure};
-use model::{Offset, OriginEpoch, Timestamp};
+use model::{LeaderEpoch, OFFSETS_PER_EPOCH, Offset, OriginEpoch, Timestamp};
 use seglog::Store;
 use tokio::sync::oneshot;
-use wire::{Batch, EpochStart};
+use wire::{Batch, CompactedRange, EpochStart};
 
 use super::{AppendOutcome, Log, Replica, deposed};
 
@@ -110,4 +111,99 @@ impl Replica {
 pub fn epoch_start(previous_end: Offset, now: Timestamp) -> Result<Batch, PublishError> {
     let marker = EpochStart { previous_end }.into_batch(now);
     marker.ok_or(PublishError::Stopped(StoreFailure::EpochStart))
+}
+
+/// Returns the control batches that take a log from `end` to `to`: a jump as far as possible, and then a gap.
+pub fn fill_hole(mut end: Offset, to: Offset) -> Result<Vec<Batch>, PublishError> {
+    let mut batches = Vec::new();
+    // The marker of a jump takes an offset itself.
+    let last = to.get().saturating_sub(1);
+    let marker = Offset::new(last - last % OFFSETS_PER_EPOCH).unwrap_or_default();
+    if marker > end {
+        // With the timestamp 0, a search by time skips the batch.
+        batches.push(epoch_start(end, Timestamp::default())?.placed_at(marker, LeaderEpoch(0)));
+        end = marker.saturating_add(1);
+    }
+    batches.extend(
+        CompactedRange {
+            offsets: end..to,
+            epoch: LeaderEpoch(0),
+        }
+        .to_batch(),
+    );
+    Ok(batches)
+}
+
+/// Returns the end of a log without its jumps past `limit`. `skipped` has the offsets that each jump has left out.
+pub fn end_before_late(end: Offset, skipped: &[(Offset, Offset)], limit: Offset) -> Offset {
+    first_late_jump(skipped, limit).map_or(end, |jump| jump.start)
+}
+
+/// Returns the offsets that the first jump past `limit` has left out.
+pub fn first_late_jump(skipped: &[(Offset, Offset)], limit: Offset) -> Option<Range<Offset>> {
+    let late = skipped.iter().filter(|(_, to)| *to > limit);
+    late.min().map(|&(from, to)| from..to)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_batches_cover_exactly_the_hole() {
+        const E: u64 = OFFSETS_PER_EPOCH;
+        let cases = [
+            (5, 5, vec![]),
+            (9, 5, vec![]),
+            (0, 3, vec![(None, 0..3)]),
+            (7, E, vec![(None, 7..E)]),
+            (E, E + 9, vec![(None, E..E + 9)]),
+            (0, 900 * E + 1, vec![(Some(0), 900 * E..900 * E + 1)]),
+            (
+                7,
+                900 * E + 4,
+                vec![
+                    (Some(7), 900 * E..900 * E + 1),
+                    (None, 900 * E + 1..900 * E + 4),
+                ],
+            ),
+            (
+                7,
+                900 * E,
+                vec![
+                    (Some(7), 899 * E..899 * E + 1),
+                    (None, 899 * E + 1..900 * E),
+                ],
+            ),
+        ];
+        for (end, to, expected) in cases {
+            let batches = fill_hole(Offset::new(end).unwrap(), Offset::new(to).unwrap()).unwrap();
+            let described = batches.iter().map(|it| {
+                let (header, jump) = (it.header(), EpochStart::read(it));
+                (
+                    jump.map(|it| it.previous_end.get()),
+                    header.base_offset.get()..header.last_offset.get() + 1,
+                )
+            });
+            assert_eq!(Vec::from_iter(described), expected, "{end}..{to}");
+        }
+    }
+
+    #[test]
+    fn jumps_after_the_change_are_late() {
+        let offset = |at| Offset::new(at).unwrap();
+        let range = |(end, first)| (offset(end), offset(first));
+        // Newest first, the order in which they are found at startup.
+        let epochs = [(205, 301), (120, 201), (0, 101)].map(range);
+        for (limit, expected) in [
+            (100, Some((0, 101))),
+            (150, Some((120, 201))),
+            (201, Some((205, 301))),
+            (301, None),
+        ] {
+            let late = first_late_jump(&epochs, offset(limit));
+            let found = late.map(|late| (late.start.get(), late.end.get()));
+            assert_eq!(found, expected, "{limit}");
+        }
+    }
 }

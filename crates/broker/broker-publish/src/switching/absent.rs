@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_partitions::replica::jumps::end_before_late;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
 use catalog::{Command, FinalOffset};
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
 
-use super::late::end_before_late;
 use super::{PROPOSE_TIMEOUT, TopicSwitcher};
 
 /// The time that a node which is down has to return. Shorter than the time for which the successor holds back publishes.

@@ -4,11 +4,11 @@
 //! successor may use. The node republishes such messages to the successor and truncates the old log. Producer ids and
 //! sequence numbers derive from the log, so a repeat after a crash is deduplicated.
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::PublishError;
 use broker_partitions::replica::Replica;
+use broker_partitions::replica::jumps::first_late_jump;
 use broker_partitions::topic::GossipTopic;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_topics::log_extent::LogExtent;
@@ -17,16 +17,6 @@ use overlay::spread::Input;
 use sorted::SortedSet;
 
 use super::{TopicSwitcher, WaitingFor};
-
-/// Returns the end of a log without its jumps past `limit`. `skipped` has the offsets that each jump has left out.
-pub(super) fn end_before_late(end: Offset, skipped: &[(Offset, Offset)], limit: Offset) -> Offset {
-    first_late_jump(skipped, limit).map_or(end, |jump| jump.start)
-}
-
-fn first_late_jump(skipped: &[(Offset, Offset)], limit: Offset) -> Option<Range<Offset>> {
-    let late = skipped.iter().filter(|(_, to)| *to > limit);
-    late.min().map(|&(from, to)| from..to)
-}
 
 impl TopicSwitcher {
     /// Republishes a log's late messages where earlier releases expect that to happen before it is closed. A successor that
@@ -158,27 +148,4 @@ fn retry_later(topic: &GossipTopic, result: Result<(), PublishError>) -> Result<
         tracing::debug!(topic = %topic.name, %error, "could not move late messages; retrying");
         WaitingFor::Others
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn jumps_after_the_change_are_late() {
-        let offset = |at| Offset::new(at).unwrap();
-        let range = |(end, first)| (offset(end), offset(first));
-        // Newest first, the order in which they are found at startup.
-        let epochs = [(205, 301), (120, 201), (0, 101)].map(range);
-        for (limit, expected) in [
-            (100, Some((0, 101))),
-            (150, Some((120, 201))),
-            (201, Some((205, 301))),
-            (301, None),
-        ] {
-            let late = first_late_jump(&epochs, offset(limit));
-            let found = late.map(|late| (late.start.get(), late.end.get()));
-            assert_eq!(found, expected, "{limit}");
-        }
-    }
 }

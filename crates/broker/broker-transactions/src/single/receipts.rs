@@ -31,7 +31,7 @@ wire::coded! { Stored:
     struct StoredReceipt { partition, offset, timestamp, leader_epoch, copies }
 }
 
-pub(super) fn encode(receipts: &[Receipt], with_nodes: bool) -> Vec<u8> {
+pub fn encode_receipts(receipts: &[Receipt], with_nodes: bool) -> Vec<u8> {
     let stored = receipts.iter().map(|it| StoredReceipt {
         partition: it.partition,
         offset: it.offset,
@@ -52,7 +52,7 @@ pub(super) fn encode(receipts: &[Receipt], with_nodes: bool) -> Vec<u8> {
     to.finish()
 }
 
-pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Receipt>> {
+pub fn decode_receipts(bytes: &[u8]) -> Option<Vec<Receipt>> {
     let from = Reader::<Stored>::new(bytes.get(1..)?);
     let (stored, nodes): (Vec<StoredReceipt>, Vec<Vec<NodeId>>) = match *bytes.first()? {
         VERSION_WITHOUT_NODES => (from.last().ok()?, Vec::new()),
@@ -114,28 +114,4 @@ pub(super) fn digest(request: &TransactRequest) -> [u8; 16] {
         .first_chunk()
         .copied()
         .unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn stored_receipts_stay_readable() {
-        test_support::check_golden("receipts", |kind, bytes| {
-            let receipts = super::decode(&bytes).unwrap();
-            let described = receipts.iter().map(|it| {
-                (
-                    it.partition.0,
-                    it.offset.get(),
-                    it.timestamp.as_millis(),
-                    it.leader_epoch.0,
-                    it.copies,
-                    it.nodes.to_vec(),
-                )
-            });
-            (
-                super::encode(&receipts, kind == "with_nodes"),
-                format!("{:?}", Vec::from_iter(described)),
-            )
-        });
-    }
 }

@@ -6,6 +6,8 @@
 use std::cell::RefCell;
 use std::sync::LazyLock;
 
+use broker_remote::codec::{Reader, Writer};
+use broker_remote::version::EMPTY_FOLLOW;
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -243,4 +245,12 @@ fn the_error_for_an_unknown_protocol_version_names_it() {
         let expected = "version 9 of the broker's protocol is not known here";
         assert_eq!(fault.to_string(), expected);
     }
+}
+
+#[test]
+fn the_version_probe_is_a_fetch_without_replicas() {
+    let probe = Reader::new(&Writer::encode(&EMPTY_FOLLOW)).last();
+    assert!(
+        matches!(probe, Ok(broker_replication::rpc::Request::Follow { replicas, .. }) if replicas.is_empty())
+    );
 }

@@ -6,6 +6,8 @@
     reason = "a test fails by panicking, and its helpers are part of it"
 )]
 
+mod decode;
+
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;

@@ -12,6 +12,7 @@ mod fixtures;
 mod formats;
 mod imports;
 mod log;
+mod page;
 mod retained;
 mod session;
 mod simulation;
