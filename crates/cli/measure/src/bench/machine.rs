@@ -116,7 +116,7 @@ fn small_write(file: &File, block: &[u8], at: usize) -> std::io::Result<Duration
 }
 
 async fn memory(time: Duration) -> f64 {
-    let from = vec![0x5a; COPY_BYTES];
+    let from = vec![0x5a_u8; COPY_BYTES];
     let mut to = vec![0; COPY_BYTES];
     // Fault the pages in before timing.
     to.copy_from_slice(&from);
