@@ -145,8 +145,13 @@ impl Watchdog {
     fn list_sick_nodes(&self, own: StoreCondition) {
         let (before, others) = (self.node.sick_nodes(), self.unhealthy_nodes());
         for (node, condition) in others.iter().filter(|(node, _)| !before.contains(node)) {
-            let condition = condition.as_str();
-            tracing::warn!(condition, "node {node} reports a problem with its disk");
+            if *condition == StoreCondition::Stopped {
+                // A node whose store has failed logs the cause itself.
+                tracing::info!("node {node} is shutting down, or its store has failed");
+            } else {
+                let condition = condition.as_str();
+                tracing::warn!(condition, "node {node} reports a problem with its disk");
+            }
         }
         let me = (own != StoreCondition::Ok).then_some(self.node.id());
         let sick = others.into_iter().map(|(node, _)| node).chain(me);
