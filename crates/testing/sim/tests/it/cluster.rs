@@ -11,6 +11,8 @@ const KNOWN_PURE: [u64; 17] = [
     933_805, 942_493, 943_140, 5_000_022, 5_001_411, 5_002_753, 6_057_930,
 ];
 const KNOWN_WHOLE: [u64; 4] = [114, 900_222, 902_081, 902_678];
+/// Every kind of fault must occur within this many seeds.
+const COVERAGE_SEEDS_MAX: u64 = 100;
 
 #[test]
 fn pure_machines_survive_seeded_faults() {
@@ -50,8 +52,16 @@ fn whole_nodes_survive_seeded_faults() {
     );
     let mut faults = whole::Faults::default();
     reports.iter().for_each(|report| faults.add(&report.faults));
+    // Any change of the code shifts the traces, so the rarest faults may need further seeds.
+    let mut further = 16..COVERAGE_SEEDS_MAX;
     for fault in whole::Fault::ALL {
-        assert!(faults.count(fault) > 0, "no {fault:?}: {faults}");
+        while faults.count(fault) == 0 {
+            let seed = further.next();
+            assert!(seed.is_some(), "no {fault:?}: {faults}");
+            for report in run_seeds("cluster", seed, whole::run) {
+                faults.add(&report.faults);
+            }
+        }
     }
 }
 
