@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 
 use self::parents::Parents;
 use crate::Gossip;
-use crate::rpc::EdgeAttachment;
+use crate::rpc::EdgeTopicAttachment;
 
 #[derive(Debug, Default)]
 pub(crate) struct Edges {
@@ -110,14 +110,14 @@ impl Gossip {
     pub(crate) fn handle_attach(
         &self,
         edge: NodeId,
-        attachments: Vec<EdgeAttachment>,
+        attachments: Vec<EdgeTopicAttachment>,
     ) -> Vec<Option<Offset>> {
         let origin = self
             .node
             .catalog()
             .node(edge)
             .map(|it| PartitionIndex(it.slot.0));
-        let attach = |EdgeAttachment { topic, heads }| {
+        let attach = |EdgeTopicAttachment { topic, heads }| {
             let topic: GossipTopic = self
                 .topics
                 .gossip_by_id(topic)

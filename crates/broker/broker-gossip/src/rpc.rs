@@ -67,7 +67,7 @@ pub enum Request {
     },
     /// Makes the receiver the parent of the calling edge node for these topics.
     Attach {
-        topics: Vec<EdgeAttachment>,
+        topics: Vec<EdgeTopicAttachment>,
     },
     /// Reports how many messages the calling edge node has not sent.
     ReportUnsent {
@@ -104,7 +104,7 @@ pub(crate) enum FragmentReply {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EdgeAttachment {
+pub struct EdgeTopicAttachment {
     pub topic: TopicId,
     /// The end offsets of all the edge node's logs, or `None` if it wants no records.
     pub heads: Option<OriginEnds>,
@@ -163,7 +163,7 @@ wire::coded! { RpcFormat:
         142 => NextFragment(position),
         143 => Fragment(part, fragment),
     }
-    struct EdgeAttachment { topic, heads }
+    struct EdgeTopicAttachment { topic, heads }
     struct BatchFragment { from, batch_bytes, position, bytes }
     struct PushedBatches { log, scope, start, batches }
 }
@@ -342,7 +342,7 @@ pub(crate) async fn attach(
     remote: &RpcClient,
     hub: NodeId,
     revision: u64,
-    topics: Vec<EdgeAttachment>,
+    topics: Vec<EdgeTopicAttachment>,
 ) -> Result<Vec<Option<Offset>>, Outage> {
     match remote
         .request(hub, revision, Request::Attach { topics }, PUSH_TIMEOUT)

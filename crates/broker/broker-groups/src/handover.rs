@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use broker_api::PollResponse;
 use groups::{
-    Delivery, DeliveryAllowance, DeliveryRequest, DeliveryTracker, GroupName, GroupReply,
-    GroupState, InstanceId, PartitionStall, Request,
+    Delivery, DeliveryAllowance, DeliveryRequest, DeliveryTracker, GroupLookup, GroupName,
+    GroupReply, InstanceId, PartitionStall, Request,
 };
 use model::{Instant, Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
@@ -190,7 +190,7 @@ impl Coordinator {
     }
 }
 
-impl GroupState for View<'_> {
+impl GroupLookup for View<'_> {
     fn is_member(&self, consumer: &InstanceId) -> bool {
         let members = self.members.get_or_init(|| {
             let request = Request::Describe(self.group.clone());

@@ -58,7 +58,7 @@ pub(crate) enum Eviction {
     TakenOver,
     /// A later connection to another node was admitted without closing this one. Its will would come too late.
     Superseded,
-    /// The coordinator counted the connection as lost, or has an earlier session for it. The client must connect again.
+    /// The coordinator has expired this connection, or holds an older session for it. The client must reconnect.
     Outdated,
     /// This node has no majority, and the session is stored in the cluster.
     CutOff,

@@ -29,8 +29,10 @@ pub(crate) fn queue_name(share: &Filter, topic: &TopicName) -> String {
 }
 
 impl Mqtt {
-    /// Prepares the queues for a new member. `starts` must be older than the call: of two first members, each then resets the
-    /// queue to a position before the other's SUBACK.
+    /// Creates the queues of a shared subscription. Its first member resets them to `starts`.
+    ///
+    /// The caller must read `starts` before this call. If two members both count as the first, neither reset then skips a
+    /// message that was published after the other's SUBACK.
     pub(crate) async fn open_share(
         &self,
         share: &Filter,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker_api::error::FetchError;
 use broker_api::{Delivered, Gap, GapReason, Isolation, PollResponse, ReadOrder, truncated_copy};
 use broker_partitions::replica::Replica;
-use broker_partitions::replica::partial::{CacheEntry, PartialBatch};
+use broker_partitions::replica::partial::{CachedPartialBatch, PartialBatch};
 use broker_partitions::replica::tail::DecodedBatch;
 use model::limits::{FETCH_BYTES_MAX, POLL_RECORDS_MAX};
 use model::{Offset, PartitionIndex, Record, Timestamp};
@@ -102,7 +102,7 @@ impl ScanOutput for Decoder {
     }
 
     fn resume(&mut self, span: &mut ScanRange<'_>, replica: &Replica) -> bool {
-        let Some(CacheEntry {
+        let Some(CachedPartialBatch {
             batch: partial_batch,
             version,
             ..

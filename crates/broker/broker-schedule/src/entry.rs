@@ -26,7 +26,7 @@ pub enum Entry {
     /// Messages were delivered, cancelled or transferred.
     Remove {
         topic: TopicId,
-        messages: Vec<MessageRef>,
+        messages: Vec<StoredMessageRef>,
     },
     /// Messages are about to be published. Replaces the topic's previous `Release`.
     Release {
@@ -39,7 +39,7 @@ pub enum Entry {
 
 /// The facts that remove a message from the index without reading it again.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MessageRef {
+pub struct StoredMessageRef {
     pub(super) position: SchedulePosition,
     pub(super) id: String,
     /// The [`stored_size`] of its `Add`.
@@ -51,12 +51,12 @@ pub struct MessageRef {
 pub struct Release {
     /// Sorted.
     pub(super) positions: Vec<SchedulePosition>,
-    pub(super) ends: TopicEnds,
+    pub(super) ends: TopicEndOffsets,
 }
 
 /// The end offsets of some partitions at one moment. Messages that were published to them later lie above.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TopicEnds {
+pub struct TopicEndOffsets {
     pub(super) topic: TopicId,
     pub(super) offsets: Vec<(PartitionIndex, Offset)>,
 }
@@ -109,8 +109,8 @@ wire::coded! { Stored:
     struct ScheduledMessage { id, deliver_at, partition, record }
     struct Record { key, value, headers, timestamp }
     struct Header { name, value }
-    struct MessageRef { position, id, size }
+    struct StoredMessageRef { position, id, size }
     struct SchedulePosition { deliver_at, sequence }
     struct Release { positions, ends => |it| it.positions.is_sorted() }
-    struct TopicEnds { topic, offsets }
+    struct TopicEndOffsets { topic, offsets }
 }

@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 use model::{Offset, Timestamp, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
 
-use super::entry::{Entry, MessageRef, Release};
+use super::entry::{Entry, Release, StoredMessageRef};
 use crate::rpc::{SchedulePosition, TargetTopic};
 
 #[derive(Debug, Default)]
@@ -224,7 +224,7 @@ impl TopicIndex {
         self.largest = self.largest.max(size);
     }
 
-    fn remove(&mut self, messages: &[MessageRef]) {
+    fn remove(&mut self, messages: &[StoredMessageRef]) {
         for message in messages {
             if let Some(offset) = self.by_time.remove(&message.position) {
                 self.by_id.remove(&(hash_of(&message.id.as_str()), offset));

@@ -15,7 +15,7 @@ use seglog::{Health, ReadError, Store};
 use wire::Batch;
 
 use super::Scheduler;
-use super::entry::{Entry, MessageRef, stored_size};
+use super::entry::{Entry, StoredMessageRef, stored_size};
 use crate::rpc::SchedulePosition;
 
 /// The id of the local log, which is the same in every data directory. It belongs to no topic.
@@ -97,8 +97,8 @@ impl StoredMessage {
         }
     }
 
-    pub(super) fn reference(&self) -> MessageRef {
-        MessageRef {
+    pub(super) fn reference(&self) -> StoredMessageRef {
+        StoredMessageRef {
             position: self.position(),
             id: self.message.id.clone(),
             size: self.size,

@@ -13,7 +13,7 @@ use sorted::SortedSet;
 use wire::cursor::Cursor;
 
 use super::Scheduler;
-use super::entry::TopicEnds;
+use super::entry::TopicEndOffsets;
 use super::log::StoredMessage;
 use super::placement::partition_of;
 
@@ -26,7 +26,7 @@ impl Scheduler {
         &self,
         topic: &Arc<Topic>,
         messages: &[StoredMessage],
-    ) -> Result<TopicEnds, FetchError> {
+    ) -> Result<TopicEndOffsets, FetchError> {
         let place = |it: &StoredMessage| partition_of(topic, &it.message);
         let partitions = match topic.places_keys() {
             true => Vec::from_iter(SortedSet::from_iter(messages.iter().map(place))),
@@ -35,7 +35,7 @@ impl Scheduler {
         let offsets = self
             .read
             .all_positions(topic, &partitions, &ReadStart::Latest);
-        Ok(TopicEnds {
+        Ok(TopicEndOffsets {
             topic: topic.id,
             offsets: offsets.await?,
         })
@@ -45,7 +45,7 @@ impl Scheduler {
     pub(super) async fn take_delivered(
         &self,
         topic: &Arc<Topic>,
-        since: &TopicEnds,
+        since: &TopicEndOffsets,
         messages: &mut Vec<StoredMessage>,
     ) -> Result<Vec<StoredMessage>, FetchError> {
         let mut by_id: HashMap<&[u8], Vec<&StoredMessage>> = HashMap::new();

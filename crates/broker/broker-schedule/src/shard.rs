@@ -20,7 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, RwLock, mpsc};
 use tokio::time::timeout;
 use wire::BatchBuilder;
 
-use super::entry::{Entry, MessageRef, stored_size};
+use super::entry::{Entry, StoredMessageRef, stored_size};
 use super::index::{Index, hash_of};
 use super::log::{Log, StoredMessage, decode};
 use crate::rpc::{SchedulePosition, ScheduleResponse, TargetTopic};
@@ -200,12 +200,12 @@ impl Shard {
         let select = |index: &Index| index.offsets_of(topic, id).collect();
         let read = self.read(select, u64::MAX, |it| it.reference()).await?;
         let read = read.into_iter().map(|(_, message)| message);
-        let mut messages: Vec<MessageRef> = read.filter(|it| it.id == id).collect();
+        let mut messages: Vec<StoredMessageRef> = read.filter(|it| it.id == id).collect();
         let (is_found, end) = {
             let mut state = self.state.lock();
             let read = messages.len();
             messages.retain(|it| state.index.offset_at(topic, it.position).is_some());
-            let is_released = |message: &MessageRef| {
+            let is_released = |message: &StoredMessageRef| {
                 let topic = state.index.topic(topic);
                 topic.is_some_and(|it| it.is_released(message.position))
             };

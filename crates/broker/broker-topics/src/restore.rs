@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::contents::{SavedLink, SavedTopic};
+use archive::contents::{SavedChainLink, SavedTopic};
 use broker_access::Permit;
 use broker_api::error::{Outage, TopicError};
 use broker_partitions::topic::Topic;
@@ -36,7 +36,7 @@ impl Topics {
     /// Describes a topic's configuration and links. Their logs are left empty.
     pub fn to_saved(&self, topic: &Arc<Topic>) -> SavedTopic {
         let (catalog, chain) = (self.node.catalog(), self.chain(topic));
-        let links = chain.links().iter().map(|link| SavedLink {
+        let links = chain.links().iter().map(|link| SavedChainLink {
             id: link.id,
             mode: link.mode(),
             created: link.created,
@@ -276,7 +276,7 @@ pub(crate) fn public_properties(catalog: &Catalog, topic: TopicId) -> Properties
 }
 
 /// A gossip link counts as grown from one partition, because a key may be in any of its logs.
-fn initial_partitions(link: &SavedLink) -> u32 {
+fn initial_partitions(link: &SavedChainLink) -> u32 {
     let count = link.logs.len() as u32;
     match link.mode {
         Mode::Leader => link
@@ -287,7 +287,7 @@ fn initial_partitions(link: &SavedLink) -> u32 {
 }
 
 /// Moves the creation time of a successor forward until its offsets follow the link's, in case this cluster's clock is behind.
-fn later_than_offsets(link: &SavedLink, at: Timestamp) -> Timestamp {
+fn later_than_offsets(link: &SavedChainLink, at: Timestamp) -> Timestamp {
     let end = link
         .logs
         .iter()

@@ -175,7 +175,7 @@ impl Trimmer {
         by_age.into_iter().chain(by_id).min().unwrap_or(Offset::MAX)
     }
 
-    /// Returns the start offsets of the leaders. A follower with a full disk fetches nothing, and would never learn them.
+    /// Asks the leaders for their log start offsets. Followers learn them by fetching, but stop that when their disk is full.
     async fn leaders_cuts(&self) -> Vec<Cut> {
         let mut cuts = Vec::new();
         for topic in self

@@ -15,7 +15,7 @@ use wire::Batch;
 use wire::codec::{Coded, DecodeError, Format};
 
 use crate::contents::{
-    DelayedMessage, GroupState, SavedAccess, SavedCommit, SavedGroup, SavedLink, SavedLog,
+    DelayedMessage, GroupState, SavedAccess, SavedChainLink, SavedCommit, SavedGroup, SavedLog,
     SavedSession, SavedTopic,
 };
 use crate::{
@@ -134,7 +134,7 @@ wire::coded! { ArchiveFormat:
     struct SavedTopic {
         name, settings, replication, is_compacted, is_signed, properties, links => |it| !it.links.is_empty()
     }
-    struct SavedLink {
+    struct SavedChainLink {
         id, mode, created, initial_partitions, logs
         => |it| (1..=PARTITIONS_PER_TOPIC_MAX as usize).contains(&it.logs.len())
     }

@@ -21,12 +21,12 @@ pub struct SavedTopic {
     pub is_signed: bool,
     pub properties: Vec<(String, String)>,
     /// The predecessors, oldest first, and then the topic itself. Never empty.
-    pub links: Vec<SavedLink>,
+    pub links: Vec<SavedChainLink>,
 }
 
 /// A topic between two changes of its mode or partition count.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SavedLink {
+pub struct SavedChainLink {
     pub id: TopicId,
     pub mode: Mode,
     /// The time from which the first offsets of a successor derive.

@@ -38,7 +38,7 @@ pub struct DeliveryTracker {
 }
 
 /// The coordinator's state that [`DeliveryTracker`] needs to query.
-pub trait GroupState {
+pub trait GroupLookup {
     /// Returns whether the consumer's session is alive.
     fn is_member(&self, consumer: &InstanceId) -> bool;
     fn commit(&self, partition: PartitionId) -> Option<Offset>;
@@ -118,7 +118,7 @@ impl DeliveryTracker {
         &mut self,
         now: Instant,
         claim: &DeliveryRequest<'_>,
-        group: &impl GroupState,
+        group: &impl GroupLookup,
     ) -> DeliveryAllowance {
         let known = self.consumers.remove(claim.consumer);
         let mut consumer = known.unwrap_or_else(|| Consumer {
@@ -164,7 +164,7 @@ impl DeliveryTracker {
         now: Instant,
         partitions: &[PartitionId],
         to: &InstanceId,
-        group: &impl GroupState,
+        group: &impl GroupLookup,
     ) -> bool {
         let (mut reader, mut is_free) = (Consumer::default(), true);
         for partition in partitions {
@@ -316,7 +316,7 @@ impl DeliveryTracker {
         &mut self,
         claim: &DeliveryRequest<'_>,
         consumer: &mut Consumer,
-        group: &impl GroupState,
+        group: &impl GroupLookup,
     ) {
         for &(index, end) in claim.after.map(Cursor::positions).unwrap_or_default() {
             let topic = claim.topic;
@@ -338,7 +338,7 @@ impl DeliveryTracker {
         partition: PartitionId,
         name: &InstanceId,
         consumer: &mut Consumer,
-        group: &impl GroupState,
+        group: &impl GroupLookup,
     ) -> bool {
         let reader = self
             .readers

@@ -78,7 +78,7 @@ mod topics;
 pub use commits::Commit;
 pub use coordinator::Coordinator;
 pub use deliveries::{
-    Delivery, DeliveryAllowance, DeliveryRequest, DeliveryTracker, GroupState, PartitionStall,
+    Delivery, DeliveryAllowance, DeliveryRequest, DeliveryTracker, GroupLookup, PartitionStall,
 };
 pub use error::Error;
 pub use input::{

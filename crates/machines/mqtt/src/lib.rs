@@ -34,7 +34,7 @@ pub use self::entry::{Delivery, DeliveryOptions, MemoryMeter, Position, SharedMe
 pub use self::message::{Message, MessageId, Properties, Qos};
 pub use self::page::MergedPage;
 pub use self::refusal::{Refusal, RefusalReason};
-pub use self::relocation::RestoredTopics;
+pub use self::relocation::RestoredTopicIds;
 pub use self::retained::{RetainedIndex, RetainedPage, RetainedSummary, RetainedView};
 pub use self::routes::{Routes, companion_of};
 pub use self::stored::{

@@ -11,14 +11,14 @@ use crate::subscription::without_fallback;
 use crate::{PublishStage, StoredSession};
 
 #[derive(Debug, Default)]
-pub struct RestoredTopics {
+pub struct RestoredTopicIds {
     /// The new id of each topic's first link.
     pub topics: SortedMap<TopicName, TopicId>,
     /// The new id of each link and the ends of its logs, by its old id.
     pub links: SortedMap<TopicId, (TopicId, Vec<Offset>)>,
 }
 
-impl RestoredTopics {
+impl RestoredTopicIds {
     /// Returns the topics of a session that are restored.
     pub fn read_by(&self, session: &StoredSession) -> Vec<TopicName> {
         let starts = session

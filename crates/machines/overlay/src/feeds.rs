@@ -256,7 +256,7 @@ impl EdgeFeeds {
                     log,
                     from: ends.theirs,
                     scope: 0,
-                    is_sure: true,
+                    is_from_exact: true,
                 };
                 link.in_flight.push((part, feed.start));
             }

@@ -39,7 +39,7 @@ pub struct Members(Vec<Peer>);
 pub struct TreePosition {
     /// The member that forwards records to this one.
     pub parent: Peer,
-    /// The highest level to which this member forwards.
+    /// The highest subcube level to which this member forwards records.
     pub scope: u32,
     /// The number of hops from the origin.
     pub depth: u32,

@@ -150,7 +150,7 @@ pub struct PushedRange {
     /// The encoded subcube levels to which the receiver must forward, below 256. See [`RecordSource::Pushed`].
     pub scope: u32,
     /// False if an earlier push timed out, so the receiver may have records after `from`. The host then sends few.
-    pub is_sure: bool,
+    pub is_from_exact: bool,
 }
 
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::parents::Attach;
-use crate::rpc::{self, EdgeAttachment};
+use crate::rpc::{self, EdgeTopicAttachment};
 use crate::{CHECK_INTERVAL, Gossip};
 
 const TOPICS_PER_REQUEST_MAX: usize = 64;
@@ -130,7 +130,7 @@ impl Gossip {
             .iter()
             .filter_map(|it| Some((self.topics.gossip_by_id(it.topic)?, it.downloads)));
         let open: Vec<(GossipTopic, bool)> = open.collect();
-        let attachments = open.iter().map(|(topic, downloads)| EdgeAttachment {
+        let attachments = open.iter().map(|(topic, downloads)| EdgeTopicAttachment {
             topic: topic.id,
             heads: downloads.then(|| topic.synced_ends()),
         });

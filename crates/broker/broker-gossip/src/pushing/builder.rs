@@ -97,7 +97,7 @@ impl PushBuilder {
 }
 
 fn share_of(part: &PushedRange, left: usize) -> usize {
-    match part.is_sure {
+    match part.is_from_exact {
         true => left,
         false => left.min(UNCERTAIN_END_BYTES),
     }
@@ -131,7 +131,7 @@ mod tests {
             log: id,
             from: Offset::ZERO,
             scope: 0,
-            is_sure: true,
+            is_from_exact: true,
         };
         (part, Some(Arc::new(log)))
     }

@@ -72,7 +72,7 @@ WITH RECURSIVE numbers (number) AS (
 ) INSERT INTO held SELECT id, number FROM topics JOIN numbers ON number < partitions;
 ";
 
-/// Migrates from version 3: the last boot is unknown, and a broker has opened the database.
+/// Migrates from version 3. It adds `boot`, which is unknown, and `opened`, which is true for an existing database.
 const ADD_BOOT: &str = "
 ALTER TABLE node ADD COLUMN boot BLOB CHECK (length(boot) = 16);
 ALTER TABLE node ADD COLUMN opened INTEGER NOT NULL DEFAULT 1;

@@ -24,7 +24,7 @@ pub struct PartialBatchCache {
 
 #[derive(Debug, Default)]
 pub struct NodeBatchCache {
-    rests: SortedMap<(PartitionId, Offset), CacheEntry>,
+    rests: SortedMap<(PartitionId, Offset), CachedPartialBatch>,
     /// The keys in insertion order.
     ages: SortedMap<u64, (PartitionId, Offset)>,
     bytes: usize,
@@ -43,7 +43,7 @@ pub struct PartialBatch {
 }
 
 #[derive(Debug, Clone)]
-pub struct CacheEntry {
+pub struct CachedPartialBatch {
     pub batch: PartialBatch,
     /// The partition's cache version when the batch was read.
     pub version: u64,
@@ -71,7 +71,7 @@ impl PartialBatchCache {
 
     /// Returns the cached records from `next` to the end of their batch. Returns `None` at a batch's first offset, so
     /// that the scan decides again whether to skip the batch.
-    pub fn at(&self, partition: PartitionId, next: Offset) -> Option<CacheEntry> {
+    pub fn at(&self, partition: PartitionId, next: Offset) -> Option<CachedPartialBatch> {
         let mut rest = self.node.lock().before(partition, next)?.clone();
         let batch = &mut rest.batch;
         if next <= batch.base || batch.last < next || rest.version != self.version() {
@@ -96,7 +96,7 @@ impl PartialBatchCache {
         if !batch.is_detached {
             (batch.records, batch.is_detached) = (batch.records.detached(), true);
         }
-        let rest = CacheEntry {
+        let rest = CachedPartialBatch {
             batch,
             version,
             until,
@@ -107,12 +107,12 @@ impl PartialBatchCache {
 }
 
 impl NodeBatchCache {
-    fn before(&self, partition: PartitionId, next: Offset) -> Option<&CacheEntry> {
+    fn before(&self, partition: PartitionId, next: Offset) -> Option<&CachedPartialBatch> {
         let keys = (partition, Offset::ZERO)..=(partition, next);
         self.rests.range(keys).next_back().map(|(_, rest)| rest)
     }
 
-    fn keep(&mut self, partition: PartitionId, rest: CacheEntry) {
+    fn keep(&mut self, partition: PartitionId, rest: CachedPartialBatch) {
         let (from, bytes) = (rest.batch.from, rest.bytes());
         // Leave most of the decompression memory to reads in progress.
         let max = PARTIAL_BATCH_CACHE_BYTES_MAX.min(expanded().bytes_max() / 8);
@@ -134,7 +134,7 @@ impl NodeBatchCache {
         self.ages.insert(self.clock, (partition, from));
         let age = self.clock;
         self.rests
-            .insert((partition, from), CacheEntry { age, ..rest });
+            .insert((partition, from), CachedPartialBatch { age, ..rest });
     }
 
     fn remove(&mut self, key: (PartitionId, Offset)) {
@@ -145,7 +145,7 @@ impl NodeBatchCache {
     }
 }
 
-impl CacheEntry {
+impl CachedPartialBatch {
     const fn bytes(&self) -> usize {
         self.batch.records.payload_len()
     }
@@ -218,7 +218,7 @@ mod tests {
             keep(&partial, index, 0, 9_000);
         }
         let kept = partial.node.lock();
-        let bytes: usize = kept.rests.values().map(CacheEntry::bytes).sum();
+        let bytes: usize = kept.rests.values().map(CachedPartialBatch::bytes).sum();
         assert_eq!(kept.bytes, bytes);
         assert_eq!(kept.ages.len(), kept.rests.len());
         assert!(

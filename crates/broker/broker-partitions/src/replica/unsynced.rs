@@ -112,7 +112,8 @@ impl Replica {
         let _known = usable.compare_exchange(UNKNOWN, first, order, order);
     }
 
-    /// Offers a batch that the store has just accepted, unless its write has already ended. Call it under `log`.
+    /// Makes an accepted batch available to followers before it is synced. Does nothing if its write has finished or failed.
+    /// The caller must hold the `log` lock.
     pub(super) fn offer(&self, attempt: u64, batch: Batch) {
         let header = batch.header();
         let mut outcomes = self.outcomes.lock();

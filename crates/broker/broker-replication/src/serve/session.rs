@@ -125,7 +125,7 @@ pub(super) struct SessionReplicas {
     /// The indexes of the replicas that have records beyond the high watermark last sent.
     uncommitted: SortedSet<usize>,
     signal: Arc<SessionSignal>,
-    /// The last time that a fetch counted as a heartbeat for all replicas that are awake, including the unchanged ones.
+    /// The last time that a fetch renewed the heartbeat of every awake replica, including those that it did not list.
     refreshed: Option<Instant>,
     /// Rotates the serving order, so that no replica is always last.
     turn: usize,

@@ -38,7 +38,7 @@ pub(crate) enum Request {
     History(MetricScope),
     TopicSamples(Timestamp),
     Connections,
-    /// Applies the latest emptying of a topic.
+    /// Deletes the local records that a topic had when it was last emptied.
     TrimEmptied {
         topic: TopicId,
     },

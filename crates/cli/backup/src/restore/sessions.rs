@@ -5,7 +5,7 @@ use archive::{DataFile, Request, Response};
 use backup_records::calls::{call, unexpected};
 use backup_records::check::read_sessions;
 use model::TopicName;
-use mqtt::RestoredTopics;
+use mqtt::RestoredTopicIds;
 use terminal::exit::{Failure, Outcome};
 
 use super::Run;
@@ -58,8 +58,8 @@ impl Run {
 }
 
 /// Leaves out a topic with a new name, which no session reads.
-fn restored_topics(topics: &[Restored<'_>]) -> RestoredTopics {
-    let mut restored = RestoredTopics::default();
+fn restored_topics(topics: &[Restored<'_>]) -> RestoredTopicIds {
+    let mut restored = RestoredTopicIds::default();
     for topic in topics {
         let saved = &topic.selected.copied.topic;
         if saved.name == topic.selected.name {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use groups::{Delivery, DeliveryRequest, DeliveryTracker, GroupState, InstanceId};
+use groups::{Delivery, DeliveryRequest, DeliveryTracker, GroupLookup, InstanceId};
 use model::limits::{HANDOVER_TIMEOUT, LATE_COMMIT_MAX};
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use sorted::SortedMap;
@@ -30,7 +30,7 @@ struct State {
     commit: u64,
 }
 
-impl GroupState for State {
+impl GroupLookup for State {
     fn is_member(&self, consumer: &InstanceId) -> bool {
         !self.expired.contains(consumer)
     }

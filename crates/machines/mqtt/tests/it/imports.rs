@@ -3,7 +3,7 @@
 use mqtt::coordinator::{ConnectRequest, Input, Reply, Request};
 use mqtt::{
     ConnectionId, DeliveryOptions, InFlightPublish, PacketId, Position, PublishStage,
-    RestoredTopics, SessionProgress, SessionUpdate, StoredSession, SubscriptionChange,
+    RestoredTopicIds, SessionProgress, SessionUpdate, StoredSession, SubscriptionChange,
 };
 
 use crate::fixtures::{CLIENT, Host, connect, connection, subscription, time, topic};
@@ -142,7 +142,7 @@ fn a_restored_session_continues_in_the_new_links_within_their_ends() {
     // The end of the backup, and the offsets of a new and of a surviving session. The latter sends its open message again.
     for (end, expected) in [(9, [5, 4]), (3, [3, 3])] {
         let ends = vec![cursor(1, [end]).positions()[0].1];
-        let restored = RestoredTopics {
+        let restored = RestoredTopicIds {
             topics: [(topic(), link_id(1))].into(),
             links: [(link_id(0), (link_id(1), ends))].into(),
         };

@@ -31,8 +31,8 @@ pub(super) struct SubcubeProgress {
     suspect_level: u32,
     /// True after a timeout in this subcube. The next target must then be known to be alive.
     must_probe: bool,
-    /// False after a timeout, until the next acknowledgement: the subcube may have records beyond `covered`.
-    is_sure: bool,
+    /// True if `covered` is exact. After a push times out, it is only a lower bound until the next acknowledgement.
+    is_covered_exact: bool,
 }
 
 enum Choice {
@@ -57,7 +57,7 @@ impl SubcubeProgress {
             target: None,
             suspect_level: 0,
             must_probe: false,
-            is_sure: true,
+            is_covered_exact: true,
         }
     }
 
@@ -86,7 +86,7 @@ impl SubcubeProgress {
     }
 
     fn has(&mut self, end: Offset) {
-        (self.covered, self.is_sure, self.must_probe) = (end, true, false);
+        (self.covered, self.is_covered_exact, self.must_probe) = (end, true, false);
         self.skip_unowed();
     }
 
@@ -211,7 +211,7 @@ impl Disseminator {
             if let Some(level) = self.level(*task) {
                 level.target = None;
                 level.must_probe = true;
-                level.is_sure = false;
+                level.is_covered_exact = false;
             }
         }
         tasks.into_iter().for_each(|task| self.assign(now, task));
@@ -370,7 +370,7 @@ impl Disseminator {
                 log: task.log,
                 from: level.covered,
                 scope: scope.number(),
-                is_sure: level.is_sure,
+                is_from_exact: level.is_covered_exact,
             });
         }
         if parts.is_empty() {
