@@ -42,6 +42,7 @@ install_packages() {
 install_tools() {
     local packages=(binutils btrfs-progs chromium curl debootstrap fish haproxy iproute2 kcat mosquitto
         mosquitto-clients nginx openssh-client openssh-server openssl prometheus shellcheck sudo tcsh xfsprogs zsh)
+    python3 -c 'import ensurepip' || packages+=(python3-venv)
     command -v npm || packages+=(nodejs npm)
     command -v javac || packages+=(default-jdk-headless)
     command -v mvn || packages+=(maven)
