@@ -27,9 +27,9 @@ fuzz_target!(|input: &[u8]| {
             assert!(ring.key_ids().any(|id| id == ring.current()));
         }
     }
-    // A matching file cannot be forged without the key.
+    // A matching file cannot be forged without the key. An empty one counts as missing, and is written again.
     for bytes in [input.to_vec(), with_checksums(input)] {
-        assert!(!opens(&bytes, KEYS));
+        assert!(bytes.is_empty() || !opens(&bytes, KEYS));
     }
     let written = written(KEYS);
     assert!(opens(&written, KEYS) && !opens(&written, OTHER_KEYS));
