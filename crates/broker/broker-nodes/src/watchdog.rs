@@ -99,6 +99,10 @@ impl Watchdog {
             let is_slow = detector.check(self.node.now(), self.node.write_progress());
             self.on_disk_speed(is_slow, detector.is_stalled());
             let mine = self.own_health();
+            // The other nodes would take a shutdown for a failed store.
+            if self.node.is_closed() {
+                return;
+            }
             self.list_sick_nodes(mine.condition);
             match events.next(mine.condition, self.node.now()) {
                 Some(DiskEvent::IsFull) => tracing::warn!(
@@ -145,13 +149,8 @@ impl Watchdog {
     fn list_sick_nodes(&self, own: StoreCondition) {
         let (before, others) = (self.node.sick_nodes(), self.unhealthy_nodes());
         for (node, condition) in others.iter().filter(|(node, _)| !before.contains(node)) {
-            if *condition == StoreCondition::Stopped {
-                // A node whose store has failed logs the cause itself.
-                tracing::info!("node {node} is shutting down, or its store has failed");
-            } else {
-                let condition = condition.as_str();
-                tracing::warn!(condition, "node {node} reports a problem with its disk");
-            }
+            let condition = condition.as_str();
+            tracing::warn!(condition, "node {node} reports a problem with its disk");
         }
         let me = (own != StoreCondition::Ok).then_some(self.node.id());
         let sick = others.into_iter().map(|(node, _)| node).chain(me);

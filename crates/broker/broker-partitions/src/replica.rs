@@ -19,7 +19,7 @@ pub mod partial;
 pub mod producers;
 mod replication;
 pub mod signer;
-mod skipped;
+pub mod skipped;
 pub mod tail;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
-use broker_partitions::replica::jumps::end_before_late;
+use broker_partitions::replica::skipped::end_before_late;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_topics::Topics;

@@ -2,7 +2,6 @@
 //!
 //! A jump is an [`EpochStart`] at a multiple of 2²², as in an origin log. Followers copy it like any other batch.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -134,17 +133,6 @@ pub fn fill_hole(mut end: Offset, to: Offset) -> Result<Vec<Batch>, PublishError
     Ok(batches)
 }
 
-/// Returns the end of a log without its jumps past `limit`. `skipped` has the offsets that each jump has left out.
-pub fn end_before_late(end: Offset, skipped: &[(Offset, Offset)], limit: Offset) -> Offset {
-    first_late_jump(skipped, limit).map_or(end, |jump| jump.start)
-}
-
-/// Returns the offsets that the first jump past `limit` has left out.
-pub fn first_late_jump(skipped: &[(Offset, Offset)], limit: Offset) -> Option<Range<Offset>> {
-    let late = skipped.iter().filter(|(_, to)| *to > limit);
-    late.min().map(|&(from, to)| from..to)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -186,24 +174,6 @@ mod tests {
                 )
             });
             assert_eq!(Vec::from_iter(described), expected, "{end}..{to}");
-        }
-    }
-
-    #[test]
-    fn jumps_after_the_change_are_late() {
-        let offset = |at| Offset::new(at).unwrap();
-        let range = |(end, first)| (offset(end), offset(first));
-        // Newest first, the order in which they are found at startup.
-        let epochs = [(205, 301), (120, 201), (0, 101)].map(range);
-        for (limit, expected) in [
-            (100, Some((0, 101))),
-            (150, Some((120, 201))),
-            (201, Some((205, 301))),
-            (301, None),
-        ] {
-            let late = first_late_jump(&epochs, offset(limit));
-            let found = late.map(|late| (late.start.get(), late.end.get()));
-            assert_eq!(found, expected, "{limit}");
         }
     }
 }

@@ -61,7 +61,41 @@ impl SkippedOffsets {
     }
 }
 
+/// Returns the end of a log without its jumps past `limit`. `skipped` has the offsets that each jump has left out.
+pub fn end_before_late(end: Offset, skipped: &[(Offset, Offset)], limit: Offset) -> Offset {
+    first_late_jump(skipped, limit).map_or(end, |jump| jump.start)
+}
+
+/// Returns the offsets that the first jump past `limit` has left out.
+pub fn first_late_jump(skipped: &[(Offset, Offset)], limit: Offset) -> Option<Range<Offset>> {
+    let late = skipped.iter().filter(|(_, to)| *to > limit);
+    late.min().map(|&(from, to)| from..to)
+}
+
 fn range_of(batch: &Batch) -> Option<Range<Offset>> {
     let start = EpochStart::read(batch)?;
     Some(start.previous_end..batch.next_offset())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jumps_after_the_change_are_late() {
+        let offset = |at| Offset::new(at).unwrap();
+        let range = |(end, first)| (offset(end), offset(first));
+        // Newest first, the order in which they are found at startup.
+        let epochs = [(205, 301), (120, 201), (0, 101)].map(range);
+        for (limit, expected) in [
+            (100, Some((0, 101))),
+            (150, Some((120, 201))),
+            (201, Some((205, 301))),
+            (301, None),
+        ] {
+            let late = first_late_jump(&epochs, offset(limit));
+            let found = late.map(|late| (late.start.get(), late.end.get()));
+            assert_eq!(found, expected, "{limit}");
+        }
+    }
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_partitions::replica::jumps::end_before_late;
+use broker_partitions::replica::skipped::end_before_late;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
 use catalog::{Command, FinalOffset};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use broker_api::error::PublishError;
 use broker_partitions::replica::Replica;
-use broker_partitions::replica::jumps::first_late_jump;
+use broker_partitions::replica::skipped::first_late_jump;
 use broker_partitions::topic::GossipTopic;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_topics::log_extent::LogExtent;

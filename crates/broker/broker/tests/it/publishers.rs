@@ -19,14 +19,31 @@ fn source(client: u32) -> PublishSource<'static> {
     }
 }
 
+fn topic(number: u16) -> TopicId {
+    let mut id = [0; 16];
+    id[..2].copy_from_slice(&number.to_be_bytes());
+    TopicId::from_bytes(id)
+}
+
+#[test]
+fn replaced_and_forgotten_publishers_do_not_count_towards_the_limit() {
+    let publishers = Publishers::default();
+    let limit = u16::try_from(PUBLISHERS_REMEMBERED_MAX).unwrap();
+    publishers.note(topic(limit), &source(1), 1, at(0));
+    publishers.forget_silent(at(400_000));
+    for client in 0..1_000 {
+        publishers.note(topic(0), &source(client), 1, at(400_000));
+    }
+    for number in 1..=limit - PUBLISHERS_PER_TOPIC_MAX as u16 {
+        publishers.note(topic(number), &source(1), 1, at(400_001));
+    }
+    let known = (0..=limit).map(|it| publishers.of(topic(it), at(400_001)).len());
+    assert_eq!(known.sum::<usize>(), PUBLISHERS_REMEMBERED_MAX);
+}
+
 #[test]
 fn the_most_recent_publishers_are_kept() {
     let publishers = Publishers::default();
-    let topic = |number: u16| {
-        let mut id = [0; 16];
-        id[..2].copy_from_slice(&number.to_be_bytes());
-        TopicId::from_bytes(id)
-    };
     for time in 0..1_000 {
         publishers.note(topic(0), &source(7), 2, at(time));
         publishers.note(topic(0), &source(1_000 + time as u32), 1, at(time));

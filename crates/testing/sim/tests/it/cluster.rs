@@ -11,6 +11,7 @@ const KNOWN_PURE: [u64; 17] = [
     933_805, 942_493, 943_140, 5_000_022, 5_001_411, 5_002_753, 6_057_930,
 ];
 const KNOWN_WHOLE: [u64; 4] = [114, 900_222, 902_081, 902_678];
+const WHOLE_SEEDS: u64 = 16;
 /// Every kind of fault must occur within this many seeds.
 const COVERAGE_SEEDS_MAX: u64 = 100;
 
@@ -30,7 +31,7 @@ fn pure_machines_survive_seeded_faults() {
 fn whole_nodes_survive_seeded_faults() {
     let reports = explore(
         "cluster",
-        seeds(2, (0..16).chain(KNOWN_WHOLE)),
+        seeds(2, (0..WHOLE_SEEDS).chain(KNOWN_WHOLE)),
         8,
         whole::run,
     );
@@ -53,7 +54,7 @@ fn whole_nodes_survive_seeded_faults() {
     let mut faults = whole::Faults::default();
     reports.iter().for_each(|report| faults.add(&report.faults));
     // Any change of the code shifts the traces, so the rarest faults may need further seeds.
-    let mut further = 16..COVERAGE_SEEDS_MAX;
+    let mut further = WHOLE_SEEDS..COVERAGE_SEEDS_MAX;
     for fault in whole::Fault::ALL {
         while faults.count(fault) == 0 {
             let seed = further.next();
