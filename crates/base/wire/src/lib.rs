@@ -24,6 +24,7 @@ mod selector;
 mod spread;
 pub mod transaction;
 mod varint;
+mod version;
 
 pub use batch::{Batch, BatchBuilder, BatchError, BatchHeader, Compression};
 pub use cursor::{Cursor, CursorError};
@@ -32,3 +33,4 @@ pub use gap::CompactedRange;
 pub use murmur2::{murmur2, partition_for_key};
 pub use selector::TopicSelector;
 pub use spread::RoundRobinPartitioner;
+pub use version::RecordVersion;

@@ -47,7 +47,7 @@ impl Backups {
     }
 
     /// Asks the leaders of these logs.
-    pub(crate) async fn cuts_of(&self, logs: Vec<PartitionId>) -> Result<Vec<LogCut>, BackupError> {
+    async fn cuts_of(&self, logs: Vec<PartitionId>) -> Result<Vec<LogCut>, BackupError> {
         let (catalog, mut by_leader) = (self.node.catalog(), SortedMap::<NodeId, Vec<_>>::new());
         for log in logs {
             let state = catalog

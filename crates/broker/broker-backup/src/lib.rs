@@ -77,9 +77,17 @@ impl Backups {
             Request::ReadDelayed { topic, after } => {
                 self.read_delayed(&topic, after.as_deref()).await
             }
-            Request::DescribeTopic(name) => self.describe_topic(&name, Isolation::Committed).await,
-            Request::DescribePastOpen(name) => {
-                self.describe_topic(&name, Isolation::Uncommitted).await
+            Request::DescribeTopic(name) => self.describe_topic(&name, false).await,
+            Request::DescribePastOpen(name) => self.describe_topic(&name, true).await,
+            Request::DescribeState {
+                topic,
+                is_past_open,
+                skips_unavailable,
+            } => {
+                let state = self
+                    .topic_state(&topic, is_past_open, skips_unavailable)
+                    .await?;
+                Ok(Response::TopicState(Box::new(state)))
             }
             Request::PauseCommits => self.pause_commits().await,
             Request::Cut(pause) => self.cut(pause).await,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use archive::contents::{DelayedMessage, SavedAccess, SavedLog};
-use archive::{BatchPage, ReadLogRequest, Request, Response};
+use archive::{BatchPage, ReadLogRequest, Request, Response, TopicState};
 use broker_api::error::{BackupError, FetchError, Outage, TopicError};
 use broker_api::{Isolation, SCHEDULED_PAGE_MAX};
 use broker_partitions::log_reader::BatchVisibility;
@@ -61,70 +61,99 @@ impl Backups {
         })
     }
 
+    /// Answers the `hark backup` of release 0.3.0.
     pub(crate) async fn describe_topic(
         &self,
         name: &TopicName,
-        isolation: Isolation,
+        is_past_open: bool,
     ) -> Result<Response, BackupError> {
+        let state = self.topic_state(name, is_past_open, false).await?;
+        Ok(Response::Topic {
+            topic: Box::new(state.topic),
+            at: state.at,
+            unreachable: state.unreachable,
+        })
+    }
+
+    pub(crate) async fn topic_state(
+        &self,
+        name: &TopicName,
+        is_past_open: bool,
+        skips_unavailable: bool,
+    ) -> Result<TopicState, BackupError> {
         self.topics.refresh().await?;
-        let mut topic = self.topics.to_saved(&self.topics.topic(name)?);
-        let mut unreachable = Vec::new();
+        let (current, began) = (self.topics.topic(name)?, self.node.time());
+        let mut topic = self.topics.to_saved(&current);
+        let (mut unreachable, mut unavailable) = (Vec::new(), Vec::new());
         for link in &mut topic.links {
             let open = self
                 .topics
                 .by_id(link.id)
                 .ok_or_else(|| TopicError::Unknown(name.into()))?;
-            match open.as_gossip() {
-                Some(gossip) => {
-                    unreachable.extend(self.measure_origin_logs(&gossip, &mut link.logs).await);
+            if let Some(gossip) = open.as_gossip() {
+                unreachable.extend(self.measure_origin_logs(&gossip, &mut link.logs).await);
+                continue;
+            }
+            for (led, error) in self
+                .measure_partitions(&open, &mut link.logs, is_past_open)
+                .await
+            {
+                if !skips_unavailable {
+                    return Err(error);
                 }
-                None if isolation == Isolation::Committed => {
-                    self.measure_partitions(&open, &mut link.logs).await?;
-                }
-                None => {
-                    let logs = open
-                        .indexes()
-                        .take(link.logs.len())
-                        .map(|it| open.partition_id(it));
-                    for cut in self.cuts_of(logs.collect()).await? {
-                        if let Some(log) = link.logs.get_mut(cut.log.index.0 as usize) {
-                            (log.start, log.end) = (cut.start, cut.end);
-                        }
-                    }
-                }
+                unavailable.extend(led.into_iter().map(|it| open.partition_id(it)));
             }
         }
         unreachable.order();
         unreachable.dedup();
-        Ok(Response::Topic {
-            topic: Box::new(topic),
+        let deleted_at = match self.topics.has_retention(&current) {
+            true => self.node.catalog().records_deleted_at(current.id),
+            false => Some(began),
+        };
+        Ok(TopicState {
+            topic,
             at: self.node.time(),
             unreachable,
+            unavailable,
+            deleted_at,
         })
     }
 
+    /// Returns the partitions whose leader has not answered, with the cause.
     async fn measure_partitions(
         &self,
         topic: &Topic,
         logs: &mut [SavedLog],
-    ) -> Result<(), BackupError> {
-        let mut by_leader = SortedMap::<NodeId, Vec<PartitionIndex>>::new();
+        is_past_open: bool,
+    ) -> Vec<(Vec<PartitionIndex>, BackupError)> {
+        let mut by_leader = SortedMap::<Option<NodeId>, Vec<PartitionIndex>>::new();
         for index in topic.indexes().take(logs.len()) {
             let leader = topic.partition(index).and_then(|it| it.agreed().leader);
-            let leader = leader.ok_or(FetchError::LeaderUnavailable(Outage::NoLeader))?;
             by_leader.entry(leader).or_default().push(index);
         }
-        let calls = by_leader
-            .iter()
-            .map(|(node, led)| self.bounds_at(*node, topic.id, led.clone()));
+        let calls = by_leader.iter().map(async |(leader, led)| {
+            let leader = leader.ok_or(FetchError::LeaderUnavailable(Outage::NoLeader))?;
+            if !is_past_open {
+                return self.bounds_at(leader, topic.id, led.clone()).await;
+            }
+            let ids = led.iter().map(|it| topic.partition_id(*it)).collect();
+            let cuts = self.cuts_at(leader, ids).await?;
+            Ok(cuts.into_iter().map(|it| it.start..it.end).collect())
+        });
+        let mut failed = Vec::new();
         for (bounds, led) in join_all(calls).await.into_iter().zip(by_leader.values()) {
-            for (index, bounds) in led.iter().zip(bounds?) {
-                if let Some(log) = logs.get_mut(index.0 as usize) {
-                    (log.start, log.end) = (bounds.start, bounds.end);
+            match bounds {
+                Ok(bounds) => {
+                    for (index, bounds) in led.iter().zip(bounds) {
+                        if let Some(log) = logs.get_mut(index.0 as usize) {
+                            (log.start, log.end) = (bounds.start, bounds.end);
+                        }
+                    }
                 }
+                Err(error) => failed.push((led.clone(), error)),
             }
         }
-        Ok(())
+        failed
     }
 
     /// Returns the bounds of partitions that this node leads. Waits for those records that only this node has so far,

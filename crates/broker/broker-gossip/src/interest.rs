@@ -8,6 +8,7 @@
 
 mod listing;
 mod on_demand;
+mod rebuilding;
 mod record;
 mod releasing;
 mod subscribing;
@@ -18,10 +19,11 @@ use std::time::Duration;
 
 use broker_api::error::{Outage, TopicError};
 use broker_partitions::revision::RevisionWatcher;
-use broker_partitions::topic::GossipTopic;
 use broker_partitions::topic::lookup::last_of;
+use broker_partitions::topic::{GossipTopic, Topic};
 use broker_topics::internal::SUBSCRIPTIONS_ID;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, Record, TopicId};
+use overlay::spread::OriginEnds;
 use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
@@ -42,6 +44,8 @@ pub struct SubscriptionTable {
     /// The latest announcement of each node, by origin log.
     announced: Mutex<SortedMap<PartitionIndex, Announcement>>,
     version: AtomicU64,
+    /// For each topic in which this node is a substitute, the ends that the other replicas had when it became one.
+    rebuild_targets: Mutex<SortedMap<TopicId, OriginEnds>>,
     /// True while this node's announcement contains the handoff marker.
     handed_off: AtomicBool,
     announce_lock: tokio::sync::Mutex<()>,
@@ -100,9 +104,35 @@ impl Gossip {
         }
     }
 
-    /// Returns the nodes that store a gossip topic: its assigned replicas, their substitutes, and its subscribers.
+    /// Returns the nodes that store a gossip topic: its assigned replicas, their substitutes, and its subscribers. Those that
+    /// store a topic also store its predecessors.
     pub fn storing_nodes(&self, topic: &GossipTopic) -> SortedSet<NodeId> {
-        self.with_subscribers(topic, self.topics.replicas_and_substitutes(topic))
+        let nodes_of = |it| self.with_subscribers(it, self.topics.replicas_and_substitutes(it));
+        let (mut nodes, current) = (nodes_of(topic), self.current_of(topic));
+        nodes.extend(current.iter().flat_map(nodes_of));
+        nodes
+    }
+
+    /// Returns true if this node stores the gossip topic that a predecessor has become.
+    pub fn stores_topic_of(&self, predecessor: &Topic) -> bool {
+        let current = self.current_of(predecessor);
+        current.is_some_and(|it| self.is_stored_here(&it))
+    }
+
+    /// Returns true if this node should not keep a predecessor that it need not store. An edge node keeps the records of a
+    /// gossip topic until they expire, or the next reader would download them again.
+    pub fn may_release_topic_of(&self, predecessor: &Topic) -> bool {
+        let is_kept = self.is_edge && self.current_of(predecessor).is_some();
+        !is_kept && self.interests.is_restored.load(Ordering::SeqCst)
+    }
+
+    /// Returns the gossip topic that a predecessor has become.
+    fn current_of(&self, predecessor: &Topic) -> Option<GossipTopic> {
+        let current = || self.node.catalog().newest(predecessor.id);
+        let current = predecessor.is_superseded().then(current)?;
+        self.topics
+            .gossip_by_id(current)
+            .filter(|it| it.id != predecessor.id)
     }
 
     fn with_subscribers(&self, topic: &GossipTopic, replicas: Vec<NodeId>) -> SortedSet<NodeId> {
@@ -160,8 +190,13 @@ impl Gossip {
             return;
         }
         self.read_announcements(&log).await;
-        let is_handed_off = self.is_leaving_cluster()
-            && (self.interests.is_handed_off() || self.is_fully_replicated().await);
+        Box::pin(self.track_rebuilds()).await;
+        let was_handed_off = self.interests.is_handed_off();
+        let is_handed_off = match self.is_leaving_cluster() {
+            true => was_handed_off || self.is_fully_replicated().await,
+            // Publishes go to other nodes until this one has its logs back.
+            false => was_handed_off && self.may_lack_own_logs.load(Ordering::SeqCst),
+        };
         if let Err(error) = self.announce_subscriptions(&log, is_handed_off).await {
             tracing::debug!(%error, "could not announce this node's subscriptions; retrying");
             return;
@@ -204,6 +239,7 @@ impl Gossip {
         self.interests
             .is_restored
             .store(is_restored, Ordering::SeqCst);
+        self.interests.version.fetch_add(1, Ordering::SeqCst);
         is_restored
     }
 
@@ -269,7 +305,12 @@ impl Gossip {
     }
 
     fn subscriptions(&self) -> Subscriptions {
-        SortedMap::from_iter(self.subscribed().map(|(topic, why)| (topic.id, why)))
+        let markers = self
+            .finished_rebuilds()
+            .into_iter()
+            .map(|it| (it, Reason::Read));
+        let subscribed = self.subscribed().map(|(topic, why)| (topic.id, why));
+        SortedMap::from_iter(subscribed.chain(markers))
     }
 
     /// Returns the gossip topics that this node is subscribed to. That includes predecessors that are still read here.

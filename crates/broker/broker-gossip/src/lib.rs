@@ -36,7 +36,7 @@ use broker_api::environment::LinkSpeed;
 use broker_nodes::directory::NodeDirectory;
 use broker_partitions::node::Node;
 use broker_partitions::replica::origin::GrownLogs;
-use broker_partitions::revision::RevisionWatcher;
+use broker_partitions::revision::{RevisionCounter, RevisionWatcher};
 use broker_partitions::topic::GossipTopic;
 use broker_remote::RpcClient;
 use broker_topics::Topics;
@@ -89,6 +89,8 @@ pub struct Gossip {
     large_batches: Mutex<SortedMap<NodeId, Vec<LargeBatch>>>,
     reassembly: Mutex<Reassembly>,
     membership_inputs: Mutex<Option<MembershipInputs>>,
+    /// Advanced when topics, subscriptions or live nodes have changed.
+    pub members_changed: RevisionCounter,
     /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
     /// an older release that cannot accept them on its behalf.
     only_old_peers_until: AtomicU64,
@@ -96,6 +98,8 @@ pub struct Gossip {
     failed_forwards: Mutex<SortedMap<NodeId, Instant>>,
     /// True while this node may have scheduled messages that no other node has. A drain waits for their transfer.
     pub holds_scheduled: AtomicBool,
+    /// True while this node may lack origin logs of its own, which it gave up during a drain.
+    may_lack_own_logs: AtomicBool,
     pub interests: SubscriptionTable,
     signing: Signing,
     /// Notified when `__progress` has grown.
@@ -132,9 +136,11 @@ impl Gossip {
             large_batches: Mutex::default(),
             reassembly: Mutex::default(),
             membership_inputs: Mutex::default(),
+            members_changed: RevisionCounter::default(),
             only_old_peers_until: AtomicU64::new(0),
             failed_forwards: Mutex::default(),
             holds_scheduled: AtomicBool::new(false),
+            may_lack_own_logs: AtomicBool::new(true),
             interests: SubscriptionTable::default(),
             signing: Signing::new(data),
             progress_changed: Arc::default(),
@@ -264,6 +270,7 @@ impl Gossip {
             gossiped.iter().for_each(|topic| self.register_topic(topic));
             self.prune_feeds();
             *self.membership_inputs.lock() = Some(membership_inputs);
+            self.members_changed.advance();
         }
     }
 

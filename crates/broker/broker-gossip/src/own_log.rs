@@ -45,16 +45,17 @@ impl Gossip {
             }
             self.node.registration.check_not_replaced()?;
             let own = self.node.own_slot().ok_or_else(PublishError::stopping)?;
-            let log = self.open_log(topic, own).await?;
+            topic.grow(own.0 + 1);
             let partition = topic.partition(own).ok_or_else(PublishError::stopping)?;
             let _append_lock = partition.lock_appends().await;
             if topic.gossip.own().is_none() {
+                let log = self.open_log(topic, own).await?;
                 if self.node.catalog().is_signed(topic.id) {
                     let signer = self.signer().await.map_err(PublishError::store_failed)?;
                     log.origin.signer.get_or_init(|| signer);
                 }
                 self.position_own_log(topic, &log).await?;
-                topic.begin(own);
+                topic.set_own(Some(own));
             }
             Ok(own)
         })
@@ -118,9 +119,20 @@ impl Gossip {
                     None => {}
                 }
             }
+            // A drain may have given up the records before this offset.
+            let known_end = topic.gossip.own_log_progress.lock().saved_end;
             if let Some((end, node)) = furthest {
+                self.pull_back(log, node, end).await;
+                if end > known_end {
+                    replicas = ReplicaComparison::SomeAhead;
+                    tracing::warn!(
+                        topic = %topic.name, %node, %end, local = %log.synced_end(),
+                        "another node has records of this node's origin log that were missing on the local disk"
+                    );
+                }
+            }
+            if log.synced_end() < known_end {
                 replicas = ReplicaComparison::SomeAhead;
-                self.pull_back(topic, log, node, end).await;
             }
             let reading = Arc::clone(log);
             let tip = self.node.try_on_disk(move |store| reading.tip(store)).await;
@@ -131,7 +143,7 @@ impl Gossip {
             };
             OwnLogComparison {
                 end: furthest
-                    .map_or(Offset::ZERO, |(end, _)| end)
+                    .map_or(known_end, |(end, _)| end.max(known_end))
                     .max(log.synced_end()),
                 jump: self.node.registration.continuity.check(&own).err(),
             }
@@ -158,7 +170,7 @@ impl Gossip {
         Some(ahead.find_map(|(index, end)| (index == log.id.index).then_some(end)))
     }
 
-    async fn pull_back(&self, topic: &GossipTopic, log: &Arc<Replica>, node: NodeId, end: Offset) {
+    async fn pull_back(&self, log: &Arc<Replica>, node: NodeId, end: Offset) {
         while log.synced_end() < end {
             let before = log.synced_end();
             let pulled = self.pull(node, log).await;
@@ -170,10 +182,6 @@ impl Gossip {
                 break;
             }
         }
-        tracing::warn!(
-            topic = %topic.name, %node, %end, local = %log.synced_end(),
-            "another node has records of this node's origin log that were missing on the local disk"
-        );
     }
 
     /// Returns a time before which no node can have written to a topic.

@@ -93,17 +93,23 @@ impl Gossip {
     }
 
     /// Pulls the next batches of a log, and returns its end offset on the other node.
-    pub(crate) async fn pull(&self, node: NodeId, log: &Arc<Replica>) -> Result<Offset, String> {
-        // The turn lasts until the batches are stored, or the next pull of this log would fetch them again.
-        let Some((part, _turn)) = self.fetch_next(node, log).await? else {
-            return Ok(log.synced_end());
-        };
-        let batches = part.batches.map_err(|error| error.to_string())?;
-        if !batches.is_empty() {
-            log.marks.lock().source_node = Some(node);
-        }
-        self.store_batches(log, part.start, batches).await?;
-        Ok(part.end)
+    pub fn pull<'a>(
+        &'a self,
+        node: NodeId,
+        log: &'a Arc<Replica>,
+    ) -> BoxFuture<'a, Result<Offset, String>> {
+        Box::pin(async move {
+            // The turn lasts until the batches are stored, or the next pull of this log would fetch them again.
+            let Some((part, _turn)) = self.fetch_next(node, log).await? else {
+                return Ok(log.synced_end());
+            };
+            let batches = part.batches.map_err(|error| error.to_string())?;
+            if !batches.is_empty() {
+                log.marks.lock().source_node = Some(node);
+            }
+            self.store_batches(log, part.start, batches).await?;
+            Ok(part.end)
+        })
     }
 
     /// Fetches the next batches. A large one comes in fragments, and the pulls of other logs take turns with them.

@@ -80,7 +80,6 @@ impl Gossip {
         let topic = topic.ok_or_else(|| "there is no such topic".to_owned())?;
         let log = self.open_log(&topic, part.log.index).await;
         let log = log.map_err(|error| error.to_string())?;
-        topic.observe_timestamps(&part.batches, self.node.time());
         self.store_batches(&log, part.start, part.batches).await?;
         Ok(log.synced_end())
     }
@@ -93,14 +92,19 @@ impl Gossip {
         batches: Vec<Batch>,
     ) -> Result<(), String> {
         self.pace_rebuild(log, &batches).await?;
-        let mut batches = self.verified(log.id, batches).await?;
+        let mut batches = self.verified(log, batches).await?;
         let limit = self.accept_limit(log.id);
         batches.retain(|batch| batch.header().base_offset < limit);
         let start = start.min(limit);
-        if let Some(batch) = batches.iter().find(|it| it.header().producer.is_some()) {
-            // Record that this log has producers, so that their state is restored after a restart.
-            let noted = self.topics.note_producer(log, batch).await;
-            noted.map_err(|error| error.to_string())?;
+        let prepared = self.topics.prepare_to_replicate(log, &batches).await;
+        prepared.map_err(|error| error.to_string())?;
+        if let Some(topic) = self.topics.gossip_by_id(log.id.topic)
+            && let Some(newest) = batches.iter().map(|it| it.header().max_timestamp).max()
+        {
+            topic
+                .gossip
+                .clock
+                .observe_received(newest, self.node.time());
         }
         let sent_end = batches.last().map(Batch::next_offset);
         self.note_replicated(log.id, sent_end.unwrap_or(start));

@@ -7,10 +7,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_partitions::blocking::unblock;
+use broker_partitions::replica::Replica;
 use broker_partitions::replica::signer::{FILE, Signer, is_genuine};
 use broker_partitions::revision::RevisionWatcher;
 use catalog::{Command, PublicKey};
-use model::{PartitionId, Slot};
+use model::Slot;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use wire::Batch;
@@ -97,11 +98,11 @@ impl Gossip {
     /// Verifies received batches, and returns those before the first invalid signature.
     pub(crate) async fn verified(
         &self,
-        log: PartitionId,
+        replica: &Replica,
         mut batches: Vec<Batch>,
     ) -> Result<Vec<Batch>, String> {
-        let catalog = self.node.catalog();
-        if batches.is_empty() || !catalog.is_signed(log.topic) {
+        let (log, catalog) = (replica.id, self.node.catalog());
+        if batches.is_empty() || !replica.is_origin_log() || !catalog.is_signed(log.topic) {
             return Ok(batches);
         }
         let keys: Vec<PublicKey> = catalog.keys_of(Slot(log.index.0)).copied().collect();

@@ -51,25 +51,31 @@ impl Gossip {
                 unsaved.push((topic, log.id, progress.replicated_end));
             }
         }
-        if unsaved.is_empty() {
-            return;
+        if !unsaved.is_empty() {
+            self.save_progress(unsaved).await;
         }
-        let ends = Vec::from_iter(unsaved.iter().map(|(_, log, end)| (*log, *end)));
-        match self
+    }
+
+    /// Records in `hark.db` that other nodes have had these logs up to these offsets. Returns false if that fails.
+    pub(crate) async fn save_progress(
+        &self,
+        logs: Vec<(GossipTopic, PartitionId, Offset)>,
+    ) -> bool {
+        let ends = Vec::from_iter(logs.iter().map(|(_, log, end)| (*log, *end)));
+        let saved = self
             .node
             .metadata
-            .run(move |db| db.save_replicated_ends(&ends))
-            .await
-        {
-            Ok(()) => {
-                for (topic, _, end) in unsaved {
-                    topic.gossip.own_log_progress.lock().saved_end = end;
-                }
-            }
-            Err(error) => {
-                tracing::debug!(%error, "could not save the replicated ends of origin logs; retrying");
-            }
+            .run(move |db| db.save_replicated_ends(&ends));
+        if let Err(error) = saved.await {
+            tracing::debug!(%error, "could not save the replicated ends of origin logs; retrying");
+            return false;
         }
+        for (topic, _, end) in logs {
+            let mut progress = topic.gossip.own_log_progress.lock();
+            progress.saved_end = end;
+            progress.replicated_end = end.max(progress.replicated_end);
+        }
+        true
     }
 
     /// Restores the progress of the open topics at startup.
@@ -83,12 +89,14 @@ impl Gossip {
             .run(move |db| db.replicated_ends(own))
             .await?;
         for topic in self.topics.gossip_topics() {
-            let Some(log) = topic.replica(own) else {
-                continue;
-            };
-            let saved = saved.get(&log.id).copied().unwrap_or(Some(Offset::ZERO));
+            let log = topic.replica(own);
+            let (start, end) = log
+                .map(|it| (it.start(), it.synced_end()))
+                .unwrap_or_default();
+            let saved = saved.get(&topic.partition_id(own)).copied();
+            let saved = saved.unwrap_or(Some(Offset::ZERO));
             // An earlier release kept no account. The messages before the log's start can no longer be counted.
-            let end = saved.unwrap_or_else(|| log.synced_end()).max(log.start());
+            let end = saved.unwrap_or(end).max(start);
             let mut progress = topic.gossip.own_log_progress.lock();
             (progress.replicated_end, progress.saved_end) = (end, saved.unwrap_or_default());
         }
@@ -102,6 +110,20 @@ impl Gossip {
         {
             let mut progress = topic.gossip.own_log_progress.lock();
             progress.replicated_end = progress.replicated_end.max(end);
+        }
+    }
+
+    /// Returns the offset before which the records of a local log have been on another node's disk.
+    pub fn confirmed_end(&self, log: &Replica) -> Offset {
+        let topic = self.topics.gossip_by_id(log.id.topic);
+        match topic.filter(|_| self.node.own_slot().is_none_or(|own| own == log.id.index)) {
+            Some(topic) => topic
+                .gossip
+                .own_log_progress
+                .lock()
+                .replicated_end
+                .min(log.end()),
+            None => log.stable_end(),
         }
     }
 

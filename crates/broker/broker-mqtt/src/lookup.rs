@@ -10,6 +10,7 @@ use broker_api::{
 };
 use broker_partitions::node::until_catalog_change;
 use broker_partitions::topic::Topic;
+use broker_read::UnorderedCursor;
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use mqtt::{MessageId, Position, Refusal, SharedMessage};
@@ -95,12 +96,21 @@ impl Mqtt {
     ) -> BoxFuture<'_, Result<PollResponse, Refusal>> {
         self.through_failover(move || {
             let request = request.clone();
+            Box::pin(async move { unless_unavailable(self.read.poll(request).await?) })
+        })
+    }
+
+    /// Like [`Self::read_stored`], in any order. Also returns the position after the records.
+    pub(crate) fn read_unordered<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        from: &'a UnorderedCursor,
+    ) -> BoxFuture<'a, Result<(PollResponse, UnorderedCursor), Refusal>> {
+        self.through_failover(move || {
             Box::pin(async move {
-                let polled = self.read.poll(request).await?;
-                match polled.records.is_empty() && !polled.unavailable.is_empty() {
-                    true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
-                    false => Ok(polled),
-                }
+                let request = request(topic, &Cursor::awaiting(), Duration::ZERO);
+                let (polled, cursor) = self.read.poll_unordered(request, from.clone()).await?;
+                Ok((unless_unavailable(polled)?, cursor))
             })
         })
     }
@@ -218,6 +228,13 @@ impl Mqtt {
                 Box::pin(until_catalog_change(&*self.node.cluster, RETRY_INTERVAL)).await;
             }
         })
+    }
+}
+
+fn unless_unavailable(polled: PollResponse) -> Result<PollResponse, FetchError> {
+    match polled.records.is_empty() && !polled.unavailable.is_empty() {
+        true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
+        false => Ok(polled),
     }
 }
 

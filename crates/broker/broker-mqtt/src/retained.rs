@@ -6,12 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
-use broker_api::{ReadMode, ReadStart, is_unresolved};
+use broker_api::{PollResponse, ReadMode, ReadStart, is_unresolved};
 use broker_partitions::topic::Topic;
+use broker_read::UnorderedCursor;
 use memory::PoolShare;
-use model::{Mode, Timestamp, TopicName};
+use model::{Timestamp, TopicId, TopicName};
 use mqtt::fanout::has_reached;
-use mqtt::{ByteString, Refusal, RetainedIndex, RetainedReplay, RetainedView, SharedMessage};
+use mqtt::{
+    ByteString, Refusal, RetainedIndex, RetainedReplay, RetainedSource, RetainedView, SharedMessage,
+};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::OwnedMutexGuard;
@@ -19,7 +22,7 @@ use tokio::time::Instant;
 use wire::Cursor;
 
 use crate::Mqtt;
-use crate::lookup::{READ_RECORDS_MAX, request};
+use crate::lookup::READ_RECORDS_MAX;
 use crate::rights::Rights;
 
 /// The time for which an index may keep names that have expired, or that an operator has deleted.
@@ -44,7 +47,9 @@ struct SharedIndex {
 pub(crate) struct IndexState {
     pub(crate) index: RetainedIndex,
     pub(crate) memory: PoolShare,
-    cursor: Cursor,
+    /// The companion that the index describes. Another one may take its name.
+    topic: TopicId,
+    cursor: UnorderedCursor,
     served: u64,
     /// The start of the companion, and the time at which it was looked up.
     start: Option<(Cursor, Instant)>,
@@ -61,6 +66,30 @@ impl RetainedIndexes {
 }
 
 impl IndexState {
+    /// Adds records to the index. Returns the number of those that it has no room for.
+    fn apply(
+        &mut self,
+        polled: &PollResponse,
+        cursor: &UnorderedCursor,
+        may_reorder: bool,
+    ) -> usize {
+        let source = RetainedSource {
+            link: polled.cursor.topic(),
+            generation_of: &|link| cursor.generation_of(link),
+            may_reorder,
+        };
+        let mut skipped = 0;
+        for record in &polled.records {
+            if !self.index.apply(source, record, self.memory.room()) {
+                let name_bytes = record.record.key.as_ref().map_or(0, |it| it.len());
+                self.lacking_bytes += RetainedIndex::cost_of("") + name_bytes;
+                skipped += 1;
+            }
+            self.memory.set(self.index.bytes());
+        }
+        skipped
+    }
+
     /// Scans the index for expired messages, unless it has just done so.
     fn expire(&mut self, time: Timestamp) {
         if self
@@ -108,9 +137,9 @@ impl Mqtt {
     /// Locks the index of a companion, which then has all records that were stored before the call.
     pub(crate) async fn retained_index(
         &self,
-        companion: &Topic,
+        companion: &Arc<Topic>,
     ) -> Result<OwnedMutexGuard<IndexState>, Refusal> {
-        let shared = self.shared_index(&companion.name);
+        let shared = self.shared_index(companion);
         let ticket = shared.requests.fetch_add(1, SeqCst) + 1;
         let mut state = Arc::clone(&shared.state).lock_owned().await;
         if state.served < ticket {
@@ -146,16 +175,17 @@ impl Mqtt {
         }))
     }
 
-    fn shared_index(&self, companion: &TopicName) -> Arc<SharedIndex> {
+    fn shared_index(&self, companion: &Topic) -> Arc<SharedIndex> {
         let mut all = self.retained.0.lock();
-        if !all.contains_key(companion) {
+        if !all.contains_key(&companion.name) {
             all.retain(|name, _| self.topics.by_name(name).is_some());
         }
-        let shared = all.entry(companion.clone()).or_insert_with(|| {
+        let shared = all.entry(companion.name.clone()).or_insert_with(|| {
             let state = IndexState {
                 index: RetainedIndex::default(),
                 memory: self.node.budget.sessions.share(),
-                cursor: Cursor::awaiting(),
+                topic: companion.id,
+                cursor: UnorderedCursor::default(),
                 served: 0,
                 start: None,
                 expired_at: None,
@@ -191,42 +221,27 @@ impl Mqtt {
         state.start = Some((start, Instant::now()));
     }
 
-    async fn update_index(&self, companion: &Topic, state: &mut IndexState) -> Result<(), Refusal> {
+    async fn update_index(
+        &self,
+        companion: &Arc<Topic>,
+        state: &mut IndexState,
+    ) -> Result<(), Refusal> {
         state.make_room(self.node.time());
         let catalog = self.node.catalog();
         let may_complete = (1..=state.memory.room()).contains(&state.lacking_bytes);
-        if may_complete || catalog.newest(state.cursor.topic()) != catalog.newest(companion.id) {
+        if may_complete || catalog.newest(state.topic) != catalog.newest(companion.id) {
             state.lacking_bytes = 0;
-            (state.index, state.cursor) = (RetainedIndex::default(), Cursor::awaiting());
+            state.topic = companion.id;
+            state.index = RetainedIndex::default();
+            state.cursor = UnorderedCursor::default();
         }
         let mut end = None::<Arc<Cursor>>;
-        while end
-            .as_ref()
-            .is_none_or(|it| !has_reached(&state.cursor, it))
-        {
-            let polled = self
-                .read_stored(request(&companion.name, &state.cursor, Duration::ZERO))
-                .await?;
-            if polled.cursor == state.cursor {
-                break;
+        loop {
+            let (polled, cursor) = self.read_unordered(&companion.name, &state.cursor).await?;
+            if cursor == state.cursor {
+                return Ok(());
             }
-            let link = polled.cursor.topic();
-            let has_origins = self
-                .topics
-                .by_id(link)
-                .is_some_and(|it| it.mode() == Mode::Gossip);
-            let mut skipped = 0;
-            for record in &polled.records {
-                if !state
-                    .index
-                    .apply(link, record, has_origins, state.memory.room())
-                {
-                    skipped += 1;
-                    state.lacking_bytes += RetainedIndex::cost_of("")
-                        + record.record.key.as_ref().map_or(0, |it| it.len());
-                }
-                state.memory.set(state.index.bytes());
-            }
+            let skipped = state.apply(&polled, &cursor, self.read.may_reorder_keys(companion));
             if skipped > 0 {
                 let topic = &companion.name;
                 tracing::warn!(%topic, skipped, "no memory is left to index retained MQTT messages; give the node more memory");
@@ -236,11 +251,14 @@ impl Mqtt {
                 .expired_at
                 .take_if(|_| polled.records.len() >= READ_RECORDS_MAX);
             state.make_room(self.node.time());
-            state.cursor = polled.cursor;
-            if end.is_none() {
-                end = Some(self.end_of(&companion.name).await?);
+            state.cursor = cursor;
+            let end = match &end {
+                Some(end) => end,
+                None => end.insert(self.end_of(&companion.name).await?),
+            };
+            if has_reached(&polled.cursor, end) {
+                return Ok(());
             }
         }
-        Ok(())
     }
 }

@@ -6,6 +6,7 @@
 //! | `node` | the node: storage id, last boot id, whether a broker has opened it, cluster id, next producer id, topic defaults applied to the store |
 //! | `topics` | each user topic with partitions in the store |
 //! | `held` | each partition created in the store |
+//! | `copies` | each closed partition that this node stores for a gossip topic, without being one of its replicas |
 //! | `profiles` | each node with a name or subscriptions |
 //! | `awaited` | each subscription that waits for its topic or its node |
 //! | `provisional` | each gossip topic that was created without a majority |
@@ -23,6 +24,7 @@
 //! `PRAGMA user_version` is the schema version. SQLite blocks, so async code calls it through [`MetadataDb::run`].
 
 pub mod continuity;
+mod copies;
 mod edge_reports;
 mod id_windows;
 mod profiles;
@@ -52,16 +54,16 @@ use self::rows::SavedAges;
 use crate::blocking::unblock;
 use crate::writes::WriteCounter;
 
-/// The tables whose rows belong to one partition.
+/// The tables whose rows belong to one replica. Those of `replicated_ends` last as long as their topic.
 const PARTITION_TABLES: [&str; 8] = [
     "held",
+    "copies",
     "producers",
     "transactions",
     "aborted",
     "hidden",
     "id_windows",
     "ages",
-    "replicated_ends",
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -256,7 +258,7 @@ insert.execute(params![topic.id.as_bytes(), index])?;
     pub fn delete_topic(&self, id: TopicId) -> rusqlite::Result<()> {
         self.change(|change| {
             change.execute("DELETE FROM topics WHERE id = ?1", [id.as_bytes()])?;
-            for table in PARTITION_TABLES {
+            for table in PARTITION_TABLES.into_iter().chain(["replicated_ends"]) {
                 change.execute(
                     &format!("DELETE FROM {table} WHERE topic = ?1"),
                     [id.as_bytes()],

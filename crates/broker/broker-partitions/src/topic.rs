@@ -1,5 +1,6 @@
 //! One topic and its partitions.
 
+pub mod clock;
 pub mod duplicates;
 pub mod gossiped;
 pub mod lookup;

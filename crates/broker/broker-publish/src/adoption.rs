@@ -208,9 +208,12 @@ impl TopicAdopter {
         // Seed the producer id with the offset range: replicas of different lengths are split into different batches.
         let seed = bounds.start.get() ^ bounds.end.get().rotate_left(32);
         let (offsets, skipped) = (bounds.start..bounds.end, SortedSet::new());
-        let republished = self
-            .publish
-            .republish(log, offsets, &skipped, seed, &target);
+        let republished = self.publish.republish(
+            self.publish.stored_range(log, offsets),
+            &skipped,
+            seed,
+            &target,
+        );
         let messages = republished.await?;
         tracing::info!(
             topic = %topic.name, messages,

@@ -126,10 +126,13 @@ const fn acks_of_leader(acks: Acks) -> Result<Acks, TopicError> {
 
 impl<'a> CheckedPublish<'a> {
     pub(super) fn time(&self, now: Timestamp) -> Timestamp {
-        match &self.route {
-            Route::Leaders => now,
-            Route::OwnLog { topic, .. } | Route::OtherNode(topic) => topic.time_of_next(now),
-        }
+        let clock = self.topic.clock();
+        clock.map_or(now, |it| it.time_of_next(now))
+    }
+
+    /// Returns true if a record with this timestamp may not supersede the stored ones of its key.
+    pub(super) fn may_have_later(&self, time: Timestamp) -> bool {
+        self.topic.clock().is_some_and(|it| it.may_have_later(time))
     }
 
     /// Resolves a client's partition index. In a gossip topic, both 0 and this node's index mean this node's origin

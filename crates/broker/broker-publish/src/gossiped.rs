@@ -30,9 +30,13 @@ impl PublishService {
         checked: &CheckedPublish<'_>,
         topic: &GossipTopic,
         index: PartitionIndex,
-        batch: Batch,
+        mut batch: Batch,
     ) -> Result<Option<Receipt>, PublishError> {
         let acks = checked.acks;
+        let now = checked.time(self.node.time());
+        if checked.may_have_later(now) {
+            batch = Box::pin(self.date_batch(topic, batch, now)).await;
+        }
         let (own, mut header) = (checked.partition(index)?.index, batch.header());
         let is_other = |log: &Arc<Replica>| log.id.index != own;
         let known = header.producer.and_then(|_| {

@@ -10,6 +10,7 @@ pub mod batches;
 pub mod chain;
 pub mod check;
 mod commit_checks;
+mod dating;
 mod forward;
 mod forwarder;
 mod gossiped;
@@ -24,6 +25,7 @@ pub mod sources;
 mod successor;
 pub mod switching;
 pub mod transaction;
+mod upload;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -52,6 +54,7 @@ use self::forwarder::{Forwarder, too_late};
 use self::gossiped::{drained, is_drained};
 use self::merge::{Lanes, mergeable};
 use self::producer_ids::ProducerIds;
+pub use self::republish::StoredRange;
 use self::sources::Publishers;
 
 const SERVING_INTERVAL: Duration = Duration::from_millis(2);
@@ -142,12 +145,15 @@ impl PublishService {
     async fn publish_to(
         &self,
         topic: &Arc<Topic>,
-        publish: Publish,
+        mut publish: Publish,
         acks: Acks,
         permit: Permit<'_>,
     ) -> Result<PublishOutcome, PublishError> {
         let checked = &self.check(topic, acks).await?;
         let now = checked.time(self.node.time());
+        if checked.may_have_later(now) {
+            Box::pin(self.date_records(topic, &mut publish.records, now)).await;
+        }
         // Keep the records for a retry: a remote leader may report that the topic changed its mode.
         let keeps_records = topic.has_copies();
         let (outcomes, entries, publish) = if let Some(record) = mergeable(checked, &publish) {
@@ -395,6 +401,9 @@ impl PublishService {
         }
         if topic.timestamp_rules().uses_append_time {
             batch = batch.appended_at(self.node.time());
+        }
+        if let Some(clock) = topic.clock() {
+            clock.observe_own(batch.header().max_timestamp, self.node.time());
         }
         match replica.append(&*self.node.store, batch, acks, memory) {
             Ok(answer) => Ok(answer),

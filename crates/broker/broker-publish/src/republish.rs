@@ -10,8 +10,10 @@ use broker_api::error::PublishError;
 use broker_partitions::log_reader::{BatchVisibility, LogReader};
 use broker_partitions::topic::Topic;
 use model::{
-    Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence, Timestamp,
+    Delivered, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence,
+    Timestamp,
 };
+use seglog::Store;
 use sorted::{SortedMap, SortedSet};
 use wire::batch::Producer;
 use wire::{Batch, BatchBuilder};
@@ -20,14 +22,22 @@ use super::PublishService;
 
 /// The approximate size of a republished batch, unless a record is larger or the target accepts less.
 const BATCH_BYTES: usize = 256 << 10;
+const RECORDS_PER_READ: usize = 1_000;
+
+/// A part of a log on this node's disk.
+#[derive(Debug, Clone)]
+pub struct StoredRange {
+    pub store: Arc<dyn Store>,
+    pub log: PartitionId,
+    pub offsets: Range<Offset>,
+}
 
 impl PublishService {
-    /// Republishes a range of a log on this node's disk, without the batches at the `skipped` offsets, and returns the number
-    /// of records. `seed` must differ between different ranges of one log.
-    pub(crate) async fn republish(
+    /// Republishes a range without the batches at the `skipped` offsets, and returns the number of records. `seed` must differ
+    /// between different ranges of one log.
+    pub async fn republish(
         &self,
-        log: PartitionId,
-        offsets: Range<Offset>,
+        mut range: StoredRange,
         skipped: &SortedSet<Offset>,
         seed: u64,
         target: &Arc<Topic>,
@@ -46,19 +56,11 @@ impl PublishService {
             own,
             partition_count: target.partition_count().max(1),
             batch_bytes,
-            id: ProducerId::drawn(overlay::draw(log, seed)),
+            id: ProducerId::drawn(overlay::draw(range.log, seed)),
             partitions: SortedMap::new(),
         };
-        let (mut from, mut count) = (offsets.start, 0);
-        while from < offsets.end {
-            let unread = from..offsets.end;
-            let read = self.node.try_on_disk(move |store| {
-                let mut reader =
-                    LogReader::new(store, log, unread, BatchVisibility::Published).limit_reads(1);
-                let batches: Result<Vec<Batch>, _> = reader.by_ref().collect();
-                batches.map(|batches| (batches, reader.position()))
-            });
-            let (batches, next) = read.await.map_err(PublishError::store_failed)?;
+        let mut count = 0;
+        while let Some(batches) = self.next_batches(&mut range).await? {
             for batch in batches
                 .iter()
                 .filter(|it| !skipped.contains(&it.header().base_offset))
@@ -71,12 +73,72 @@ impl PublishService {
                     }
                 }
             }
-            from = next;
         }
         for (index, batch) in batcher.finish() {
             self.append_again(target, index, batch).await?;
         }
         Ok(count)
+    }
+
+    /// Removes the next records from a range, and returns them. Returns `None` once it is empty.
+    pub async fn read_next(
+        &self,
+        range: &mut StoredRange,
+    ) -> Result<Option<Vec<Delivered>>, PublishError> {
+        let (partition, start) = (range.log.index, range.offsets.start);
+        let Some(batches) = self.next_batches(range).await? else {
+            return Ok(None);
+        };
+        let mut records = Vec::new();
+        for batch in batches {
+            for item in compress::records(&batch).map_err(PublishError::store_failed)? {
+                let (offset, record) = item.map_err(PublishError::store_failed)?;
+                records.extend((offset >= start).then_some(Delivered {
+                    partition,
+                    offset,
+                    record,
+                }));
+            }
+            if records.len() >= RECORDS_PER_READ {
+                // Compressed batches may be far larger in memory.
+                range.offsets.start = batch.next_offset();
+                break;
+            }
+        }
+        Ok(Some(records))
+    }
+
+    async fn next_batches(
+        &self,
+        range: &mut StoredRange,
+    ) -> Result<Option<Vec<Batch>>, PublishError> {
+        if range.offsets.is_empty() {
+            return Ok(None);
+        }
+        let StoredRange {
+            store,
+            log,
+            offsets,
+        } = range.clone();
+        let read = self.node.try_on_disk(move |_| {
+            let mut reader =
+                LogReader::new(&*store, log, offsets, BatchVisibility::Published).limit_reads(1);
+            let batches: Result<Vec<Batch>, _> = reader.by_ref().collect();
+            batches.map(|batches| (batches, reader.position()))
+        });
+        let (batches, next) = read.await.map_err(PublishError::store_failed)?;
+        range.offsets.start = next;
+        Ok(Some(batches))
+    }
+
+    /// Returns a range of a log in this node's own store.
+    pub(crate) fn stored_range(&self, log: PartitionId, offsets: Range<Offset>) -> StoredRange {
+        let store = Arc::clone(&self.node.store);
+        StoredRange {
+            store,
+            log,
+            offsets,
+        }
     }
 }
 
@@ -125,7 +187,11 @@ impl Batcher {
     }
 }
 
-fn numbered(id: ProducerId, next: &mut Sequence, builder: BatchBuilder) -> Option<Batch> {
+pub(crate) fn numbered(
+    id: ProducerId,
+    next: &mut Sequence,
+    builder: BatchBuilder,
+) -> Option<Batch> {
     let batch = builder.build()?;
     let producer = Producer {
         id,

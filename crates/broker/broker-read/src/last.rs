@@ -13,7 +13,7 @@ use futures_util::future::{BoxFuture, join};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, PartitionIndex, TopicName};
 use tasks::Concurrently as _;
-use wire::partition_for_key;
+use wire::{RecordVersion, partition_for_key};
 
 use super::ReadService;
 use crate::rpc;
@@ -33,13 +33,18 @@ impl ReadService {
             let current = self.topic_to_read(name, mode).await?;
             // The record may predate a change of mode.
             let predecessors = self.topics.predecessors_of(&current);
+            let needs_all = current.needs_leaders();
             for topic in [current].into_iter().chain(predecessors) {
+                let topic = self.with_subscription(topic, mode).await;
                 let found = match key {
-                    Some(key) => self.seek_in(&topic, key).await?,
-                    None => self.last_in(&topic).await?,
+                    Some(key) => self.seek_in(&topic, key).await,
+                    None => self.last_in(&topic).await,
                 };
-                if found.is_some() {
-                    return Ok(found);
+                match found {
+                    Ok(None) => {}
+                    // A gossip topic answers with the records that it can reach.
+                    Err(FetchError::LeaderUnavailable(_)) if !needs_all => {}
+                    found => return found,
                 }
             }
             Ok(None)
@@ -199,5 +204,9 @@ impl ReadService {
 }
 
 fn newest(records: impl Iterator<Item = Delivered>) -> Option<Delivered> {
-    records.max_by_key(|it| (it.record.timestamp, it.offset, it.partition))
+    let version = |it: &Delivered| RecordVersion::of(0, it);
+    records.reduce(|best, it| match version(&it).supersedes(&version(&best)) {
+        true => it,
+        false => best,
+    })
 }

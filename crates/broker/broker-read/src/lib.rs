@@ -28,6 +28,7 @@ mod shared;
 mod start;
 mod stored;
 mod unavailable;
+mod unordered;
 
 use std::future::pending;
 use std::pin::{Pin, pin};
@@ -61,6 +62,7 @@ pub use self::scan::{ReadPurpose, Scan};
 pub use self::shared::SharedCalls;
 pub use self::start::check_cursor;
 use self::stored::BatchCollector;
+pub use self::unordered::UnorderedCursor;
 
 /// The time that a poll which already has records waits for the first responses of remote leaders.
 const SLOW_LEADER_WAIT: Duration = Duration::from_millis(50);

@@ -8,16 +8,13 @@ use model::{NodeId, PartitionIndex};
 use super::ReadService;
 
 impl ReadService {
-    /// Returns the partitions that have no leader, or whose leader is known to be down. Sends no request.
+    /// Returns the partitions that need a leader, but have none or one that is known to be down. Sends no request.
     pub(crate) fn away(
         &self,
         topic: &Topic,
         partitions: impl IntoIterator<Item = PartitionIndex>,
     ) -> Vec<PartitionOutage> {
-        if !topic.needs_leaders() {
-            return Vec::new();
-        }
-        let partitions = partitions.into_iter();
+        let partitions = partitions.into_iter().filter(|it| !topic.is_local(*it));
         let away = partitions.filter_map(|index| {
             let reason = match topic.partition(index)?.agreed().leader {
                 Some(node) if self.node.cluster.is_down(node) => Outage::Down(node),

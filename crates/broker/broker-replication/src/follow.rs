@@ -20,8 +20,6 @@ use seglog::StoreError;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
-use wire::transaction::Marker;
-use wire::{Batch, CompactedRange};
 
 use self::extents::{listed, moved};
 use self::lanes::LaneReplicas;
@@ -239,20 +237,12 @@ impl Replication {
                 let catches_up = lane == FetchLane::CatchUp;
                 self.learn_before_replicating((leader, epoch), &replica, &batches, catches_up)
                     .await?;
-                if let Some(batch) = batches.iter().find(|b| b.header().producer.is_some()) {
+                if batches.iter().any(|it| it.header().producer.is_some()) {
                     // Advance the high watermark first, because a restart replays producer state from there.
                     replica.heard_committed(epoch, part.committed);
-                    let noted = self.topics.note_producer(&replica, batch).await;
-                    noted.map_err(|error| error.to_string())?;
                 }
-                if !replica.has_transactions()
-                    && batches
-                        .iter()
-                        .any(|it| self.needs_transactions(&replica, it))
-                {
-                    let noted = self.topics.note_transactions(&replica).await;
-                    noted.map_err(|error| error.to_string())?;
-                }
+                let prepared = self.topics.prepare_to_replicate(&replica, &batches).await;
+                prepared.map_err(|error| error.to_string())?;
                 if batches.iter().any(is_marked) {
                     replica.heard_committed(epoch, part.committed);
                     self.prepare_for_ids((leader, epoch), &replica, catches_up)
@@ -291,13 +281,5 @@ impl Replication {
                 Ok(None)
             }
         }
-    }
-
-    /// Returns true for a batch or marker of a transaction, and for a gap that a restore has put in their place.
-    fn needs_transactions(&self, replica: &Replica, batch: &Batch) -> bool {
-        let is_restored = || self.node.catalog().restored_at(replica.id.topic).is_some();
-        batch.header().transactional_producer().is_some()
-            || Marker::read(batch).is_some()
-            || CompactedRange::read(batch).is_some() && is_restored()
     }
 }

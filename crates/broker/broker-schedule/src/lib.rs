@@ -11,6 +11,7 @@
 mod accept;
 mod compact;
 pub mod entry;
+mod former;
 mod index;
 mod log;
 mod placement;

@@ -34,6 +34,8 @@ pub struct AppliedCatalog {
 #[derive(Debug, Default)]
 pub struct StoreInventory {
     pub rows: SortedMap<TopicId, TopicRow>,
+    /// The closed partitions that this node stores for a gossip topic, without being one of their replicas.
+    pub copies: SortedSet<PartitionId>,
     /// The producer snapshots of partitions that are not open yet.
     pub saved_producers: HashMap<PartitionId, SavedProducers>,
     /// The saved windows of message ids, for partitions that are not open yet.
@@ -50,10 +52,11 @@ impl Topics {
     /// Drops replicas that the catalog has moved to other nodes. Call it only once this boot is registered, because a
     /// stale catalog may miss assignments to this node.
     pub async fn drop_moved(&self) {
-        let mut inventory = self.applied.inventory.lock().await;
+        let StoreInventory { rows, copies, .. } = &mut *self.applied.inventory.lock().await;
         let (catalog, me) = (self.node.catalog(), self.node.id());
-        for row in inventory.rows.values_mut() {
+        for row in rows.values_mut() {
             let mut moved = row.held_ids();
+            moved.retain(|id| !copies.contains(id));
             moved.retain(|id| catalog.partition(*id).is_some_and(|it| !it.is_held_by(me)));
             if !moved.is_empty()
                 && !self.node.is_closed()
@@ -84,7 +87,7 @@ impl Topics {
             };
             let topic = &topic.name;
             match dropped.await {
-                Ok(()) => tracing::info!(%topic, partitions, "dropped reassigned replicas"),
+                Ok(()) => tracing::info!(%topic, partitions, "dropped unneeded replicas"),
                 Err(error) => tracing::warn!(%topic, %error, "could not drop unneeded replicas"),
             }
         })

@@ -272,6 +272,14 @@ impl Topics {
         described
     }
 
+    /// Returns true if the topic deletes old records by itself.
+    pub fn has_retention(&self, topic: &Topic) -> bool {
+        let settings = topic.effective();
+        settings.retention.is_some()
+            || settings.retention_bytes.is_some()
+            || self.node.catalog().deletes_consumed(topic.id)
+    }
+
     /// Returns the number of partitions that groups assign. A gossip topic has one for every node that ever joined.
     pub fn partitions_of(&self, topic: &catalog::Topic) -> u32 {
         match topic.mode {

@@ -116,6 +116,12 @@ impl Topics {
                 inventory.id_windows.remove(&id);
                 let is_inherited = before.as_ref().is_some_and(|it| it.held.contains(&index));
                 self.open_replica(topic, id, (held, transactions), is_inherited);
+                if let Some(copy) = topic
+                    .replica(index)
+                    .filter(|_| inventory.copies.contains(&id))
+                {
+                    copy.commit_copied();
+                }
             }
             Ok(())
         })

@@ -67,10 +67,20 @@ impl Retention {
     /// Runs one retention pass, and updates the replicas' start offsets. Also clears the tail caches of topics without
     /// waiting readers.
     pub async fn retain(self: &Arc<Self>) {
+        self.retain_and_roll(None).await;
+    }
+
+    /// Also finishes the segment of this log, if it has records before the offset.
+    async fn retain_and_roll(self: &Arc<Self>, rolled: Option<(PartitionId, Offset)>) {
         self.watchdog.sample_clock();
         let this = Arc::clone(self);
         let retained = unblock(move || {
-            let scan = this.scan_ages();
+            let mut scan = this.scan_ages();
+            if let Some((log, end)) = rolled
+                && let Some(cutoff) = scan.ages.get_mut(&log)
+            {
+                cutoff.ending = cutoff.ending.max(end);
+            }
             if let Err(error) = this.node.store.retain(&scan.ages) {
                 tracing::warn!(%error, "retention failed; retrying at the next interval");
             }
@@ -122,8 +132,8 @@ impl Retention {
                 let Some(log) = partition.replica() else {
                     continue;
                 };
-                // Each node counts as the leader of its own replicas of a gossip topic.
-                let is_leader = partition.agreed().is_led_by(me);
+                // Each node counts as the leader of its own replicas of a gossip topic, and of its copies of the predecessors.
+                let is_leader = partition.with_agreed(|it| it.is_led_by(me) || !it.is_held_by(me));
                 let bounds = (log.start(), log.synced_end());
                 // Read the clock after the end offset, so that no record is dated earlier than it arrived.
                 let now = now();

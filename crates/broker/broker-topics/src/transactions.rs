@@ -8,11 +8,41 @@ use broker_partitions::replica::Replica;
 use broker_partitions::transaction_table::{SavedTransactions, TransactionTable};
 use model::Offset;
 use sorted::Order as _;
+use wire::transaction::Marker;
+use wire::{Batch, CompactedRange};
 
 use super::Topics;
 use crate::log_extent::LogExtent;
 
 impl Topics {
+    /// Prepares for batches from another node: ensures that a restart will look for their producers and transactions.
+    pub async fn prepare_to_replicate(
+        &self,
+        replica: &Arc<Replica>,
+        batches: &[Batch],
+    ) -> Result<(), PublishError> {
+        if let Some(batch) = batches.iter().find(|it| it.header().producer.is_some()) {
+            self.note_producer(replica, batch).await?;
+        }
+        let may_begin = !replica.is_origin_log() && !replica.has_transactions();
+        if may_begin
+            && batches
+                .iter()
+                .any(|it| self.needs_transactions(replica, it))
+        {
+            self.note_transactions(replica).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns true for a batch or marker of a transaction, and for a gap that a restore has put in their place.
+    fn needs_transactions(&self, replica: &Replica, batch: &Batch) -> bool {
+        let is_restored = || self.node.catalog().restored_at(replica.id.topic).is_some();
+        batch.header().transactional_producer().is_some()
+            || Marker::read(batch).is_some()
+            || CompactedRange::read(batch).is_some() && is_restored()
+    }
+
     /// Prepares for a transaction's batch or marker: ensures that a restart will look for transactions in this partition.
     pub async fn note_transactions(&self, replica: &Arc<Replica>) -> Result<(), PublishError> {
         match replica.has_transactions() {

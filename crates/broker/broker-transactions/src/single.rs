@@ -47,21 +47,27 @@ struct Attempt {
 }
 
 impl Transactions {
-    /// `topics` has each topic that a message names.
+    /// `topics` has each topic that a message names, or the reason why the request is invalid now. A repeat of a committed
+    /// transaction gets its receipts anyway, because the topics may have changed since.
     pub async fn transact(
         self: &Arc<Self>,
         id: TransactionalId,
         request: TransactRequest,
-        topics: Vec<Arc<Topic>>,
+        topics: Result<Vec<Arc<Topic>>, TransactError>,
     ) -> Result<TransactResponse, TransactError> {
-        let (parts, digest) = (
-            self.parts_of(&request, topics).await?,
-            receipts::digest(&request),
-        );
+        let digest = receipts::digest(&request);
+        let (parts, refusal) = match async { self.parts_of(&request, topics?).await }.await {
+            Ok(parts) => (parts, None),
+            Err(error) if Self::coordinator_epochs(&self.node.catalog()).is_none() => {
+                return Err(error);
+            }
+            Err(error) => (Vec::new(), Some(error)),
+        };
         let TransactRequest {
             messages, input, ..
         } = request;
         drop(messages);
+        let input = input.filter(|_| refusal.is_none());
         self.prepare().await?;
         let logs = parts
             .iter()
@@ -98,6 +104,10 @@ impl Transactions {
             }
             _ => return Err(unavailable(Outage::UnexpectedOutcome).into()),
         };
+        if let Some(refusal) = refusal {
+            let _aborted = attempt.finish(None).await;
+            return Err(refusal);
+        }
         let staged_by = Transaction {
             producer: producer.id,
             serial,

@@ -90,6 +90,7 @@ impl Admin {
                 .registration
                 .waits_for()
                 .map(|it| with_node_names(&it)),
+            other_cluster: self.node.cluster.other_cluster(),
             subscriptions: self.gossip.subscribed_topics(),
             recent_reads: self.gossip.recently_read_topics(),
             unsent_messages: self.gossip.unsent_messages(),
@@ -123,7 +124,9 @@ impl Admin {
         }
         if has_origin_logs && before > Offset::ZERO {
             Box::pin(self.record_origin_starts(&topic, [(index, before)].into())).await?;
-            Box::pin(self.trim_everywhere(topic.id)).await;
+        }
+        if before > Offset::ZERO {
+            Box::pin(self.trim_everywhere(&topic)).await;
         }
         Ok(remaining)
     }

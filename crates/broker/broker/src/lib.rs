@@ -11,6 +11,7 @@
 mod admin;
 mod broker;
 mod client;
+mod former;
 mod open;
 mod predecessors;
 mod reconcile;
@@ -41,6 +42,7 @@ pub use broker_schedule::entry::reread_scheduled;
 pub use broker_transactions::{decode_receipts, encode_receipts};
 pub use catalog::{Encryption, NodeState};
 pub use client::*;
+pub use former::FormerNode;
 pub use login::{Operation, Resource};
 pub use mqtt::coordinator::SessionSummary as MqttSessionSummary;
 pub use rpc::RpcDispatcher;

@@ -80,6 +80,7 @@ impl Restorer {
             .map_err(read("reading producers"))?;
         let id_windows = metadata.id_windows();
         let id_windows = id_windows.map_err(read("reading message id windows"))?;
+        let copies = metadata.copies().map_err(read("reading copies"))?;
         let ages = metadata.ages().map_err(read("reading ages"))?;
         let provisional = metadata
             .unresolved_provisional()
@@ -103,6 +104,7 @@ impl Restorer {
             provisional,
             inventory: StoreInventory {
                 rows,
+                copies,
                 saved_producers: saved.collect(),
                 id_windows,
                 is_import_due: was_standalone(owner.cluster),

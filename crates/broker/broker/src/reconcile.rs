@@ -203,6 +203,7 @@ impl Reconciler {
         inventory
             .saved_producers
             .retain(|partition, _| partition.topic != id);
+        inventory.copies.retain(|partition| partition.topic != id);
         let ids = row.held_ids();
         let dropped = self
             .node
@@ -290,7 +291,7 @@ impl Reconciler {
         let gossip_topic = topic.as_gossip();
         let mine = match &gossip_topic {
             Some(topic) => self.unopened_logs(topic, inventory),
-            None => missing_replicas(&self.node.catalog(), &topic, me),
+            None => missing_replicas(&self.node.catalog(), &topic, inventory, me),
         };
         let prefill = (topic.id == GROUPS_ID).then_some(migrate_legacy_groups as PrefillHook);
         let opened = self
@@ -413,10 +414,18 @@ async fn drain(topic: &Topic) {
 }
 
 /// Returns the replicas to create. A partition of a successor gets none until its start offset is known.
-fn missing_replicas(catalog: &Catalog, topic: &Topic, me: NodeId) -> Vec<PartitionIndex> {
+fn missing_replicas(
+    catalog: &Catalog,
+    topic: &Topic,
+    inventory: &StoreInventory,
+    me: NodeId,
+) -> Vec<PartitionIndex> {
     let partitions = topic.partitions.iter();
     let missing = partitions.filter(|partition| {
-        partition.replica().is_none() && partition.agreed().replicas.contains(&me)
+        let is_copied = inventory
+            .copies
+            .contains(&topic.partition_id(partition.index));
+        partition.replica().is_none() && (is_copied || partition.agreed().is_held_by(me))
     });
     let missing = missing.map(|partition| partition.index);
     missing

@@ -235,6 +235,7 @@ impl Services {
         tasks.spawn(&self.retention, Retention::compact_regularly);
         tasks.spawn(&self.admin.trimmer, Trimmer::trim_regularly);
         tasks.spawn(self, Self::compact_predecessors_regularly);
+        tasks.spawn(self, Self::copy_predecessors);
         tasks.spawn(reconciler, Reconciler::follow_catalog);
         tasks.spawn(&self.publish, PublishService::refill_producer_ids);
         tasks.spawn(&self.topics, Topics::balance_replicas);
@@ -246,6 +247,7 @@ impl Services {
         tasks.spawn(&self.watchdog, Watchdog::watch_disk);
         tasks.spawn(&self.gossip, Gossip::spread_logs);
         tasks.spawn(&self.gossip, Gossip::attach_topics);
+        tasks.spawn(&self.gossip, Gossip::take_back_logs);
         tasks.spawn(&self.gossip, Gossip::exchange_edge_reports);
         tasks.spawn(switching, TopicSwitcher::close_predecessors);
         tasks.spawn(&self.adoption, TopicAdopter::announce_topics);

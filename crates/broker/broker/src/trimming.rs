@@ -3,6 +3,8 @@
 //! These are the records that all groups and queues have finished, in topics with that retention policy, and those of emptied
 //! gossip topics. Every node trims its own replicas, so one that was away or cannot follow its leaders frees its space too.
 
+mod edge;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,18 +12,19 @@ use broker_api::ReadStart;
 use broker_gossip::Gossip;
 use broker_groups::Groups;
 use broker_partitions::node::Node;
+use broker_partitions::partition::Partition;
 use broker_partitions::replica::Replica;
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use broker_read::ReadService;
 use broker_topics::Topics;
 use broker_topics::retention::Retention;
-use catalog::{EMPTIED_PROPERTY, RETENTION_POLICY};
-use model::{Offset, PartitionIndex, TopicId};
+use catalog::{DELETED_AT_PROPERTY, EMPTIED_PROPERTY, RETENTION_POLICY};
+use model::{Offset, PartitionIndex, Timestamp, TopicId};
 use seglog::Health;
 use sorted::SortedMap;
 use tasks::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while a partition is close to its size limit, so that publishers keep pace with the readers.
@@ -49,6 +52,8 @@ struct Watched {
     revision: u64,
     consumed: Vec<TopicId>,
     emptied: Vec<TopicId>,
+    /// The time of each topic's last deletion, with true once this node's copies of predecessors have followed it.
+    deletions: SortedMap<TopicId, (Option<Timestamp>, bool)>,
 }
 
 impl Trimmer {
@@ -61,15 +66,20 @@ impl Trimmer {
             };
             let interval = if is_urgent { URGENT_INTERVAL } else { INTERVAL };
             let pause = (began.elapsed() * PAUSE_FACTOR).clamp(interval, PAUSE_MAX);
-            if stopped.unless_changed(sleep(pause)).await.is_none() {
+            let paused = async {
+                sleep(URGENT_INTERVAL).await;
+                let _ = timeout(pause - URGENT_INTERVAL, self.until_edge_needs_room()).await;
+            };
+            if stopped.unless_changed(paused).await.is_none() {
                 return;
             }
         }
     }
 
-    /// Applies the latest emptying of a topic to this node's origin logs and queues.
+    /// Applies the latest emptying of a topic to this node's queues, origin logs and copies of predecessors.
     pub(crate) async fn trim_emptied(&self, topic: TopicId) {
         self.delete(self.emptied_cuts(topic)).await;
+        self.trim_copies(topic).await;
         if let Some(topic) = self.topics.by_id(topic) {
             self.groups.drop_cached_records(&topic.name);
         }
@@ -81,11 +91,21 @@ impl Trimmer {
         if std::mem::replace(&mut watched.revision, catalog.revision()) != catalog.revision() {
             watched.consumed = catalog.topics_with(RETENTION_POLICY).collect();
             watched.emptied = catalog.topics_with(EMPTIED_PROPERTY).collect();
+            let before = std::mem::take(&mut watched.deletions);
+            let deletions = catalog.topics_with(DELETED_AT_PROPERTY).map(|id| {
+                let at = catalog.records_deleted_at(id);
+                (id, (at, before.get(&id) == Some(&(at, true))))
+            });
+            watched.deletions = deletions.collect();
             self.groups.keep_awaited_groups();
         }
+        self.make_room_on_edge().await;
         // Before registration, the catalog may be stale.
         if self.node.registration.check().is_err() {
             return false;
+        }
+        for (id, (_, is_followed)) in &mut watched.deletions {
+            *is_followed = *is_followed || self.trim_copies(*id).await;
         }
         let is_disk_full = self.node.health() == Health::Full;
         let mut cuts = Vec::from_iter(watched.emptied.iter().flat_map(|id| self.emptied_cuts(*id)));
@@ -119,6 +139,34 @@ impl Trimmer {
         cuts.map(within_link).collect()
     }
 
+    /// Deletes what the leaders have deleted from this node's copies of a topic's predecessors. Returns false if one has
+    /// not answered.
+    async fn trim_copies(&self, topic: TopicId) -> bool {
+        let links = self
+            .topics
+            .by_id(topic)
+            .map(|it| self.topics.predecessors_of(&it));
+        let (mut cuts, mut is_complete) = (Vec::new(), true);
+        for link in links.iter().flatten() {
+            let is_foreign = |it: &&Partition| !it.agreed().is_held_by(self.node.id());
+            let copies = link.partitions.iter().filter(is_foreign);
+            let copies = Vec::from_iter(copies.filter_map(Partition::replica));
+            let indexes = Vec::from_iter(copies.iter().map(|it| it.id.index));
+            let logs = broker_read::rpc::extents(&self.read.remote, link.id, indexes).await;
+            let starts = logs
+                .into_iter()
+                .filter_map(|(index, it)| Some((index, it.ok()?.start)));
+            let starts = SortedMap::from_iter(starts);
+            // A copy that is still being made may get deleted records yet.
+            let has_start =
+                |it: &Arc<Replica>| starts.get(&it.id.index).is_some_and(|at| *at <= it.end());
+            is_complete &= copies.iter().all(has_start);
+            cuts.extend(copies.into_iter().filter_map(|it| cut(it, &starts)));
+        }
+        self.delete(cuts).await;
+        is_complete
+    }
+
     async fn consumed_cuts(&self, topics: &[TopicId], is_disk_full: bool) -> (Vec<Cut>, bool) {
         let catalog = self.node.catalog();
         // A restore adds the groups before it reveals the topic.
@@ -141,15 +189,13 @@ impl Trimmer {
                     continue;
                 };
                 let finished = SortedMap::from_iter(finished);
+                self.remove_aborted(&topic, &finished).await;
                 for (replica, before) in self
                     .replicas_of(*id)
                     .into_iter()
                     .filter_map(|it| cut(it, &finished))
                 {
-                    let is_short = topic
-                        .effective()
-                        .retention_bytes
-                        .is_some_and(|max| replica.bytes() > max / 2);
+                    let is_short = is_short(&topic, &replica);
                     is_urgent |= is_short;
                     let kept = match is_short || is_disk_full {
                         true => Offset::MAX,
@@ -162,6 +208,29 @@ impl Trimmer {
             }
         }
         (cuts, is_urgent)
+    }
+
+    /// Makes room in the logs that only aborted records fill.
+    async fn remove_aborted(
+        &self,
+        topic: &Arc<Topic>,
+        finished: &SortedMap<PartitionIndex, Offset>,
+    ) {
+        for log in topic
+            .replicas()
+            .filter(|it| it.has_transactions() && is_short(topic, it))
+        {
+            let from = finished.get(&log.id.index).copied().unwrap_or_default();
+            let rest = from.max(log.start())..log.stable_end();
+            // Until the finished records are deleted, they may be what fills the log.
+            if from <= log.start()
+                && !rest.is_empty()
+                && log.count_without_messages(&rest) == rest.end.since(rest.start)
+                && let Err(why) = self.retention.remove_aborted(topic, &log).await
+            {
+                tracing::debug!(topic = %topic.name, why, "could not remove aborted records; retrying");
+            }
+        }
     }
 
     /// Returns the offset from which finished records stay while there is room: for the retention time, and for as long as a
@@ -221,6 +290,12 @@ impl Trimmer {
         };
         chain.links().iter().flat_map(|it| it.replicas()).collect()
     }
+}
+
+/// Returns true if a replica is close to its topic's size limit.
+fn is_short(topic: &Topic, replica: &Replica) -> bool {
+    let limit = topic.effective().retention_bytes;
+    limit.is_some_and(|max| replica.bytes() > max / 2)
 }
 
 /// Returns the part of a replica that lies before its partition's offset, unless there is none.

@@ -1,9 +1,10 @@
 //! Sends the calls of a backup or a restore, and repeats them while the cluster fails over.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use archive::{ClusterSummary, Request, Response};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use hark_client::{Backoff, CallError, Client};
 use model::ErrorCode;
 use terminal::exit::{Failure, Outcome};
@@ -11,6 +12,7 @@ use wire::Batch;
 
 /// Covers a failover and the restart of a node.
 const RETRY_FOR: Duration = Duration::from_secs(60);
+const BRIEF_RETRY_FOR: Duration = Duration::from_secs(1);
 /// Allows for a node that waits for a commit or a repair, or reveals many topics.
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// Added to the timeout for each user or rule to restore. That call cannot be split or always be retried, because the
@@ -26,6 +28,40 @@ pub fn call<'a>(
     request: &'a Request,
 ) -> BoxFuture<'a, Result<Response, CallError>> {
     Box::pin(async move { send(client, to_http(request), Backoff::lasting(RETRY_FOR)).await })
+}
+
+/// Sends the calls of a backup. It waits for one failover only, because what has not returned by then may stay away.
+#[derive(Debug)]
+pub struct BackupClient {
+    client: Client,
+    retry_for: Cell<Duration>,
+}
+
+impl BackupClient {
+    pub const fn new(client: Client, retry_for: Duration) -> Self {
+        Self {
+            client,
+            retry_for: Cell::new(retry_for),
+        }
+    }
+
+    pub fn call<'a>(
+        &'a self,
+        request: &'a Request,
+    ) -> LocalBoxFuture<'a, Result<Response, CallError>> {
+        Box::pin(async move {
+            let backoff = Backoff::lasting(self.retry_for.get());
+            let response = send(&self.client, to_http(request), backoff).await;
+            match &response {
+                Err(CallError::Unreachable(_)) => self.retry_for.set(Duration::ZERO),
+                Err(error) if error.is_transient() => {
+                    self.retry_for.update(|it| it.min(BRIEF_RETRY_FOR))
+                }
+                _ => {}
+            }
+            response
+        })
+    }
 }
 
 /// Makes the first call, which fails quickly if no server answers, or if `has_secrets` and the connection is not safe.

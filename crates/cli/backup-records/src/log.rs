@@ -7,18 +7,17 @@ use std::time::Duration;
 use archive::contents::{SavedLog, SavedTopic};
 use archive::{BatchPage, ChunkFile, CopiedLog, LogCut, ReadLogRequest, Request, Response};
 use futures_util::future::LocalBoxFuture;
-use hark_client::{CallError, Client};
+use hark_client::CallError;
 use model::{
     ErrorCode, Mode, OFFSETS_PER_EPOCH, Offset, PartitionId, PartitionIndex, Timestamp, TopicName,
 };
-use sorted::SortedMap;
-use terminal::exit::{Failure, FailureContext as _};
-use terminal::output::note;
+use sorted::{SortedMap, SortedSet};
+use terminal::exit::{Exit, Failure, FailureContext as _};
 use tokio::sync::Semaphore;
 use wire::{Batch, BatchHeader};
 
 use crate::FILE_BYTES;
-use crate::calls::{call, unexpected};
+use crate::calls::{BackupClient, unexpected};
 use crate::directory::Directory;
 use crate::meter::Meter;
 
@@ -32,7 +31,7 @@ const RESTART_OFFSET_MIN: u64 = 1 << 40;
 /// The state that the copies of all logs in a run share.
 #[derive(Debug)]
 pub struct LogCopier {
-    pub client: Client,
+    pub client: BackupClient,
     pub directory: Directory,
     pub meter: Meter,
     /// The logs of the last finished run.
@@ -42,12 +41,17 @@ pub struct LogCopier {
     pub logs_at_once: Semaphore,
     /// True if compaction has made the run copy records beyond its cut, which may be a part of a transaction.
     pub is_past_cut: Cell<bool>,
+    /// The ways in which the backup is incomplete or inconsistent.
+    pub problems: RefCell<SortedSet<String>>,
 }
 
-/// The reason why the copy of a topic ends early.
+/// The reason why the copy of a part of the cluster ends early.
 #[derive(Debug)]
 pub enum CopyError {
     Deleted,
+    /// The run continues without this part.
+    Unavailable(Failure),
+    /// The run ends.
     Failed(Failure),
 }
 
@@ -107,28 +111,33 @@ pub fn plans(topic: &SavedTopic, at: Timestamp, cut: Option<&Cut>) -> Vec<LogPla
 }
 
 impl LogCopier {
+    /// Notes a way in which the backup is incomplete or inconsistent.
+    pub fn report(&self, problem: impl Into<String>) {
+        self.problems.borrow_mut().insert(problem.into());
+    }
+
     /// Returns the files of the log, and its extent in them.
-    pub fn copy_log(
-        &self,
-        plan: LogPlan,
-    ) -> LocalBoxFuture<'_, Result<(CopiedLog, SavedLog), CopyError>> {
+    pub fn copy_log<'a>(
+        &'a self,
+        plan: &'a LogPlan,
+    ) -> LocalBoxFuture<'a, Result<(CopiedLog, SavedLog), CopyError>> {
         Box::pin(self.copy(plan))
     }
 
-    async fn copy(&self, plan: LogPlan) -> Result<(CopiedLog, SavedLog), CopyError> {
+    async fn copy(&self, plan: &LogPlan) -> Result<(CopiedLog, SavedLog), CopyError> {
         let _turn = self
             .logs_at_once
             .acquire()
             .await
             .while_doing("copy a log")?;
-        let earlier = self.earlier_copy(&plan).await?;
+        let earlier = self.earlier_copy(plan).await?;
         let mut copying = LogCopy::after(earlier.unwrap_or_else(|| plan.nothing_copied()));
         let mut start = plan.log.start;
         let mut end = plan.log.end;
         let mut next = copying.written.max(start);
         let mut superseding = Offset::ZERO;
         while next < end {
-            let (mut page, superseding_end) = self.read(&plan, next).await?;
+            let (mut page, superseding_end) = self.read(plan, next).await?;
             let overlaps = |it: &Batch| {
                 it.header().base_offset < next.min(copying.pending.end().unwrap_or(copying.written))
             };
@@ -144,8 +153,8 @@ impl LogCopier {
                 let topic = &plan.topic;
                 let index = plan.id.index;
                 let to = page.next;
-                note(&format!(
-                    "hark: warning: no replica can read offsets {next} to {to} of '{topic}', partition {index}; the backup lacks them"
+                self.report(format!(
+                    "no replica can read offsets {next} to {to} of '{topic}', partition {index}; the backup lacks them"
                 ));
             }
             // The record that has replaced a compacted one may lie beyond the planned end, and beyond the cut.
@@ -212,11 +221,10 @@ impl LogCopier {
         };
         earlier.chunks.retain(|it| it.end <= earlier.next);
         if !self.is_continued(plan, &earlier).await? {
-            return Err(CopyError::Failed(Failure::refused(format!(
-                "the cluster has lost records of partition {} that only the backup still has; restore them, use another \
-                 directory, or drop them with --full",
-                plan.id.index
-            ))));
+            return Err(CopyError::Unavailable(Failure::refused(
+                "the cluster has lost records that only the backup still has; restore them, use another directory, or \
+                 drop them with --full",
+            )));
         }
         // The nodes that have the end of an origin log may be away.
         let is_whole = plan.log.end >= earlier.next;
@@ -278,7 +286,7 @@ impl LogCopier {
             Some(_) => Request::ReadPastOpen(read),
             None => Request::Read(read),
         };
-        match call(&self.client, &request).await? {
+        match self.client.call(&request).await? {
             Response::Batches(page) => Ok((page, None)),
             Response::BatchesPastOpen {
                 page,
@@ -338,15 +346,22 @@ impl From<Failure> for CopyError {
 
 impl From<CallError> for CopyError {
     fn from(error: CallError) -> Self {
-        match error.code() {
-            Some(ErrorCode::UnknownTopic) => Self::Deleted,
-            _ => Self::Failed(error.into()),
+        if error.code() == Some(ErrorCode::UnknownTopic) {
+            return Self::Deleted;
+        }
+        match Failure::from(error) {
+            failure if failure.exit == Exit::Denied => Self::Failed(failure),
+            failure => Self::Unavailable(failure),
         }
     }
 }
 
 impl LogPlan {
-    const fn nothing_copied(&self) -> CopiedLog {
+    pub const fn id(&self) -> PartitionId {
+        self.id
+    }
+
+    pub const fn nothing_copied(&self) -> CopiedLog {
         CopiedLog {
             id: self.id,
             since: self.at,

@@ -6,10 +6,17 @@
 pub mod restore;
 pub mod save;
 
+use archive::CopiedTopic;
 use model::TopicName;
 use terminal::exit::Failure;
 
 /// Adds a topic's name to a failure.
 fn in_topic(name: &TopicName) -> impl FnOnce(Failure) -> Failure {
     move |it| Failure::new(it.exit, format!("topic '{name}': {it}"))
+}
+
+/// Returns the value of `--topic` that selects this state of a topic among several.
+fn selector_of(copied: &CopiedTopic) -> String {
+    let time = system::rfc3339(copied.copied.as_millis());
+    format!("{}@{time}", copied.topic.name)
 }

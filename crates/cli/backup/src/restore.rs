@@ -43,7 +43,7 @@ pub struct RestoreArgs {
     #[arg(value_name = "DIR")]
     directory: PathBuf,
     /// Restore only this topic, even a deleted one, with its commits, queues, sessions and delayed messages. Takes a name, or an id
-    /// from --check. Repeatable [default: all topics, users and rules].
+    /// or NAME@COPIED from --check. Repeatable [default: all topics, users and rules].
     #[arg(
         long,
         env = "HARK_RESTORE_TOPIC",

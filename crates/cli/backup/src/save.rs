@@ -1,41 +1,45 @@
 //! `hark backup`: brings a directory up to date with a running cluster.
+//!
+//! A part of the cluster that is unavailable keeps its state from the last run, and the run reports that.
 
 mod cut;
 mod delayed;
 mod groups;
+mod kept;
 mod sessions;
+mod summary;
+mod topic;
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use archive::contents::SavedAccess;
 use archive::{
-    BackupProgress, ClusterSummary, CopiedLog, CopiedTopic, DataFile, Manifest, Request, Response,
+    BackupProgress, ClusterSummary, CopiedLog, CopiedTopic, Manifest, Request, Response,
 };
-use backup_records::calls::{call, describe_cluster, unexpected};
+use backup_records::calls::{BackupClient, describe_cluster, unexpected};
 use backup_records::directory::Directory;
-use backup_records::log::{self, CopyError, Cut, LogCopier};
+use backup_records::log::{CopyError, LogCopier};
 use backup_records::meter::Meter;
 use backup_records::{Keys, random};
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hark_client::Client;
-use model::{ClusterId, ClusterLineage, NodeId, TopicId, TopicName};
-use serde::Serialize;
+use model::{ClusterId, ClusterLineage, NodeId, Timestamp, TopicId};
 use sorted::{Order as _, SortedMap, SortedSet};
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use terminal::stop::StopSignal;
-use terminal::text::{counted, joined};
-use terminal::units::Size;
+use terminal::units::Span;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-use crate::in_topic;
+use self::summary::Summary;
 
 /// The number of topics, and of logs, that are copied at once. Each log holds up to a file in memory.
 const AT_ONCE: usize = 8;
@@ -55,30 +59,29 @@ pub struct BackupArgs {
     /// Copy all records again. This replaces damaged files, and drops records that the cluster has lost.
     #[arg(long, env = "HARK_BACKUP_FULL", value_parser = BoolishValueParser::new())]
     full: bool,
-    /// Drop the topics that the cluster has deleted.
+    /// Drop the topics that the cluster has deleted, and the earlier states of those whose records were deleted.
     #[arg(long, env = "HARK_BACKUP_PRUNE", value_parser = BoolishValueParser::new())]
     prune: bool,
-}
-
-#[derive(Debug, Serialize)]
-struct Summary {
-    topics: usize,
-    deleted_topics: usize,
-    records: u64,
-    bytes: u64,
-    copied_bytes: u64,
-    /// The nodes whose unsent gossip messages the backup lacks.
-    unreachable_nodes: Vec<u16>,
-    #[serde(skip)]
-    is_past_cut: bool,
+    /// How long to wait for a part of the cluster that does not answer, before continuing without it.
+    #[arg(
+        long,
+        env = "HARK_BACKUP_RETRY_FOR",
+        value_name = "DURATION",
+        default_value = "1m"
+    )]
+    retry_for: Span,
 }
 
 /// The state of one run.
 struct Run {
     copier: LogCopier,
     cluster: ClusterId,
-    earlier_delayed: SortedMap<TopicId, Vec<DataFile>>,
+    previous: Option<Manifest>,
+    /// The index of each topic in `previous`. Of several states of one topic, it is the newest.
+    previous_topics: SortedMap<TopicId, usize>,
     unreachable: RefCell<SortedSet<NodeId>>,
+    /// The last time at which each topic may have lost records other than by retention.
+    deletions: RefCell<SortedMap<TopicId, Timestamp>>,
 }
 
 pub async fn run(args: BackupArgs, keys: Keys, mut context: Context) -> Outcome {
@@ -89,22 +92,17 @@ pub async fn run(args: BackupArgs, keys: Keys, mut context: Context) -> Outcome 
         ));
     }
     let directory = Directory::to_write(&args.directory, keys)?;
-    let mut summary = update(&context.client, &directory, cluster, args.full, args.prune).await?;
+    let mut summary = update(&context.client, &directory, cluster, &args, args.full).await?;
     for _ in 1..PASSES_MAX {
         if summary.is_past_cut {
             note("hark: a topic was compacted during the run; copying the transactions since then");
             let cluster = describe_cluster(&context.client, false).await?;
             let copied_bytes = summary.copied_bytes;
-            summary = update(&context.client, &directory, cluster, false, args.prune).await?;
+            summary = update(&context.client, &directory, cluster, &args, false).await?;
             summary.copied_bytes += copied_bytes;
         }
     }
-    if summary.is_past_cut {
-        note(
-            "hark: warning: a topic was compacted during each pass, so the backup may have a part of a later transaction; run it again",
-        );
-    }
-    context.out.show_text(&summary, || summary.text())
+    summary.show(&mut context.out)
 }
 
 /// Makes one pass, which leaves a finished backup.
@@ -112,50 +110,53 @@ async fn update(
     client: &Client,
     directory: &Directory,
     cluster: ClusterSummary,
+    args: &BackupArgs,
     is_full: bool,
-    prunes: bool,
 ) -> Outcome<Summary> {
     let (previous, changed) = earlier_runs(directory, cluster.id, is_full)?;
-    let kept = previous.iter().filter(|_| !is_full);
-    let earlier = kept.clone().flat_map(|it| &it.logs);
+    // The newest state of a topic comes first in a manifest, and so last here.
+    let topics = previous
+        .iter()
+        .flat_map(|it| it.topics.iter().enumerate().rev());
+    let earlier = topics
+        .clone()
+        .filter(|_| !is_full)
+        .flat_map(|(_, it)| &it.logs);
     let copier = LogCopier {
-        client: client.clone(),
+        client: BackupClient::new(client.clone(), args.retry_for.0),
         meter: Meter::start("copying", cluster.topics.len(), None),
         earlier: earlier.map(|it| (it.id, it.clone())).collect(),
         changed: RefCell::new(changed.into_iter().map(|it| (it.id, it)).collect()),
         logs_at_once: Semaphore::new(AT_ONCE),
         is_past_cut: Cell::new(false),
+        problems: RefCell::default(),
         directory: directory.clone(),
     };
     let run = Run {
         copier,
         cluster: cluster.id,
-        earlier_delayed: kept
-            .filter_map(|it| Some((it.topic.id()?, it.delayed.clone())))
+        previous_topics: topics
+            .filter_map(|(at, it)| Some((it.topic.id()?, at)))
             .collect(),
+        previous,
         unreachable: RefCell::default(),
+        deletions: RefCell::default(),
     };
     let mut manifest = run.until_interrupted(cluster).await?;
-    if !prunes {
-        let present = SortedSet::from_iter(manifest.topics.iter().map(|it| it.topic.id()));
-        let deleted = previous
-            .into_iter()
-            .filter(|it| !present.contains(&it.topic.id()));
-        manifest.topics.extend(deleted.map(|it| CopiedTopic {
-            is_deleted: true,
-            ..it
-        }));
+    if !args.prune {
+        let kept = run.states_to_keep(&manifest.topics);
+        manifest.topics.extend(kept);
     }
     directory.finish(&manifest)?;
     Ok(run.summary(&manifest))
 }
 
-/// Returns the topics of the last finished run, and the logs of unfinished ones.
+/// Returns the manifest of the last finished run, and the logs of unfinished ones.
 fn earlier_runs(
     directory: &Directory,
     cluster: ClusterId,
     is_full: bool,
-) -> Outcome<(Vec<CopiedTopic>, Vec<CopiedLog>)> {
+) -> Outcome<(Option<Manifest>, Vec<CopiedLog>)> {
     let check = |own: ClusterId, is_encrypted: bool| {
         let fault = match own.lineage(cluster) {
             ClusterLineage::Unrelated => format!("is of cluster {own}, not of {cluster}"),
@@ -183,10 +184,7 @@ fn earlier_runs(
         .iter()
         .try_for_each(|it| check(it.value.cluster, it.is_encrypted))?;
     let logs = progress.filter(|_| !is_full).map(|it| it.value.logs);
-    Ok((
-        manifest.map(|it| it.value.topics).unwrap_or_default(),
-        logs.unwrap_or_default(),
-    ))
+    Ok((manifest.map(|it| it.value), logs.unwrap_or_default()))
 }
 
 impl Run {
@@ -230,27 +228,37 @@ impl Run {
     async fn copy(&self, cluster: ClusterSummary) -> Outcome<Manifest> {
         // Sessions and groups come first, so that the records include every cursor and commit.
         let sessions = self.copy_sessions().await?;
-        let (groups, cut) = cut::read_groups(&self.copier.client).await?;
+        let (groups, cut) = self.read_groups_at_cut().await?;
         let cut = cut.as_ref();
         let access = self.read_access().await?;
         let copies = stream::iter(&cluster.topics).map(|name| async move {
             let copied = Box::pin(self.copy_topic(name, cut)).await;
             self.copier.meter.finish_topic();
-            match copied {
-                Ok(topic) => Ok(Some(topic)),
-                Err(CopyError::Deleted) => Ok(None),
-                Err(CopyError::Failed(failure)) => Err(in_topic(name)(failure)),
-            }
+            let is_deleted = matches!(copied, Err(CopyError::Deleted));
+            let copied = self.unless_unavailable(format_args!("topic '{name}'"), copied)?;
+            Outcome::Ok((name, copied, is_deleted))
         });
-        let topics: Vec<_> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
-        let mut topics = Vec::from_iter(topics.into_iter().flatten());
+        let copies: Vec<_> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
+        let (mut topics, mut unavailable) = (Vec::new(), SortedSet::new());
+        for (name, copied, is_deleted) in copies {
+            if copied.is_none() && !is_deleted {
+                unavailable.insert(name);
+            }
+            topics.extend(copied);
+        }
+        let mut queues = groups::distribute(groups, &mut topics);
+        // An unavailable topic keeps the queues that fit its records.
+        queues.retain(|it| groups::topic_of(it).is_none_or(|name| !unavailable.contains(name)));
+        let earlier = self.previous.iter().flat_map(|it| &it.topics);
+        let stale = earlier.filter(|it| !it.is_deleted && unavailable.contains(&it.topic.name));
+        topics.extend(stale.cloned());
         topics.order_by(|a, b| a.topic.name.cmp(&b.topic.name));
         Ok(Manifest {
             id: random(),
             cluster: cluster.id,
             begun: cluster.time,
             is_cluster_encrypted: cluster.encrypts,
-            queues: groups::distribute(groups, &mut topics),
+            queues,
             topics,
             access,
             sessions,
@@ -258,96 +266,41 @@ impl Run {
     }
 
     async fn read_access(&self) -> Outcome<SavedAccess> {
-        match call(&self.copier.client, &Request::ReadAccess).await? {
-            Response::Access(access) => Ok(access),
-            _ => Err(unexpected()),
+        let response = self.copier.client.call(&Request::ReadAccess).await;
+        match self.unless_unavailable("the users and rules", response.map_err(Into::into))? {
+            Some(Response::Access(access)) => Ok(access),
+            Some(_) => Err(unexpected()),
+            None => Ok(self
+                .previous
+                .as_ref()
+                .map(|it| it.access.clone())
+                .unwrap_or_default()),
         }
     }
 
-    async fn copy_topic(
+    /// Returns `None` if a part of the cluster is gone or unavailable, and reports the latter.
+    fn unless_unavailable<T>(
         &self,
-        name: &TopicName,
-        cut: Option<&Cut>,
-    ) -> Result<CopiedTopic, CopyError> {
-        // A message that is delivered after this list was read lies before the ends, or is in the list.
-        let mut delayed = self.copy_delayed(name).await?;
-        let describe = match cut {
-            Some(_) => Request::DescribePastOpen(name.clone()),
-            None => Request::DescribeTopic(name.clone()),
-        };
-        let Response::Topic {
-            mut topic,
-            at,
-            unreachable,
-        } = call(&self.copier.client, &describe).await?
-        else {
-            return Err(unexpected().into());
-        };
-        self.unreachable.borrow_mut().extend(unreachable);
-        self.keep_unlisted(topic.id(), &mut delayed).await?;
-        let copies =
-            stream::iter(log::plans(&topic, at, cut)).map(|plan| self.copier.copy_log(plan));
-        let copies: Vec<_> = copies.buffered(AT_ONCE).try_collect().await?;
-        let (logs, extents): (Vec<_>, Vec<_>) = copies.into_iter().unzip();
-        for (log, extent) in topic
-            .links
-            .iter_mut()
-            .flat_map(|it| &mut it.logs)
-            .zip(extents)
-        {
-            *log = extent;
+        part: impl Display,
+        copied: Result<T, CopyError>,
+    ) -> Outcome<Option<T>> {
+        match copied {
+            Ok(copied) => return Ok(Some(copied)),
+            Err(CopyError::Deleted) => {}
+            Err(CopyError::Unavailable(why)) => {
+                self.copier.report(format!("could not copy {part}: {why}"))
+            }
+            Err(CopyError::Failed(why)) => {
+                return Err(Failure::new(why.exit, format!("{part}: {why}")));
+            }
         }
-        Ok(CopiedTopic {
-            topic: *topic,
-            copied: at,
-            is_deleted: false,
-            logs,
-            groups: Vec::new(),
-            delayed: delayed.files,
-        })
+        Ok(None)
     }
 
-    fn summary(&self, manifest: &Manifest) -> Summary {
-        let (topics, unreachable) = (&manifest.topics, self.unreachable.borrow());
-        if !unreachable.is_empty() {
-            note(&format!(
-                "hark: warning: the backup lacks the gossip messages that only these nodes have, which did not answer: {}",
-                joined(unreachable.iter(), ", ")
-            ));
-        }
-        let deleted_topics = topics.iter().filter(|it| it.is_deleted).count();
-        Summary {
-            topics: topics.len() - deleted_topics,
-            deleted_topics,
-            records: topics.iter().map(CopiedTopic::records).sum(),
-            bytes: topics
-                .iter()
-                .flat_map(CopiedTopic::files)
-                .chain(&manifest.sessions)
-                .map(|it| it.bytes)
-                .sum(),
-            copied_bytes: self.copier.meter.bytes(),
-            unreachable_nodes: unreachable.iter().map(|it| it.0).collect(),
-            is_past_cut: self.copier.is_past_cut.get(),
-        }
-    }
-}
-
-impl Summary {
-    fn text(&self) -> String {
-        let deleted = match self.deleted_topics {
-            0 => String::new(),
-            count => format!(
-                " and {} (--prune drops them)",
-                counted(count as u64, "deleted topic")
-            ),
-        };
-        format!(
-            "the backup has {}{deleted}, with {} in {}; this run copied {}",
-            counted(self.topics as u64, "topic"),
-            counted(self.records, "record"),
-            Size(self.bytes),
-            Size(self.copied_bytes)
-        )
+    fn previous_topic(&self, id: Option<TopicId>) -> Option<&CopiedTopic> {
+        self.previous
+            .as_ref()?
+            .topics
+            .get(*self.previous_topics.get(&id?)?)
     }
 }

@@ -48,9 +48,12 @@ pub(crate) fn failure(error: StartError) -> Failure {
         | JoinDenied(_)
         | PeersOfOtherCluster(_)
         | PeersOfSeveralClusters(..) => Exit::Refused,
-        UnknownEngine(_) | Control(_) | Registration(_) | NotRegistered | System { .. } => {
-            Exit::Failed
-        }
+        UnknownEngine(_)
+        | DataRemoved(_)
+        | Control(_)
+        | Registration(_)
+        | NotRegistered
+        | System { .. } => Exit::Failed,
     };
     Failure::new(exit, error.to_string())
 }

@@ -206,6 +206,12 @@ impl StoppedNode {
         Ok(())
     }
 
+    /// Returns true if this is an edge node, and `cluster` can only have been restored from a backup of its own.
+    pub fn is_stranded_from(&self, cluster: ClusterId) -> bool {
+        self.catalog.is_edge(self.member.raft_id.node())
+            && self.member.cluster.lineage(cluster) == ClusterLineage::Unrelated
+    }
+
     /// Checks that `wanted` is a recovery of this node's cluster, or of a common ancestor. A node that does not vote may
     /// also rejoin its own cluster, because its log counts towards no majority.
     pub fn check_rejoin(&self, wanted: ClusterId) -> Result<(), RecoverError> {

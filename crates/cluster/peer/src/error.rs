@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use catalog::Refusal;
+use model::ClusterId;
 use model::{ClusterLineage, limits};
 use thiserror::Error;
 
@@ -92,6 +93,8 @@ pub struct Rejection {
     pub code: RejectionCode,
     pub reason: String,
     pub by: Side,
+    /// The other node's cluster, if this node has refused it for that.
+    pub other_cluster: Option<ClusterId>,
 }
 
 impl Rejection {
@@ -100,6 +103,7 @@ impl Rejection {
             code,
             reason: reason.into(),
             by: Side::Us,
+            other_cluster: None,
         }
     }
 
@@ -108,6 +112,7 @@ impl Rejection {
             code,
             reason,
             by: Side::Them,
+            other_cluster: None,
         }
     }
 }
@@ -136,7 +141,14 @@ impl From<Refusal> for Rejection {
             Refusal::OtherDisk { .. } | Refusal::DiskForgotten(_) => RejectionCode::OtherDisk,
             _ => RejectionCode::NotAdmitted,
         };
-        Self::ours(code, refusal.to_string())
+        let other_cluster = match refusal {
+            Refusal::OtherCluster { theirs, .. } => Some(theirs),
+            _ => None,
+        };
+        Self {
+            other_cluster,
+            ..Self::ours(code, refusal.to_string())
+        }
     }
 }
 

@@ -116,6 +116,7 @@ fn protection(status: &StatusAnswer) -> String {
 fn health(status: &StatusAnswer) -> String {
     let own = &status.health;
     let mut text = match (&status.reason, &status.waits_for) {
+        (Some(reason), _) if own == "ok" => reason.clone(),
         (Some(reason), _) => format!("{own}: {reason}"),
         (None, _) if is_away(status) => format!("{own}; {}", majority::AWAY),
         (None, Some(what)) => format!("{own}, read only: waiting for {what}"),

@@ -2,6 +2,8 @@
 
 mod copies;
 mod files;
+mod partial;
+mod sites;
 mod state;
 mod transactions;
 

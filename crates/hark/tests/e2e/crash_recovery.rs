@@ -45,3 +45,16 @@ async fn check_crash_recovery(store: &str) {
     group.assert_receives(&lines).await;
     events.assert_receives(&lines).await;
 }
+
+#[tokio::test]
+async fn a_node_stops_when_its_data_directory_is_deleted() {
+    for store in ["log", "sqlite"] {
+        let (_temp, mut node) = crate::fixtures::single(&["--store", store]).await;
+        std::fs::remove_dir_all(&node.data).unwrap();
+        let (code, said) = node.ends().await.unwrap();
+        assert!(
+            code == 1 && said.contains("was deleted or replaced"),
+            "{code}: {said}"
+        );
+    }
+}

@@ -12,6 +12,7 @@ mod cluster;
 mod combinations;
 mod connections;
 mod console;
+mod consumption;
 mod crash_recovery;
 mod deploy;
 mod edges;

@@ -43,6 +43,13 @@ pub enum Request {
     DescribePastOpen(TopicName),
     /// Like `Read` in leader mode, with the batches of open transactions. Returns [`Response::BatchesPastOpen`].
     ReadPastOpen(ReadLogRequest),
+    /// Like `DescribeTopic`, or `DescribePastOpen` with `is_past_open`. Returns [`Response::TopicState`]. With `skips_unavailable`,
+    /// it succeeds although leaders do not answer.
+    DescribeState {
+        topic: TopicName,
+        is_past_open: bool,
+        skips_unavailable: bool,
+    },
     /// Creates a hidden topic with these links, or resumes the one that `backup` has begun.
     BeginTopic {
         topic: Box<SavedTopic>,
@@ -92,6 +99,7 @@ pub enum Response {
         at: Timestamp,
         unreachable: Vec<NodeId>,
     },
+    TopicState(Box<TopicState>),
     Batches(BatchPage),
     /// `None` if a coordinator or an earlier commit was too slow.
     Paused(Option<CommitPause>),
@@ -124,6 +132,19 @@ pub struct ClusterSummary {
     pub restoring: Vec<(TopicName, String)>,
     /// The subset of `topics` that was restored from a backup.
     pub restored: Vec<TopicName>,
+}
+
+/// A topic with the extents of its logs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicState {
+    pub topic: SavedTopic,
+    pub at: Timestamp,
+    /// The nodes that may hold further messages of a gossip topic.
+    pub unreachable: Vec<NodeId>,
+    /// The partitions whose extent is unknown, because their leader did not answer.
+    pub unavailable: Vec<PartitionId>,
+    /// The last time at which records may have been deleted other than by retention.
+    pub deleted_at: Option<Timestamp>,
 }
 
 /// Identifies a pause of commits.

@@ -20,7 +20,7 @@ use crate::contents::{
 };
 use crate::{
     AppendLogRequest, BackupProgress, BatchPage, ChunkFile, ClusterSummary, CommitPause, CopiedLog,
-    CopiedTopic, DataFile, LogCut, Manifest, ReadLogRequest, Request, Response,
+    CopiedTopic, DataFile, LogCut, Manifest, ReadLogRequest, Request, Response, TopicState,
 };
 
 const VERSION: u8 = 1;
@@ -183,6 +183,7 @@ wire::coded! { ArchiveFormat:
         15 => ReadPastOpen(read),
         16 => ReadSessions { partition, after },
         17 => PutSessions(sessions),
+        18 => DescribeState { topic, is_past_open, skips_unavailable },
     }
     enum Response {
         0 => Done,
@@ -200,7 +201,9 @@ wire::coded! { ArchiveFormat:
         15 => BatchesPastOpen { page, superseding_end },
         16 => Sessions { sessions, next },
         17 => SessionsStored(has_room),
+        18 => TopicState(state),
     }
+    struct TopicState { topic, at, unreachable, unavailable, deleted_at }
     struct CommitPause { id, epochs }
     struct LogCut { log, start, end, open }
     struct ClusterSummary { id, time, encrypts, topics, restoring, restored }

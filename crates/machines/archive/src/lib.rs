@@ -14,7 +14,7 @@ mod manifest;
 
 pub use calls::{
     AppendLogRequest, BatchPage, ClusterSummary, CommitPause, LogCut, ReadLogRequest, Request,
-    Response,
+    Response, TopicState,
 };
 pub use codec::{ArchiveFormat, Versioned, decode, encode, reread};
 pub use manifest::{BackupProgress, ChunkFile, CopiedLog, CopiedTopic, DataFile, Manifest};

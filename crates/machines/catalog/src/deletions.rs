@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use model::{Offset, PartitionIndex, TopicId};
+use model::{Offset, PartitionIndex, Timestamp, TopicId};
 use sorted::SortedMap;
 
 use crate::{Catalog, Properties, Refusal};
@@ -15,8 +15,16 @@ pub const CONSUMED: &str = "consumed";
 /// The offsets before which every node deletes its replicas of a topic's origin logs: `PARTITION:OFFSET`, joined by commas.
 /// An update only raises them, so that concurrent deletions do not undo each other.
 pub const EMPTIED_PROPERTY: &str = "hark.emptied";
+/// The time at which a client last deleted records of the topic, in milliseconds. It tells backups to keep their copy of them,
+/// and nodes with copies of predecessors to ask the leaders for their new starts.
+pub const DELETED_AT_PROPERTY: &str = "hark.deleted_at";
 
 impl Catalog {
+    pub fn records_deleted_at(&self, topic: TopicId) -> Option<Timestamp> {
+        let millis = self.properties_of(topic).get(DELETED_AT_PROPERTY)?;
+        Timestamp::from_millis(millis.parse().ok()?)
+    }
+
     pub fn deletes_consumed(&self, topic: TopicId) -> bool {
         has_consumed_policy(self.properties_of(topic))
     }

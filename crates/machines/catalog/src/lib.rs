@@ -50,8 +50,8 @@ pub use command::{
     Command, CommandOutcome, PartitionChange, Registration, TopicDefinition, TopicUpdate,
 };
 pub use deletions::{
-    CONSUMED, EMPTIED_PROPERTY, RETENTION_POLICY, check_retention_policy, emptied_text,
-    has_consumed_policy,
+    CONSUMED, DELETED_AT_PROPERTY, EMPTIED_PROPERTY, RETENTION_POLICY, check_retention_policy,
+    emptied_text, has_consumed_policy,
 };
 pub use edge::{VERSION_OF_EDGES, edge_boot_id, is_edge_boot, knows_edges};
 pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};

@@ -35,7 +35,9 @@ pub use self::message::{Message, MessageId, Properties, Qos};
 pub use self::page::MergedPage;
 pub use self::refusal::{Refusal, RefusalReason};
 pub use self::relocation::RestoredTopicIds;
-pub use self::retained::{RetainedIndex, RetainedPage, RetainedSummary, RetainedView};
+pub use self::retained::{
+    RetainedIndex, RetainedPage, RetainedSource, RetainedSummary, RetainedView,
+};
 pub use self::routes::{Routes, companion_of};
 pub use self::stored::{
     ConnectionId, InFlightPublish, NodeRun, PublishIntent, PublishStage, RetainedReplay,

@@ -6,8 +6,8 @@ use alloc::boxed::Box;
 
 use model::{Delivered, Timestamp, TopicId};
 use sorted::SortedMap;
-use wire::Cursor;
 use wire::mqtt::{expiry_of, name_of};
+use wire::{Cursor, RecordVersion};
 
 pub use self::view::{RetainedPage, RetainedSummary, RetainedView};
 use crate::Position;
@@ -22,6 +22,17 @@ const DELETED_DIVISOR: usize = 64;
 pub struct RetainedIndex {
     names: SortedMap<Box<str>, Retained>,
     totals: Totals,
+}
+
+/// The log from which the index gets a record.
+#[derive(Clone, Copy)]
+#[expect(missing_debug_implementations, reason = "it holds a function")]
+pub struct RetainedSource<'a> {
+    pub link: TopicId,
+    /// Returns the [generation](RecordVersion::generation) of a link.
+    pub generation_of: &'a dyn Fn(TopicId) -> usize,
+    /// True if an older record of the same name may still arrive, so that a deletion must be remembered.
+    pub may_reorder: bool,
 }
 
 #[derive(Debug, Default)]
@@ -66,15 +77,12 @@ impl RetainedIndex {
         self.names.get(name).is_some_and(|it| it.size > 0)
     }
 
-    /// Applies the next record of the companion topic. Returns false if it has a new name that exceeds `room`.
-    ///
-    /// The origin logs of a gossip topic arrive in any order. So with `has_origins` the latest timestamp wins, and deletions are
-    /// remembered.
+    /// Applies a record of the companion topic, unless the index has a newer one. Returns false if it has a new name that
+    /// exceeds `room`.
     pub fn apply(
         &mut self,
-        link: TopicId,
+        source: RetainedSource<'_>,
         delivered: &Delivered,
-        has_origins: bool,
         room: usize,
     ) -> bool {
         let record = &delivered.record;
@@ -83,7 +91,7 @@ impl RetainedIndex {
         };
         let is_deletion = record.value.as_ref().is_none_or(|it| it.is_empty());
         let new = Retained {
-            position: Position::of(link, delivered),
+            position: Position::of(source.link, delivered),
             timestamp: record.timestamp.unwrap_or_default(),
             expires: expiry_of(record).unwrap_or_else(never),
             size: match is_deletion {
@@ -92,9 +100,9 @@ impl RetainedIndex {
             },
         };
         let old = self.names.get(name).copied();
-        let is_kept = !is_deletion || has_origins;
+        let is_kept = !is_deletion || source.may_reorder;
         match old {
-            Some(old) if has_origins && old.supersedes(&new) => return true,
+            Some(old) if old.version(source).supersedes(&new.version(source)) => return true,
             None if is_kept && Self::cost_of(name) > room => return false,
             _ => {}
         }
@@ -161,12 +169,13 @@ impl Totals {
 }
 
 impl Retained {
-    /// Returns true if this record stays although `later` was read after it.
-    fn supersedes(&self, later: &Self) -> bool {
-        let (ours, theirs) = (self.position, later.position);
-        ours.link == theirs.link
-            && ours.partition != theirs.partition
-            && (self.timestamp, ours.partition) > (later.timestamp, theirs.partition)
+    fn version(&self, source: RetainedSource<'_>) -> RecordVersion {
+        RecordVersion {
+            generation: (source.generation_of)(self.position.link),
+            partition: self.position.partition,
+            offset: self.position.offset,
+            timestamp: self.timestamp,
+        }
     }
 }
 

@@ -244,6 +244,10 @@ impl Cluster for NodeCluster {
         self.majority(&self.control.status()).answers
     }
 
+    fn other_cluster(&self) -> Option<model::ClusterId> {
+        self.links.other_cluster()
+    }
+
     fn waits_for(&self) -> Option<String> {
         let status = self.control.status();
         self.progress.waits_for(self.me, &status.voters)

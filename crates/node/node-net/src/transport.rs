@@ -13,6 +13,7 @@ use bytes::Bytes;
 use catalog::{Catalog, PeerIdentity, Refusal};
 use control::{MemberLiveness, Observer};
 use futures_util::future::BoxFuture;
+use model::ClusterId;
 use model::{Entropy as _, NodeId};
 use parking_lot::Mutex;
 use peer::membership::{Gossip, Liveness, MemberRow, MemberSyncClient, Membership as _};
@@ -47,6 +48,8 @@ struct Inner {
     clock: SystemClock,
     /// The members that have called this process's data directory outdated or removed.
     final_rejections: Mutex<SortedMap<NodeId, Rejection>>,
+    /// The cluster that has answered at the address of a hub, since this edge node last connected to one.
+    other_cluster: Mutex<Option<ClusterId>>,
     outdated: OutdatedPeers,
     missed_recovery: Once,
     /// The last connection error for each node. A call during the reconnect backoff would otherwise see only a timeout.
@@ -76,6 +79,7 @@ impl Links {
             routes: Routes::default(),
             clock,
             final_rejections: Mutex::default(),
+            other_cluster: Mutex::default(),
             outdated: OutdatedPeers::default(),
             missed_recovery: Once::new(),
             last_errors: Mutex::default(),
@@ -140,6 +144,22 @@ impl Links {
     /// Returns the peers that keep running although this node takes their data directories for old copies.
     pub fn outdated_peers(&self) -> SortedSet<NodeId> {
         self.0.outdated.persistent()
+    }
+
+    /// Returns the cluster that has taken the place of this edge node's hubs, as after a restore.
+    pub fn other_cluster(&self) -> Option<ClusterId> {
+        let catalog = self.0.state.view();
+        let is_away = !catalog.hubs().any(|hub| self.is_connected(hub.id));
+        self.0.other_cluster.lock().filter(|_| is_away)
+    }
+
+    /// Remembers the cluster of a hub that this edge node has refused.
+    pub fn note_other_cluster(&self, rejection: &Rejection) {
+        if let Some(cluster) = rejection.other_cluster.filter(|_| self.is_edge())
+            && self.0.other_cluster.lock().replace(cluster) != Some(cluster)
+        {
+            tracing::warn!("{}", broker::rejoin_advice_for_edge(cluster));
+        }
     }
 
     /// Returns true if no other clone exists.

@@ -112,6 +112,11 @@ pub enum StartError {
     Rejected(Rejection),
     #[error("this node was away while its cluster was restored, and {}", rejoin_advice(*.0))]
     LostHistory(ClusterId),
+    #[error(
+        "{} was deleted or replaced while the node ran, so it cannot keep messages; to start afresh, stop a node before you delete its data directory",
+        .0.display()
+    )]
+    DataRemoved(PathBuf),
     #[error(transparent)]
     Unencrypted(#[from] catalog::EncryptionRequired),
     /// A member permanently denied the join request, with this message.

@@ -301,8 +301,9 @@ impl Join {
             let each = responses
                 .iter()
                 .filter(|(_, address)| !ignored.contains(&address.to_string()));
-            let each =
-                each.map(|(response, address)| (response, configured_peers.contains(address)));
+            // An edge node keeps serving its site when another cluster has taken the place of its hubs.
+            let is_evidence = |it| !self.links.is_edge() && configured_peers.contains(it);
+            let each = each.map(|(response, address)| (response, is_evidence(address)));
             check_accepted(member.cluster, each)?;
             readable_with = self.record_round(member.cluster, &responses).await?;
         }
@@ -375,6 +376,9 @@ impl Join {
     pub(crate) async fn probe_peers(&self) {
         let configured_peers = self.configured_peers().await;
         for (response, address) in self.probe_all(configured_peers.into_iter()).await {
+            if let Some(rejection) = response.as_ref().err().and_then(|it| it.rejection.as_ref()) {
+                self.links.note_other_cluster(rejection);
+            }
             self.record_response(response, address);
         }
     }

@@ -15,6 +15,7 @@ mod error;
 mod extra_ports;
 #[cfg(test)]
 mod fixtures;
+pub mod former;
 mod identity;
 mod join;
 mod kafka;

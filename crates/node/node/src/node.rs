@@ -35,8 +35,8 @@ use crate::membership::{self, Membership};
 use crate::open_files::FileBudget;
 use crate::plan::NodePlan;
 use crate::ports::{NodeAddresses, Ports};
-use crate::storage::{self, PendingStore};
-use crate::{PeerAddress, notices};
+use crate::storage::{self, PendingStore, VitalFiles};
+use crate::{PeerAddress, former, notices};
 
 /// Delay before a pending registration is reported as [`Event::Waiting`].
 const REPORT_DELAY: Duration = Duration::from_secs(2);
@@ -76,6 +76,7 @@ pub struct Node {
     door: Door,
     client_ports: ClientPorts,
     extra_ports: ExtraPorts,
+    files: VitalFiles,
     tasks: JoinSet<()>,
 }
 
@@ -92,6 +93,8 @@ impl Node {
         // Bind the ports first, so that a second node started by mistake fails before it touches the data directory.
         let ports = Ports::bind(plan).await?;
         let disk = storage::lock(&plan.data)?;
+        former::finish_moves(&plan.data)
+            .map_err(StartError::during("set the former data aside"))?;
         let (own, clock, mut tasks) = (ports.own, SystemClock::new(), JoinSet::new());
 
         // Load the node's identity, then start outgoing connections and Raft.
@@ -149,6 +152,11 @@ impl Node {
             tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, on_map.clone()));
         }
         plan.access.spawn_tasks(&mut tasks, &broker, clock);
+        tasks.spawn(former::upload(
+            plan.data.clone(),
+            plan.sealer.clone(),
+            broker.clone(),
+        ));
         spawn_cluster_tasks(&mut tasks, cluster, join);
         let client_ports = client_ports(plan, &own, &door, main, &extra, on_map);
         Ok(Self {
@@ -156,6 +164,7 @@ impl Node {
             member,
             client_ports,
             extra_ports: extra,
+            files: VitalFiles::of(&plan.data),
             door,
             links,
             control,
@@ -178,7 +187,8 @@ impl Node {
     /// Serves until `stop` completes, then finishes open requests and closes all parts. If `on_event` breaks, the node
     /// shuts down without transferring partition leadership first.
     ///
-    /// Fails if another process has replaced this one, the node was removed from the cluster, or `control.db` fails.
+    /// Fails if another process has replaced this one, the node was removed from the cluster, `control.db` fails, or its
+    /// data directory is deleted.
     pub fn run_until<'a>(
         self,
         stop: LocalBoxFuture<'a, ()>,
@@ -198,6 +208,7 @@ impl Node {
                 // The doors stay open until leadership of all partitions has been transferred.
                 () = stop => broker.leave().await,
                 failure = fatal_failure(control, links) => outcome = Err(failure),
+                failure = self.files.until_missing() => outcome = Err(failure),
                 ControlFlow::Break(result) = reported => outcome = result,
             }
         };

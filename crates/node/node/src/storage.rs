@@ -1,8 +1,10 @@
 //! The data directory: its lock, the control database, the storage engine, and the broker on top.
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker::environment::Cluster;
 use broker::{Broker, StandaloneCluster};
@@ -17,10 +19,13 @@ use seglog::seal::KEY_CHECK_FILE;
 use seglog::{Sealer, SqliteOptions, SqliteStore, Store, StoreError};
 use system::{OsEntropy, SystemClock};
 use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::sleep;
 
 use crate::error::{Result, StartError};
 use crate::open_files::FileBudget;
 use crate::plan::NodePlan;
+
+const VITAL_FILES_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Engine {
@@ -56,6 +61,51 @@ pub fn lock(data: &Path) -> Result<Arc<RealDisk>> {
         Err(error) => {
             Err(error).map_err(StartError::during(format_args!("lock {}", data.display())))
         }
+    }
+}
+
+/// The files that a node must not outlive. It would otherwise acknowledge messages that no restart can find.
+#[derive(Debug)]
+pub(crate) struct VitalFiles(Vec<(PathBuf, u64)>);
+
+impl VitalFiles {
+    /// Notes the files of an open data directory.
+    pub(crate) fn of(data: &Path) -> Self {
+        let names = [
+            "control.db",
+            "hark.db",
+            "hark-log.sqlite",
+            "journal",
+            "partitions",
+        ];
+        let paths = names.into_iter().map(|name| data.join(name));
+        Self(
+            paths
+                .filter_map(|path| Some((path.clone(), path.metadata().ok()?.ino())))
+                .collect(),
+        )
+    }
+
+    /// Waits until one of the files was deleted, moved or replaced.
+    pub(crate) async fn until_missing(self) -> StartError {
+        let files = Arc::new(self);
+        loop {
+            sleep(VITAL_FILES_INTERVAL).await;
+            let files = Arc::clone(&files);
+            if let Ok(Some(path)) = spawn_blocking(move || files.first_missing()).await {
+                let failure = StartError::DataRemoved(path);
+                tracing::error!(%failure, "this node must stop");
+                return failure;
+            }
+        }
+    }
+
+    fn first_missing(&self) -> Option<PathBuf> {
+        let is_missing = |(path, inode): &&(PathBuf, u64)| match path.metadata() {
+            Ok(found) => found.ino() != *inode,
+            Err(error) => error.kind() == ErrorKind::NotFound,
+        };
+        self.0.iter().find(is_missing).map(|(path, _)| path.clone())
     }
 }
 

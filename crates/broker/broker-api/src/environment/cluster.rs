@@ -92,6 +92,10 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
     fn has_majority(&self) -> bool {
         self.overview().has_majority
     }
+    /// Returns the cluster that has taken the place of this edge node's hubs, as after a restore.
+    fn other_cluster(&self) -> Option<ClusterId> {
+        None
+    }
     /// Returns the step that this boot's registration waits for, phrased to follow "waiting for …". Nothing may be
     /// acknowledged until this is `None`.
     fn waits_for(&self) -> Option<String> {

@@ -1,10 +1,14 @@
-//! Drops the local logs of topics that this node no longer subscribes to, once the assigned replicas have them.
+//! Drops the local logs of topics that this node no longer stores, once the assigned replicas have them. Only a drained node
+//! drops its own logs, and it takes them back when the drain ends.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_partitions::replica::Replica;
+use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::GossipTopic;
+use model::Offset;
 use overlay::spread::Input;
 use tasks::join_all;
 use tokio::time::Instant;
@@ -16,7 +20,11 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 impl Gossip {
     pub(super) async fn release_unwanted(&self) {
         for topic in self.topics.gossip_topics() {
-            if topic.is_listed() && !self.node.is_closed() {
+            let is_final = self
+                .topics
+                .succession(&topic)
+                .is_some_and(|it| it.is_complete());
+            if (topic.is_listed() || is_final) && !self.node.is_closed() {
                 let unwanted = self.unwanted_logs(&topic);
                 if self.is_edge && !unwanted.is_empty() {
                     // An edge node keeps them until they expire, or the next reader would download them again.
@@ -30,12 +38,17 @@ impl Gossip {
         }
     }
 
-    /// Returns the replicas of other nodes' logs if this node need not store the topic. Its own log is never dropped.
+    /// Returns the logs that this node need not keep. Late records have yet to move to the topic's successor.
     fn unwanted_logs(&self, topic: &GossipTopic) -> Vec<Arc<Replica>> {
         if self.is_stored_here(topic) {
             return Vec::new();
         }
-        self.logs_of_others(topic).collect()
+        let is_drained = self.is_leaving_cluster() && self.interests.is_handed_off();
+        let own = self.node.own_slot().and_then(|own| topic.replica(own));
+        let own = own.filter(|it| is_drained && it.is_written() && it.start() < it.synced_end());
+        let logs = self.logs_of_others(topic).chain(own);
+        logs.filter(|it| it.synced_end() <= self.topics.read_limit(topic, it.id.index))
+            .collect()
     }
 
     /// Returns the replicas of other nodes' logs, or nothing until this node knows its own slot.
@@ -67,10 +80,28 @@ impl Gossip {
     }
 
     async fn release(&self, topic: &GossipTopic, logs: &[Arc<Replica>]) {
+        let own = logs
+            .iter()
+            .find(|it| self.node.own_slot() == Some(it.id.index));
+        let _append_lock = match own.and_then(|it| topic.partition(it.id.index)) {
+            Some(partition) => Some(partition.lock_appends().await),
+            None => None,
+        };
         let mut inventory = self.topics.applied.inventory.lock().await;
         // A client may have started reading the topic since the check.
-        if self.node.is_closed() || self.unwanted_logs(topic).is_empty() {
+        if self.node.is_closed() || self.unwanted_logs(topic).len() < logs.len() {
             return;
+        }
+        if let Some(own) = own {
+            // The saved end keeps the node from using these offsets again, even in isolation.
+            if !self
+                .save_progress(vec![(topic.clone(), own.id, own.synced_end())])
+                .await
+            {
+                return;
+            }
+            self.may_lack_own_logs.store(true, Ordering::SeqCst);
+            topic.set_own(None);
         }
         topic.gossip.demand.forget();
         if let Some(row) = inventory.rows.get_mut(&topic.id) {
@@ -80,5 +111,47 @@ impl Gossip {
         drop(inventory);
         self.feed_machine(Input::Forget(topic.id));
         self.register_topic(topic);
+    }
+
+    /// Pulls this node's own logs back after a drain. Tries each once: the first publish makes another attempt.
+    pub async fn take_back_logs(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut changes = self.members_changed.watcher();
+        while stopped.unless_changed(changes.changed()).await.is_some() {
+            if self.is_leaving_cluster() || !self.may_lack_own_logs.load(Ordering::SeqCst) {
+                continue;
+            }
+            for topic in self.topics.gossip_topics() {
+                if stopped
+                    .unless_changed(self.take_back(&topic))
+                    .await
+                    .is_none()
+                {
+                    return;
+                }
+            }
+            self.may_lack_own_logs.store(false, Ordering::SeqCst);
+            self.interests.changed.notify_one();
+        }
+    }
+
+    async fn take_back(&self, topic: &GossipTopic) {
+        let end = topic.gossip.own_log_progress.lock().saved_end;
+        let is_lacking = |own: &_| {
+            topic
+                .replica(*own)
+                .map_or(Offset::ZERO, |it| it.synced_end())
+                < end
+        };
+        // A predecessor takes no more records, and gossip brings its logs where they are needed.
+        let own = self
+            .node
+            .own_slot()
+            .filter(|it| !topic.is_superseded() && is_lacking(it));
+        let Some(own) = own else { return };
+        for node in self.active_peers(topic) {
+            if self.pull_up_to(topic, own, end, node).await {
+                return;
+            }
+        }
     }
 }

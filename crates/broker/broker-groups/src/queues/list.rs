@@ -38,7 +38,10 @@ impl QueueHost {
 
     async fn list_open(&self, page: &mut MessagePage, first: MessageNumber, query: &MessageQuery) {
         let open = {
-            let queue = &self.state.lock().queue;
+            let mut state = self.state.lock();
+            // A quiet queue has not seen the time since its last input.
+            self.handle(&mut state, queue::Input::Tick);
+            let queue = &state.queue;
             let open = first_page(queue.messages(first, query.state), query.max);
             let after = open.last().map(|it| MessageNumber(it.lease.number.0 + 1));
             let next = queue.messages(after.unwrap_or(first), query.state).next();

@@ -137,6 +137,14 @@ CREATE TABLE hidden (
 ) STRICT, WITHOUT ROWID;
 ";
 
+const COPIES_TABLE: &str = "
+CREATE TABLE copies (
+    topic BLOB NOT NULL CHECK (length(topic) = 16),
+    partition INTEGER NOT NULL,
+    PRIMARY KEY (topic, partition)
+) STRICT, WITHOUT ROWID;
+";
+
 /// Opens the database. Creates a missing one if `new_identity` is given, migrates an older one, and rejects a newer
 /// one.
 pub(super) fn open(path: &Path, new_identity: Option<[u8; 16]>) -> Result<StateDb, OpenError> {
@@ -166,14 +174,17 @@ fn add_optional_tables(database: &mut StateDb) -> rusqlite::Result<()> {
     let known: i64 = database
         .connection()
         .query_row(query, [], |row| row.get(0))?;
-    let has_transactions = database.connection().table_exists(None, "transactions")?;
+    let lacks = |table| {
+        database
+            .connection()
+            .table_exists(None, table)
+            .map(|it| !it)
+    };
     let missing = [
         (known < 4, OPTIONAL_TABLES),
-        (!has_transactions, TRANSACTION_TABLES),
-        (
-            !database.connection().table_exists(None, "hidden")?,
-            HIDDEN_TABLE,
-        ),
+        (lacks("transactions")?, TRANSACTION_TABLES),
+        (lacks("hidden")?, HIDDEN_TABLE),
+        (lacks("copies")?, COPIES_TABLE),
     ];
     let missing = String::from_iter(missing.into_iter().filter(|it| it.0).map(|it| it.1));
     if !missing.is_empty() {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
 use broker_api::headroom_of;
 use seglog::{AppendError, DiskSpace, Store};
+use tokio::sync::Notify;
 
 /// Tracks the free space between two measurements, by the bytes that are appended.
 #[derive(Debug)]
@@ -17,6 +18,10 @@ pub struct DiskHeadroom {
     /// The value of `admitted` at which only the headroom is left.
     limit: AtomicU64,
     is_reached: AtomicBool,
+    /// The room before the limit at which the disk counts as nearly full.
+    margin: AtomicU64,
+    /// Notified by each append within that margin.
+    pub nearly_reached: Notify,
 }
 
 /// Counts a batch as in flight until it is dropped.
@@ -29,8 +34,21 @@ impl DiskHeadroom {
         self.is_reached.load(SeqCst)
     }
 
+    /// Returns the bytes to free if the disk is nearly full, or else 0. They are enough for a while.
+    pub fn bytes_short_of_margin(&self) -> u64 {
+        let room = self
+            .limit
+            .load(SeqCst)
+            .saturating_sub(self.admitted.load(SeqCst));
+        let margin = self.margin.load(SeqCst);
+        if room < margin { 2 * margin - room } else { 0 }
+    }
+
     /// After one refusal, refuses smaller batches too, until the next measurement.
     pub(crate) fn admit(self: &Arc<Self>, bytes: u64) -> Result<Admission, AppendError> {
+        if self.bytes_short_of_margin() > 0 {
+            self.nearly_reached.notify_one();
+        }
         if self.is_reached() || self.admitted.load(SeqCst) + bytes > self.limit.load(SeqCst) {
             self.is_reached.store(true, SeqCst);
             return Err(AppendError::Full);
@@ -47,7 +65,8 @@ impl DiskHeadroom {
         let headroom = headroom_of(space);
         let room = space.free_bytes.saturating_sub(unflushed + headroom);
         self.limit.store(settled.saturating_add(room), SeqCst);
-        // The margin prevents flapping.
+        self.margin.store(headroom, SeqCst);
+        // The gap between the two conditions prevents flapping.
         if room == 0 || room > headroom / 4 {
             self.is_reached.store(room == 0, SeqCst);
         }
@@ -62,6 +81,8 @@ impl Default for DiskHeadroom {
             settled: AtomicU64::new(0),
             limit: AtomicU64::new(u64::MAX),
             is_reached: AtomicBool::new(false),
+            margin: AtomicU64::new(0),
+            nearly_reached: Notify::new(),
         }
     }
 }

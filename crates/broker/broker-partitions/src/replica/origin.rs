@@ -95,7 +95,8 @@ impl Replica {
         Ok(self.take_into(&mut log, store, batches))
     }
 
-    /// Appends batches of another node's origin log, skipping known ones and stopping at a gap.
+    /// Appends batches of another node's origin log or closed partition, skipping known ones and stopping at a gap. Only the
+    /// node that accepted a message remembers its id.
     pub fn take(
         self: &Arc<Self>,
         store: &dyn Store,

@@ -34,6 +34,7 @@ impl Replica {
         let attempt = self.apply_losses(&mut log);
         let mut last = None;
         for batch in batches {
+            let (header, id) = (batch.header(), Fingerprint::of(&batch));
             let copied = self
                 .continues(&batch, log.next)
                 .then(|| self.store_replicated(&mut log, store, batch, attempt));
@@ -41,6 +42,7 @@ impl Replica {
                 Some(copied) => last = Some(copied),
                 None => break,
             }
+            id.inspect(|id| log.ids.record(*id, &header));
         }
         last
     }
@@ -54,8 +56,6 @@ impl Replica {
         attempt: u64,
     ) -> Option<WriteCompletion> {
         let (header, admission) = (batch.header(), self.admit(&batch).ok()?);
-        // In a gossip topic, only the node that accepted a message remembers its id.
-        let id = (!self.is_origin_log()).then(|| Fingerprint::of(&batch));
         let (reply, receiver) = oneshot::channel();
         let this = Arc::clone(self);
         // Cache batches of an origin log, because readers and other nodes will want them soon.
@@ -81,7 +81,6 @@ impl Replica {
         log.last_epoch = Some(header.leader_epoch);
         log.producers
             .record(&header, self.end(), self.context.follows_others);
-        id.flatten().inspect(|id| log.ids.record(*id, &header));
         Some(receiver)
     }
 
@@ -101,6 +100,11 @@ impl Replica {
             // Some clients read from followers.
             self.context.waiters.notify(self.id.index);
         }
+    }
+
+    /// Commits the durable part of a log that is copied from a leader which has committed all of it.
+    pub fn commit_copied(&self) {
+        self.heard_committed(self.leader_epoch(), self.synced_end());
     }
 
     /// Makes a closed log readable up to its final offset, in any role: a node that starts in isolation has none.

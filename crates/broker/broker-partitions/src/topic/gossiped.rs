@@ -1,24 +1,22 @@
 //! The node-local state of a gossip topic, apart from its logs.
 
 use std::ops::Deref;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use catalog::{Catalog, PartitionState};
-use model::{Instant, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp};
+use model::{Instant, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use parking_lot::Mutex;
-use wire::Batch;
 
 use super::Topic;
+use super::clock::TopicClock;
 use super::duplicates::DuplicateTracker;
 use crate::partition::Partition;
 use crate::replica::Replica;
 
 /// The time that a node stays subscribed to a topic after its last local read.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-
-const CLOCK_SKEW_MAX: Duration = Duration::from_secs(1);
 
 /// A topic that is statically known to be in gossip mode. Created by [`Topic::as_gossip`].
 #[derive(Debug, Clone)]
@@ -30,15 +28,14 @@ pub struct GossipTopic {
 #[derive(Debug, Default)]
 pub struct GossipState {
     pub(super) is_signed: bool,
-    /// The index of this node's origin log, once it is open for writing.
-    own: OnceLock<PartitionIndex>,
+    /// The index of this node's origin log plus one while that is open for writing, or else 0.
+    own: AtomicU32,
     pub duplicates: Arc<DuplicateTracker>,
     pub demand: ImplicitSubscription,
     /// True if the topic has an assigned replica on another node.
     pub has_other_replicas: AtomicBool,
     pub own_log_progress: Mutex<OwnLogProgress>,
-    /// The newest timestamp received from another node, in milliseconds.
-    newest_received: AtomicI64,
+    pub clock: TopicClock,
 }
 
 /// The part of this node's origin log that has reached another node.
@@ -46,7 +43,7 @@ pub struct GossipState {
 pub struct OwnLogProgress {
     /// The records before this offset have been on another node's disk, or have been counted as discarded.
     pub replicated_end: Offset,
-    /// The value of `replicated_end` in `hark.db`.
+    /// The value of `replicated_end` in `hark.db`. It outlasts a log that a drained node gives up.
     pub saved_end: Offset,
 }
 
@@ -98,7 +95,8 @@ impl GossipState {
     }
 
     pub fn own(&self) -> Option<PartitionIndex> {
-        self.own.get().copied()
+        let own = self.own.load(Ordering::Acquire);
+        own.checked_sub(1).map(PartitionIndex)
     }
 }
 
@@ -142,27 +140,10 @@ impl GossipTopic {
         self.replica(self.gossip.own()?)
     }
 
-    pub fn begin(&self, own: PartitionIndex) {
-        self.gossip.own.get_or_init(|| own);
-    }
-
-    /// Records the timestamps of batches from other nodes, ignoring those too far in the future.
-    pub fn observe_timestamps(&self, batches: &[Batch], now: Timestamp) {
-        let times = batches.iter().map(|batch| batch.header().max_timestamp);
-        let newest = times.filter(|time| *time <= now.after(CLOCK_SKEW_MAX));
-        if let Some(newest) = newest.max() {
-            self.gossip
-                .newest_received
-                .fetch_max(newest.as_millis(), Ordering::Relaxed);
-        }
-    }
-
-    /// Returns the timestamp for a new record, which is later than all received ones (a hybrid logical clock). A reply
-    /// therefore sorts after the message it answers, as long as the clock skew is below a second.
-    pub fn time_of_next(&self, now: Timestamp) -> Timestamp {
-        let newest_received = self.gossip.newest_received.load(Ordering::Relaxed);
-        let next = Timestamp::from_millis(newest_received.saturating_add(1));
-        next.map_or(now, |next| next.max(now))
+    /// Opens this node's origin log for writing, or closes it. The caller holds its append lock.
+    pub fn set_own(&self, own: Option<PartitionIndex>) {
+        let own = own.map_or(0, |it| it.0 + 1);
+        self.gossip.own.store(own, Ordering::Release);
     }
 }
 

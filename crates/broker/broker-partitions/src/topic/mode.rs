@@ -9,6 +9,7 @@ use model::{Mode, Offset, PartitionIndex};
 use wire::batch::SIGNATURE_BYTES;
 
 use super::Topic;
+use super::clock::TopicClock;
 use super::duplicates::DuplicateTracker;
 use super::gossiped::{GossipState, GossipTopic};
 use crate::partition::Partition;
@@ -60,6 +61,10 @@ impl Topic {
 
     pub fn duplicates(&self) -> Option<&Arc<DuplicateTracker>> {
         self.gossip_state().map(|state| &state.duplicates)
+    }
+
+    pub fn clock(&self) -> Option<&TopicClock> {
+        self.gossip_state().map(|state| &state.clock)
     }
 
     /// Returns true if this node reads the partition without a remote call. An origin log that has not arrived yet

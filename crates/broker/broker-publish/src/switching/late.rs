@@ -113,10 +113,12 @@ impl TopicSwitcher {
                 true => Box::pin(self.publish.find_retried(topic, log.id, offsets.clone())).await?,
                 false => SortedSet::new(),
             };
-            let count = Box::pin(
-                self.publish
-                    .republish(log.id, offsets, &retried, seed, &next),
-            )
+            let count = Box::pin(self.publish.republish(
+                self.publish.stored_range(log.id, offsets),
+                &retried,
+                seed,
+                &next,
+            ))
             .await?;
             tracing::info!(
                 topic = %topic.name, messages = count,

@@ -5,6 +5,7 @@
 //! committed records supersede others, because they cannot be truncated. A pass ends before the oldest open
 //! transaction. Offsets never change.
 
+mod aborted;
 mod offset_map;
 mod predecessor;
 mod survivors;
@@ -265,6 +266,7 @@ struct CompactionPass {
     topic: Arc<Topic>,
     log: Arc<Replica>,
     newest: Arc<OffsetMap>,
+    /// True if the pass only frees space: it keeps tombstones and expired records, and merges no parts.
     is_full: bool,
 }
 

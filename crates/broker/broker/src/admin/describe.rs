@@ -208,7 +208,11 @@ impl Admin {
                 && state.leader.is_some_and(|id| self.node.is_up(id))
         };
         let partitions = catalog.topics().flat_map(|topic| &topic.partitions);
-        partitions.filter(is_behind).count()
+        let mut rebuilt = self.topics.gossip_topics();
+        rebuilt.retain(|it| {
+            !it.name.is_internal() && self.gossip.lagging_substitutes(it).contains(&me)
+        });
+        partitions.filter(is_behind).count() + rebuilt.len()
     }
 }
 

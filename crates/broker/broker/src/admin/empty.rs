@@ -10,8 +10,8 @@ use broker_api::{EmptyTopicOutcome, ReadStart};
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_CONSUMPTION;
 use broker_topics::chain::Chain;
-use catalog::{EMPTIED_PROPERTY, emptied_text};
-use model::{Mode, Offset, PartitionIndex, TopicId, TopicName};
+use catalog::{DELETED_AT_PROPERTY, EMPTIED_PROPERTY, emptied_text};
+use model::{Mode, Offset, PartitionIndex, TopicName};
 use sorted::SortedMap;
 use tasks::join_all;
 
@@ -53,17 +53,34 @@ impl Admin {
                 .into_iter()
                 .try_for_each(|it| it.map(drop))?;
         }
-        self.trim_everywhere(chain.current().id).await;
+        self.trim_everywhere(chain.current()).await;
         Ok(emptied)
     }
 
     /// Makes the nodes that respond apply a deletion now. The others do when they learn of it.
-    pub(super) async fn trim_everywhere(&self, id: TopicId) {
-        let revision = self.node.catalog().revision();
+    pub(super) async fn trim_everywhere(&self, topic: &Topic) {
+        self.note_deletion(topic).await;
+        let (id, revision) = (topic.id, self.node.catalog().revision());
         self.trimmer.trim_emptied(id).await;
         let hubs = self.node.other_hubs().into_iter();
         let hubs = hubs.filter(|it| self.node.is_up(*it));
         join_all(hubs.map(|node| rpc::trim_emptied(&self.remote, node, revision, id))).await;
+    }
+
+    /// Records the time of a deletion in the catalog. The records are gone either way, so a failure is only logged.
+    pub(super) async fn note_deletion(&self, topic: &Topic) {
+        let noted = async {
+            self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
+            let now = self.node.time().as_millis().to_string();
+            self.topics
+                .set_own_property(topic, DELETED_AT_PROPERTY, now)
+                .await
+        };
+        if self.node.can_propose()
+            && let Err(error) = noted.await
+        {
+            tracing::warn!(topic = %topic.name, %error, "could not note a deletion of records; a backup may take it for retention");
+        }
     }
 
     async fn led_ends(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use broker_api::TopicHealth;
+use broker_gossip::Gossip;
 use broker_partitions::topic::Topic;
 use broker_topics::Topics;
 use catalog::Catalog;
@@ -14,6 +15,7 @@ use super::Admin;
 /// A snapshot of the catalog and of the live nodes.
 pub(super) struct HealthCheck<'a> {
     topics: &'a Topics,
+    gossip: &'a Gossip,
     catalog: Arc<Catalog>,
     hubs: usize,
     are_hubs_up: bool,
@@ -27,6 +29,7 @@ impl Admin {
         let are_hubs_up = catalog.hubs().all(|hub| self.node.is_up(hub.id));
         HealthCheck {
             topics: &self.topics,
+            gossip: &self.gossip,
             up: nodes.filter(|id| self.node.is_up(*id)).collect(),
             are_hubs_up,
             hubs: catalog.hubs().count(),
@@ -57,7 +60,13 @@ impl HealthCheck<'_> {
     }
 
     pub(super) fn under_replicated_partitions(&self) -> usize {
-        self.count(|it| self.under_replicated_in(it).collect())
+        self.count(|it| {
+            // A gossip topic counts as one partition.
+            let is_lacking = !it.name.is_predecessor() && self.lacks_a_replica(it.id);
+            self.under_replicated_in(it)
+                .chain(is_lacking.then_some(0))
+                .collect()
+        })
     }
 
     /// Counts a topic's partitions, including those that only a predecessor has.
@@ -92,15 +101,17 @@ impl HealthCheck<'_> {
         current.map(count).sum()
     }
 
-    /// Returns true if this is a gossip topic with an assigned replica that is down and has no substitute.
+    /// Returns true if this is a gossip topic with an assigned replica that is down, and has no substitute that has caught up.
     fn lacks_a_replica(&self, id: TopicId) -> bool {
         if self.are_hubs_up {
             return false;
         }
-        let topic = self.topics.by_id(id).filter(|it| it.as_gossip().is_some());
-        topic.is_some_and(|topic| {
+        self.topics.gossip_by_id(id).is_some_and(|topic| {
+            let lagging = self.gossip.lagging_substitutes(&topic);
             let nodes = self.topics.replicas_and_substitutes(&topic).into_iter();
-            nodes.filter(|node| self.up.contains(node)).count()
+            nodes
+                .filter(|it| self.up.contains(it) && !lagging.contains(it))
+                .count()
                 < self.topics.assigned_replicas(&topic).len()
         })
     }

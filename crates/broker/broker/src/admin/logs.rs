@@ -41,6 +41,10 @@ impl Admin {
             }
             starts.extend(join_all(running).await);
         }
+        // Kafka Streams does this every few seconds, in topics without retention, where it cannot be taken for that.
+        if self.topics.has_retention(&topic) {
+            self.note_deletion(&topic).await;
+        }
         Ok(starts)
     }
 

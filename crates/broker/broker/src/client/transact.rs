@@ -19,7 +19,7 @@ impl Client {
         call(self.authorize_login(), |services| async move {
             let id = TransactionalId::of_request(self.caller().principal.user(), &request.id)?;
             if let Some(input) = &request.input {
-                self.check_input(input).await?;
+                self.check_input(input)?;
             }
             check_contents(&request)?;
             let mut by_topic = SortedMap::<_, Vec<Record>>::new();
@@ -33,21 +33,27 @@ impl Client {
                 self.check(Write, Topic(name))?;
                 self.check_failed_copies(name, &FailedCopies::among(records))
                     .await?;
-                check_timestamps(services, name, records.iter().filter_map(|it| it.timestamp))?;
             }
+            let topics = async {
+                if let Some(TransactInput::Commit { cursor, .. }) = &request.input {
+                    self.check_cursor(cursor).await.map_err(GroupError::from)?;
+                }
+                let mut topics = Vec::with_capacity(by_topic.len());
+                for (name, records) in &by_topic {
+                    check_timestamps(services, name, records.iter().filter_map(|it| it.timestamp))?;
+                    let topic = services
+                        .topics
+                        .topic_to_publish(name, self.creation_permit(name));
+                    topics.push(topic.await.map_err(PublishError::from)?);
+                }
+                Ok::<_, TransactError>(topics)
+            };
+            let topics = topics.await;
             let counts = Vec::from_iter(
                 by_topic
                     .into_iter()
                     .map(|(name, it)| (name, it.len() as u64)),
             );
-            let mut topics = Vec::with_capacity(counts.len());
-            for (name, _) in &counts {
-                let topic = services
-                    .topics
-                    .topic_to_publish(name, self.creation_permit(name))
-                    .await;
-                topics.push(topic.map_err(PublishError::from)?);
-            }
             let transacted = Box::pin(services.transactions.transact(id, request, topics)).await?;
             for (name, count) in counts.iter().filter(|_| !transacted.is_repeat) {
                 self.record_publish(services, name, None, *count);
@@ -56,16 +62,13 @@ impl Client {
         })
     }
 
-    async fn check_input(&self, input: &TransactInput) -> Result<(), GroupError> {
+    fn check_input(&self, input: &TransactInput) -> Result<(), GroupError> {
         self.check(Read, Group(input.group()))?;
         input
             .group()
             .parse::<GroupName>()
             .map_err(|_| GroupError::InvalidName)?;
-        match input {
-            TransactInput::Commit { cursor, .. } => Ok(self.check_cursor(cursor).await?),
-            TransactInput::Ack { .. } => Ok(()),
-        }
+        Ok(())
     }
 }
 

@@ -1,13 +1,18 @@
 //! Draining and removing a node loses no message that it acknowledged in a gossip topic.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use broker::{Acks, Broker, NodeChange, NodeState, ProducerGrant, PublishError};
 use model::{NodeId, PartitionIndex, TopicName};
+use seglog::Store as _;
 use sorted::SortedSet;
-use test_broker::{Retry, until};
+use test_broker::{Retry, eventually, options, until};
+use tokio::time::sleep;
 
 use crate::calls::Calls as _;
-use crate::cluster::Hub;
-use crate::fixtures::{assert_mentions, numbered_texts, producer_batch, publish_of};
+use crate::cluster::{ClusterNode, Hub};
+use crate::fixtures::{assert_mentions, numbered_texts, producer_batch, publish_of, texts};
 use crate::gossip::Reader;
 use crate::load::Load;
 
@@ -130,4 +135,43 @@ async fn a_reactivated_node_stops_forwarding() {
         })
         .await;
     }
+}
+
+/// Publishes through node 0, and drains it until it has given up its log.
+async fn drained_of_its_log() -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
+    let (hub, nodes, name) = Hub::with_gossip_topic(2, 2).await;
+    nodes[0].send_texts(&name, &["a", "b"]).await;
+    let id = hub.catalog().topic(&name).unwrap().id;
+    nodes[1].change_node(NodeId(0), DRAIN).await.unwrap();
+    eventually("the drained node has no log of the topic", || {
+        nodes[0].store.partitions().iter().all(|it| it.topic != id)
+    })
+    .await;
+    (hub, nodes, name)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drained_node_gives_up_its_log_and_takes_it_back() {
+    let (hub, nodes, name) = drained_of_its_log().await;
+    let active = NodeChange::State(NodeState::Active);
+    nodes[1].change_node(NodeId(0), active).await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    hub.cut(NodeId(0), true);
+    let receipt = nodes[0].send_texts(&name, &["c"]).await.remove(0);
+    assert_eq!((receipt.partition.0, receipt.offset.get()), (0, 2));
+    assert_eq!(texts(&nodes[0].read_all(&name).await), ["a", "b", "c"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_cannot_take_its_log_back_uses_no_offset_twice() {
+    let (hub, mut nodes, name) = drained_of_its_log().await;
+    let crashed = hub.crash(nodes.remove(0));
+    let active = NodeChange::State(NodeState::Active);
+    nodes[0].change_node(NodeId(0), active).await.unwrap();
+    hub.cut(NodeId(0), true);
+    let alone = hub.restart(crashed, options()).await;
+    assert!(alone.send_texts(&name, &["c"]).await[0].offset.get() > 2);
+    hub.cut(NodeId(0), false);
+    let all = async || texts(&nodes[0].read_all(&name).await);
+    until(all, |it| *it == ["a", "b", "c"]).await;
 }

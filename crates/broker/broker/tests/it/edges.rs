@@ -1,5 +1,8 @@
 //! Edge nodes: each message crosses their links once, idle links are silent, and no hub depends on them.
 
+mod disk;
+mod past;
+
 use std::sync::Arc;
 use std::time::Duration;
 

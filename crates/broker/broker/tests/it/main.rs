@@ -41,6 +41,7 @@ mod log_rewrites;
 mod memory;
 mod multi_topic;
 mod names;
+mod newest_values;
 mod node;
 mod offsets;
 mod poll;

@@ -130,3 +130,24 @@ async fn leader_and_other() -> (std::sync::Arc<Hub>, Vec<ClusterNode>, TopicName
 async fn all_texts(client: &Client, name: &TopicName) -> Vec<String> {
     texts(&client.read_all(name).await)
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_copy_of_a_predecessor_hides_aborted_records_and_waits_for_open_ones() {
+    let (hub, nodes) = Hub::of(2).await;
+    let name = nodes[0].create(replicated_topic("t", 1, 1)).await.name;
+    let leader = leader_of(&nodes[0], &name);
+    let other = nodes.iter().find(|it| it.id != leader).unwrap();
+    let mut producer = Producer::new(other, "p").await;
+    producer.run(&name, "aborted", Abort).await;
+    producer.send(&name, "late").await;
+    other.switch(&name, model::Mode::Gossip, None).await;
+    other
+        .subscribe_node(std::slice::from_ref(&name), None, true)
+        .await
+        .unwrap();
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    producer.end(Commit).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    hub.cut(leader, true);
+    assert_eq!(all_texts(other, &name).await, ["late"]);
+}

@@ -1,5 +1,7 @@
 //! Chooses the topics of a restore.
 
+use std::time::Duration;
+
 use archive::{ClusterSummary, CopiedTopic, Manifest};
 use model::TopicName;
 use sorted::{SortedMap, SortedSet};
@@ -7,8 +9,12 @@ use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use terminal::text::joined;
 
+use crate::selector_of;
+
 /// The number of topics that an error names.
 const NAMED_MAX: usize = 10;
+/// A run may ask different nodes for the time.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Selected<'a> {
     pub(super) copied: &'a CopiedTopic,
@@ -41,6 +47,15 @@ pub(super) fn for_restore<'a>(
         .into_iter()
         .filter(|it| !it.is_deleted || !wanted.is_empty())
     {
+        if !copied.is_deleted && copied.copied < manifest.begun.before(CLOCK_SKEW_MAX) {
+            let (name, time) = (
+                &copied.topic.name,
+                system::rfc3339(copied.copied.as_millis()),
+            );
+            note(&format!(
+                "hark: warning: the last backup could not copy all of '{name}', so some of it is as of {time}"
+            ));
+        }
         let name = new_name.as_ref().unwrap_or(&copied.topic.name).clone();
         let selected = Selected {
             copied,
@@ -114,10 +129,12 @@ fn some_of(names: &[TopicName]) -> String {
     joined(names.iter().take(NAMED_MAX), ", ") + more
 }
 
-/// Finds a topic by its name or id.
+/// Finds a topic by its name, its id, or its name and time.
 fn find<'a>(manifest: &'a Manifest, wanted: &str) -> Outcome<&'a CopiedTopic> {
     let matches = |it: &&CopiedTopic| {
-        it.topic.name.as_str() == wanted || it.topic.id().is_some_and(|id| id.to_string() == wanted)
+        it.topic.name.as_str() == wanted
+            || selector_of(it) == wanted
+            || it.topic.id().is_some_and(|id| id.to_string() == wanted)
     };
     match Vec::from_iter(manifest.topics.iter().filter(matches)).as_slice() {
         [one] => Ok(one),
@@ -126,18 +143,16 @@ fn find<'a>(manifest: &'a Manifest, wanted: &str) -> Outcome<&'a CopiedTopic> {
         ))),
         several => {
             let described = several.iter().map(|it| {
-                let (id, copied) = (
-                    joined(it.topic.id(), ""),
-                    system::rfc3339(it.copied.as_millis()),
-                );
+                let state = if it.is_deleted { "deleted" } else { "current" };
                 format!(
-                    "{id} ({}last copied {copied})",
-                    if it.is_deleted { "deleted, " } else { "" }
+                    "{} ({state}, id {})",
+                    selector_of(it),
+                    joined(it.topic.id(), "")
                 )
             });
             let ids = joined(described, ", ");
             Err(Failure::usage(format!(
-                "the backup has several topics named '{wanted}'; give --topic one of their ids: {ids}"
+                "the backup has several topics named '{wanted}'; give --topic one of these: {ids}"
             )))
         }
     }

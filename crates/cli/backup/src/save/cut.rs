@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use archive::contents::SavedGroup;
 use archive::{Request, Response};
-use backup_records::calls::{call, unexpected};
-use backup_records::log::Cut;
-use hark_client::Client;
+use backup_records::calls::unexpected;
+use backup_records::log::{CopyError, Cut};
 use model::ErrorCode;
-use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output::note;
+use terminal::exit::{Failure, Outcome};
 use tokio::time::{Instant, sleep};
 
-use super::groups;
+use super::Run;
 
 /// Together they cover a failover and the restart of a node, and leave commits most of that time.
 const ATTEMPTS: usize = 12;
@@ -20,43 +18,49 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The part of a pause that reading the groups may take.
 const GROUPS_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Returns no cut if the cluster has had no transaction, or runs an earlier release.
-pub(super) async fn read_groups(client: &Client) -> Outcome<(Vec<SavedGroup>, Option<Cut>)> {
-    let (mut earlier, mut slow_reads) = (None, 0);
-    for _ in 0..ATTEMPTS {
-        let pause = match call(client, &Request::PauseCommits).await {
-            Ok(Response::Paused(pause)) => pause,
-            Ok(Response::Done) => return Ok((groups::read(client).await?, None)),
-            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {
-                return Ok((groups::read(client).await?, None));
-            }
-            Ok(_) => return Err(unexpected()),
-            Err(error) => return Err(error.into()),
-        };
-        if let Some(pause) = pause {
-            let (began, is_early) = (Instant::now(), earlier.is_some());
-            let groups = match earlier.take() {
-                Some(groups) => groups,
-                None => groups::read(client).await?,
-            };
-            slow_reads += usize::from(began.elapsed() > GROUPS_TIME_MAX);
-            if let Response::Cut(Some(logs)) = call(client, &Request::Cut(pause)).await? {
-                if is_early {
-                    note(
-                        "hark: warning: reading the groups takes too long to pause transactions for it; after a restore, groups may repeat input whose output the backup has",
-                    );
-                }
-                return Ok((
-                    groups,
-                    Some(Cut(logs.into_iter().map(|it| (it.log, it)).collect())),
-                ));
-            }
-            earlier = Some(groups).filter(|_| slow_reads > 1);
+impl Run {
+    /// Returns no cut if the cluster has had no transaction, or cannot pause them.
+    pub(super) async fn read_groups_at_cut(&self) -> Outcome<(Vec<SavedGroup>, Option<Cut>)> {
+        let part = "the transactions at one moment, so the backup may have parts of some";
+        match self.unless_unavailable(part, self.cut().await)?.flatten() {
+            Some((groups, cut)) => Ok((groups, Some(cut))),
+            None => Ok((self.read_groups().await?, None)),
         }
-        sleep(RETRY_INTERVAL).await;
     }
-    Err(Failure::new(
-        Exit::Busy,
-        "a transaction is still committing, or its coordinator does not answer; see `hark transaction list` and `hark status`",
-    ))
+
+    async fn cut(&self) -> Result<Option<(Vec<SavedGroup>, Cut)>, CopyError> {
+        let client = &self.copier.client;
+        let (mut earlier, mut slow_reads) = (None, 0);
+        for _ in 0..ATTEMPTS {
+            let pause = match client.call(&Request::PauseCommits).await {
+                Ok(Response::Paused(pause)) => pause,
+                Ok(Response::Done) => return Ok(None),
+                Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => return Ok(None),
+                Ok(_) => return Err(unexpected().into()),
+                Err(error) => return Err(error.into()),
+            };
+            if let Some(pause) = pause {
+                let (began, is_early) = (Instant::now(), earlier.is_some());
+                let groups = match earlier.take() {
+                    Some(groups) => groups,
+                    None => self.read_groups().await?,
+                };
+                slow_reads += usize::from(began.elapsed() > GROUPS_TIME_MAX);
+                if let Response::Cut(Some(logs)) = client.call(&Request::Cut(pause)).await? {
+                    if is_early {
+                        self.copier.report(
+                            "reading the groups takes too long to pause transactions for it; after a restore, groups may repeat input whose output the backup has",
+                        );
+                    }
+                    let cut = Cut(logs.into_iter().map(|it| (it.log, it)).collect());
+                    return Ok(Some((groups, cut)));
+                }
+                earlier = Some(groups).filter(|_| slow_reads > 1);
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        Err(CopyError::Unavailable(Failure::failed(
+            "a transaction is still committing, or its coordinator does not answer; see `hark transaction list` and `hark status`",
+        )))
+    }
 }

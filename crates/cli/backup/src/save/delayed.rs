@@ -1,10 +1,10 @@
 //! Copies the delayed messages of a topic. Each run copies all of them, because any may have been delivered or cancelled.
 
 use archive::contents::DelayedMessage;
-use archive::{DataFile, Request, Response};
+use archive::{CopiedTopic, DataFile, Request, Response};
 use backup_records::FILE_BYTES;
-use backup_records::calls::{call, unexpected};
-use model::{TopicId, TopicName};
+use backup_records::calls::unexpected;
+use model::TopicName;
 use sorted::SortedSet;
 
 use super::{CopyError, Run};
@@ -26,13 +26,16 @@ impl Run {
                 topic: topic.clone(),
                 after,
             };
-            let Response::Delayed {
-                messages,
-                next,
-                is_incomplete,
-            } = call(&self.copier.client, &request).await?
-            else {
-                return Err(unexpected().into());
+            let response = self.copier.client.call(&request).await.map_err(Into::into);
+            let part = format_args!("the delayed messages of '{topic}'");
+            let (messages, next, is_incomplete) = match self.unless_unavailable(part, response)? {
+                Some(Response::Delayed {
+                    messages,
+                    next,
+                    is_incomplete,
+                }) => (messages, next, is_incomplete),
+                Some(_) => return Err(unexpected().into()),
+                None => (Vec::new(), None, true),
             };
             copied.is_incomplete |= is_incomplete;
             copied.ids.extend(messages.iter().map(|it| it.id.clone()));
@@ -56,13 +59,11 @@ impl Run {
     /// If a node did not answer, keeps the messages of the last run that no node has listed. That node may have the only copy.
     pub(super) async fn keep_unlisted(
         &self,
-        topic: Option<TopicId>,
+        earlier: Option<&CopiedTopic>,
         copied: &mut CopiedDelayed,
     ) -> Result<(), CopyError> {
-        let earlier = topic
-            .filter(|_| copied.is_incomplete)
-            .and_then(|id| self.earlier_delayed.get(&id));
-        for file in earlier.cloned().unwrap_or_default() {
+        let earlier = earlier.filter(|_| copied.is_incomplete);
+        for file in earlier.map(|it| it.delayed.clone()).unwrap_or_default() {
             let mut messages: Vec<DelayedMessage> =
                 self.copier.directory.run(move |it| it.read(&file)).await?;
             messages.retain(|it| !copied.ids.contains(&it.id));

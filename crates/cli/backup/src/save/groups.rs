@@ -2,35 +2,61 @@
 
 use archive::contents::{GroupState, SavedCommit, SavedGroup};
 use archive::{CopiedTopic, Request, Response};
-use backup_records::calls::{call, unexpected};
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use hark_client::Client;
-use model::PartitionIndex;
+use backup_records::calls::unexpected;
+use backup_records::log::CopyError;
+use futures_util::{StreamExt as _, stream};
 use model::limits::GROUPS_PARTITIONS;
-use sorted::SortedMap;
+use model::{PartitionIndex, TopicName};
+use sorted::{SortedMap, SortedSet};
 use terminal::exit::Outcome;
 
-use super::AT_ONCE;
+use super::{AT_ONCE, Run};
 
-pub(super) async fn read(client: &Client) -> Outcome<Vec<SavedGroup>> {
-    let partitions =
-        stream::iter(0..GROUPS_PARTITIONS).map(|it| read_partition(client, PartitionIndex(it)));
-    partitions.buffered(AT_ONCE).try_concat().await
+impl Run {
+    /// While a coordinator is unavailable, the groups that no other one has keep their state from the last run.
+    pub(super) async fn read_groups(&self) -> Outcome<Vec<SavedGroup>> {
+        let reads =
+            stream::iter(0..GROUPS_PARTITIONS).map(|it| self.read_partition(PartitionIndex(it)));
+        let (mut groups, mut is_complete) = (Vec::new(), true);
+        for read in reads.buffered(AT_ONCE).collect::<Vec<_>>().await {
+            let read = self.unless_unavailable("some groups and queues", read)?;
+            is_complete &= read.is_some();
+            groups.extend(read.unwrap_or_default());
+        }
+        if let Some(previous) = self.previous.as_ref().filter(|_| !is_complete) {
+            let names = SortedSet::from_iter(groups.iter().map(|it| it.name.clone()));
+            let topics = previous.topics.iter().filter(|it| !it.is_deleted);
+            let earlier = topics.flat_map(|it| &it.groups).chain(&previous.queues);
+            groups.extend(earlier.filter(|it| !names.contains(&it.name)).cloned());
+        }
+        Ok(groups)
+    }
+
+    async fn read_partition(
+        &self,
+        partition: PartitionIndex,
+    ) -> Result<Vec<SavedGroup>, CopyError> {
+        let mut all = Vec::<SavedGroup>::new();
+        loop {
+            let after = all.last().map(|it| it.name.clone());
+            let request = Request::ReadGroups { partition, after };
+            let Response::Groups { groups, has_more } = self.copier.client.call(&request).await?
+            else {
+                return Err(unexpected().into());
+            };
+            all.extend(groups);
+            if !has_more {
+                return Ok(all);
+            }
+        }
+    }
 }
 
-async fn read_partition(client: &Client, partition: PartitionIndex) -> Outcome<Vec<SavedGroup>> {
-    let mut all = Vec::<SavedGroup>::new();
-    loop {
-        let after = all.last().map(|it| it.name.clone());
-        let Response::Groups { groups, has_more } =
-            call(client, &Request::ReadGroups { partition, after }).await?
-        else {
-            return Err(unexpected());
-        };
-        all.extend(groups);
-        if !has_more {
-            return Ok(all);
-        }
+/// Returns the topic that a queue reads.
+pub(super) fn topic_of(group: &SavedGroup) -> Option<&TopicName> {
+    match &group.state {
+        GroupState::Queue(queue) => queue.topic.as_ref(),
+        GroupState::Commits(_) => None,
     }
 }
 
@@ -49,13 +75,9 @@ pub(super) fn distribute(groups: Vec<SavedGroup>, topics: &mut [CopiedTopic]) ->
     for group in groups {
         let commits = match group.state {
             GroupState::Commits(commits) => commits,
-            GroupState::Queue(ref queue) => {
+            GroupState::Queue(_) => {
                 add(
-                    queue
-                        .topic
-                        .as_ref()
-                        .and_then(|name| by_name.get(name))
-                        .copied(),
+                    topic_of(&group).and_then(|name| by_name.get(name)).copied(),
                     group,
                 );
                 continue;

@@ -3,20 +3,33 @@
 use archive::contents::SavedSession;
 use archive::{DataFile, Request, Response};
 use backup_records::FILE_BYTES;
-use backup_records::calls::{call, unexpected};
+use backup_records::calls::unexpected;
+use backup_records::check::read_sessions;
+use backup_records::log::CopyError;
 use model::{ErrorCode, PartitionIndex};
+use mqtt::StoredSession;
 use mqtt::coordinator::COORDINATORS;
+use sorted::SortedSet;
 use terminal::exit::Outcome;
 
 use super::Run;
 
 impl Run {
+    /// While a coordinator is unavailable, the sessions that no other one has keep their state from the last run.
     pub(super) async fn copy_sessions(&self) -> Outcome<Vec<DataFile>> {
         let (mut files, mut pending, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let (mut clients, mut is_complete) = (SortedSet::new(), true);
         for partition in (0..COORDINATORS).map(PartitionIndex) {
             let mut after = None;
             loop {
-                let (sessions, next) = self.read_sessions(partition, after).await?;
+                let page = self.read_sessions(partition, after).await;
+                let page = self.unless_unavailable("some MQTT sessions", page)?;
+                is_complete &= page.is_some();
+                let (sessions, next) = page.unwrap_or_default();
+                let decoded = sessions
+                    .iter()
+                    .filter_map(|it| StoredSession::decode(&it.0));
+                clients.extend(decoded.map(|(client, _)| client));
                 bytes += sessions.iter().map(|it| it.0.len()).sum::<usize>();
                 pending.extend(sessions);
                 if bytes >= FILE_BYTES {
@@ -29,8 +42,23 @@ impl Run {
                 }
             }
         }
-        if !pending.is_empty() {
-            files.push(self.write_sessions(pending).await?);
+        let mut parts = vec![pending];
+        let earlier = self.previous.iter().filter(|_| !is_complete);
+        for file in earlier.flat_map(|it| it.sessions.clone()) {
+            let sessions = self
+                .copier
+                .directory
+                .run(move |it| read_sessions(it, &file))
+                .await?;
+            let unlisted = sessions.into_iter().filter(|(it, _)| !clients.contains(it));
+            parts.push(
+                unlisted
+                    .map(|(client, it)| SavedSession(it.encode(client).into()))
+                    .collect(),
+            );
+        }
+        for part in parts.into_iter().filter(|it| !it.is_empty()) {
+            files.push(self.write_sessions(part).await?);
         }
         Ok(files)
     }
@@ -39,17 +67,13 @@ impl Run {
         &self,
         partition: PartitionIndex,
         after: Option<String>,
-    ) -> Outcome<(Vec<SavedSession>, Option<String>)> {
-        match call(
-            &self.copier.client,
-            &Request::ReadSessions { partition, after },
-        )
-        .await
-        {
+    ) -> Result<(Vec<SavedSession>, Option<String>), CopyError> {
+        let request = Request::ReadSessions { partition, after };
+        match self.copier.client.call(&request).await {
             Ok(Response::Sessions { sessions, next }) => Ok((sessions, next)),
             // An earlier release, which has no MQTT.
             Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => Ok((Vec::new(), None)),
-            Ok(_) => Err(unexpected()),
+            Ok(_) => Err(unexpected().into()),
             Err(error) => Err(error.into()),
         }
     }

@@ -44,7 +44,13 @@ pub(crate) fn tls_error(error: io::Error, security: &Security) -> HandshakeError
         ),
         _ => return error.into(),
     };
-    Rejection { code, reason, by }.into()
+    Rejection {
+        code,
+        reason,
+        by,
+        other_cluster: None,
+    }
+    .into()
 }
 
 /// Describes a certificate error, as a phrase that follows "the certificate".

@@ -50,6 +50,30 @@ async fn a_repeat_gets_the_first_receipts_and_other_contents_are_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_repeat_gets_the_first_receipts_although_its_topic_would_refuse_it_now() {
+    let node = node().await;
+    let body = |id| json!({"id": id, "messages": output(&"x".repeat(500))});
+    node.post_ok("/transactions", body("1")).await;
+    node.ok(
+        Method::PATCH,
+        "/admin/topics/out",
+        json!({"max_message_bytes": 200}),
+    )
+    .await;
+    assert_eq!(
+        node.post_ok("/transactions", body("1")).await["duplicate"],
+        true
+    );
+    for _ in 0..2 {
+        assert_eq!(transact(&node, body("2")).await.0, 413);
+    }
+    assert_eq!(
+        node.get_ok("/admin/transactions").await["transactions"],
+        json!([])
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_one_transaction_commits_the_same_messages() {
     let node = node().await;
     node.publish("in", "1").await;

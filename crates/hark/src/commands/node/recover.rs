@@ -37,17 +37,19 @@ pub(crate) struct RecoverArgs {
 pub(crate) fn run(args: RecoverArgs, settings: &Settings, data: Option<PathBuf>) -> Outcome {
     let data = args.data.or(data);
     let data = data.unwrap_or_else(|| PathBuf::from("hark-data"));
-    let action = match args.rejoin {
-        None => Action::Recover,
-        Some(cluster) => Action::Rejoin(cluster),
-    };
     let mut out = Out::new(settings.format)?;
-    block_on(Box::pin(act(&data, action, args.yes, settings, &mut out)))
+    block_on(Box::pin(act(
+        &data,
+        args.rejoin,
+        args.yes,
+        settings,
+        &mut out,
+    )))
 }
 
 async fn act(
     data: &Path,
-    action: Action,
+    rejoin: Option<ClusterId>,
     is_confirmed: bool,
     settings: &Settings,
     out: &mut Out,
@@ -58,8 +60,14 @@ async fn act(
     let store = SqliteStore::open(&SqliteStore::path_in(data));
     let store = Arc::new(store.map_err(|error| refused(error.into()))?);
     let survivor = StoppedNode::read(store).await.map_err(refused)?;
+    let action = match rejoin {
+        None => Action::Recover,
+        Some(cluster) if survivor.is_stranded_from(cluster) => Action::JoinRestored(cluster),
+        Some(cluster) => Action::Rejoin(cluster),
+    };
     let checked = match action {
         Action::Recover => survivor.check(),
+        Action::JoinRestored(_) => Ok(()),
         Action::Rejoin(cluster) => survivor.check_rejoin(cluster),
     };
     checked.map_err(refused)?;
@@ -75,6 +83,13 @@ async fn act(
         let cluster = match action {
             Action::Recover => survivor.recover(random()).await,
             Action::Rejoin(cluster) => survivor.rejoin(cluster).await.map(|()| cluster),
+            Action::JoinRestored(cluster) => {
+                let former = survivor.member().cluster;
+                // Closes the database.
+                drop(survivor);
+                node::former::set_aside(data, former).while_doing("set the node's data aside")?;
+                Ok(cluster)
+            }
         };
         answer.becomes = Some(cluster.map_err(refused)?.to_string());
     }

@@ -29,7 +29,7 @@ fn publish_bulk(node: &Node, topic: &str, count: u64) {
 }
 
 #[tokio::test]
-async fn a_later_run_copies_only_what_is_new_and_drops_what_retention_has_deleted() {
+async fn a_later_run_copies_only_what_is_new_and_prunes_what_was_deleted() {
     let (temp, node) = single(&[]).await;
     let dir = temp.path().join("backup");
     run(&node.url(), "topic create bulk --partitions 1").ok();
@@ -47,7 +47,7 @@ async fn a_later_run_copies_only_what_is_new_and_drops_what_retention_has_delete
     node.post("/admin/topics/bulk/delete-records", Some(trim))
         .await
         .unwrap();
-    assert_eq!(copied(), 0);
+    assert_eq!(summary(&node, "backup", &dir, "--prune")["copied_bytes"], 0);
     assert!(
         files_in(&dir)
             .iter()

@@ -1,7 +1,7 @@
 //! The index of retained messages.
 
 use model::{Delivered, Offset, PartitionIndex};
-use mqtt::{Message, RetainedIndex, RetainedView};
+use mqtt::{Message, RetainedIndex, RetainedSource, RetainedView};
 
 use crate::fixtures::{message, time};
 use crate::log::{cursor, link_id};
@@ -28,10 +28,18 @@ fn record(
     }
 }
 
-fn index_of(records: impl IntoIterator<Item = Delivered>, has_origins: bool) -> RetainedIndex {
+fn source(generation: usize, may_reorder: bool) -> RetainedSource<'static> {
+    RetainedSource {
+        link: link_id(generation),
+        generation_of: &|link| usize::from(link != link_id(0)),
+        may_reorder,
+    }
+}
+
+fn index_of(records: impl IntoIterator<Item = Delivered>, may_reorder: bool) -> RetainedIndex {
     let mut index = RetainedIndex::default();
     for record in records {
-        assert!(index.apply(link_id(0), &record, has_origins, usize::MAX));
+        assert!(index.apply(source(0, may_reorder), &record, usize::MAX));
     }
     index
 }
@@ -138,6 +146,21 @@ fn the_latest_record_of_a_gossip_topic_wins_in_any_order() {
 }
 
 #[test]
+fn a_record_from_after_a_change_wins_in_any_order() {
+    for (payload, expected) in [("new", vec![1]), ("", vec![])] {
+        let before = (0, record("a", "old", 1, 9, None));
+        let after = (1, record("a", payload, 0, 1, None));
+        for order in [[&before, &after], [&after, &before]] {
+            let mut index = RetainedIndex::default();
+            for (generation, record) in order {
+                assert!(index.apply(source(*generation, true), record, usize::MAX));
+            }
+            assert_eq!(pages(&index, "a", 1, 0).concat(), expected);
+        }
+    }
+}
+
+#[test]
 fn an_expired_message_is_left_out() {
     let index = index_of(
         [
@@ -162,7 +185,7 @@ fn only_a_new_name_needs_room() {
         ("a", "", 0, true, 0),
     ];
     for step @ (name, payload, room, is_accepted, bytes) in steps {
-        let applied = index.apply(link_id(0), &record(name, payload, 0, 0, None), false, room);
+        let applied = index.apply(source(0, false), &record(name, payload, 0, 0, None), room);
         assert_eq!((applied, index.bytes()), (is_accepted, bytes), "{step:?}");
     }
 }

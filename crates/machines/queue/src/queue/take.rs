@@ -118,7 +118,8 @@ impl Queue {
             && let Some((number, entry)) = self.next_ready(take, &mut lane)
         {
             bytes += entry.message.bytes as usize;
-            if bytes > max_bytes.min(TAKE_BYTES_MAX) && !grants.is_empty() {
+            let is_alone = self.is_last_retry(entry);
+            if (is_alone || bytes > max_bytes.min(TAKE_BYTES_MAX)) && !grants.is_empty() {
                 break;
             }
             self.open.update(number, |Entry { status, .. }| {
@@ -130,8 +131,18 @@ impl Queue {
                 status.has_expired = false;
             });
             grants.extend(self.grant(number));
+            if is_alone {
+                break;
+            }
         }
         grants
+    }
+
+    /// Returns true if a message must be leased alone, because its earlier attempts may have failed for another one that
+    /// crashed the worker.
+    fn is_last_retry(&self, entry: &Entry) -> bool {
+        let attempts = entry.status.attempts;
+        attempts > 0 && attempts.saturating_add(1) >= self.definition.settings.max_attempts
     }
 
     /// Replaces a lease by a new one for the same attempt, so that the abandoned request cannot give the message back.

@@ -60,7 +60,14 @@ impl Links {
         on_open: &'a (dyn Fn() + Sync),
     ) -> BoxFuture<'a, Result<String, CallError>> {
         Box::pin(async move {
-            let served = self.0.peers.serve_callbacks(hub, address, on_open).await;
+            let on_open = || {
+                *self.0.other_cluster.lock() = None;
+                on_open();
+            };
+            let served = self.0.peers.serve_callbacks(hub, address, &on_open).await;
+            if let Err(CallError::Refused(rejection)) = &served {
+                self.note_other_cluster(rejection);
+            }
             // The other connections have probably died with this one, and would delay the next calls to the hub.
             self.0.peers.disconnect(address);
             self.0.outdated.note(hub, served.as_ref().err());

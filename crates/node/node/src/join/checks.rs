@@ -177,6 +177,7 @@ mod tests {
             code,
             reason: format!("{code:?}"),
             by,
+            other_cluster: None,
         };
         Err(ProbeError::from(peer::CallError::Refused(rejection)))
     }

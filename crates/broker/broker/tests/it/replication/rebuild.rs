@@ -126,7 +126,22 @@ async fn a_gossip_topic_is_stored_on_a_substitute_until_the_lost_node_returns() 
     fill(kept, &created.name).await;
     sleep(Duration::from_secs(5)).await;
     hub.set_down(lost, true);
-    until_rebuilt(|| stored_bytes(substitute, created.id) >= MESSAGES * MESSAGE_BYTES).await;
+    let lacking = || kept.monitor().status().partitions.lacking;
+    until_rebuilt(|| {
+        let bytes = stored_bytes(substitute, created.id);
+        let is_done = bytes >= MESSAGES * MESSAGE_BYTES;
+        assert!(is_done || lacking() == 1, "{bytes}");
+        assert!(
+            is_done || bytes == 0 || substitute.copies_behind() == 1,
+            "{bytes}"
+        );
+        is_done
+    })
+    .await;
+    eventually("the rebuild is reported", || {
+        lacking() == 0 && substitute.copies_behind() == 0
+    })
+    .await;
     let receipts = kept
         .publish(publish_of(&created.name, &["a"]), Acks::All)
         .await;

@@ -15,6 +15,8 @@ pub(super) enum Action {
     Recover,
     /// Join the cluster that was recovered from another node.
     Rejoin(ClusterId),
+    /// Join the cluster that was restored from a backup, as a new edge node.
+    JoinRestored(ClusterId),
 }
 
 /// A surviving node's view of its cluster.
@@ -86,6 +88,7 @@ impl RecoverAnswer {
         let loss = match action {
             Action::Recover => RECOVER_LOSS,
             Action::Rejoin(_) => REJOIN_LOSS,
+            Action::JoinRestored(_) => JOIN_RESTORED_LOSS,
         };
         format!("{about}\n\n{nodes}\n\n{loss}")
     }
@@ -132,8 +135,10 @@ impl RecoverAnswer {
     pub(super) fn next_steps(&self, action: Action) -> String {
         match (&self.becomes, action) {
             (None, Action::Recover) => RECOVER_STEPS.to_owned(),
-            (None, Action::Rejoin(_)) => "Nothing is changed yet. Repeat it with --yes.".to_owned(),
-            (Some(_), Action::Rejoin(_)) => {
+            (None, Action::Rejoin(_) | Action::JoinRestored(_)) => {
+                "Nothing is changed yet. Repeat it with --yes.".to_owned()
+            }
+            (Some(_), Action::Rejoin(_) | Action::JoinRestored(_)) => {
                 "Done. Start this node with `hark serve` as usual.".to_owned()
             }
             (Some(cluster), Action::Recover) => format!(
@@ -158,6 +163,11 @@ each node keeps those of its partitions, and those of lost nodes are gone with t
 const REJOIN_LOSS: &str = "\
 This node replaces its catalog with that of the cluster. It keeps its id and its records;
 those of a topic that the cluster does not know are kept, and not served.";
+
+const JOIN_RESTORED_LOSS: &str = "\
+This edge node joins the restored cluster as a new node, so its next start needs the hubs. It then uploads the gossip
+messages that the backup lacks, and keeps its subscriptions and delayed messages. Its groups and MQTT sessions continue
+from the backup.";
 
 const RECOVER_STEPS: &str = "\
 Nothing is changed yet.

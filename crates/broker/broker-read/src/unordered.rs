@@ -1,0 +1,102 @@
+//! Reads a topic for a table of keys, which can take records in any order; see [`wire::RecordVersion`].
+//!
+//! An ordinary reader finishes a predecessor before it continues. This one keeps a position in each, so that a gossip topic
+//! never waits for records on another node.
+
+use std::sync::Arc;
+
+use broker_api::error::FetchError;
+use broker_api::{PollResponse, ReadPositions, ReadRequest, ReadStart};
+use broker_partitions::topic::Topic;
+use futures_util::future::BoxFuture;
+use model::{PartitionIndex, TopicId};
+use sorted::SortedSet;
+use wire::Cursor;
+
+use crate::ReadService;
+
+/// A position in a topic and in each of its predecessors, oldest first.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct UnorderedCursor(Vec<Cursor>);
+
+impl UnorderedCursor {
+    /// Returns the [generation](wire::RecordVersion::generation) of the records that were read under this topic id.
+    pub fn generation_of(&self, link: TopicId) -> usize {
+        self.0.iter().take_while(|it| it.topic() != link).count()
+    }
+
+    fn in_link(&mut self, link: TopicId) -> Option<&mut Cursor> {
+        let generation = self.generation_of(link);
+        if generation == self.0.len() {
+            self.0.push(Cursor::new(link, []));
+        }
+        self.0.get_mut(generation)
+    }
+}
+
+impl ReadService {
+    /// Returns true if the records of a key can reach a reader out of order.
+    pub fn may_reorder_keys(&self, topic: &Arc<Topic>) -> bool {
+        let is_one_log = |it: &Arc<Topic>| it.needs_leaders() && it.partition_count() == 1;
+        !self.topics.chain(topic).links().iter().all(is_one_log)
+    }
+
+    /// Returns the next records and the position after them. Ignores the positions of `request`.
+    pub fn poll_unordered(
+        &self,
+        mut request: ReadRequest,
+        mut cursor: UnorderedCursor,
+    ) -> BoxFuture<'_, Result<(PollResponse, UnorderedCursor), FetchError>> {
+        Box::pin(async move {
+            let topic = self.topic_to_read(&request.topic, request.mode).await?;
+            let mut polled = PollResponse::before_topic();
+            for link in self.topics.chain(&topic).links() {
+                let partitions = self.partitions_to_read(&topic, link);
+                let Some(position) = cursor.in_link(link.id) else {
+                    continue;
+                };
+                let at = |index: &PartitionIndex| {
+                    (*index, position.position(*index).unwrap_or_default())
+                };
+                let positions = Vec::from_iter(partitions.iter().map(at));
+                let is_finished = self.topics.next_after(link, &positions).is_some();
+                if is_finished || partitions.is_empty() {
+                    continue;
+                }
+                request.positions = ReadPositions::Start {
+                    start: ReadStart::Cursor(position.clone()),
+                    partitions: link.is_superseded().then(|| partitions.clone()),
+                };
+                polled = self.poll(request.clone()).await?;
+                if polled.cursor.topic() != link.id {
+                    // The poll has reached the end without a record, and has continued in the successor.
+                    self.move_to_end(link, &partitions, position);
+                    polled = PollResponse::before_topic();
+                } else if polled.cursor != *position || topic.needs_leaders() {
+                    position.clone_from(&polled.cursor);
+                    break;
+                }
+            }
+            Ok((polled, cursor))
+        })
+    }
+
+    /// Returns the partitions of one link of `topic`. A gossip topic leaves out those that it cannot reach.
+    fn partitions_to_read(&self, topic: &Topic, link: &Topic) -> Vec<PartitionIndex> {
+        let away = match topic.needs_leaders() {
+            true => Vec::new(),
+            false => self.away(link, link.indexes()),
+        };
+        let away = SortedSet::from_iter(away.iter().map(|it| it.partition));
+        link.indexes().filter(|it| !away.contains(it)).collect()
+    }
+
+    fn move_to_end(&self, link: &Topic, partitions: &[PartitionIndex], position: &mut Cursor) {
+        let Some(succession) = self.topics.succession(link) else {
+            return;
+        };
+        for index in partitions {
+            position.set(*index, succession.end_of(*index).unwrap_or_default());
+        }
+    }
+}

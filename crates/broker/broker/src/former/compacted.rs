@@ -1,0 +1,136 @@
+//! Uploads to a compacted topic only the values that are newer than the cluster's. An upload follows all records of the backup,
+//! and would otherwise bring back a value that another node had replaced.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_access::Permit;
+use broker_api::error::{Outage, PublishError};
+use broker_api::{Acks, ID_HEADER, Publish, ReadRequest, ReadStart};
+use broker_partitions::topic::Topic;
+use broker_publish::StoredRange;
+use model::{Delivered, Record};
+use wire::RecordVersion;
+
+use crate::services::Services;
+
+/// The time that a read waits for other nodes.
+const READ_WAIT: Duration = Duration::from_secs(2);
+
+/// The newest local record of each key, by two independent hashes of the key.
+#[derive(Default)]
+struct NewestRecords {
+    versions: HashMap<(u64, u64), RecordVersion>,
+    hashers: (RandomState, RandomState),
+}
+
+impl Services {
+    pub(super) async fn upload_newer_values(
+        &self,
+        ranges: Vec<StoredRange>,
+        target: &Arc<Topic>,
+    ) -> Result<(), PublishError> {
+        let mut newest = NewestRecords::default();
+        for mut range in ranges.iter().cloned() {
+            while let Some(records) = self.publish.read_next(&mut range).await? {
+                records.iter().for_each(|it| newest.add(it));
+            }
+        }
+        if !newest.versions.is_empty() {
+            self.remove_superseded(&mut newest, target).await?;
+        }
+        for mut range in ranges {
+            while let Some(records) = self.publish.read_next(&mut range).await? {
+                let newer = records.into_iter().filter(|it| newest.contains(it));
+                let newer = Vec::from_iter(newer.map(|it| without_id(it.record)));
+                if !newer.is_empty() {
+                    let publish = Publish::new(&target.name, newer);
+                    self.publish
+                        .publish(publish, Acks::Usual, Permit::Node)
+                        .await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the whole topic, and removes the keys that have a value there which is not older.
+    async fn remove_superseded(
+        &self,
+        newest: &mut NewestRecords,
+        target: &Topic,
+    ) -> Result<(), PublishError> {
+        let failed = |error| PublishError::store_failed(error);
+        let (mut start, began) = (ReadStart::Earliest, self.node.time());
+        loop {
+            let mut request = ReadRequest::new(target.name.clone(), start.into(), READ_WAIT);
+            request.is_repeated = true;
+            let polled = self.read.poll(request).await.map_err(failed)?;
+            polled
+                .records
+                .iter()
+                .for_each(|it| newest.remove_if_older(&it.record));
+            // A steady publisher must not keep the read going. Its later values win by their timestamps.
+            if polled
+                .records
+                .iter()
+                .all(|it| it.record.timestamp > Some(began))
+            {
+                let is_past_backup = self
+                    .topics
+                    .by_id(polled.cursor.topic())
+                    .is_some_and(|it| !it.is_superseded());
+                if is_past_backup {
+                    return Ok(());
+                }
+                if polled.records.is_empty() {
+                    return Err(PublishError::LeaderUnavailable(Outage::LeaderTimeout));
+                }
+            }
+            start = ReadStart::Cursor(polled.cursor);
+        }
+    }
+}
+
+impl NewestRecords {
+    fn add(&mut self, delivered: &Delivered) {
+        let version = RecordVersion::of(0, delivered);
+        if let Some(key) = self.key_of(&delivered.record) {
+            let known = self.versions.entry(key).or_insert(version);
+            if version.supersedes(known) {
+                *known = version;
+            }
+        }
+    }
+
+    fn remove_if_older(&mut self, than: &Record) {
+        let is_older = |key: &_| {
+            self.versions
+                .get(key)
+                .is_some_and(|it| Some(it.timestamp) <= than.timestamp)
+        };
+        if let Some(key) = self.key_of(than).filter(is_older) {
+            self.versions.remove(&key);
+        }
+    }
+
+    fn contains(&self, delivered: &Delivered) -> bool {
+        let known = self
+            .key_of(&delivered.record)
+            .and_then(|it| self.versions.get(&it));
+        known == Some(&RecordVersion::of(0, delivered))
+    }
+
+    fn key_of(&self, record: &Record) -> Option<(u64, u64)> {
+        let key = record.key.as_ref()?;
+        Some((self.hashers.0.hash_one(key), self.hashers.1.hash_one(key)))
+    }
+}
+
+/// Two of the records may have had the same id, at different times.
+fn without_id(mut record: Record) -> Record {
+    record.headers.retain(|it| it.name != ID_HEADER);
+    record
+}

@@ -1,0 +1,143 @@
+//! Compacts a topic across its changes of mode or partitions.
+//!
+//! A change moves keys to other partitions and nodes. So each node that stores a part of a predecessor follows the successors
+//! like a reader, and removes the keys that it sees there. It does so as often as the topic closes a segment by age.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::{COMPACTION_LAG, ReadMode, ReadRequest, ReadStart, duration_property};
+use broker_partitions::revision::RevisionWatcher;
+use broker_partitions::topic::Topic;
+use broker_topics::retention::{COMPACTED_SEGMENT_AGE, SuccessorKeys, segment_age};
+use catalog::Catalog;
+use model::{Delivered, PartitionId, TopicId};
+use tokio::time::Instant;
+use wire::cursor::Cursor;
+
+use crate::services::Services;
+
+/// The time that a read waits for other nodes.
+const READ_WAIT: Duration = Duration::from_secs(1);
+
+struct Progress {
+    /// The position in the successors before which all keys were removed.
+    cursor: Cursor,
+    due: Instant,
+}
+
+impl Services {
+    pub(crate) async fn compact_predecessors_regularly(
+        self: Arc<Self>,
+        mut stopped: RevisionWatcher,
+    ) {
+        let mut progress = HashMap::new();
+        loop {
+            let pass = async {
+                let began = Instant::now();
+                self.compact_predecessors(&mut progress).await;
+                self.retention.until_next_pass(began).await;
+            };
+            if stopped.unless_changed(pass).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    async fn compact_predecessors(&self, progress: &mut HashMap<TopicId, Progress>) {
+        let catalog = self.node.catalog();
+        progress.retain(|id, _| catalog.is_compacted(*id));
+        for id in catalog.compacted_topics() {
+            let (Some(after), Some(link)) = (catalog.succession(id), self.topics.by_id(id)) else {
+                continue;
+            };
+            // An edge node would have to read the whole topic over its uplink.
+            if self.node.cluster.is_edge() && !self.gossip.stores_topic_of(&link) {
+                continue;
+            }
+            let now = Instant::now();
+            let progress = progress.entry(id).or_insert_with(|| Progress {
+                cursor: Cursor::new(after.next, []),
+                due: now,
+            });
+            if progress.due > now || !self.retention.can_compact_predecessor(&link).await {
+                continue;
+            }
+            let interval = segment_age(&catalog, id).unwrap_or_default();
+            let interval = interval.min(COMPACTED_SEGMENT_AGE);
+            match self.remove_later_keys(&link, &mut progress.cursor).await {
+                Ok(()) => progress.due = now + interval,
+                Err(why) => {
+                    tracing::warn!(topic = %link.name, why, "could not compact the messages from before a change; retrying at the next interval");
+                }
+            }
+        }
+    }
+
+    /// Reads the successors up to the present, and advances the cursor over the keys that it has removed.
+    async fn remove_later_keys(
+        &self,
+        link: &Arc<Topic>,
+        cursor: &mut Cursor,
+    ) -> Result<(), String> {
+        let catalog = self.node.catalog();
+        let newest = catalog.after(link.id).last().unwrap_or(link.id);
+        let lag = duration_property(catalog.properties_of(newest), COMPACTION_LAG);
+        // Records within the lag supersede nothing.
+        let too_new = lag
+            .filter(|it| !it.is_zero())
+            .map(|lag| self.node.time().before(lag));
+        let (mut keys, mut next) = (SuccessorKeys::default(), cursor.clone());
+        let (mut has_more, began) = (true, self.node.time());
+        while has_more {
+            let mut request = ReadRequest::new(
+                link.name.clone(),
+                ReadStart::Cursor(next.clone()).into(),
+                READ_WAIT,
+            );
+            request.is_repeated = true;
+            if self.node.cluster.is_edge() {
+                request.mode = ReadMode::Passive;
+            }
+            let polled = self.read.poll(request).await.map_err(|it| it.to_string())?;
+            let is_old =
+                |it: &Delivered| too_new.is_none_or(|time| it.record.timestamp <= Some(time));
+            let superseding = polled
+                .records
+                .iter()
+                .filter(|it| is_old(it) && follows(&catalog, link.id, it));
+            superseding
+                .filter_map(|it| it.record.key.as_ref())
+                .for_each(|key| keys.insert(key));
+            let is_aged = polled.records.iter().all(is_old);
+            // A steady publisher must not keep the pass going.
+            let is_present = |it: &Delivered| it.record.timestamp > Some(began);
+            let has_caught_up = !polled.records.is_empty() && polled.records.iter().all(is_present);
+            has_more = is_aged && !has_caught_up && polled.cursor != next;
+            if is_aged {
+                next = polled.cursor;
+            }
+            if !has_more || keys.is_full() {
+                self.retention
+                    .compact_predecessor(link, std::mem::take(&mut keys))
+                    .await?;
+                cursor.clone_from(&next);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns true if a record was written after a link. A read whose topic was absent for a moment starts again at the first link.
+fn follows(catalog: &Catalog, link: TopicId, record: &Delivered) -> bool {
+    let partition = |topic| PartitionId {
+        topic,
+        index: record.partition,
+    };
+    let first = catalog
+        .after(link)
+        .next()
+        .and_then(|next| catalog.first_offset(partition(next)));
+    first.is_some_and(|first| record.offset >= first)
+}

@@ -1,0 +1,95 @@
+//! Frees the disk of an edge node before it has to refuse messages, by deleting records that a hub has too.
+
+use std::cmp::Reverse;
+use std::future::pending;
+use std::sync::Arc;
+
+use broker_partitions::replica::Replica;
+use broker_partitions::topic::Topic;
+use model::Offset;
+use sorted::Order as _;
+
+use super::Trimmer;
+
+impl Trimmer {
+    /// Waits until an append has brought an edge node's disk close to its headroom. Never returns on a hub.
+    pub(super) async fn until_edge_needs_room(&self) {
+        match self.node.cluster.is_edge() {
+            true => self.node.headroom.nearly_reached.notified().await,
+            false => pending().await,
+        }
+    }
+
+    /// Begins with the topics that no client reads here, and with the largest logs.
+    pub(super) async fn make_room_on_edge(&self) {
+        let mut wanted_bytes = self.node.headroom.bytes_short_of_margin();
+        if !self.node.cluster.is_edge() || wanted_bytes == 0 {
+            return;
+        }
+        let mut logs = Vec::new();
+        for topic in self.topics.all().iter().filter(|it| self.may_shorten(it)) {
+            let is_read = topic
+                .as_gossip()
+                .is_some_and(|it| self.gossip.is_stored_here(&it));
+            let replicas = self.replicas_of(topic.id).into_iter();
+            let confirmed = replicas.filter(|it| it.start() < self.gossip.confirmed_end(it));
+            logs.extend(confirmed.map(|it| (is_read, Reverse(it.bytes()), it)));
+        }
+        logs.order_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)));
+        let mut cuts = Vec::new();
+        for (_, _, log) in logs {
+            let (before, bytes) = self.oldest_confirmed(&log, wanted_bytes).await;
+            cuts.push((log, before));
+            wanted_bytes = wanted_bytes.saturating_sub(bytes);
+            if wanted_bytes == 0 {
+                break;
+            }
+        }
+        if !cuts.is_empty() {
+            tracing::info!(
+                logs = cuts.len(),
+                "the disk is nearly full: deleting the oldest messages that a hub has too"
+            );
+            self.delete(cuts).await;
+            self.retention.retain().await;
+            let headroom = Arc::clone(&self.node.headroom);
+            let _ = self
+                .node
+                .on_disk(move |store| headroom.measure(store))
+                .await;
+        }
+    }
+
+    /// Returns false for a topic in which an old record may still be a key's value, or a group's work.
+    fn may_shorten(&self, topic: &Topic) -> bool {
+        let catalog = self.node.catalog();
+        !catalog.is_compacted(topic.id)
+            && !catalog.deletes_consumed(topic.id)
+            && !self.topics.is_provisional(topic.id)
+    }
+
+    /// Returns the offset before which a log frees `wanted_bytes`, or as many as it can, and the bytes that it frees for sure.
+    async fn oldest_confirmed(&self, log: &Arc<Replica>, wanted_bytes: u64) -> (Offset, u64) {
+        let (id, confirmed) = (log.id, self.gossip.confirmed_end(log));
+        let parts = self.node.try_on_disk(move |store| store.finished(id)).await;
+        let mut bytes = 0;
+        for part in parts
+            .iter()
+            .flatten()
+            .take_while(|it| it.offsets.end <= confirmed)
+        {
+            bytes += part.bytes;
+            if bytes >= wanted_bytes {
+                return (part.offsets.end, bytes);
+            }
+        }
+        (
+            confirmed,
+            if confirmed == log.end() {
+                log.bytes()
+            } else {
+                bytes
+            },
+        )
+    }
+}

@@ -1,0 +1,70 @@
+//! Keeps what a mistake may have removed from the cluster, until `--prune`: a deleted topic, and the last state of one that has
+//! lost records other than by its usual retention. Such a state shares its files with the current one.
+
+use archive::CopiedTopic;
+use catalog::RETENTION_POLICY;
+use sorted::SortedMap;
+use terminal::output::note;
+
+use super::Run;
+use super::topic::logs_of;
+use crate::selector_of;
+
+impl Run {
+    /// Returns the topics of the last run that must stay beside the `current` ones.
+    pub(super) fn states_to_keep(&self, current: &[CopiedTopic]) -> Vec<CopiedTopic> {
+        let current = SortedMap::from_iter(current.iter().map(|it| (it.topic.id(), it)));
+        let mut kept = Vec::new();
+        for earlier in self.previous.iter().flat_map(|it| &it.topics) {
+            if let Some(now) = current
+                .get(&earlier.topic.id())
+                .filter(|_| !earlier.is_deleted)
+            {
+                if !self.may_be_mistake(earlier, now) {
+                    continue;
+                }
+                let (name, selector) = (&earlier.topic.name, selector_of(earlier));
+                note(&format!(
+                    "hark: warning: records of '{name}' were deleted, or its retention has changed; until --prune, \
+                     `hark restore --topic {selector} --as NAME` brings back its earlier state"
+                ));
+            }
+            kept.push(CopiedTopic {
+                is_deleted: true,
+                ..earlier.clone()
+            });
+        }
+        kept
+    }
+
+    fn may_be_mistake(&self, earlier: &CopiedTopic, now: &CopiedTopic) -> bool {
+        let retention = |it: &CopiedTopic| {
+            let policy = it
+                .topic
+                .properties
+                .iter()
+                .find(|it| it.0 == RETENTION_POLICY);
+            let settings = &it.topic.settings;
+            (
+                settings.retention,
+                settings.retention_bytes,
+                policy.cloned(),
+            )
+        };
+        let deleted_at = earlier
+            .topic
+            .id()
+            .and_then(|id| self.deletions.borrow().get(&id).copied());
+        let is_unusual = deleted_at >= Some(earlier.copied) || retention(earlier) != retention(now);
+        let is_newly_compacted = now.topic.is_compacted && !earlier.topic.is_compacted;
+        is_unusual && has_lost_records(earlier, now) || is_newly_compacted && earlier.records() > 0
+    }
+}
+
+fn has_lost_records(earlier: &CopiedTopic, now: &CopiedTopic) -> bool {
+    let now = logs_of(Some(now));
+    logs_of(Some(earlier)).iter().any(|(id, (log, extent))| {
+        let has_records = log.chunks.iter().any(|it| it.end > extent.start);
+        has_records && now.get(id).is_none_or(|(_, now)| now.start > extent.start)
+    })
+}

@@ -1,0 +1,134 @@
+//! Copies one topic. A partition that is unavailable keeps its records from the last run.
+
+use archive::contents::SavedLog;
+use archive::{CopiedLog, CopiedTopic, Request, Response, TopicState};
+use backup_records::calls::unexpected;
+use backup_records::log::{self, CopyError, Cut, LogPlan};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use model::{ErrorCode, TopicName};
+use sorted::{SortedMap, SortedSet};
+use terminal::exit::Failure;
+use terminal::text::joined;
+
+use super::{AT_ONCE, Run};
+
+/// The number of partitions that a problem names.
+const NAMED_MAX: usize = 10;
+
+impl Run {
+    pub(super) async fn copy_topic(
+        &self,
+        name: &TopicName,
+        cut: Option<&Cut>,
+    ) -> Result<CopiedTopic, CopyError> {
+        // A message that is delivered after this list was read lies before the ends, or is in the list.
+        let mut delayed = self.copy_delayed(name).await?;
+        let state = self.describe(name, cut.is_some()).await?;
+        let TopicState { mut topic, at, .. } = state;
+        self.unreachable.borrow_mut().extend(state.unreachable);
+        self.deletions
+            .borrow_mut()
+            .extend(topic.id().zip(state.deleted_at));
+        let earlier = self.previous_topic(topic.id());
+        self.keep_unlisted(earlier, &mut delayed).await?;
+
+        let (plans, unavailable) = (
+            log::plans(&topic, at, cut),
+            SortedSet::from_iter(state.unavailable),
+        );
+        let copies = stream::iter(&plans).map(async |plan: &LogPlan| {
+            if unavailable.contains(&plan.id()) {
+                return Ok(Err(Failure::failed("no leader answers")));
+            }
+            match self.copier.copy_log(plan).await {
+                Err(CopyError::Unavailable(why)) => Ok(Err(why)),
+                copied => copied.map(Ok),
+            }
+        });
+        let copies: Vec<_> = copies.buffered(AT_ONCE).try_collect().await?;
+
+        let (earlier_logs, mut failed) = (logs_of(earlier), SortedMap::<String, Vec<_>>::new());
+        let extents = topic.links.iter_mut().flat_map(|it| &mut it.logs);
+        let mut logs = Vec::with_capacity(plans.len());
+        for ((plan, copy), extent) in plans.iter().zip(copies).zip(extents) {
+            let (log, copied_extent) = copy.unwrap_or_else(|why| {
+                failed.entry(why.message).or_default().push(plan.id().index);
+                let earlier = earlier_logs.get(&plan.id());
+                let earlier = earlier.map(|(log, extent)| ((*log).clone(), (*extent).clone()));
+                earlier.unwrap_or_else(|| (plan.nothing_copied(), SavedLog::default()))
+            });
+            *extent = copied_extent;
+            logs.push(log);
+        }
+        for (why, indexes) in &failed {
+            let more = if indexes.len() > NAMED_MAX {
+                ", …"
+            } else {
+                ""
+            };
+            let indexes = joined(indexes.iter().take(NAMED_MAX), ", ");
+            self.copier.report(format!(
+                "could not copy topic '{name}', partition {indexes}{more}: {why}"
+            ));
+        }
+        Ok(CopiedTopic {
+            topic,
+            copied: earlier
+                .filter(|_| !failed.is_empty())
+                .map_or(at, |it| it.copied),
+            is_deleted: false,
+            logs,
+            groups: Vec::new(),
+            delayed: delayed.files,
+        })
+    }
+
+    /// Waits through a failover for all partitions, and then settles for those that answer.
+    async fn describe(
+        &self,
+        name: &TopicName,
+        is_past_open: bool,
+    ) -> Result<TopicState, CopyError> {
+        let client = &self.copier.client;
+        let request = |skips_unavailable| Request::DescribeState {
+            topic: name.clone(),
+            is_past_open,
+            skips_unavailable,
+        };
+        let response = match client.call(&request(false)).await {
+            // Release 0.3.0 does not know the request.
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => match is_past_open {
+                true => client.call(&Request::DescribePastOpen(name.clone())).await,
+                false => client.call(&Request::DescribeTopic(name.clone())).await,
+            },
+            Err(error) if error.is_transient() => client.call(&request(true)).await,
+            response => response,
+        };
+        match response? {
+            Response::TopicState(state) => Ok(*state),
+            Response::Topic {
+                topic,
+                at,
+                unreachable,
+            } => Ok(TopicState {
+                topic: *topic,
+                at,
+                unreachable,
+                unavailable: Vec::new(),
+                deleted_at: None,
+            }),
+            _ => Err(unexpected().into()),
+        }
+    }
+}
+
+/// Returns the files and the extent of each log.
+pub(super) fn logs_of(
+    topic: Option<&CopiedTopic>,
+) -> SortedMap<model::PartitionId, (&CopiedLog, &SavedLog)> {
+    let logs = topic
+        .into_iter()
+        .flat_map(|it| it.logs.iter().zip(it.topic.logs()));
+    logs.map(|(log, (id, extent))| (id, (log, extent)))
+        .collect()
+}

@@ -1,0 +1,157 @@
+//! The former data of an edge node that rejoins a cluster which was restored from a backup.
+//!
+//! That cluster has other ids for nodes and topics, so the node sets its data aside, and joins as a new one. It then uploads
+//! what the backup lacks, and deletes the rest.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+
+use broker::{Broker, FormerNode};
+use control::StoppedNode;
+use files::data_directory::ENGINE_MARKER;
+use model::ClusterId;
+use seglog::Sealer;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::error::{Result, StartError};
+use crate::storage;
+
+const PREFIX: &str = "former-";
+/// The suffix of such a directory while files are moved into it.
+const FILLING: &str = "filling";
+/// The suffix of one that is being deleted.
+const UPLOADED: &str = "uploaded";
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The beginnings of the names that hold a node's identity and records. Other files may be the operator's, and stay.
+const STATE_FILES: [&str; 11] = [
+    "control.db",
+    "hark.db",
+    "hark-log.",
+    ENGINE_MARKER,
+    "KEY_CHECK",
+    "ORIGINAL",
+    "signing.key",
+    "checkpoint",
+    "journal",
+    "partitions",
+    "reserve",
+];
+
+/// Moves the state of a stopped member of `cluster` into a subdirectory. The caller holds the directory's lock.
+pub fn set_aside(data: &Path, cluster: ClusterId) -> io::Result<()> {
+    fs::create_dir(data.join(format!("{PREFIX}{cluster}.{FILLING}")))?;
+    sync(data)?;
+    finish_moves(data)
+}
+
+/// Completes the steps that a crash has interrupted. Must precede any other use of the directory.
+pub(crate) fn finish_moves(data: &Path) -> io::Result<()> {
+    for former in entries(data, &[PREFIX])? {
+        if former.extension().is_some_and(|it| it == UPLOADED) {
+            fs::remove_dir_all(&former)?;
+        } else if former.extension().is_some_and(|it| it == FILLING) {
+            for file in entries(data, &STATE_FILES)? {
+                fs::rename(&file, former.join(file.file_name().unwrap_or_default()))?;
+            }
+            sync(&former)?;
+            sync(data)?;
+            fs::rename(&former, former.with_extension(""))?;
+            sync(data)?;
+        }
+    }
+    Ok(())
+}
+
+/// Uploads and deletes all former data in `data`.
+pub(crate) async fn upload(data: PathBuf, sealer: Option<Arc<Sealer>>, broker: Broker) {
+    for former in entries(&data, &[PREFIX]).unwrap_or_default() {
+        while let Err(error) = upload_one(&former, sealer.clone(), &broker).await {
+            let directory = former.display();
+            tracing::error!(%directory, %error, "could not upload the messages from before the restore; they are kept, and the node retries");
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
+
+async fn upload_one(former: &Path, sealer: Option<Arc<Sealer>>, broker: &Broker) -> Result {
+    let directory = former.to_owned();
+    let open = move || {
+        let control = control::SqliteStore::open(&control::SqliteStore::path_in(&directory));
+        let store = storage::open_stopped(&directory, storage::directory(&directory)?, sealer)?;
+        Ok::<_, StartError>((control.map_err(StartError::control)?, store))
+    };
+    let opened = spawn_blocking(open).await;
+    let (control, store) = opened.map_err(StartError::during("open the former data"))??;
+    let stopped = StoppedNode::read(Arc::new(control)).await;
+    let stopped = stopped.map_err(io::Error::other);
+    let stopped = stopped.map_err(StartError::during("read the former catalog"))?;
+    let node = FormerNode {
+        id: stopped.member().raft_id.node(),
+        catalog: Arc::clone(stopped.catalog()),
+        directory: former.to_owned(),
+        store: Arc::clone(&store),
+    };
+    drop(stopped);
+    let uploaded = broker.upload_former(node).await;
+    let former = former.to_owned();
+    let finish = move || {
+        store.close();
+        uploaded.map_err(io::Error::other)?;
+        let done = former.with_extension(UPLOADED);
+        fs::rename(&former, &done)?;
+        fs::remove_dir_all(done)
+    };
+    let finished = spawn_blocking(finish).await.map_err(io::Error::other);
+    finished
+        .flatten()
+        .map_err(StartError::during("upload the former data"))
+}
+
+fn entries(directory: &Path, prefixes: &[&str]) -> io::Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        if prefixes
+            .iter()
+            .any(|it| name.to_string_lossy().starts_with(it))
+        {
+            found.push(entry.path());
+        }
+    }
+    Ok(found)
+}
+
+fn sync(directory: &Path) -> io::Result<()> {
+    fs::File::open(directory)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interrupted_move_is_completed_and_leaves_other_files() {
+        let data = tempfile::tempdir().unwrap();
+        let path = |name: &str| data.path().join(name);
+        for directory in ["former-1.filling", "former-0.uploaded", "partitions"] {
+            fs::create_dir(path(directory)).unwrap();
+        }
+        for file in [
+            "former-1.filling/control.db",
+            "hark.db",
+            "hark.db-wal",
+            "node.pem",
+        ] {
+            fs::write(path(file), "").unwrap();
+        }
+        finish_moves(data.path()).unwrap();
+        let count = |directory: &Path| entries(directory, &[""]).unwrap().len();
+        assert_eq!((count(data.path()), count(&path("former-1"))), (2, 4));
+        assert!(path("node.pem").exists());
+    }
+}
