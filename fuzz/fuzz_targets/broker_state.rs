@@ -38,7 +38,7 @@ fuzz_target!(|input: &[u8]| {
 });
 
 fn reread_receipts(bytes: &[u8]) -> Option<Bytes> {
-    Some(broker::encode_receipts(&broker::decode_receipts(bytes)?, true).into())
+    Some(broker::encode_receipts(&broker::decode_receipts(bytes)?).into())
 }
 
 fn check(bytes: &[u8], reread: fn(&[u8]) -> Option<Bytes>) {

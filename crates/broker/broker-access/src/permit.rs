@@ -118,9 +118,7 @@ impl RequiredAccess<'_> {
             catalog.has_users() || matches!(command, Command::SwapUser { .. } | Command::PutAcl(_));
         let remote = &self.access.remote;
         catalog.version() >= VERSION_OF_GUARDS
-            || uses_logins
-                && catalog.all_understand(VERSION_OF_GUARDS)
-                && remote.require_version(VERSION_OF_GUARDS).await.is_ok()
+            || uses_logins && remote.require_version(VERSION_OF_GUARDS).await.is_ok()
     }
 
     /// Returns the part of the catalog that the result of [`check`](Self::check) depends on.

@@ -42,8 +42,7 @@ impl AccessControl {
         }
         let is_first = is_new && !self.catalog_to_change(permit).await?.has_users();
         if is_first {
-            // Nodes of older releases must be up: after a restart they do not check whether a first user was added.
-            let agreed = self.remote.raise_version(VERSION_OF_USERS).await;
+            let agreed = self.remote.require_version(VERSION_OF_USERS).await;
             agreed.map_err(unavailable)?;
         }
         let keys = match changes.password {

@@ -18,7 +18,7 @@ pub enum StoreCondition {
     DiskFull,
     /// The store has failed, or the node is shutting down.
     Stopped,
-    /// Writes hang, or have hung recently. Earlier releases refuse a health report with this condition.
+    /// Writes hang, or have hung recently.
     DiskSlow,
 }
 

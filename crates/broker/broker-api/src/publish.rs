@@ -77,7 +77,7 @@ pub struct Receipt {
     pub leader_epoch: LeaderEpoch,
     /// The number of disks that have the record.
     pub copies: u16,
-    /// The nodes of those disks. Empty if a node of an earlier release accepted the record.
+    /// The nodes of those disks. Empty in the stored receipts of some transactions.
     pub nodes: NodeSet,
     pub timestamp: Timestamp,
     /// True for a retry that was recognised by its message id or its producer's sequence number, and not stored again.

@@ -105,9 +105,7 @@ impl Backups {
 
     /// Returns false if it must be tried again.
     async fn settle(&self) -> bool {
-        // An earlier release cannot copy a jump of the offset.
-        let can_jump = self.node.catalog().all_understand(VERSION_OF_BACKUPS);
-        if can_jump && !self.node.cluster.is_edge() && !self.is_confirmed().await {
+        if !self.node.cluster.is_edge() && !self.is_confirmed().await {
             let (node, at) = (self.node.id(), self.node.time());
             let present = self
                 .node

@@ -6,7 +6,6 @@
 use archive::{CommitPause, LogCut, Response};
 use broker_api::error::{BackupError, FetchError, Outage, TopicError};
 use broker_partitions::topic::led_locally;
-use broker_remote::version::VERSION_OF_OUTCOMES;
 use broker_transactions::Transactions;
 use model::{NodeId, PartitionId};
 use sorted::SortedMap;
@@ -21,8 +20,7 @@ impl Backups {
     pub(crate) async fn pause_commits(&self) -> Result<Response, BackupError> {
         self.topics.refresh().await?;
         let catalog = self.node.catalog();
-        let epochs = Transactions::coordinator_epochs(&catalog);
-        let Some(epochs) = epochs.filter(|_| catalog.all_understand(VERSION_OF_OUTCOMES)) else {
+        let Some(epochs) = Transactions::coordinator_epochs(&catalog) else {
             return Ok(Response::Done);
         };
         let id = u64::from_ne_bytes(self.node.random_bytes());

@@ -8,7 +8,6 @@ use archive::LogCut;
 use broker_api::error::{BackupError, FetchError};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::version::{VERSION_OF_BACKUPS, VERSION_OF_OUTCOMES};
 use broker_remote::{Reply, RpcError, RpcHandler, RpcRequest, unexpected_response};
 use bytes::Bytes;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, ProducerId, TopicId};
@@ -149,9 +148,6 @@ impl Backups {
         if node == self.node.id() {
             return self.led_cuts(&logs).await;
         }
-        self.remote
-            .check_announced(node, VERSION_OF_OUTCOMES)
-            .map_err(failed)?;
         let cut = |(log, ((start, end), open))| LogCut {
             log,
             start,
@@ -183,9 +179,6 @@ impl Backups {
         request: Request,
         wait: Duration,
     ) -> Result<Response, BackupError> {
-        self.remote
-            .check_announced(node, VERSION_OF_BACKUPS)
-            .map_err(failed)?;
         let (revision, timeout) = (
             self.node.catalog().revision(),
             self.remote.request_timeout(node) + wait,

@@ -11,6 +11,7 @@ mod growth;
 mod host;
 mod log;
 mod ordered;
+mod route;
 mod topic;
 
 pub use self::growth::LogGrowth;
@@ -20,4 +21,5 @@ pub use self::host::{
 };
 pub use self::log::{LogChunk, PendingAppend, ReplayedState, StateLog, batches};
 pub use self::ordered::{LogOwner, OrderedLog, PendingWrites};
-pub use self::topic::{CoordinatorLocation, StateTopic};
+pub use self::route::{CoordinatorLocation, Failover};
+pub use self::topic::StateTopic;

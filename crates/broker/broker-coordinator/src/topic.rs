@@ -16,6 +16,8 @@ use model::{NodeId, PartitionId, PartitionIndex, TopicId};
 use seglog::PartitionSettings;
 use tokio::time::timeout;
 
+use crate::CoordinatorLocation;
+
 /// The time that the creation of a local log waits for the cluster version to be raised.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -28,15 +30,6 @@ pub struct StateTopic {
     pub partitions: u32,
     /// A log outside the topic and without replicas, which gets a coordinator on each node that has created it.
     pub local_log: Option<PartitionId>,
-}
-
-/// The address of a coordinator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CoordinatorLocation {
-    pub node: NodeId,
-    pub partition: PartitionEpoch,
-    /// The revision of the catalog that names this leader.
-    pub revision: u64,
 }
 
 impl StateTopic {
@@ -161,7 +154,7 @@ impl StateTopic {
                 .unwrap_or(no_majority),
             false => no_majority,
         };
-        if !node.catalog().all_understand(version) {
+        if node.catalog().nodes_older_than(version).next().is_some() {
             raised?;
         }
         let settings = PartitionSettings {

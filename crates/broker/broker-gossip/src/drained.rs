@@ -9,7 +9,6 @@ use std::time::Duration;
 use broker_api::error::NodeError;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::GossipTopic;
-use broker_remote::version::VERSION_OF_DRAINING;
 use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 use catalog::NodeState;
 use futures_util::{StreamExt, stream};
@@ -38,9 +37,7 @@ impl Gossip {
         let steps_aside =
             steps_aside && (self.node.is_disk_stalled() || self.unreliable_peers().is_empty());
         // The handoff marker promises no further appends, so keep forwarding until it is withdrawn.
-        !is_internal
-            && (steps_aside || self.is_leaving_cluster() || self.interests.is_handed_off())
-            && !self.has_only_old_peers(self.node.now())
+        !is_internal && (steps_aside || self.is_leaving_cluster() || self.interests.is_handed_off())
     }
 
     /// Returns the nodes to which publishes can be forwarded, the most promising first.
@@ -142,17 +139,11 @@ impl Gossip {
                 return Ok(());
             }
             let is_up = self.node.is_up(id);
-            let may_wait = is_drained && is_up && Instant::now() < until;
-            let is_older_release = async || {
-                id != self.node.id()
-                    && self.remote.is_older(id, VERSION_OF_DRAINING).await == Some(true)
-            };
-            if may_wait && !is_older_release().await {
+            if is_drained && is_up && Instant::now() < until {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
             return match is_up {
-                true if is_older_release().await => Err(NodeError::Older(id)),
                 true => Err(NodeError::HandsOn(id)),
                 // Require proof of exit: an unreachable node may have restarted and accepted more records.
                 false if (is_handed_off || is_lost) && self.node.cluster.has_ended(id).await => {

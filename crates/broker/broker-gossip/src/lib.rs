@@ -29,7 +29,7 @@ mod unsent;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use broker_api::environment::LinkSpeed;
@@ -91,9 +91,6 @@ pub struct Gossip {
     membership_inputs: Mutex<Option<MembershipInputs>>,
     /// Advanced when topics, subscriptions or live nodes have changed.
     pub members_changed: RevisionCounter,
-    /// Until this time, in nanoseconds, this node accepts publishes although it is drained, because all other nodes run
-    /// an older release that cannot accept them on its behalf.
-    only_old_peers_until: AtomicU64,
     /// The time at which each node last failed to accept a publish on this node's behalf.
     failed_forwards: Mutex<SortedMap<NodeId, Instant>>,
     /// True while this node may have scheduled messages that no other node has. A drain waits for their transfer.
@@ -137,7 +134,6 @@ impl Gossip {
             reassembly: Mutex::default(),
             membership_inputs: Mutex::default(),
             members_changed: RevisionCounter::default(),
-            only_old_peers_until: AtomicU64::new(0),
             failed_forwards: Mutex::default(),
             holds_scheduled: AtomicBool::new(false),
             may_lack_own_logs: AtomicBool::new(true),
@@ -348,15 +344,5 @@ impl Gossip {
 
     fn is_slow(&self, node: NodeId) -> bool {
         self.node.cluster.link_speed(node).is_slow
-    }
-
-    /// Returns whether a recent attempt found only nodes too old to accept publishes on this node's behalf.
-    fn has_only_old_peers(&self, now: Instant) -> bool {
-        self.only_old_peers_until.load(Ordering::Relaxed) > now.as_nanos()
-    }
-
-    pub fn assume_only_old_peers(&self, until: Instant) {
-        self.only_old_peers_until
-            .store(until.as_nanos(), Ordering::Relaxed);
     }
 }

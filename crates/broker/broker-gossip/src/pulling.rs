@@ -6,7 +6,6 @@ use std::time::Duration;
 use broker_api::FetchedPartition;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::GossipTopic;
-use broker_remote::version::VERSION_OF_FRAGMENTS;
 use futures_util::future::BoxFuture;
 use model::{NodeId, Offset, PartitionId, PartitionIndex};
 use overlay::spread::RecordSource;
@@ -120,7 +119,7 @@ impl Gossip {
         log: &Replica,
     ) -> Result<Option<(FetchedPartition, PullTurn)>, String> {
         let revision = self.revision_of([log.id.topic].into_iter());
-        let mut may_split = self.remote.has_announced(node, VERSION_OF_FRAGMENTS);
+        let mut may_split = true;
         loop {
             if self.arrives_by_push(log).await {
                 return Ok(None);

@@ -3,7 +3,6 @@
 mod builder;
 
 use broker_api::environment::LinkSpeed;
-use broker_remote::version::VERSION_OF_FRAGMENTS;
 use futures_util::future::{OptionFuture, join};
 use model::{NodeId, Offset, PartitionId};
 use overlay::spread::{PushReply, PushedRange};
@@ -43,7 +42,7 @@ impl Gossip {
         let waits = |part: &PushedRange| large.iter().skip(1).any(|it| it.is_next_of(part));
         let due = parts.iter().copied().enumerate();
         let (places, due): (Vec<_>, Vec<_>) = due.filter(|(_, part)| !waits(part)).unzip();
-        let found = self.read_parts(node, &due, speed).await;
+        let found = self.read_parts(&due, speed).await;
 
         let mut replies = vec![PushReply::Unsent; parts.len()];
         let (mut whole, mut split) = (Vec::new(), None);
@@ -88,19 +87,10 @@ impl Gossip {
         Some(replies)
     }
 
-    async fn read_parts(
-        &self,
-        node: NodeId,
-        parts: &[PushedRange],
-        speed: LinkSpeed,
-    ) -> Vec<PushPart> {
+    async fn read_parts(&self, parts: &[PushedRange], speed: LinkSpeed) -> Vec<PushPart> {
         let logs = parts.iter().map(|it| (*it, self.topics.replica(it.log)));
-        let batch_bytes_max = match self.remote.has_announced(node, VERSION_OF_FRAGMENTS) {
-            true => speed.send_bytes,
-            false => usize::MAX,
-        };
         let bytes_max = self.message_bytes().min(speed.send_bytes);
-        let mut push = PushBuilder::new(logs.collect(), bytes_max, batch_bytes_max);
+        let mut push = PushBuilder::new(logs.collect(), bytes_max, speed.send_bytes);
         if push.fill(None) {
             return push.found;
         }

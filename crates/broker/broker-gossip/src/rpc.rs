@@ -51,11 +51,6 @@ pub enum Request {
         end: Offset,
         wait: Duration,
     },
-    /// Subscribes the receiver to a gossip topic, or unsubscribes it.
-    Subscribe {
-        topic: TopicId,
-        is_on: bool,
-    },
     Logs {
         topic: TopicId,
     },
@@ -144,7 +139,6 @@ wire::coded! { RpcFormat:
         17 => AnnounceHeads { topic, heads, is_all },
         18 => Pull { log, from, max_bytes },
         19 => AwaitOffset { log, end, wait },
-        20 => Subscribe { topic, is_on },
         21 => Logs { topic },
         41 => ChangeSubscriptions { node, topics, is_on },
         140 => Attach { topics },
@@ -238,11 +232,6 @@ impl RpcHandler for Gossip {
                 Request::AwaitOffset { log, end, wait } => {
                     let end = self.handle_await(caller, log, end, deadline(wait)).await;
                     Response::EndOffsets(vec![end])
-                }
-                Request::Subscribe { topic, is_on } => {
-                    let changed = Box::pin(self.subscribe_by_id(topic, is_on)).await;
-                    changed.map_err(Rejection::refused)?;
-                    Response::Done
                 }
                 Request::Attach { topics } => {
                     Response::EndOffsets(self.handle_attach(caller, topics))
@@ -421,20 +410,6 @@ pub(crate) async fn await_offset(
     match remote.request(node, 0, request, wait).await {
         Ok(Response::EndOffsets(ends)) => ends.iter().flatten().any(|stored| *stored >= end),
         _ => false,
-    }
-}
-
-pub(crate) async fn subscribe(
-    remote: &RpcClient,
-    node: NodeId,
-    topic: TopicId,
-    revision: u64,
-    is_on: bool,
-) -> Result<(), Outage> {
-    let request = Request::Subscribe { topic, is_on };
-    match remote.request(node, revision, request, PUSH_TIMEOUT).await {
-        Ok(Response::Done) => Ok(()),
-        other => Err(unexpected(node, other)),
     }
 }
 

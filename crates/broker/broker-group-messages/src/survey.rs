@@ -1,4 +1,4 @@
-//! Read-only queries about many groups or partitions in one call. A node of an earlier release refuses them.
+//! Read-only queries about many groups or partitions in one call.
 
 use std::time::Duration;
 

@@ -1,7 +1,6 @@
 //! Finds out how far all groups and queues together have come in a topic.
 
 use broker_partitions::topic::Topic;
-use broker_remote::version::VERSION_OF_CONSUMPTION;
 use broker_topics::chain::Chain;
 use catalog::RETENTION_POLICY;
 use model::{PartitionIndex, TopicId, TopicName};
@@ -21,12 +20,6 @@ impl Groups {
                 .map(PartitionIndex)
                 .take(GROUPS.states(&self.node.catalog()).len()),
         );
-        if !others
-            .iter()
-            .all(|it| self.remote.has_announced(*it, VERSION_OF_CONSUMPTION))
-        {
-            return None;
-        }
         let nodes = others.into_iter().chain([self.node.id()]);
         let asked = nodes.map(|node| {
             self.survey(

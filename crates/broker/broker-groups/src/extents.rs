@@ -10,7 +10,6 @@ use sorted::{Order as _, SortedMap, SortedSet};
 use tasks::{Concurrently as _, join_all};
 
 use super::Groups;
-use super::survey::is_unsupported;
 use crate::message::survey::{SurveyRequest, SurveyResponse};
 
 const CONCURRENT_TOPICS_MAX: usize = 16;
@@ -27,7 +26,7 @@ type Reports = SortedMap<(TopicId, NodeId), Result<Vec<LogExtent>, String>>;
 
 impl Groups {
     /// Returns the offset ranges of the topics, in order. Many topics share one request per node. Partitions that it
-    /// misses, because their leader has moved or runs an earlier release, are then queried topic by topic.
+    /// misses, because their leader has moved, are then queried topic by topic.
     pub(super) async fn extents_of(&self, topics: Vec<Arc<Topic>>) -> Vec<TopicExtents> {
         let mut by_node = SortedMap::<NodeId, Vec<TopicId>>::new();
         if topics.len() > CONCURRENT_TOPICS_MAX {
@@ -69,11 +68,11 @@ impl Groups {
                 Ok(SurveyResponse::Extents(logs)) => {
                     reports.extend(keys.zip(logs.into_iter().map(Ok)));
                 }
-                Err(error) if !is_unsupported(&error) => {
+                Err(error) => {
                     let why = error.into_text();
                     reports.extend(keys.map(|key| (key, Err(why.clone()))));
                 }
-                Ok(_) | Err(_) => break,
+                Ok(_) => break,
             }
         }
         reports

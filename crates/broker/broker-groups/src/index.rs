@@ -1,31 +1,22 @@
 //! Lists groups in two steps, so that only those on a page are described: first all names, then the descriptions.
 
 use broker_api::error::Outage;
-use broker_api::{GroupDescription, GroupFilter, UnreachableCoordinator, name_matcher};
+use broker_api::{GroupDescription, GroupFilter, UnreachableCoordinator};
 use broker_remote::{RpcError, unexpected_response};
 use model::NodeId;
 use sorted::{Order as _, SortedMap};
 use tasks::join_all;
 
 use super::Groups;
-use super::lag::topics_of;
-use super::survey::is_unsupported;
 use crate::message::survey::{SurveyRequest, SurveyResponse};
 
 const NAMES_PER_REQUEST_MAX: usize = 5_000;
 
-/// The groups that match a filter, and the source of each description.
+/// The groups that match a filter, each with the node that coordinates it.
 #[derive(Debug, Default)]
 pub struct GroupIndex {
-    groups: SortedMap<String, Source>,
+    groups: SortedMap<String, NodeId>,
     pub silent: Vec<UnreachableCoordinator>,
-}
-
-#[derive(Debug)]
-enum Source {
-    Coordinator(NodeId),
-    /// A node of an earlier release can only send all of its descriptions.
-    Received(Box<GroupDescription>),
 }
 
 impl GroupIndex {
@@ -73,12 +64,8 @@ impl Groups {
         matches: impl Fn(&GroupDescription) -> bool,
     ) -> Vec<GroupDescription> {
         let (mut groups, mut by_node) = (Vec::new(), SortedMap::<NodeId, Vec<String>>::new());
-        for name in names {
-            match index.groups.remove_entry(name) {
-                Some((name, Source::Coordinator(id))) => by_node.entry(id).or_default().push(name),
-                Some((_, Source::Received(group))) => groups.push(*group),
-                None => {}
-            }
+        for (name, node) in names.iter().filter_map(|it| index.groups.remove_entry(it)) {
+            by_node.entry(node).or_default().push(name);
         }
         let asked = by_node.iter();
         let responses = join_all(asked.map(|(node, names)| self.describe_on(*node, names))).await;
@@ -109,7 +96,7 @@ impl Groups {
                     is_loading,
                 }) => {
                     let (known, names) = (index.groups.len(), names.into_iter());
-                    let entries = names.map(|name| (name, Source::Coordinator(node)));
+                    let entries = names.map(|name| (name, node));
                     index.groups.extend(entries);
                     if is_loading {
                         index.add_silent(node, &Outage::CoordinatorLoading);
@@ -119,29 +106,11 @@ impl Groups {
                     }
                 }
                 Ok(_) => break unexpected_response(node),
-                Err(error) if is_unsupported(&error) => {
-                    return self.index_of_older_node(node, filter).await;
-                }
                 Err(error) => break error,
             }
         };
         index.add_silent(node, &error.into_cause());
         index
-    }
-
-    async fn index_of_older_node(&self, node: NodeId, filter: &GroupFilter) -> GroupIndex {
-        let revision = self.node.catalog().revision();
-        let (mut groups, silent) = self.groups_on(node, revision).await;
-        let matches = name_matcher(filter.names.contains.as_deref());
-        groups.retain(|group| {
-            let reads = |topic| topics_of(group).contains(topic);
-            matches(&group.name) && filter.topic.as_ref().is_none_or(reads)
-        });
-        let entry = |it: GroupDescription| (it.name.clone(), Source::Received(Box::new(it)));
-        GroupIndex {
-            groups: SortedMap::from_iter(groups.into_iter().map(entry)),
-            silent: Vec::from_iter(silent),
-        }
     }
 
     /// Fetches the descriptions of a node's groups. `names` must be sorted.

@@ -50,7 +50,7 @@ impl Groups {
     }
 
     /// Fetches a node's groups page by page. On failure, returns the pages received so far and the reason.
-    pub(super) async fn groups_on(
+    async fn groups_on(
         &self,
         node: NodeId,
         revision: u64,

@@ -353,7 +353,7 @@ impl ProgressExchange {
             .topics
             .create_internal_topic(PROGRESS_ID, PROGRESS_TOPIC, SETTINGS);
         created.await.map_err(|error| error.to_string())?;
-        // Only each group's newest record matters. Skip compaction while older nodes do not support it.
+        // Only each group's newest record matters.
         let known = self.remote.require_version(VERSION_OF_COMPACTION).await;
         if known.is_ok() {
             let compact = Command::Compact {

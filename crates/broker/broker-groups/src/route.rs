@@ -11,12 +11,8 @@ use broker_api::GroupReset;
 use broker_api::environment::ProposeError;
 use broker_api::error::{FetchError, GroupError, Outage};
 use broker_api::{GroupPollRequest, MemberOptions, ReadStart, deadline};
-use broker_coordinator::CoordinatorLocation;
+use broker_coordinator::{CoordinatorLocation, Failover};
 use broker_partitions::node::budget::ResponseMemory;
-use broker_partitions::node::until_catalog_change;
-use broker_remote::version::{
-    VERSION_OF_KAFKA, VERSION_OF_QUEUES, VERSION_OF_REPAIR_TOOLS, VERSION_OF_SHARE_GROUPS,
-};
 use broker_remote::{PartitionEpoch, RpcError, no_leader, unexpected_response};
 use futures_util::future::BoxFuture;
 use model::{LeaderEpoch, NodeId, PartitionIndex};
@@ -26,7 +22,6 @@ use tokio::time::{Instant, timeout};
 use super::coordinator::Coordinator;
 use super::error::is_failover;
 use super::{FALLBACK_PARTITION, GROUPS, Groups, legacy_log};
-use crate::message::queues::QueueRequest;
 use crate::message::{GroupRequest, GroupResponse};
 use crate::rpc::{Request, Response};
 
@@ -35,7 +30,6 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(10);
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that a request is retried after its coordinator fails.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Groups {
     /// Sends a request to the group's coordinator, which may be this node. If the coordinator fails and can be
@@ -48,7 +42,7 @@ impl Groups {
             self.check_not_blocked(&request)?;
             self.gossip.note_group_request();
             // The deadline for retries counts from the first failure, which may come late in a long poll.
-            let mut retry_until = None;
+            let mut failover = None;
             loop {
                 let started = Instant::now();
                 let answer = tokio::select! {
@@ -57,26 +51,24 @@ impl Groups {
                     // Switch to the fallback coordinator: the regular one may never get its writes committed.
                     () = self.until_fallback_needed(&request) => continue,
                 };
-                let until = retry_until.unwrap_or_else(|| Instant::now() + FAILOVER_TIMEOUT);
-                match answer {
+                match &answer {
                     Err(error)
-                        if is_failover(&error)
+                        if is_failover(error)
                             && request.may_be_retried()
-                            && started < until
                             && (self.has_next_coordinator(request.group())
-                                || self.fallback_for(&request).is_some()) =>
-                    {
-                        retry_until = Some(until);
-                        Box::pin(until_catalog_change(&*self.node.cluster, RETRY_INTERVAL)).await;
-                        request.prepare_retry(started.elapsed());
-                    }
+                                || self.fallback_for(&request).is_some()) => {}
                     Err(GroupError::NotMember { .. } | GroupError::Unknown { .. })
-                        if retry_until.is_some() && request.is_removal() =>
+                        if failover.is_some() && request.is_removal() =>
                     {
                         return Ok(GroupResponse::Done);
                     }
-                    answer => return answer,
+                    _ => return answer,
                 }
+                let failover = failover.get_or_insert_with(|| Failover::lasting(FAILOVER_TIMEOUT));
+                if !failover.wait_after(started, &self.node).await {
+                    return answer;
+                }
+                request.prepare_retry(started.elapsed());
             }
         })
     }
@@ -96,7 +88,6 @@ impl Groups {
         };
         let mut answer = self.call_coordinator(coordinator, request).await;
         if matches!(answer, Err(RpcError::Moved(_))) {
-            self.remote.refresh().await;
             let Some(next) = self.coordinator(request).await? else {
                 return Err(request.error_without_groups());
             };
@@ -125,17 +116,13 @@ impl Groups {
         Ok(())
     }
 
-    /// Returns the node that coordinates a group, if it serves classic members.
+    /// Returns the node that coordinates a group.
     pub fn coordinator_node(&self, group: &str) -> Result<NodeId, GroupError> {
         if let Some(node) = GROUPS.guess_coordinator(&self.node, group.as_bytes()) {
             return Ok(node);
         }
         let location = self.regular_coordinator(group).unwrap_or(Err(no_leader()));
         let node = location.map_err(unavailable)?.node;
-        if node != self.node.id() {
-            let announced = self.remote.check_announced(node, VERSION_OF_KAFKA);
-            announced.map_err(unavailable)?;
-        }
         // Clients of an edge node know no other node, so it forwards their requests.
         Ok(if self.node.cluster.is_edge() {
             self.node.id()
@@ -164,7 +151,7 @@ impl Groups {
     fn has_next_coordinator(&self, group: &str) -> bool {
         let catalog = self.node.catalog();
         let state = GROUPS.state_of(&catalog, group.as_bytes());
-        !self.node.is_closed() && state.is_some_and(|state| state.replicas.len() > 1)
+        state.is_some_and(|state| state.replicas.len() > 1)
     }
 
     /// Handles a request on this node, which is the group's coordinator. A poll reserves `memory` before reading.
@@ -393,52 +380,14 @@ impl Groups {
         location: CoordinatorLocation,
         request: GroupRequest,
     ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
-        let (node, coordinator, revision) = (location.node, location.partition, location.revision);
-        match &request {
-            GroupRequest::ResetWith(_) => {
-                self.remote.check_announced(node, VERSION_OF_REPAIR_TOOLS)?;
-            }
-            GroupRequest::Queue(request)
-                if matches!(
-                    **request,
-                    QueueRequest::Purge { .. } | QueueRequest::Dispose(_)
-                ) =>
-            {
-                self.remote.check_announced(node, VERSION_OF_REPAIR_TOOLS)?;
-            }
-            GroupRequest::Classic(_) => self.remote.check_announced(node, VERSION_OF_KAFKA)?,
-            GroupRequest::Share(_) => self.remote.check_announced(node, VERSION_OF_SHARE_GROUPS)?,
-            GroupRequest::Queue(_)
-            | GroupRequest::PollTopics(_)
-            | GroupRequest::CommitTopics(_) => {
-                self.remote.check_announced(node, VERSION_OF_QUEUES)?;
-            }
-            _ => {}
-        }
+        let (node, coordinator) = (location.node, location.partition);
         let max_wait =
             request.wait() + COORDINATOR_TIMEOUT.min(self.remote.request_timeout(node) * 2);
-        // Earlier releases do not understand the newer poll requests. Retry with an older one, which may redeliver
-        // records.
-        let older_request = match &request {
-            GroupRequest::PollAfter(poll, _) => Some(GroupRequest::Poll(poll.clone())),
-            // A plain poll would commit initial offsets, so a member that never commits must not send one.
-            GroupRequest::PollWith(poll, options) if !options.never_commits => Some(
-                GroupRequest::poll(poll.clone(), options.after.clone().into()),
-            ),
-            _ => None,
+        let request = Request::Group {
+            coordinator,
+            request,
         };
-        let send = |request| {
-            let message = Request::Group {
-                coordinator,
-                request,
-            };
-            self.remote.request(node, revision, message, max_wait)
-        };
-        let mut answer = send(request).await;
-        if let (Err(RpcError::Unavailable(_)), Some(request)) = (&answer, older_request) {
-            answer = send(request).await;
-        }
-        match answer? {
+        match location.request(&self.remote, request, max_wait).await? {
             Response::Group(answer) => Ok(Ok(*answer)),
             Response::GroupFailed(error) => Ok(Err(error)),
             _ => Err(unexpected_response(node)),

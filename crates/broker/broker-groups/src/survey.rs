@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::error::Outage;
 use broker_api::{GroupDescription, name_matcher};
 use broker_partitions::topic::Topic;
 use broker_remote::{RpcError, unexpected_response};
@@ -35,7 +34,6 @@ impl Groups {
         if node == self.node.id() {
             return Ok(self.serve_survey(request).await);
         }
-        self.remote.check_monitoring(node)?;
         let (revision, request) = (self.node.catalog().revision(), Request::Survey(request));
         let timeout = SURVEY_TIMEOUT + self.node.cluster.failure_grace();
         let timeout = timeout.min(self.remote.request_timeout(node));
@@ -147,12 +145,4 @@ impl Groups {
         stalls.truncate(STALLS_PER_GROUP_MAX);
         stalls
     }
-}
-
-/// Returns true if the node runs an earlier release. One that was rolled back refuses queries until it registers again.
-pub(super) const fn is_unsupported(error: &RpcError) -> bool {
-    matches!(
-        error,
-        RpcError::Unavailable(Outage::UnknownVersion { .. } | Outage::Rejected(..))
-    )
 }

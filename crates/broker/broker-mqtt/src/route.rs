@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use broker_api::error::{Outage, TopicError};
-use broker_coordinator::{LOCAL_PARTITION, NoCoordinatorReason};
-use broker_partitions::node::until_catalog_change;
+use broker_coordinator::{Failover, LOCAL_PARTITION, NoCoordinatorReason};
+use broker_remote::unexpected_response;
 use broker_remote::version::VERSION_OF_MQTT;
-use broker_remote::{RpcError, unexpected_response};
 use futures_util::future::BoxFuture;
 use model::PartitionIndex;
 use mqtt::coordinator::{COORDINATORS, Reply, Request};
 use seglog::Health;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::{Mqtt, SESSIONS, rpc};
 
@@ -65,17 +64,12 @@ impl Mqtt {
         request: Request,
     ) -> BoxFuture<'_, Result<Reply, Outage>> {
         Box::pin(async move {
-            let until = Instant::now() + FAILOVER_TIMEOUT;
+            let failover = Failover::lasting(FAILOVER_TIMEOUT);
             loop {
                 let replied = self.call_once(index, request.clone()).await;
-                if replied.is_ok()
-                    || Instant::now() >= until
-                    || self.node.is_closed()
-                    || !self.may_recover(index)
-                {
+                if replied.is_ok() || !self.may_recover(index) || !failover.wait(&self.node).await {
                     return replied;
                 }
-                Box::pin(until_catalog_change(&*self.node.cluster, RETRY_INTERVAL)).await;
             }
         })
     }
@@ -109,19 +103,10 @@ impl Mqtt {
             };
             let limit = self.remote.request_timeout(at.node) + REPLY_TIMEOUT;
             let invalid = || unexpected_response(at.node).into_cause();
-            match self
-                .remote
-                .request(at.node, at.revision, request, limit)
-                .await
-            {
+            match at.request(&self.remote, request, limit).await {
                 Ok(rpc::Response::Replied(reply)) => Reply::decode(&reply).map_err(|_| invalid()),
                 Ok(_) => Err(invalid()),
-                Err(error) => {
-                    if matches!(error, RpcError::Moved(_)) {
-                        self.remote.refresh().await;
-                    }
-                    Err(error.into_cause())
-                }
+                Err(error) => Err(error.into_cause()),
             }
         })
     }

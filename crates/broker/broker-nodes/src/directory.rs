@@ -89,13 +89,6 @@ impl NodeDirectory {
         own.unwrap_or_else(|| Arc::new(NodeProfile::empty(me)))
     }
 
-    /// Returns the profiles of registered nodes, except nodes that were rolled back to a release without profiles.
-    pub fn current(&self) -> Vec<Arc<NodeProfile>> {
-        let mut profiles = self.registered();
-        profiles.retain(|profile| !self.runs_older_release(profile.node));
-        profiles
-    }
-
     pub fn names(&self) -> NodeNames {
         let names = names_in(&self.registered());
         NodeNames::new(self.node.catalog(), names)
@@ -135,7 +128,7 @@ impl NodeDirectory {
         self.save(newer).await
     }
 
-    fn registered(&self) -> Vec<Arc<NodeProfile>> {
+    pub fn registered(&self) -> Vec<Arc<NodeProfile>> {
         let (catalog, profiles) = (self.node.catalog(), self.profiles.lock());
         let registered = catalog.nodes().filter_map(|node| profiles.get(&node.id));
         registered.cloned().collect()

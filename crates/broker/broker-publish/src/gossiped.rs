@@ -2,7 +2,6 @@
 //! its disk hangs.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use broker_api::error::{Outage, PublishError, TopicRef};
 use broker_api::{Acks, NodeSet, Receipt};
@@ -11,7 +10,6 @@ use broker_partitions::topic::GossipTopic;
 use broker_partitions::topic::duplicates::find;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_remote::CALL_TIMEOUT;
-use broker_remote::version::VERSION_OF_DRAINING;
 use model::{LeaderEpoch, Mode, PartitionIndex, TopicId};
 use tokio::time::Instant;
 use wire::{Batch, BatchHeader};
@@ -19,9 +17,6 @@ use wire::{Batch, BatchHeader};
 use super::PublishService;
 use super::check::{CheckedPublish, Route};
 use crate::rpc;
-
-/// The time that a drained node appends locally after finding that all other nodes run an older release.
-const LOCAL_FALLBACK_PERIOD: Duration = Duration::from_secs(5);
 
 impl PublishService {
     /// Appends a batch to this node's origin log, unless it is a retry of a batch in another origin log.
@@ -144,7 +139,6 @@ impl PublishService {
         let revision = topic.agreed().changed;
         let until = Instant::now() + CALL_TIMEOUT;
         let mut why = Outage::Isolated;
-        let mut is_older = Vec::new();
         for node in self.gossip.forwarding_targets(topic) {
             let budget = &self.node.budget;
             let _permit = budget.reserve_remote(node, batch.bytes().len()).await?;
@@ -176,7 +170,6 @@ impl PublishService {
                     if error.code().is_transient()
                         || error.code() == model::ErrorCode::StoreStopped =>
                 {
-                    is_older.push(self.remote.is_older(node, VERSION_OF_DRAINING).await);
                     why = match error {
                         PublishError::LeaderUnavailable(why) => why,
                         error => Outage::Publish(Box::new(error)),
@@ -187,10 +180,6 @@ impl PublishService {
             if Instant::now() >= until {
                 break;
             }
-        }
-        if is_older.contains(&Some(true)) && !is_older.contains(&Some(false)) {
-            self.gossip
-                .assume_only_old_peers(self.node.now().after(LOCAL_FALLBACK_PERIOD));
         }
         if !self.gossip.forwards_publishes(topic.id) {
             return Err(drained());

@@ -39,7 +39,7 @@ impl PublishService {
     ) -> BoxFuture<'a, Result<PublishOutcome, PublishError>> {
         Box::pin(async move {
             // A gossip topic accepts records without a majority, which raising the version needs.
-            if topic.needs_leaders() || !self.node.catalog().all_understand(VERSION_OF_QUEUES) {
+            if topic.needs_leaders() {
                 self.remote.require_version(VERSION_OF_QUEUES).await?;
             }
             let earlier = self.find_ids_in_predecessors(topic, &publish).await?;

@@ -4,14 +4,13 @@ mod calls;
 
 use std::sync::Arc;
 
-use broker_api::error::PublishError;
-use broker_api::{Acks, NodeSet, Publisher, Receipt};
+use broker_api::{Acks, Publisher};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::replica::AppendOutcome;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::batches_size;
 use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
-use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp, TopicId};
+use model::{NodeId, TopicId};
 use wire::Batch;
 
 pub(crate) use self::calls::{append, append_for_drained, find_messages, publishers, stored_runs};
@@ -48,23 +47,6 @@ pub enum Request {
         partitions: Vec<PartitionEpoch>,
         late: LateProducers,
     },
-    /// The form of `Append` with [`Acks::All`] before version 12.
-    LegacyAppend {
-        topic: TopicId,
-        partition: PartitionEpoch,
-        batches: Vec<Batch>,
-    },
-    /// The form of `Append` with [`Acks::Leader`] before version 12.
-    LegacyAppendLeaderAck {
-        topic: TopicId,
-        partition: PartitionEpoch,
-        batches: Vec<Batch>,
-    },
-    LegacyAppendForDrained {
-        topic: TopicId,
-        batch: Batch,
-        acks: Acks,
-    },
 }
 
 #[derive(Debug)]
@@ -74,29 +56,6 @@ pub enum Response {
     Publishers(Vec<Publisher>),
     FoundMessages(Vec<bool>),
     StoredRuns(Vec<StoredRun>),
-    /// The outcomes of a legacy append in cluster version 0.
-    LegacyReceipts(Vec<Result<LegacyReceipt, PublishError>>),
-    /// The same in later versions, with the number of disks that have each batch.
-    LegacyReceiptsWithCopies {
-        outcomes: Vec<Result<LegacyReceipt, PublishError>>,
-        copies: Vec<u16>,
-    },
-    /// The origin log and receipt of a batch appended for a drained node.
-    LegacyReceiptForDrained {
-        outcome: Result<(PartitionIndex, LegacyReceipt), PublishError>,
-        copies: u16,
-    },
-}
-
-/// A [`Receipt`] in the messages of earlier releases. The caller knows mode and partition, and gets the number of copies
-/// separately.
-#[derive(Debug, Clone, Copy)]
-pub struct LegacyReceipt {
-    offset: Offset,
-    /// The leader epoch in which the batch was accepted; for a duplicate, the current epoch.
-    leader_epoch: LeaderEpoch,
-    timestamp: Timestamp,
-    duplicate: bool,
 }
 
 wire::coded! { RpcFormat:
@@ -106,9 +65,6 @@ wire::coded! { RpcFormat:
         32 => Publishers { topic },
         160 => FindMessages { topic, partition, messages },
         161 => StoredRuns { topic, partitions, late },
-        1 => LegacyAppend { topic, partition, batches },
-        11 => LegacyAppendLeaderAck { topic, partition, batches },
-        25 => LegacyAppendForDrained { topic, batch, acks },
     }
     enum Response {
         80 => Receipts(outcomes),
@@ -116,13 +72,9 @@ wire::coded! { RpcFormat:
         32 => Publishers(publishers),
         160 => FoundMessages(found),
         161 => StoredRuns(runs),
-        3 => LegacyReceipts(outcomes),
-        13 => LegacyReceiptsWithCopies { outcomes, copies },
-        25 => LegacyReceiptForDrained { outcome, copies },
     }
     struct LateProducers { log, ids }
     struct StoredRun { producer, first, next }
-    struct LegacyReceipt { offset, leader_epoch, timestamp, duplicate }
 }
 
 impl RpcRequest for Request {
@@ -143,12 +95,6 @@ impl RpcRequest for Request {
             }
             | Self::FindMessages {
                 topic, partition, ..
-            }
-            | Self::LegacyAppend {
-                topic, partition, ..
-            }
-            | Self::LegacyAppendLeaderAck {
-                topic, partition, ..
             } => Destination::Leader(*topic, vec![*partition]),
             Self::StoredRuns {
                 topic, partitions, ..
@@ -164,12 +110,8 @@ impl RpcRequest for Request {
 
     fn size_hint(&self) -> usize {
         match self {
-            Self::Append { batches, .. }
-            | Self::LegacyAppend { batches, .. }
-            | Self::LegacyAppendLeaderAck { batches, .. } => batches_size(batches),
-            Self::AppendForDrained { batch, .. } | Self::LegacyAppendForDrained { batch, .. } => {
-                batch.bytes().len()
-            }
+            Self::Append { batches, .. } => batches_size(batches),
+            Self::AppendForDrained { batch, .. } => batch.bytes().len(),
             Self::FindMessages { messages, .. } => size_of_val(messages.as_slice()),
             Self::StoredRuns { late, .. } => size_of_val(late.ids.as_slice()),
             Self::Publishers { .. } => 0,
@@ -187,19 +129,17 @@ impl RpcHandler for PublishService {
         _: &'a mut ResponseMemory,
     ) -> Reply<'a, Request> {
         Box::pin(async move {
-            let append =
-                |topic, led, batches, acks| Box::pin(self.serve_append(topic, led, batches, acks));
-            let for_drained =
-                |topic, batch, acks| Box::pin(self.append_for_drained(topic, batch, acks));
             Ok(match request {
                 Request::Append {
                     topic,
                     partition,
                     batches,
                     acks,
-                } => Response::Receipts(append(topic, partition, batches, acks).await?),
+                } => Response::Receipts(
+                    Box::pin(self.serve_append(topic, partition, batches, acks)).await?,
+                ),
                 Request::AppendForDrained { topic, batch, acks } => {
-                    Response::Receipt(for_drained(topic, batch, acks).await)
+                    Response::Receipt(Box::pin(self.append_for_drained(topic, batch, acks)).await)
                 }
                 Request::Publishers { topic } => Response::Publishers(self.local_publishers(topic)),
                 Request::FindMessages {
@@ -222,22 +162,6 @@ impl RpcHandler for PublishService {
                         &late,
                     ))
                 }
-                Request::LegacyAppend {
-                    topic,
-                    partition,
-                    batches,
-                } => self.legacy_receipts(append(topic, partition, batches, Acks::All).await?),
-                Request::LegacyAppendLeaderAck {
-                    topic,
-                    partition,
-                    batches,
-                } => self.legacy_receipts(append(topic, partition, batches, Acks::Leader).await?),
-                Request::LegacyAppendForDrained { topic, batch, acks } => {
-                    let outcome = for_drained(topic, batch, acks).await;
-                    let copies = copies_of(&outcome);
-                    let outcome = outcome.map(|it| (it.partition, it.into()));
-                    Response::LegacyReceiptForDrained { outcome, copies }
-                }
             })
         })
     }
@@ -257,44 +181,4 @@ impl PublishService {
         let outcomes = self.append_forwarded(&topic, partition, batches, acks);
         Ok(outcomes.await)
     }
-
-    /// Builds the response for a caller of an earlier release, in a form that the cluster version supports.
-    fn legacy_receipts(&self, outcomes: Vec<AppendOutcome>) -> Response {
-        let copies = outcomes.iter().map(copies_of).collect();
-        let outcomes = outcomes.into_iter().map(|it| it.map(Into::into)).collect();
-        match self.node.catalog().version() {
-            0 => Response::LegacyReceipts(outcomes),
-            _ => Response::LegacyReceiptsWithCopies { outcomes, copies },
-        }
-    }
-}
-
-impl LegacyReceipt {
-    const fn receipt(self, mode: Mode, partition: PartitionIndex, copies: u16) -> Receipt {
-        Receipt {
-            mode,
-            partition,
-            offset: self.offset,
-            leader_epoch: self.leader_epoch,
-            copies,
-            nodes: NodeSet::EMPTY,
-            timestamp: self.timestamp,
-            duplicate: self.duplicate,
-        }
-    }
-}
-
-impl From<Receipt> for LegacyReceipt {
-    fn from(receipt: Receipt) -> Self {
-        Self {
-            offset: receipt.offset,
-            leader_epoch: receipt.leader_epoch,
-            timestamp: receipt.timestamp,
-            duplicate: receipt.duplicate,
-        }
-    }
-}
-
-fn copies_of(outcome: &AppendOutcome) -> u16 {
-    outcome.as_ref().map_or(0, |receipt| receipt.copies)
 }

@@ -34,9 +34,7 @@ pub enum Request {
     /// start. Offset 2⁶³ − 1 means the current end, and 2⁶³ − 2 the log start. With `max_records`, large batches are
     /// trimmed to that many records per partition.
     Fetch(LogFetch),
-    /// Like `Fetch`, up to the high watermark and with aborted batches. Supported from version 18 on.
-    FetchUncommitted(LogFetch),
-    /// Like either of them, with the watermarks in the response. Supported from version 19 on.
+    /// Like `Fetch`, with an isolation level, and with the watermarks in the response.
     FetchWithWatermarks(LogFetch, Isolation),
     /// Resolves a start position, which must not be a cursor, to offsets.
     Resolve {
@@ -106,7 +104,6 @@ pub enum Response {
 wire::coded! { RpcFormat:
     enum Request {
         2 => Fetch(fetch),
-        180 => FetchUncommitted(fetch),
         192 => FetchWithWatermarks(fetch, isolation),
         3 => Resolve { topic, partitions, start },
         4 => Extents { topic, partitions },
@@ -154,9 +151,7 @@ impl RpcRequest for Request {
 
     fn destination(&self) -> Destination {
         match self {
-            Self::Fetch(fetch)
-            | Self::FetchUncommitted(fetch)
-            | Self::FetchWithWatermarks(fetch, _) => Destination::Leader(
+            Self::Fetch(fetch) | Self::FetchWithWatermarks(fetch, _) => Destination::Leader(
                 fetch.topic,
                 fetch.positions.iter().map(|(led, _)| *led).collect(),
             ),
@@ -178,7 +173,6 @@ impl RpcRequest for Request {
     fn wait_mut(&mut self) -> Option<&mut Duration> {
         match self {
             Self::Fetch(LogFetch { wait, .. })
-            | Self::FetchUncommitted(LogFetch { wait, .. })
             | Self::FetchWithWatermarks(LogFetch { wait, .. }, _)
             | Self::Watch { wait, .. }
             | Self::Poll(PollRequest { wait, .. }) => Some(wait),
@@ -213,9 +207,6 @@ impl RpcHandler for ReadService {
         match request {
             Request::Fetch(fetch) => {
                 Box::pin(self.serve_fetch(fetch, Isolation::Committed, memory))
-            }
-            Request::FetchUncommitted(fetch) => {
-                Box::pin(self.serve_fetch(fetch, Isolation::Uncommitted, memory))
             }
             Request::FetchWithWatermarks(fetch, isolation) => Box::pin(
                 self.serve_fetch(fetch, isolation, memory)

@@ -320,6 +320,7 @@ impl<O: ScanOutput> Scan<O> {
             (None, _) => Ok(()),
         };
         let (next, skipped) = (span.next, span.skipped);
+        debug_assert!(next >= wanted.min(end), "a cursor moved back");
         let is_cut_short = match local {
             Some(_) => skipped >= SKIPPED_BYTES_MAX,
             None => skipped > self.skipped && output.is_empty(),

@@ -12,7 +12,7 @@ use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::find_time;
 use broker_partitions::topic::{Topic, complete_locally, partition_in};
 use futures_util::future::{BoxFuture, join};
-use model::{Offset, PartitionIndex, TopicName};
+use model::{NodeId, Offset, PartitionIndex, TopicName};
 use sorted::{Order as _, SortedMap};
 use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
@@ -75,8 +75,19 @@ impl ReadService {
     pub async fn resolve(
         &self,
         name: &TopicName,
+        start: ReadStart,
+        mode: ReadMode,
+    ) -> Result<Cursor, FetchError> {
+        self.resolve_for(name, start, mode, None).await
+    }
+
+    /// Like [`Self::resolve`], for a reader that may prefer the replicas of a node. These need no leader.
+    pub async fn resolve_for(
+        &self,
+        name: &TopicName,
         mut start: ReadStart,
         mode: ReadMode,
+        prefer: Option<NodeId>,
     ) -> Result<Cursor, FetchError> {
         let now = Instant::now();
         if self
@@ -88,7 +99,19 @@ impl ReadService {
         }
         let topic = self.topic_to_read_from(name, &start, mode).await?;
         let partitions: Vec<_> = topic.indexes().collect();
-        let positions = self.located(&topic, &partitions, &start).await?;
+        let is_in_sync = |index: &PartitionIndex| {
+            let partition = topic.partition(*index).zip(prefer);
+            partition.is_some_and(|(it, node)| it.agreed().isr.contains(&node))
+        };
+        let positions = match self.located(&topic, &partitions, &start).await {
+            // A partition that is absent from a cursor is read from its start.
+            Err(FetchError::LeaderUnavailable(_))
+                if !matches!(start, ReadStart::Time(_)) && partitions.iter().any(is_in_sync) =>
+            {
+                Vec::new()
+            }
+            located => located?,
+        };
         Ok(Cursor::new(topic.id, positions))
     }
 

@@ -7,7 +7,6 @@ use broker_api::error::Outage;
 use model::NodeId;
 use tokio::time::timeout;
 
-use super::version::VERSION_OF_MONITORING;
 use super::{RpcClient, RpcError, RpcRequest};
 
 const REPORT_TIMEOUT: Duration = Duration::from_millis(450);
@@ -18,14 +17,6 @@ impl RpcClient {
         REPORT_TIMEOUT + self.cluster.failure_grace()
     }
 
-    /// Fails if a node runs a release without reports and surveys, which would log a warning for each request.
-    pub fn check_monitoring(&self, node: NodeId) -> Result<(), RpcError> {
-        match self.cluster.is_down(node) {
-            true => Ok(()),
-            false => self.check_announced(node, VERSION_OF_MONITORING),
-        }
-    }
-
     /// Sends a request that fails after `limit`, whatever happens to its link.
     pub async fn request_report<R: RpcRequest>(
         &self,
@@ -33,7 +24,6 @@ impl RpcClient {
         request: R,
         limit: Duration,
     ) -> Result<R::Response, RpcError> {
-        self.check_monitoring(node)?;
         // The call's own timeout starts again when it is rerouted.
         let response = timeout(limit, self.request(node, 0, request, limit)).await;
         let timed_out = |_| RpcError::Unknown(Outage::Call(node, Box::new(CallError::TimedOut)));

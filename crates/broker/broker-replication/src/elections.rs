@@ -2,7 +2,6 @@
 
 use broker_partitions::topic::Topic;
 use broker_remote::CALL_TIMEOUT;
-use broker_remote::version::VERSION_OF_ELECTIONS;
 use broker_topics::placement::CHANGES_PER_COMMAND_MAX;
 use model::{NodeId, PartitionIndex, TopicId};
 use sorted::SortedMap;
@@ -25,7 +24,7 @@ impl Replication {
         let calls = by_leader.into_iter().map(async |(leader, partitions)| {
             if leader == self.node.id() {
                 self.hand_over(topic, &partitions).await;
-            } else if self.remote.has_announced(leader, VERSION_OF_ELECTIONS) {
+            } else {
                 let request = Request::HandOver { topic, partitions };
                 if let Err(error) = self.remote.request(leader, revision, request, CALL_TIMEOUT).await {
                     tracing::debug!(%leader, why = error.into_text(), "could not ask a leader to hand over");

@@ -9,7 +9,7 @@ use broker_api::error::FetchError;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::{batches_size, fetched_size};
-use broker_remote::version::{VERSION_OF_OUTCOMES, VERSION_OF_QUEUES};
+use broker_remote::version::VERSION_OF_QUEUES;
 use broker_remote::{
     CALL_TIMEOUT, PartitionEpoch, Rejection, Reply, RpcClient, RpcHandler, RpcRequest, unexpected,
 };
@@ -35,13 +35,6 @@ pub enum Request {
     },
     /// Fetches `from..to` from the receiver's replica, to repair damaged records. The whole range must be committed.
     Repair {
-        topic: TopicId,
-        partition: PartitionIndex,
-        from: Offset,
-        to: Offset,
-    },
-    /// Like `Repair`, with the outcomes of the batches' transactions. Supported from version 19 on.
-    RepairWithOutcomes {
         topic: TopicId,
         partition: PartitionIndex,
         from: Offset,
@@ -73,7 +66,6 @@ pub enum Request {
 
 #[derive(Debug)]
 pub enum Response {
-    Fetched(Vec<FetchedPartition>),
     FetchFailed(FetchError),
     /// One part for each replica of the session that has an update.
     Updates(Vec<ReplicaUpdate>),
@@ -97,15 +89,13 @@ pub enum Response {
 wire::coded! { RpcFormat:
     enum Request {
         9 => Follow { session, replicas, changed, max_bytes, wait },
-        15 => Repair { topic, partition, from, to },
-        190 => RepairWithOutcomes { topic, partition, from, to },
+        190 => Repair { topic, partition, from, to },
         23 => Producers { topic, partition },
         135 => IdWindow { topic, partition },
         144 => HandOver { topic, partitions },
         145 => Extend { session, first, replicas },
     }
     enum Response {
-        4 => Fetched(parts),
         9 => FetchFailed(error),
         14 => Updates(updates),
         16 => UnknownSession,
@@ -125,15 +115,6 @@ pub(crate) struct Replacements {
     pub(crate) aborted: Vec<Offset>,
 }
 
-impl Response {
-    fn without_outcomes(self) -> Self {
-        match self {
-            Self::Outcomes { part, .. } => Self::Fetched(vec![part]),
-            other => other,
-        }
-    }
-}
-
 impl RpcRequest for Request {
     type Response = Response;
 
@@ -144,7 +125,7 @@ impl RpcRequest for Request {
 
     /// Followers are served during shutdown, so that accepted batches can still be committed.
     fn is_served_during_shutdown(&self) -> bool {
-        !matches!(self, Self::Repair { .. } | Self::RepairWithOutcomes { .. })
+        !matches!(self, Self::Repair { .. })
     }
 
     fn response_size_hint(response: &Response) -> usize {
@@ -153,7 +134,6 @@ impl RpcRequest for Request {
             _ => 40,
         };
         match response {
-            Response::Fetched(parts) => fetched_size(parts),
             Response::Outcomes { part, .. } => fetched_size(std::slice::from_ref(part)),
             Response::Updates(updates) => updates.iter().map(size).sum(),
             _ => 0,
@@ -200,15 +180,6 @@ impl RpcHandler for Replication {
                     false => Response::UnknownSession,
                 },
                 Request::Repair {
-                    topic,
-                    partition,
-                    from,
-                    to,
-                } => self
-                    .serve_repair(topic, partition, from..to, memory)
-                    .await?
-                    .without_outcomes(),
-                Request::RepairWithOutcomes {
                     topic,
                     partition,
                     from,
@@ -285,7 +256,7 @@ pub(crate) async fn follow(
 }
 
 /// Returns the leader's encoded producer table and the offset that it covers. Returns `None` if the leader refuses the
-/// request, as older releases do.
+/// request.
 pub(crate) async fn producers(
     remote: &RpcClient,
     leader: NodeId,
@@ -327,31 +298,18 @@ pub(crate) async fn committed_batches(
     wanted: Range<Offset>,
 ) -> Result<Replacements, String> {
     let (topic, partition, from, to) = (of.topic, of.index, wanted.start, wanted.end);
-    let request = match remote.has_announced(node, VERSION_OF_OUTCOMES) {
-        true => Request::RepairWithOutcomes {
-            topic,
-            partition,
-            from,
-            to,
-        },
-        false => Request::Repair {
-            topic,
-            partition,
-            from,
-            to,
-        },
+    let request = Request::Repair {
+        topic,
+        partition,
+        from,
+        to,
     };
     let limit = remote.request_timeout(node);
-    let (part, outcomes) = match remote.request(node, 0, request, limit).await {
-        Ok(Response::Fetched(parts)) => (parts.into_iter().next(), None),
-        Ok(Response::Outcomes { part, aborted }) => {
-            let outcomes = Some((part.end, aborted));
-            (Some(part), outcomes)
-        }
+    let (part, aborted) = match remote.request(node, 0, request, limit).await {
+        Ok(Response::Outcomes { part, aborted }) => (part, aborted),
         other => return Err(unexpected(node, other).to_string()),
     };
-    let batches = part.map_or(Ok(Vec::new()), |it| it.batches.map_err(|it| it.to_string()))?;
-    let (decided_until, aborted) = outcomes.unwrap_or_default();
+    let (decided_until, batches) = (part.end, part.batches.map_err(|it| it.to_string())?);
     Ok(Replacements {
         batches,
         decided_until,

@@ -5,7 +5,6 @@ use std::time::Duration;
 use broker_api::error::{ID_BYTES_MAX, PublishError, ScheduleError};
 use broker_api::{SCHEDULED_PAGE_MAX, ScheduledMessage, ScheduledPage};
 use broker_partitions::topic::Topic;
-use broker_remote::version::VERSION_OF_QUEUES;
 use futures_util::{StreamExt as _, stream};
 use model::{Mode, NodeId, Timestamp, TopicName};
 use sorted::SortedMap;
@@ -122,10 +121,7 @@ impl Scheduler {
         let links = catalog.before(topic.id).into_iter();
         let modes = links.filter_map(|id| Some(catalog.topic_by_id(id)?.mode));
         let is_gossiped = modes.chain([topic.mode()]).any(|mode| mode == Mode::Gossip);
-        let is_raised = catalog.version() >= VERSION_OF_QUEUES;
         let nodes = catalog.nodes().map(|node| node.id).filter(|_| is_gossiped);
-        let nodes =
-            nodes.filter(|id| is_raised || self.remote.has_announced(*id, VERSION_OF_QUEUES));
         nodes.map(Some).collect()
     }
 

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use broker_api::error::{Outage, PublishError, ScheduleError, TopicError};
 use broker_api::{SCHEDULED_PAGE_MAX, ScheduleReceipt, ScheduledMessage};
+use broker_coordinator::Failover;
 use broker_partitions::topic::Topic;
 use broker_remote::RpcError;
 use broker_remote::version::VERSION_OF_QUEUES;
 use model::{NodeId, TopicId};
 use sorted::SortedSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use super::shard::COMMIT_TIMEOUT;
 use super::{SCHEDULED, Scheduler};
@@ -21,7 +22,6 @@ use crate::rpc::{
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which a request is repeated while its log changes its leader.
 pub(super) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A node holds one message for this many bytes of its memory limit.
 const MEMORY_PER_MESSAGE: u64 = 500;
@@ -86,7 +86,7 @@ impl Scheduler {
         operation: &ScheduleOperation,
         retry_for: Duration,
     ) -> Result<ScheduleResponse, ScheduleError> {
-        let (until, mut unknown_outcome) = (Instant::now() + retry_for, None);
+        let (failover, mut unknown_outcome) = (Failover::lasting(retry_for), None);
         loop {
             let location = SCHEDULED.locate(&self.node.cluster.catalog(), target.id.as_bytes());
             let called = match location {
@@ -105,10 +105,9 @@ impl Scheduler {
                 }
                 _ => return called.map_err(|error| unknown_outcome.unwrap_or(error)),
             }
-            if Instant::now() >= until || self.node.is_closed() {
+            if !failover.wait(&self.node).await {
                 return called.map_err(|error| unknown_outcome.unwrap_or(error));
             }
-            sleep(RETRY_INTERVAL).await;
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use broker_api::error::{InvalidSetting, LimitExceeded, TopicError};
 use broker_partitions::revision::{RevisionWatcher, every};
 use broker_partitions::topic::Topic;
-use broker_remote::version::{VERSION_OF_GOSSIP_RACKS, VERSION_OF_REPLICATION};
+use broker_remote::version::VERSION_OF_REPLICATION;
 use catalog::{Catalog, Command, NodeState};
 use model::{NodeId, TopicId};
 use overlay::placement::PlacementNode;
@@ -75,7 +75,6 @@ impl Topics {
     }
 
     pub fn target_replicas_in(&self, catalog: &Catalog, topic: &catalog::Topic) -> usize {
-        // No replication while any node runs a release without it.
         match catalog.version() >= VERSION_OF_REPLICATION {
             true => plan::wanted(catalog, topic, self.default_copies()),
             false => 1,
@@ -179,11 +178,9 @@ impl Topics {
         let (active, others): (Vec<_>, Vec<_>) =
             nodes.partition(|node| node.state == NodeState::Active);
         let nodes = if active.is_empty() { others } else { active };
-        // All nodes must choose alike, and earlier releases ignore racks.
-        let heeds_racks = catalog.all_understand(VERSION_OF_GOSSIP_RACKS);
         let nodes = nodes.into_iter().map(|node| PlacementNode {
             id: node.id,
-            rack: node.rack.as_deref().filter(|_| heeds_racks),
+            rack: node.rack.as_deref(),
         });
         overlay::assigned_replicas(topic.id, nodes, self.target_replicas(topic.id))
     }

@@ -7,7 +7,6 @@ use broker_api::environment::Liveness;
 use broker_api::{NodeRoute, NodeRoutes, PartitionRoute, ReplicaMove, TopicRoute};
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::gossiped::origin_of;
-use broker_remote::version::VERSION_OF_KAFKA;
 use catalog::Catalog;
 use model::{LeaderEpoch, Mode, NodeId, PartitionIndex};
 use sorted::{SortedMap, SortedSet};
@@ -177,9 +176,7 @@ impl Router<'_> {
 
     /// Clients of an edge node stay there, because it may lose its uplink. Clients of a hub cannot reach an edge node.
     fn has_door(&self, node: NodeId) -> bool {
-        node == self.me()
-            || !self.topics.node.is_edge_link(node)
-                && self.topics.remote.has_announced(node, VERSION_OF_KAFKA)
+        node == self.me() || !self.topics.node.is_edge_link(node)
     }
 
     fn is_fenced(&self, node: NodeId) -> bool {

@@ -9,7 +9,6 @@ use broker_api::error::{InvalidSetting, Outage, PublishError, TopicError};
 use broker_api::{REQUESTED_MIN_ISR, ReadStart, TopicDescription, is_unresolved};
 use broker_partitions::node::until_catalog_change;
 use broker_partitions::topic::{GossipTopic, Topic};
-use broker_remote::version::{VERSION_OF_REPARTITIONING, VERSION_OF_SWITCHING};
 use catalog::{Catalog, Command, ReplicationChanges, SuccessorLink, VERSION_OF_DENSE_OFFSETS};
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId, TopicName};
@@ -41,20 +40,15 @@ impl Topics {
         if is_same && (partitions.is_none() || partitions == count) {
             return Ok(self.described(&topic));
         }
-        let version = match is_same {
-            _ if self.node.catalog().all_understand(VERSION_OF_DENSE_OFFSETS) => {
-                VERSION_OF_DENSE_OFFSETS
-            }
-            true => VERSION_OF_REPARTITIONING,
-            false => VERSION_OF_SWITCHING,
-        };
         let next = self.new_topic_id();
         let places = match mode {
             Mode::Gossip if partitions.is_some() => {
                 return Err(TopicError::Setting(InvalidSetting::PartitionsWithGossip));
             }
             Mode::Gossip => {
-                self.remote.require_version(version).await?;
+                self.remote
+                    .require_version(VERSION_OF_DENSE_OFFSETS)
+                    .await?;
                 self.create_subscriptions_topic().await?;
                 Vec::new()
             }
@@ -63,7 +57,9 @@ impl Topics {
                 if !(1..=PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
                     return Err(TopicError::Partitions(partitions));
                 }
-                self.remote.require_version(version).await?;
+                self.remote
+                    .require_version(VERSION_OF_DENSE_OFFSETS)
+                    .await?;
                 let places = self.places(next, partitions, topic.copies().copies).await?;
                 places.ok_or(TopicError::NoPlace)?
             }

@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{Outage, TopicError, TransactionError};
-use broker_coordinator::{CoordinatorLocation, NoCoordinatorReason};
-use broker_partitions::node::until_catalog_change;
+use broker_coordinator::{CoordinatorLocation, Failover, NoCoordinatorReason};
 use broker_remote::version::VERSION_OF_TRANSACTIONS;
 use broker_remote::{RpcError, unexpected_response};
 use futures_util::future::BoxFuture;
 use model::{NodeId, PartitionIndex};
 use seglog::Health;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use transactions::{Error, Reply, Request, TransactionalId};
 
 use crate::coordinator::Coordinator;
@@ -19,7 +18,6 @@ use crate::{TRANSACTIONS, Transactions, rpc};
 
 /// The time that a request is repeated while its coordinator moves. Every request is safe to repeat.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(4);
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that a coordinator has for a reply. Its write may be waiting for a replica that cannot be given up.
@@ -95,7 +93,7 @@ impl Transactions {
         index: PartitionIndex,
         request: &Request,
     ) -> Result<Reply, TransactionError> {
-        let until = Instant::now() + FAILOVER_TIMEOUT;
+        let failover = Failover::lasting(FAILOVER_TIMEOUT);
         loop {
             let replied = match self.locate(index) {
                 Ok(it) if it.node == self.node.id() => self.serve(index, request.clone()).await,
@@ -104,10 +102,9 @@ impl Transactions {
             };
             let is_unavailable =
                 matches!(replied, Err(TransactionError::CoordinatorUnavailable(_)));
-            if !is_unavailable || Instant::now() >= until || self.node.is_closed() {
+            if !is_unavailable || !failover.wait(&self.node).await {
                 return replied;
             }
-            Box::pin(until_catalog_change(&*self.node.cluster, RETRY_INTERVAL)).await;
         }
     }
 
@@ -197,14 +194,9 @@ impl Transactions {
         request: rpc::Request,
     ) -> Result<rpc::Response, TransactionError> {
         let limit = self.remote.request_timeout(to.node) + transactions::limits::HOLD_MAX;
-        let response = self
-            .remote
-            .request(to.node, to.revision, request, limit)
-            .await;
-        if matches!(response, Err(RpcError::Moved(_))) {
-            self.remote.refresh().await;
-        }
-        response.map_err(failed)
+        to.request(&self.remote, request, limit)
+            .await
+            .map_err(failed)
     }
 }
 

@@ -16,7 +16,6 @@ use broker_groups::message::staged::TransactionRequest;
 use broker_partitions::topic::Topic;
 use broker_publish::chain::ChainAppend;
 use broker_publish::transaction::NumberedBatch;
-use broker_remote::version::VERSION_OF_OUTCOMES;
 use futures_util::future::join;
 use model::{PartitionIndex, Sequence};
 use sorted::Order as _;
@@ -242,15 +241,7 @@ impl Transactions {
 
 impl Attempt {
     async fn commit(mut self, receipts: Vec<Receipt>) -> Result<TransactResponse, TransactError> {
-        let with_nodes = self
-            .service
-            .node
-            .catalog()
-            .all_understand(VERSION_OF_OUTCOMES);
-        match self
-            .finish(Some(encode_receipts(&receipts, with_nodes)))
-            .await
-        {
+        match self.finish(Some(encode_receipts(&receipts))).await {
             // The commit is on disk, and a partition that is slow to take its marker gets it later.
             Ok(_) | Err(TransactionError::Refused(Error::Concurrent(_))) => Ok(TransactResponse {
                 receipts,

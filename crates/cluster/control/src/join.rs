@@ -56,21 +56,14 @@ impl Control {
         }
     }
 
-    /// Raises the cluster's version before the first edge node registers. An earlier release would give it a vote.
+    /// Raises the cluster's version before the first edge node registers. A release without edge nodes then refuses the
+    /// catalog, instead of giving that node a vote.
     pub(crate) async fn enable_edges_for(
         &self,
         registration: &Registration,
     ) -> Result<(), ProposeError> {
         if !is_edge_boot(registration.boot) || self.view().version() >= VERSION_OF_EDGES {
             return Ok(());
-        }
-        let catalog = self.fresh().await?;
-        let mut older = catalog.nodes_not_announcing(VERSION_OF_EDGES);
-        if let Some(node) = older.find(|node| node.storage != registration.storage) {
-            return Err(ProposeError::Refused(Refusal::Invalid(format!(
-                "node {} last ran a release that knows no edge nodes; upgrade it first, or start this node without --edge",
-                node.id
-            ))));
         }
         let version = VERSION_OF_EDGES;
         self.propose(Command::RaiseVersion { version })

@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use catalog::{RaftId, knows_edges};
+use catalog::RaftId;
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use model::{BootId, NodeId};
@@ -78,8 +78,7 @@ impl Inner {
             .borrow()
             .node(leader.node())
             .map(|it| it.boot);
-        // Only releases that know edge nodes mark a rollback.
-        if registered.is_none_or(|it| it == boot) || !knows_edges(boot) {
+        if registered.is_none_or(|it| it == boot) {
             return true;
         }
         let answer = {

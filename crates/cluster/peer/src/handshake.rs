@@ -15,8 +15,9 @@
 //! 2. the cluster key;
 //! 3. that the certificate covers the claimed node id;
 //! 4. that the peer is the expected node (dialler only);
-//! 5. that the cluster ids do not conflict;
-//! 6. its [`Admission`].
+//! 5. that the peer's release is recent enough;
+//! 6. that the cluster ids do not conflict;
+//! 7. its [`Admission`].
 
 mod proof;
 
@@ -24,7 +25,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{PeerIdentity, Refusal};
+use catalog::{OLDEST_PEER_VERSION, PeerIdentity, Refusal};
 use model::{NodeId, limits};
 use rustls_pki_types::CertificateDer;
 use thiserror::Error;
@@ -61,7 +62,7 @@ pub(crate) struct Session {
     pub(crate) we: PeerIdentity,
     /// The identity that the peer presented.
     pub(crate) they: PeerIdentity,
-    pub(crate) release: Option<Release>,
+    pub(crate) release: Release,
     pub(crate) lane: Lane,
 }
 
@@ -125,6 +126,7 @@ async fn run_client<S: Duplex>(
     transcript.check(Role::Answerer, local.keys, they.has_key, proof)?;
     local.check_certificate(&they.claim)?;
     check_expected(expected, they.claim.id)?;
+    let release = check_release(they.release, they.claim.id)?;
     local.admit(&we, &they.claim)?;
     let proof = transcript.prove(Role::Dialler, local.keys)?;
     send(stream, &Message::Proof(proof)).await?;
@@ -132,7 +134,7 @@ async fn run_client<S: Duplex>(
         Message::Welcome { version: VERSION } => Ok(Session {
             we,
             they: they.claim,
-            release: they.release,
+            release,
             lane,
         }),
         _ => Err(unexpected().into()),
@@ -157,12 +159,13 @@ async fn run_server<S: Duplex>(
     let proof = read_proof(stream).await?;
     transcript.check(Role::Dialler, local.keys, they.has_key, proof)?;
     local.check_certificate(&they.claim)?;
+    let release = check_release(they.release, they.claim.id)?;
     local.admit(&we, &they.claim)?;
     send(stream, &Message::Welcome { version: VERSION }).await?;
     Ok(Session {
         we,
         they: they.claim,
-        release: they.release,
+        release,
         lane: they.lane,
     })
 }
@@ -224,6 +227,20 @@ fn distrust_refusal(error: HandshakeError) -> HandshakeError {
         }
         error => error,
     }
+}
+
+/// Both nodes log the reason, so it names the one to upgrade.
+fn check_release(release: Option<Release>, node: Option<NodeId>) -> Result<Release, Rejection> {
+    release
+        .filter(|it| it.commands >= OLDEST_PEER_VERSION)
+        .ok_or_else(|| {
+            let node = node.map_or_else(|| "a new node".to_owned(), |id| format!("node {id}"));
+            let reason = format!(
+                "{node} runs a release before 0.3.0; upgrade all nodes to 0.3.0 first, or stop them all and start this \
+                 release on each"
+            );
+            Rejection::ours(RejectionCode::Version, reason)
+        })
 }
 
 fn check_clusters(we: &PeerIdentity, they: &PeerIdentity) -> Result<(), Refusal> {

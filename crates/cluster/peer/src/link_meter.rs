@@ -13,7 +13,6 @@ use crate::Lane;
 use crate::handshake::Session;
 use crate::protocol::Rate;
 
-const VERSION_OF_COMPRESSION: u8 = 16;
 const TRANSFER_BYTES_INITIAL: usize = 32 * 1024;
 const TRANSFER_BYTES_MIN: usize = 4 * 1024;
 /// The factor by which a transfer may exceed one that arrived without delay.
@@ -72,8 +71,6 @@ pub(crate) enum Direction {
 pub(crate) struct LinkMeter {
     send_bytes: AtomicUsize,
     receive_bytes: AtomicUsize,
-    /// True if the node's release reads compressed frames.
-    reads_compressed: AtomicBool,
     /// True if the last measured rate in the sending direction calls for compression.
     is_narrow: AtomicBool,
     /// True if one end is an edge node, whose link is often metered.
@@ -93,7 +90,6 @@ impl Default for LinkMeter {
         Self {
             send_bytes: TRANSFER_BYTES_INITIAL.into(),
             receive_bytes: TRANSFER_BYTES_INITIAL.into(),
-            reads_compressed: false.into(),
             is_narrow: false.into(),
             has_edge: false.into(),
             times: Mutex::default(),
@@ -121,15 +117,11 @@ impl LinkMeter {
         if self.is_narrow.load(Relaxed) && !self.speed().is_slow() {
             self.is_narrow.store(false, Relaxed);
         }
-        let is_worthwhile = self.is_narrow.load(Relaxed) || self.has_edge.load(Relaxed);
-        is_worthwhile && self.reads_compressed.load(Relaxed)
+        self.is_narrow.load(Relaxed) || self.has_edge.load(Relaxed)
     }
 
     /// Starts small again, because a node may return on a worse link.
     pub(crate) fn on_handshake(&self, session: &Session) {
-        let version = session.release.as_ref().map(|it| it.commands);
-        self.reads_compressed
-            .store(version >= Some(VERSION_OF_COMPRESSION), Relaxed);
         self.has_edge.store(session.has_edge(), Relaxed);
         self.send_bytes.fetch_min(TRANSFER_BYTES_INITIAL, Relaxed);
         self.receive_bytes

@@ -145,11 +145,7 @@ impl PeerContext {
         let Some(id) = session.they.id else { return };
         self.known_sources.add(Source::of(address));
         self.link_meter(Some(id)).on_handshake(session);
-        let mut releases = self.releases.lock();
-        match &session.release {
-            Some(release) => releases.insert(id, release.clone()),
-            None => releases.remove(&id),
-        };
+        self.releases.lock().insert(id, session.release.clone());
     }
 }
 

@@ -35,6 +35,7 @@ pub trait Admission: Send + Sync + 'static {
 pub struct Caller {
     /// The caller's identity. It is authenticated only if a certificate or a cluster key is in use.
     pub claim: PeerIdentity,
+    /// `None` for a relayed call.
     pub release: Option<Release>,
     pub address: SocketAddr,
     pub(crate) certificate: Option<CertificateDer<'static>>,

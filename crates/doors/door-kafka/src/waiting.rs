@@ -86,7 +86,7 @@ fn respond(apis: ApiTable, frame: &Bytes) -> Option<SegmentedBuf> {
         (ApiKey::ApiVersions, false) => encode(&api_versions::unsupported(), 0, correlation_id),
         (ApiKey::ApiVersions, true) => {
             let request = decode(frame, version, FIELDS_MAX).ok()?.request;
-            let response = api_versions::respond(apis, version, request, true);
+            let response = api_versions::respond(apis, version, request);
             encode(&response, version, correlation_id)
         }
         (ApiKey::Metadata, true) => {

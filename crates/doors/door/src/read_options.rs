@@ -13,7 +13,7 @@ use crate::Door;
 /// The replica and the order of a read. The default reads from the leaders, partition by partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReadOptions {
-    copy: Option<NodeId>,
+    pub(crate) copy: Option<NodeId>,
     by_time: bool,
 }
 

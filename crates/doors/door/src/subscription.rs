@@ -127,7 +127,10 @@ impl Subscription {
         start: ReadStart,
         options: ReadOptions,
     ) -> Result<Self, FetchError> {
-        let mut cursor = door.client().resolve(&topic, &start).await?;
+        let mut cursor = door
+            .client()
+            .resolve_for(&topic, &start, options.copy)
+            .await?;
         if let Some(wanted) = &partitions {
             cursor = only(&cursor, &topic, wanted)?;
         }

@@ -23,12 +23,7 @@ pub fn edge_boot_id(boot: BootId) -> BootId {
 }
 
 pub fn is_edge_boot(boot: BootId) -> bool {
-    boot.as_bytes()[FLAGS_POSITION] & EDGE_FLAG != 0 && knows_edges(boot)
-}
-
-/// Returns whether the release that made a boot id knows edge nodes.
-pub fn knows_edges(boot: BootId) -> bool {
-    version_of(boot) >= Some(VERSION_OF_EDGES)
+    boot.as_bytes()[FLAGS_POSITION] & EDGE_FLAG != 0 && version_of(boot) >= Some(VERSION_OF_EDGES)
 }
 
 impl Node {

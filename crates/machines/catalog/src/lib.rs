@@ -53,7 +53,7 @@ pub use deletions::{
     CONSUMED, DELETED_AT_PROPERTY, EMPTIED_PROPERTY, RETENTION_POLICY, check_retention_policy,
     emptied_text, has_consumed_policy,
 };
-pub use edge::{VERSION_OF_EDGES, edge_boot_id, is_edge_boot, knows_edges};
+pub use edge::{VERSION_OF_EDGES, edge_boot_id, is_edge_boot};
 pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
 pub use guard::{AuthorizationBasis, GuardedCommand};
 pub use load::ReplicaLoad;
@@ -68,7 +68,7 @@ pub use succession::SuccessorLink;
 pub use topic::{
     PartitionState, ReplicationChanges, ReplicationSettings, Topic, TopicChanges, TopicSettings,
 };
-pub use version::{NEWEST_VERSION, new_boot_id};
+pub use version::{NEWEST_VERSION, OLDEST_PEER_VERSION, new_boot_id};
 pub use wire::codec::DecodeError;
 
 /// A persistent map, for data that grows with the number of topics or users. Clones share their entries and a write copies

@@ -9,6 +9,8 @@ use model::BootId;
 use crate::{Catalog, Encryption, Node};
 
 pub const NEWEST_VERSION: u8 = 20;
+/// The version of release 0.3.0. Nodes refuse to connect to older peers, so every running node supports it.
+pub const OLDEST_PEER_VERSION: u8 = 20;
 
 /// The position in a boot id of the node's [`Encryption`], and of the mark of an edge node.
 pub(crate) const FLAGS_POSITION: usize = 8;
@@ -33,29 +35,14 @@ pub(crate) fn version_of(boot: BootId) -> Option<u8> {
     rest.ends_with(&MARKER).then_some(*version)
 }
 
-impl Node {
-    /// Returns the version that the node announced at its last registered boot. Releases before version 10 announce
-    /// none.
-    pub fn announced_version(&self) -> Option<u8> {
-        version_of(self.boot)
-    }
-}
-
 impl Catalog {
-    /// Returns whether all nodes are known to understand `version`, including those that are down.
-    ///
-    /// Unlike [`Self::version`], this needs no command and can become false again, when a node of an older release
-    /// registers. Propose [`crate::Command::RaiseVersion`] before the first command of that version.
-    pub fn all_understand(&self, version: u8) -> bool {
-        self.version >= version || self.nodes_not_announcing(version).next().is_none()
-    }
-
-    /// Returns the nodes that have not announced `version` or a later one. Skips nodes whose disk was given up: the
-    /// replacement is checked when it joins.
-    pub fn nodes_not_announcing(&self, version: u8) -> impl Iterator<Item = &Node> {
+    /// Returns the nodes that may not support `version`, including those that are down. Skips nodes whose disk was given
+    /// up: the replacement is checked when it joins.
+    pub fn nodes_older_than(&self, version: u8) -> impl Iterator<Item = &Node> {
         let nodes = self.nodes().map(AsRef::as_ref);
         nodes.filter(move |node: &&Node| {
-            !node.awaits_disk && node.announced_version() < Some(version)
+            let announced = version_of(node.boot).unwrap_or_default();
+            !node.awaits_disk && announced.max(OLDEST_PEER_VERSION) < version
         })
     }
 }

@@ -92,6 +92,7 @@ impl Replica {
 
     /// Applies the partition's state from the catalog. `log_end` includes unsynced records.
     pub fn apply_state(&mut self, agreed: &PartitionState, log_end: Offset, now: Instant) {
+        debug_assert!(agreed.leader_epoch >= self.epoch, "a leader epoch returned");
         let is_new = agreed.leader_epoch != self.epoch || self.term.is_none();
         self.epoch = agreed.leader_epoch;
         if agreed.leader != Some(self.me) {
@@ -132,6 +133,10 @@ impl Replica {
 
     /// Records that the local log is on disk up to `end`.
     pub fn synced(&mut self, end: Offset) {
+        debug_assert!(
+            end >= self.committed,
+            "a write ends below the high watermark"
+        );
         self.end = end;
         self.commit();
     }

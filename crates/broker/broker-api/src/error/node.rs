@@ -26,10 +26,6 @@ pub enum NodeError {
     )]
     HandsOn(NodeId),
     #[error(
-        "node {0} runs an older release, which takes messages for gossip topics until it ends, and they would be lost; stop it first"
-    )]
-    Older(NodeId),
-    #[error(
         "node {0} is down or cut off, and may have taken messages for gossip topics that no other node has; start it and drain it, or accept their loss with --lose-partitions"
     )]
     Silent(NodeId),
@@ -52,7 +48,7 @@ codes!(NodeError {
     Self::Unknown(_) | Self::UnknownId(_) => UnknownNode;
     Self::Name(_) => InvalidNodeId;
     Self::Running(_) => NodeInUse;
-    Self::HandsOn(_) | Self::Older(_) | Self::Silent(_) | Self::InUse(_) => NodeInUse;
+    Self::HandsOn(_) | Self::Silent(_) | Self::InUse(_) => NodeInUse;
     Self::Unavailable(_) => ClusterUnavailable;
     Self::NotRegistered(_) => NotRegistered;
 });

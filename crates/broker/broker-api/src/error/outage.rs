@@ -60,9 +60,9 @@ pub enum Outage {
     #[error("no producer id was given out: {0}")]
     NoProducerId(Box<Self>),
     #[error(
-        "all nodes must support this feature, and node {0} last started with an older release ({1}); start it with this release, or remove it"
+        "all nodes must support this feature, and node {0} last started with an older release; start it with this release, or remove it"
     )]
-    OlderRelease(NodeId, Box<Self>),
+    OlderRelease(NodeId),
 
     // Partition leadership and replication.
     /// The node lost leadership, or is transferring it. Nothing was written, so the next leader can be tried.
@@ -170,8 +170,6 @@ pub enum Outage {
     Pending(NodeId),
     #[error("the deadline passed before the request was sent")]
     DeadlinePassed,
-    #[error("node {node} does not know version {version}")]
-    UnknownVersion { node: NodeId, version: u8 },
     #[error("node {0} sent an invalid answer: {1}")]
     InvalidResponse(NodeId, Box<DecodeError>),
     #[error("node {0} sent an unexpected response")]
@@ -201,10 +199,9 @@ impl Outage {
     fn advises_retry(&self) -> bool {
         let code = match self {
             Self::Reported { advises_retry, .. } => return *advises_retry,
-            Self::NoProducerId(cause)
-            | Self::NoOtherOrigin(cause)
-            | Self::OlderRelease(_, cause)
-            | Self::Rejected(_, cause) => return cause.advises_retry(),
+            Self::NoProducerId(cause) | Self::NoOtherOrigin(cause) | Self::Rejected(_, cause) => {
+                return cause.advises_retry();
+            }
             Self::Topic(error) => error.code(),
             Self::Publish(error) => error.code(),
             Self::Fetch(error) => error.code(),

@@ -57,7 +57,7 @@ impl Gossip {
 
     fn all_subscriptions(&self) -> Vec<(NodeId, TopicName, Reason)> {
         let (me, catalog) = (self.node.id(), self.node.catalog());
-        let profiles = self.directory.current();
+        let profiles = self.directory.registered();
         let own = self.own_subscriptions().into_iter();
         let mut all: Vec<_> = own.map(|(topic, why)| (me, topic, why)).collect();
         for profile in &profiles {

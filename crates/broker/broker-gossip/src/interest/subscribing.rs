@@ -1,11 +1,10 @@
 //! Subscribes nodes to topics by name, so a subscription does not depend on the topic's existence or mode.
 //!
-//! A node records its subscriptions in its profile. If the node cannot be reached, or runs a release without profiles, the
-//! node that accepted the request holds the subscription as pending and delivers it later.
+//! A node records its subscriptions in its profile. If the node cannot be reached, the node that accepted the request
+//! holds the subscription as pending and delivers it later.
 
-use broker_api::error::{InvalidSetting, Outage, TopicError, TopicRef};
+use broker_api::error::{InvalidSetting, Outage, TopicError};
 use broker_nodes::directory::NodeProfile;
-use broker_nodes::directory::rpc::supports_profiles;
 use broker_topics::internal::SUBSCRIPTIONS_ID;
 use model::{NodeId, TopicId, TopicName};
 use sorted::SortedMap;
@@ -44,13 +43,12 @@ impl Gossip {
             let hub = hub.ok_or(TopicError::Unavailable(Outage::Down(node)))?;
             return self.change_remotely(hub, node, topics, true).await;
         }
-        match self.deliver(node, topics, is_on).await {
-            Ok(undelivered) if is_on => self.change_subscriptions(node, &undelivered, true).await,
+        match self.change_remotely(node, node, topics, is_on).await {
             Err(TopicError::Unavailable(_)) if is_on => {
                 self.change_subscriptions(node, topics, true).await
             }
             Err(TopicError::Unavailable(_)) if self.is_settled(node, topics, was_pending) => Ok(()),
-            outcome => outcome.map(drop),
+            outcome => outcome,
         }
     }
 
@@ -69,15 +67,6 @@ impl Gossip {
         }
         self.directory.until_shared().await;
         Ok(())
-    }
-
-    /// Serves the request of an earlier release, which names a gossip topic by its id.
-    pub(crate) async fn subscribe_by_id(&self, id: TopicId, is_on: bool) -> Result<(), TopicError> {
-        let topic = self.topics.by_id(id);
-        let topic = topic.ok_or(TopicError::Unknown(TopicRef::Id(id)))?;
-        let topics = std::slice::from_ref(&topic.name);
-        self.change_subscriptions(self.node.id(), topics, is_on)
-            .await
     }
 
     pub fn has_subscription(&self, topic: &TopicName) -> bool {
@@ -112,11 +101,10 @@ impl Gossip {
         for (node, topic) in &self.directory.own().pending {
             by_node.entry(*node).or_default().push(topic.clone());
         }
-        for (node, mut topics) in by_node {
+        for (node, topics) in by_node {
             let delivered = async {
                 if !self.node.catalog().is_removed(node) {
-                    let undelivered = self.deliver(node, &topics, true).await?;
-                    topics.retain(|topic| undelivered.binary_search(topic).is_err());
+                    self.change_remotely(node, node, &topics, true).await?;
                 }
                 self.change_pending(node, &topics, false).await
             };
@@ -182,7 +170,7 @@ impl Gossip {
 
     /// Cancels these subscriptions on every node that holds them as pending. Returns whether there was such a node.
     async fn cancel_pending(&self, topics: &[TopicName], node: NodeId) -> Result<bool, TopicError> {
-        let mut holders = self.directory.current();
+        let mut holders = self.directory.registered();
         holders.retain(|it| {
             topics
                 .iter()
@@ -195,31 +183,6 @@ impl Gossip {
             }
         }
         Ok(!holders.is_empty())
-    }
-
-    /// Changes the subscriptions of another node. Returns the topics that its release cannot subscribe to.
-    async fn deliver(
-        &self,
-        node: NodeId,
-        topics: &[TopicName],
-        is_on: bool,
-    ) -> Result<Vec<TopicName>, TopicError> {
-        let has_profiles = supports_profiles(&self.remote, node).await;
-        if has_profiles.map_err(TopicError::Unavailable)? {
-            self.change_remotely(node, node, topics, is_on).await?;
-            return Ok(Vec::new());
-        }
-        let mut undelivered = Vec::new();
-        for name in topics {
-            let Some(topic) = self.topics.gossip_by_name(name) else {
-                undelivered.push(name.clone());
-                continue;
-            };
-            let changed =
-                rpc::subscribe(&self.remote, node, topic.id, topic.agreed().changed, is_on);
-            changed.await.map_err(TopicError::Unavailable)?;
-        }
-        Ok(undelivered)
     }
 
     async fn change_remotely(
@@ -246,7 +209,7 @@ impl Gossip {
     }
 
     fn is_listed_subscriber(&self, node: NodeId, topic: &TopicName) -> bool {
-        self.directory.current().iter().any(|profile| {
+        self.directory.registered().iter().any(|profile| {
             profile.node == node && profile.subscriptions.contains_key(topic)
                 || profile.pending.contains(&(node, topic.clone()))
         })

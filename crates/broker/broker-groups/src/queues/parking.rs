@@ -47,13 +47,9 @@ impl QueueHost {
         let (catalog, remote) = (self.services.node.catalog(), &self.services.remote);
         self.log.is_discarding()
             || catalog.version() >= VERSION_OF_PARKING
-            || catalog
-                .nodes_not_announcing(VERSION_OF_PARKING)
-                .next()
-                .is_none()
-                && Box::pin(remote.require_version(VERSION_OF_PARKING))
-                    .await
-                    .is_ok()
+            || Box::pin(remote.require_version(VERSION_OF_PARKING))
+                .await
+                .is_ok()
     }
 
     pub(super) async fn unpark_regularly(&self) {

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_partitions::revision::RevisionWatcher;
-use broker_remote::version::VERSION_OF_KAFKA;
 use futures_util::{StreamExt as _, stream};
 use model::{Incarnation, NodeId};
 use parking_lot::Mutex;
@@ -71,11 +70,7 @@ impl NodeDirectory {
         let known = self.listeners.others.lock();
         nodes.retain(|(id, incarnation)| known.get(id).is_none_or(|it| it.0 != *incarnation));
         drop(known);
-        nodes.retain(|(id, _)| {
-            *id != self.node.id()
-                && self.node.is_up(*id)
-                && self.remote.has_announced(*id, VERSION_OF_KAFKA)
-        });
+        nodes.retain(|(id, _)| *id != self.node.id() && self.node.is_up(*id));
         nodes
     }
 

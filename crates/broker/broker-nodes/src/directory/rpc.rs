@@ -6,13 +6,11 @@ use std::time::Duration;
 use broker_api::error::Outage;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::version::VERSION_OF_REPLICA_SETTINGS;
 use broker_remote::{Rejection, Reply, RpcClient, RpcHandler, RpcRequest, unexpected};
 use model::NodeId;
 
 use super::{NodeDirectory, NodeProfile};
 
-const VERSION_OF_PROFILES: u8 = 10;
 /// Covers a round trip and a write to `hark.db`.
 pub const PROFILE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -68,18 +66,6 @@ impl RpcHandler for NodeDirectory {
     }
 }
 
-/// Returns true if a node's release supports profiles. Fails if the node does not respond.
-pub async fn supports_profiles(remote: &RpcClient, node: NodeId) -> Result<bool, Outage> {
-    match remote.is_older(node, VERSION_OF_PROFILES).await {
-        Some(false) => Ok(true),
-        // A node that is shutting down refuses every version, so check one that all releases accept.
-        Some(true) if remote.is_older(node, VERSION_OF_REPLICA_SETTINGS).await == Some(false) => {
-            Ok(false)
-        }
-        _ => Err(Outage::Silent(node)),
-    }
-}
-
 pub(super) async fn send_profiles(
     remote: &RpcClient,
     node: NodeId,
@@ -92,7 +78,7 @@ pub(super) async fn send_profiles(
     }
 }
 
-/// Returns the advertised address of each extra client port of a node. The node must have announced the Kafka door.
+/// Returns the advertised address of each extra client port of a node.
 pub(super) async fn listeners(
     remote: &RpcClient,
     node: NodeId,

@@ -8,7 +8,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::error::Outage;
 use broker_partitions::revision::RevisionWatcher;
 use model::{Incarnation, Instant, NodeId};
 use tokio::task::JoinSet;
@@ -18,7 +17,6 @@ use super::{NodeDirectory, NodeProfile, rpc};
 
 /// Interval between checks for restarted nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest time that a slow node can delay a change of subscriptions.
 const SHARE_TIMEOUT: Duration = Duration::from_millis(300);
 const SHARE_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -31,8 +29,8 @@ const ENTRIES_PER_MESSAGE: usize = 4096;
 #[derive(Debug, Default)]
 pub(super) struct Peer {
     incarnation: Incarnation,
-    /// True if the peer's release supports profiles; `None` until the peer has responded.
-    has_profiles: Option<bool>,
+    /// True if the last exchange with the peer succeeded.
+    is_responsive: bool,
     /// The version of each node's profile that the peer has acknowledged.
     acknowledged: HashMap<NodeId, u64>,
     is_call_running: bool,
@@ -73,8 +71,7 @@ impl NodeDirectory {
             let peers = self.peers.lock();
             is_up
                 && peers.get(&id).is_some_and(|peer| {
-                    peer.has_profiles == Some(true)
-                        && peer.acknowledged.get(&me).copied().unwrap_or(0) < version
+                    peer.is_responsive && peer.acknowledged.get(&me).copied().unwrap_or(0) < version
                 })
         };
         let shared = async {
@@ -88,16 +85,9 @@ impl NodeDirectory {
 
     pub(crate) fn note_sender(&self, node: NodeId) {
         if let Some(peer) = self.peers.lock().get_mut(&node) {
-            peer.has_profiles = Some(true);
+            peer.is_responsive = true;
             peer.retry_at = None;
         }
-    }
-
-    pub(super) fn runs_older_release(&self, node: NodeId) -> bool {
-        let peers = self.peers.lock();
-        peers
-            .get(&node)
-            .is_some_and(|it| it.has_profiles == Some(false))
     }
 
     /// Returns up to `limit` deliveries, and marks them as running.
@@ -122,7 +112,7 @@ impl NodeDirectory {
             // Edge nodes relay nothing, and learn of each other only from the hubs.
             let is_successor =
                 node.is_edge() || successors < RELAY_SUCCESSORS && !self.node.cluster.is_edge();
-            successors += usize::from(peer.has_profiles != Some(false) && !node.is_edge());
+            successors += usize::from(!node.is_edge());
             if peer.is_call_running || peer.retry_at > Some(now) || deliveries.len() == limit {
                 continue;
             }
@@ -145,37 +135,26 @@ impl NodeDirectory {
     }
 
     async fn deliver(&self, delivery: Delivery) {
-        let sent = self.send(&delivery).await;
+        let profiles = delivery.profiles.iter().map(|it| NodeProfile::clone(it));
+        let sent = rpc::send_profiles(&self.remote, delivery.to, profiles.collect()).await;
         let (now, mut peers) = (self.node.now(), self.peers.lock());
         let peer = peers.get_mut(&delivery.to);
         let Some(peer) = peer.filter(|peer| peer.incarnation == delivery.incarnation) else {
             return;
         };
         peer.is_call_running = false;
-        peer.has_profiles = sent.as_ref().ok().copied();
+        peer.is_responsive = sent.is_ok();
         match sent {
-            Ok(true) => {
+            Ok(()) => {
                 let versions = delivery.profiles.iter().map(|it| (it.node, it.version));
                 peer.acknowledged.extend(versions);
                 self.changed.notify_one();
             }
-            Ok(false) => peer.retry_at = Some(now.after(UPGRADE_CHECK_INTERVAL)),
             Err(reason) => {
                 tracing::debug!(node = %delivery.to, reason = reason.to_string(), "node profiles were not delivered");
                 peer.retry_at = Some(now.after(CHECK_INTERVAL));
             }
         }
-    }
-
-    /// Sends the profiles. Returns false if the node's release does not support profiles.
-    async fn send(&self, Delivery { to, profiles, .. }: &Delivery) -> Result<bool, Outage> {
-        let is_known = self.peers.lock().get(to).and_then(|it| it.has_profiles);
-        if is_known != Some(true) && !rpc::supports_profiles(&self.remote, *to).await? {
-            return Ok(false);
-        }
-        let profiles = profiles.iter().map(|it| NodeProfile::clone(it)).collect();
-        rpc::send_profiles(&self.remote, *to, profiles).await?;
-        Ok(true)
     }
 }
 

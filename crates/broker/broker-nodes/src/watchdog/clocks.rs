@@ -7,10 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_partitions::revision::RevisionWatcher;
-use broker_remote::version::VERSION_OF_CLOCKS;
 use model::{Instant, NodeId, Timestamp};
 use parking_lot::Mutex;
-use sorted::{Order as _, SortedMap, SortedSet};
+use sorted::{Order as _, SortedMap};
 use tasks::join_all;
 use tokio::time::sleep;
 
@@ -42,8 +41,6 @@ struct ClockState {
     votes: ClockVotes,
     jumps: JumpFilter,
     asked: Vec<NodeId>,
-    /// The nodes whose release is known to support the time request.
-    supported: SortedSet<NodeId>,
     /// The time of the last response from each node.
     answered: SortedMap<NodeId, Instant>,
     /// The skew of this node's clock that was last logged, in milliseconds ahead.
@@ -94,7 +91,7 @@ impl Watchdog {
         loop {
             let compared = async {
                 let have_all_answered = self.compare_clocks().await;
-                // Limit the fast retries, because nodes of earlier releases never respond.
+                // Limit the fast retries, because a node may never respond.
                 let is_new = self.node.now() < Instant::ZERO.after(STARTUP_PERIOD);
                 let pause = match is_new && !have_all_answered {
                     true => STARTUP_INTERVAL,
@@ -148,7 +145,6 @@ impl Watchdog {
         asked.truncate(QUERIED_NODES_MAX);
         let mut known = self.clocks.known.lock();
         known.votes.keep(&asked);
-        known.supported.retain(|id| asked.contains(id));
         known.answered.retain(|id, _| asked.contains(id));
         known.asked = asked;
         let (wall, now) = (self.node.clock.wall(), self.node.now());
@@ -185,13 +181,6 @@ impl Watchdog {
     }
 
     async fn query_time(&self, node: NodeId) -> bool {
-        if !self.clocks.known.lock().supported.contains(&node) {
-            let understands = self.remote.understands(node, VERSION_OF_CLOCKS).await;
-            if understands.is_err() {
-                return false;
-            }
-            self.clocks.known.lock().supported.insert(node);
-        }
         let asked = self.node.now();
         let Some(time) = rpc::time(&self.remote, node).await else {
             return false;

@@ -144,6 +144,13 @@ impl Replica {
             Acks::None | Acks::Leader => (Some((reply, receipt.clone())), None),
             _ => (None, Some(reply)),
         };
+        debug_assert!(
+            outcomes
+                .waiting
+                .back()
+                .is_none_or(|it| it.end <= header.base_offset),
+            "two batches await receipts for one offset"
+        );
         outcomes.waiting.push_back(PendingBatch {
             end: header.next_offset(),
             receipt,
@@ -190,6 +197,7 @@ impl Replica {
             .fetch_add(size, Ordering::Relaxed);
         self.extent.bytes.fetch_add(size, Ordering::Relaxed);
         let end = header.next_offset();
+        debug_assert!(end >= self.synced_end(), "writes completed out of order");
         self.extent.synced_end.store(end.get(), Ordering::SeqCst);
         self.wake(outcomes, None);
         outcomes.replica.synced(end);
@@ -207,6 +215,10 @@ impl Replica {
     /// Publishes the new high watermark, and returns the outcomes of the batches that it commits.
     pub(super) fn commit(&self, outcomes: &mut Outcomes) -> Due {
         let committed = outcomes.replica.committed();
+        debug_assert!(
+            committed <= self.synced_end(),
+            "a committed record is not on disk"
+        );
         self.extent.end.fetch_max(committed.get(), Ordering::SeqCst);
         let serves = outcomes.replica.serves() && !self.role.resigns.load(Ordering::Acquire);
         self.role.serves.store(serves, Ordering::Release);

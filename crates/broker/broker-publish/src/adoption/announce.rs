@@ -6,7 +6,6 @@ use std::sync::Arc;
 use broker_api::error::TopicError;
 use broker_partitions::metadata::provisional::AdoptionStage;
 use broker_partitions::revision::RevisionWatcher;
-use broker_remote::version::VERSION_OF_PROVISIONAL_TOPICS;
 use catalog::ProvisionalTopic;
 use model::{NodeId, TopicId, TopicName};
 use tasks::join_all;
@@ -49,13 +48,7 @@ impl TopicAdopter {
         let mut topics: Vec<_> = entries.map(|entry| entry.topic).collect();
         topics.retain(|topic| self.topics.is_provisional(topic.id));
         announced.retain(|(_, id)| self.node.provisional.contains(*id));
-        let catalog = self.node.catalog();
-        // Skip nodes of older releases: they learn of the topic from the catalog later.
-        let version = Some(VERSION_OF_PROVISIONAL_TOPICS);
-        let current = catalog
-            .hubs()
-            .filter(|it| it.announced_version() >= version);
-        let others = current.map(|it| it.id).filter(|id| *id != self.node.id());
+        let others = self.node.other_hubs().into_iter();
         let up = others.filter(|id| self.node.is_up(*id));
         let answered = join_all(up.map(|node| self.announce_to(node, &topics, announced))).await;
         announced.extend(answered.into_iter().flatten());

@@ -10,15 +10,13 @@ use broker_api::{
     Watermarks,
 };
 use broker_partitions::topic::lookup::SearchResult;
-use broker_remote::version::{
-    VERSION_OF_BACKUPS, VERSION_OF_OUTCOMES, VERSION_OF_QUEUES, VERSION_OF_TRANSACTIONS,
-};
+use broker_remote::version::VERSION_OF_TRANSACTIONS;
 use broker_remote::{PartitionEpoch, RpcClient, RpcError, unexpected, unexpected_response};
 use broker_topics::log_extent::LogExtent;
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::BoxFuture;
 use model::limits::{PEER_FETCH_WAIT_MAX, POLL_TIMEOUT_MAX};
-use model::{NodeId, OFFSETS_PER_EPOCH, Offset, PartitionId, PartitionIndex, TopicId};
+use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use sorted::SortedMap;
 use wire::cursor::Cursor;
 
@@ -41,13 +39,9 @@ pub(crate) async fn fetch(remote: &RpcClient, fetch: LeaderFetch) -> FetchResult
         max_records: size.max_records.and_then(|it| u32::try_from(it).ok()),
         wait: fetch.wait,
     };
-    let request = match fetch.isolation {
-        _ if !has_transactions(remote) => Request::Fetch(request),
-        isolation if remote.has_announced(leader, VERSION_OF_OUTCOMES) => {
-            Request::FetchWithWatermarks(request, isolation)
-        }
-        Isolation::Committed => Request::Fetch(request),
-        Isolation::Uncommitted => Request::FetchUncommitted(request),
+    let request = match has_transactions(remote) {
+        true => Request::FetchWithWatermarks(request, fetch.isolation),
+        false => Request::Fetch(request),
     };
     let timeout = fetch.wait + remote.request_timeout(leader);
     match remote
@@ -85,43 +79,17 @@ pub(crate) async fn visible_offsets(
     partitions: Vec<PartitionIndex>,
     isolation: Isolation,
 ) -> SortedMap<PartitionIndex, Result<(Range<Offset>, Option<Watermarks>), String>> {
-    let has_transactions = has_transactions(remote);
-    let mut held = SortedMap::new();
-    let extents =
-        if has_transactions && remote.cluster.catalog().all_understand(VERSION_OF_OUTCOMES) {
-            let logs = log_extents(remote, topic, partitions).await;
-            held.extend(
-                logs.values()
-                    .flatten()
-                    .filter_map(|it| Some((it.index, Ok(it.held_from()?)))),
-            );
-            logs.into_iter()
-                .map(|(index, log)| (index, log.map(|it| it.extent)))
-                .collect()
-        } else if has_transactions && isolation == Isolation::Committed {
-            let stable = resolve(remote, topic, partitions.clone(), &ReadStart::Latest);
-            let extents;
-            (extents, held) = join(self::extents(remote, topic, partitions), stable).await;
-            extents
-        } else {
-            extents(remote, topic, partitions).await
-        };
-    let mut visible = |index, PartitionExtent { start, end, .. }| {
-        let stable = held
-            .remove(&index)
-            .transpose()
-            .map_err(|_| Outage::LeaderTimeout.to_string())?;
-        let watermarks = stable.map(|it| Watermarks {
+    let visible = |log: LogExtent| {
+        let PartitionExtent { start, end, .. } = log.extent;
+        let watermarks = log.held_from().map(|it| Watermarks {
             stable: it.max(start),
             high: it.max(end),
         });
         let stable = watermarks.filter(|_| isolation == Isolation::Committed);
-        Ok((start..stable.map_or(end, |it| it.stable), watermarks))
+        (start..stable.map_or(end, |it| it.stable), watermarks)
     };
-    extents
-        .into_iter()
-        .map(|(index, extent)| (index, extent.and_then(|it| visible(index, it))))
-        .collect()
+    let logs = log_extents(remote, topic, partitions).await.into_iter();
+    logs.map(|(index, log)| (index, log.map(visible))).collect()
 }
 
 /// Returns true if any log may hold a transaction.
@@ -145,9 +113,6 @@ pub(crate) fn log_extents_from<'a>(
     partitions: Vec<PartitionIndex>,
     offsets: &'a [(PartitionIndex, Offset)],
 ) -> BoxFuture<'a, LogExtents> {
-    if partitions.is_empty() || !remote.cluster.catalog().all_understand(VERSION_OF_OUTCOMES) {
-        return log_extents_of_older_nodes(remote, topic, partitions);
-    }
     let request = move |partitions: Vec<PartitionEpoch>| {
         let led = HashSet::<_>::from_iter(partitions.iter().map(|it| it.index));
         let offsets = offsets.iter().filter(|(index, _)| led.contains(index));
@@ -183,50 +148,12 @@ async fn describe<T>(
     all
 }
 
-/// Makes another call to the leaders of logs that may contain a jump or a transaction.
-fn log_extents_of_older_nodes(
-    remote: &RpcClient,
-    topic: TopicId,
-    partitions: Vec<PartitionIndex>,
-) -> BoxFuture<'_, LogExtents> {
-    Box::pin(async move {
-        let extents = extents(remote, topic, partitions).await;
-        let block = |offset: Offset| offset.get().div_ceil(OFFSETS_PER_EPOCH);
-        let is_wide = |it: &PartitionExtent| {
-            has_transactions(remote) || block(it.start).max(1) < block(it.end)
-        };
-        let wide = extents
-            .iter()
-            .filter(|(_, it)| it.as_ref().is_ok_and(is_wide));
-        let wide = Vec::from_iter(wide.map(|(index, _)| *index));
-        let mut skipped = SortedMap::new();
-        for (node, led) in remote.leaders(topic, &wide).others {
-            let logs = logs(remote, node, topic).await.into_iter().flatten();
-            let logs = logs.filter(|log| led.iter().any(|it| it.index == log.index));
-            skipped.extend(logs.map(|log| (log.index, log.skipped)));
-        }
-        let logs = extents.into_iter().map(|(index, extent)| {
-            let skipped = skipped.remove(&index).unwrap_or_default();
-            (
-                index,
-                extent.map(|extent| LogExtent {
-                    index,
-                    extent,
-                    skipped,
-                }),
-            )
-        });
-        logs.collect()
-    })
-}
-
 /// Describes a node's replicas of a topic.
 pub async fn logs(
     remote: &RpcClient,
     node: NodeId,
     topic: TopicId,
 ) -> Result<Vec<LogExtent>, RpcError> {
-    remote.check_announced(node, VERSION_OF_BACKUPS)?;
     let (revision, timeout) = (
         remote.cluster.catalog().revision(),
         remote.request_timeout(node),
@@ -327,8 +254,7 @@ pub(crate) async fn poll(
     }
 }
 
-/// Waits up to `wait` for records after any of `cursors`, and returns the topics that have some. For a node of an
-/// earlier release it returns all topics, so that the caller polls them.
+/// Waits up to `wait` for records after any of `cursors`, and returns the topics that have some.
 pub(crate) async fn watch(
     remote: &RpcClient,
     leader: NodeId,
@@ -337,9 +263,6 @@ pub(crate) async fn watch(
 ) -> Result<Vec<TopicId>, Outage> {
     if remote.cluster.is_down(leader) {
         return Err(Outage::Down(leader));
-    }
-    if !remote.has_announced(leader, VERSION_OF_QUEUES) {
-        return Ok(cursors.iter().map(Cursor::topic).collect());
     }
     let revision = remote.cluster.catalog().revision();
     let wait = wait.min(PEER_FETCH_WAIT_MAX);

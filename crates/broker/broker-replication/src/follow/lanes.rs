@@ -9,7 +9,6 @@ use std::time::Duration;
 use broker_partitions::partition::Partition;
 use broker_partitions::revision::{RevisionCounter, RevisionWatcher};
 use broker_partitions::topic::Topic;
-use broker_remote::version::VERSION_OF_GROWING_SESSIONS;
 use broker_topics::followed::FollowedTopicWatcher;
 use model::{LeaderEpoch, NodeId, TopicId};
 use parking_lot::Mutex;
@@ -142,26 +141,23 @@ impl Replication {
             let Some(changed) = changed.filter(|_| !self.node.is_leaving()) else {
                 break;
             };
-            let can_grow = self
-                .remote
-                .has_announced(source.0, VERSION_OF_GROWING_SESSIONS);
             for id in changed {
                 let topic = self.topics.any_by_id(id);
                 let replicas = topic.as_ref().map(|it| self.replicas_from(it, source));
                 let replicas = replicas.unwrap_or_default();
                 match known.get(&id) {
                     Some(known) if are_same(known, &replicas) => {}
-                    Some(_) if can_grow && self.node.catalog().is_deleted(id) => {
+                    Some(_) if self.node.catalog().is_deleted(id) => {
                         due.get_or_insert_with(|| {
                             Instant::now() + DELETED_KEPT_PER_REPLICA * count()
                         });
                     }
                     None if replicas.is_empty() => {}
-                    None if can_grow => {
+                    None => {
                         list.extend(writable(&replicas, is_full));
                         known.insert(id, replicas);
                     }
-                    _ => break 'changes,
+                    Some(_) => break 'changes,
                 }
             }
         }

@@ -31,8 +31,8 @@ impl Replication {
         Ok(())
     }
 
-    /// Fetches the leader's table, and saves it as the snapshot for offset `at`. Returns `None` if the leader's release
-    /// does not support the request.
+    /// Fetches the leader's table, and saves it as the snapshot for offset `at`. Returns `None` if the leader refuses
+    /// the request.
     pub(super) async fn fetch_producers(
         &self,
         leader: NodeId,

@@ -7,7 +7,6 @@ use broker_api::error::Outage;
 use broker_nodes::watchdog::rpc::TIME_TIMEOUT;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::version::VERSION_OF_AGES;
 use broker_remote::{Reply, RpcClient, RpcError, RpcHandler, RpcRequest};
 use model::{NodeId, Offset, PartitionId};
 
@@ -59,7 +58,6 @@ pub(super) async fn ages(
     node: NodeId,
     logs: Vec<PartitionId>,
 ) -> Result<Vec<Vec<(Offset, Duration)>>, Outage> {
-    remote.understands(node, VERSION_OF_AGES).await?;
     let response = remote.request(node, 0, Request::Ages { logs }, TIME_TIMEOUT);
     let Response::Ages(ages) = response.await.map_err(RpcError::into_cause)?;
     Ok(ages)

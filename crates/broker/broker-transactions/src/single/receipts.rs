@@ -31,7 +31,7 @@ wire::coded! { Stored:
     struct StoredReceipt { partition, offset, timestamp, leader_epoch, copies }
 }
 
-pub fn encode_receipts(receipts: &[Receipt], with_nodes: bool) -> Vec<u8> {
+pub fn encode_receipts(receipts: &[Receipt]) -> Vec<u8> {
     let stored = receipts.iter().map(|it| StoredReceipt {
         partition: it.partition,
         offset: it.offset,
@@ -39,17 +39,11 @@ pub fn encode_receipts(receipts: &[Receipt], with_nodes: bool) -> Vec<u8> {
         leader_epoch: it.leader_epoch,
         copies: it.copies,
     });
-    let mut to = Writer::<Stored>::default();
-    to.u8(if with_nodes {
-        VERSION
-    } else {
-        VERSION_WITHOUT_NODES
-    })
-    .put(&Vec::from_iter(stored));
-    if with_nodes {
-        to.put(&Vec::from_iter(receipts.iter().map(|it| it.nodes.to_vec())));
-    }
-    to.finish()
+    Writer::<Stored>::default()
+        .u8(VERSION)
+        .put(&Vec::from_iter(stored))
+        .put(&Vec::from_iter(receipts.iter().map(|it| it.nodes.to_vec())))
+        .finish()
 }
 
 pub fn decode_receipts(bytes: &[u8]) -> Option<Vec<Receipt>> {

@@ -8,7 +8,6 @@ use broker_api::{ClientConnection, Lag, MetricSample, MetricScope, NodeStats, Pa
 use broker_partitions::node::budget::ResponseMemory;
 use broker_read::rpc::DESCRIBE_TIMEOUT;
 use broker_remote::codec::RpcFormat;
-use broker_remote::version::VERSION_OF_HISTORY;
 use broker_remote::{
     Destination, PartitionEpoch, Rejection, Reply, RpcClient, RpcHandler, RpcRequest, unexpected,
 };
@@ -242,9 +241,8 @@ pub(super) async fn connections(remote: &RpcClient, node: NodeId) -> Vec<ClientC
     }
 }
 
-/// Returns `None` if the node is slow, or runs an earlier release.
+/// Returns `None` if the node is slow.
 async fn report(remote: &RpcClient, node: NodeId, request: Request) -> Option<Response> {
-    remote.check_announced(node, VERSION_OF_HISTORY).ok()?;
     remote
         .request_report(node, request, remote.report_timeout())
         .await
@@ -259,7 +257,6 @@ pub(super) async fn replicas(
     limit: Duration,
 ) -> Option<NodeReplicas> {
     if mode == Mode::Gossip {
-        // Earlier releases support this request too.
         let logs = broker_gossip::rpc::logs(remote, node, topic);
         return Some((timeout(limit, logs).await.ok()??, Vec::new()));
     }

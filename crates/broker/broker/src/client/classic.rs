@@ -4,7 +4,6 @@ use broker_api::error::GroupError;
 use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
-use broker_remote::version::VERSION_OF_TRANSACTIONS;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use groups::consumer_protocol::{
@@ -157,12 +156,7 @@ impl Client {
             let denied = |it| self.remove_denied(Describe, it, || Err(OffsetError::Denied));
             let mut all = partitions.as_mut().map(denied).unwrap_or_default();
             let asked = partitions.clone().filter(|_| must_be_stable);
-            let request = match must_be_stable
-                && services
-                    .node
-                    .catalog()
-                    .all_understand(VERSION_OF_TRANSACTIONS)
-            {
+            let request = match must_be_stable {
                 true => ClassicRequest::FetchStableOffsets { group, partitions },
                 false => ClassicRequest::FetchOffsets { group, partitions },
             };

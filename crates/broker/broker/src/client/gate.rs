@@ -311,11 +311,6 @@ impl Client {
         self.services.topics.applied.revision()
     }
 
-    /// Returns true if all nodes support reconciling group members. Needs no login.
-    pub fn supports_reconciling(&self) -> bool {
-        super::reconciling::is_supported(&self.services)
-    }
-
     pub fn topic_names(&self) -> Vec<model::TopicName> {
         let topics = self.visible(self.services.topics.all(), |it| Resource::Topic(&it.name));
         topics.iter().map(|it| it.name.clone()).collect()

@@ -8,7 +8,7 @@ use broker_api::{
 use broker_read::SharedResponse;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _};
-use model::TopicName;
+use model::{NodeId, TopicName};
 use tasks::join_all;
 use wire::cursor::Cursor;
 
@@ -134,11 +134,21 @@ impl<'a> Client {
     /// Resolves `start` to an offset in each partition. If the topic does not exist yet, the cursor
     /// [awaits](Cursor::awaits_topic) it.
     pub fn resolve(&'a self, topic: &'a TopicName, start: &ReadStart) -> ReadCall<'a, Cursor> {
+        self.resolve_for(topic, start, None)
+    }
+
+    /// Like [`Self::resolve`], for a reader that may prefer the replicas of a node.
+    pub fn resolve_for(
+        &'a self,
+        topic: &'a TopicName,
+        start: &ReadStart,
+        prefer: Option<NodeId>,
+    ) -> ReadCall<'a, Cursor> {
         let granted = self.authorize(Read, Topic(topic));
         call(granted, |services| {
             services
                 .read
-                .resolve(topic, start.clone(), self.caller().read_mode)
+                .resolve_for(topic, start.clone(), self.caller().read_mode, prefer)
         })
     }
 }

@@ -9,7 +9,7 @@ use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
 use broker_remote::version::VERSION_OF_RECONCILING;
 use groups::{
-    Error, GroupName, GroupTargets, MemberEpoch, PatternMatches, PatternUpdate, ReconcileReply,
+    GroupName, GroupTargets, MemberEpoch, PatternMatches, PatternUpdate, ReconcileReply,
     ReconcileRequest, TimingSetting,
 };
 use model::{PartitionId, TopicName};
@@ -78,9 +78,6 @@ impl Client {
     pub fn group_targets(&self, group: GroupName) -> ReconcilingCall<'_, GroupTargets> {
         let granted = self.authorize(Describe, Group(group.as_str()));
         call(granted, |services| async move {
-            if !self.supports_reconciling() {
-                return Err(Error::GroupNotFound.into());
-            }
             let request = ClassicRequest::DescribeTargets(group);
             let ClassicResponse::Targets(mut group) = services.groups.call_classic(request).await?
             else {
@@ -139,13 +136,6 @@ impl Client {
     }
 }
 
-pub(super) fn is_supported(services: &Services) -> bool {
-    services
-        .node
-        .catalog()
-        .all_understand(VERSION_OF_RECONCILING)
-}
-
 async fn require_version(services: &Services) -> Result<(), GroupError> {
     let required = services
         .remote
@@ -159,9 +149,6 @@ async fn change_timings(
     group: GroupName,
     changes: Vec<(TimingSetting, Option<Duration>)>,
 ) -> Result<Vec<(TimingSetting, Duration)>, ClassicError> {
-    if !is_supported(services) {
-        return Ok(Vec::new());
-    }
     match services
         .groups
         .call_classic(ClassicRequest::Timings(group, changes))

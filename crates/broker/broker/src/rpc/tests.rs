@@ -6,8 +6,6 @@
 use std::cell::RefCell;
 use std::sync::LazyLock;
 
-use broker_remote::codec::{Reader, Writer};
-use broker_remote::version::EMPTY_FOLLOW;
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -225,7 +223,7 @@ proptest! {
 
 #[test]
 fn a_count_beyond_the_input_is_rejected() {
-    let bytes = [&[1, 3][..], &u32::MAX.to_be_bytes()].concat();
+    let bytes = [&[1, 80][..], &u32::MAX.to_be_bytes()].concat();
     assert!(faults(bytes).contains(&DecodeFault::Truncated));
 }
 
@@ -235,7 +233,7 @@ fn an_overlong_list_is_rejected() {
     const COUNT: u32 = (1 << 20) + 1;
     let empty = [1, 3]; // The tags of `Err` and `PublishError::Empty`.
     let outcomes = empty.repeat(COUNT as usize);
-    let bytes = [&[1, 3][..], &COUNT.to_be_bytes(), &outcomes].concat();
+    let bytes = [&[1, 80][..], &COUNT.to_be_bytes(), &outcomes].concat();
     assert!(faults(bytes).contains(&DecodeFault::Invalid("list")));
 }
 
@@ -245,12 +243,4 @@ fn the_error_for_an_unknown_protocol_version_names_it() {
         let expected = "version 9 of the broker's protocol is not known here";
         assert_eq!(fault.to_string(), expected);
     }
-}
-
-#[test]
-fn the_version_probe_is_a_fetch_without_replicas() {
-    let probe = Reader::new(&Writer::encode(&EMPTY_FOLLOW)).last();
-    assert!(
-        matches!(probe, Ok(broker_replication::rpc::Request::Follow { replicas, .. }) if replicas.is_empty())
-    );
 }

@@ -100,53 +100,41 @@ async fn change(client: &Client, number: usize) -> Option<ErrorCode> {
     }
 }
 
-/// Starts two nodes with the topic `t`. With `has_guards`, they announce support for guarded commands.
-async fn cluster(has_guards: bool) -> (Arc<Hub>, Vec<ClusterNode>) {
-    let hub = Hub::new(1);
-    let mut nodes = Vec::new();
-    for id in [NodeId(0), STALE] {
-        match has_guards {
-            true => hub.register(id),
-            false => hub.register_older(id),
-        }
-    }
-    for id in [NodeId(0), STALE] {
-        nodes.push(hub.start(id, options()).await);
-    }
+/// Starts two nodes with the topic `t`.
+async fn cluster() -> (Arc<Hub>, Vec<ClusterNode>) {
+    let (hub, nodes) = Hub::of(2).await;
     nodes[0].publish(message("t"), Acks::All).await.unwrap();
     (hub, nodes)
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stale_node_rejects_every_change_after_a_right_is_revoked() {
-    for has_guards in [true, false] {
-        let (hub, nodes) = cluster(has_guards).await;
-        let owner = &nodes[0].broker;
-        let everything = [
-            "allow ann all cluster",
-            "allow ann all topic *",
-            "allow ann all group *",
-        ];
-        let client = ann(owner, &nodes[1].broker, &everything).await;
-        client.add_user("bob", role(false)).await.unwrap();
-        assert_eq!(hub.catalog().version() >= 11, has_guards);
-        let denials = everything.map(|it| rule(&it.replace("allow ann", "deny *")));
-        for number in 0..CHANGES {
-            hub.set_stale(STALE, true);
-            for denial in &denials {
-                owner.add_rule(denial).await.unwrap();
-            }
-            let before = (owner.topic_names(), owner.users(), owner.rules());
-            assert_eq!(
-                change(&client, number).await,
-                Some(ErrorCode::NotAuthorized),
-                "{number}"
-            );
-            assert_eq!((owner.topic_names(), owner.users(), owner.rules()), before);
-            hub.set_stale(STALE, false);
-            for denial in &denials {
-                owner.remove_rule(denial).await.unwrap();
-            }
+    let (hub, nodes) = cluster().await;
+    let owner = &nodes[0].broker;
+    let everything = [
+        "allow ann all cluster",
+        "allow ann all topic *",
+        "allow ann all group *",
+    ];
+    let client = ann(owner, &nodes[1].broker, &everything).await;
+    client.add_user("bob", role(false)).await.unwrap();
+    assert!(hub.catalog().version() >= 11);
+    let denials = everything.map(|it| rule(&it.replace("allow ann", "deny *")));
+    for number in 0..CHANGES {
+        hub.set_stale(STALE, true);
+        for denial in &denials {
+            owner.add_rule(denial).await.unwrap();
+        }
+        let before = (owner.topic_names(), owner.users(), owner.rules());
+        assert_eq!(
+            change(&client, number).await,
+            Some(ErrorCode::NotAuthorized),
+            "{number}"
+        );
+        assert_eq!((owner.topic_names(), owner.users(), owner.rules()), before);
+        hub.set_stale(STALE, false);
+        for denial in &denials {
+            owner.remove_rule(denial).await.unwrap();
         }
     }
 }
@@ -154,7 +142,7 @@ async fn a_stale_node_rejects_every_change_after_a_right_is_revoked() {
 #[tokio::test(start_paused = true)]
 async fn every_way_to_lose_a_right_stops_a_change_through_a_stale_node() {
     for ending in ["deleted", "revoked", "demoted", "first user"] {
-        let (hub, nodes) = cluster(true).await;
+        let (hub, nodes) = cluster().await;
         let owner = &nodes[0].broker;
         let mut client = nodes[1].client(LoginOptions::default());
         if ending != "first user" {
@@ -181,7 +169,7 @@ async fn every_way_to_lose_a_right_stops_a_change_through_a_stale_node() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unrelated_account_change_does_not_fail_a_request_through_a_stale_node() {
-    let (hub, nodes) = cluster(true).await;
+    let (hub, nodes) = cluster().await;
     let client = ann(&nodes[0].broker, &nodes[1].broker, &[]).await;
     client.add_user("bob", role(false)).await.unwrap();
     hub.set_stale(STALE, true);
@@ -191,7 +179,7 @@ async fn an_unrelated_account_change_does_not_fail_a_request_through_a_stale_nod
 
 #[tokio::test(start_paused = true)]
 async fn a_change_without_logins_does_not_raise_the_catalog_version() {
-    let (hub, nodes) = cluster(true).await;
+    let (hub, nodes) = cluster().await;
     let client = nodes[1].client(LoginOptions::default());
     assert_eq!(change(&client, 1).await, None);
     assert!(hub.catalog().version() <= 9);
@@ -199,7 +187,7 @@ async fn a_change_without_logins_does_not_raise_the_catalog_version() {
 
 #[tokio::test(start_paused = true)]
 async fn deleting_records_fails_if_no_majority_confirms_the_right() {
-    let (hub, nodes) = cluster(true).await;
+    let (hub, nodes) = cluster().await;
     let client = ann(&nodes[0].broker, &nodes[1].broker, &[]).await;
     hub.cut(STALE, true);
     let name = topic("t");
@@ -264,7 +252,7 @@ async fn a_shared_consumer_name_and_a_foreign_cursor_reveal_no_hidden_topic() {
 
 #[tokio::test(start_paused = true)]
 async fn the_first_valid_rule_for_mqtt_names_raises_the_version() {
-    let (hub, nodes) = cluster(true).await;
+    let (hub, nodes) = cluster().await;
     let owner = &nodes[0].broker;
     let invalid = owner.add_rule(&rule("allow * read mqtt a/%c")).await;
     assert!(invalid.is_err() && hub.catalog().version() < catalog::VERSION_OF_MQTT);
@@ -276,7 +264,7 @@ async fn the_first_valid_rule_for_mqtt_names_raises_the_version() {
 
 #[tokio::test(start_paused = true)]
 async fn a_claim_of_mqtt_names_needs_alter_on_the_cluster() {
-    let (hub, nodes) = cluster(true).await;
+    let (hub, nodes) = cluster().await;
     let owner = &nodes[0].broker;
     let claim = |name: &str, filter: &str| NewTopic {
         mqtt_filter: Some(filter.to_owned()),

@@ -12,7 +12,7 @@ use test_broker::{eventually, options};
 
 use crate::calls::Calls as _;
 use crate::cluster::{Hub, until_applied};
-use crate::fixtures::{offset, record, texts, time, topic};
+use crate::fixtures::{offset, record, texts, time};
 use crate::gossip::Reader;
 use crate::memory::MemoryStore;
 use crate::node::{Engine, Node, on_both_engines};
@@ -242,13 +242,4 @@ async fn a_gossip_node_deduplicates_ids_without_a_majority() {
     assert_eq!(place(again), (at, true));
     hub.return_to_majority(NodeId(1));
     Reader::of(&nodes[0].broker, &name, 1).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_of_an_older_release_blocks_ids() {
-    let (_hub, node) = Hub::with_older_node_down().await;
-    send(&node.broker, &topic("t"), record("0")).await.unwrap();
-    let refused = send(&node.broker, &topic("t"), with_id("a", "1")).await;
-    let why = refused.unwrap_err().to_string();
-    assert!(why.contains("an older release"), "{why}");
 }

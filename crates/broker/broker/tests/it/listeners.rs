@@ -2,7 +2,7 @@
 
 use model::NodeId;
 use sorted::SortedMap;
-use test_broker::{eventually, options};
+use test_broker::eventually;
 
 use crate::cluster::{ClusterNode, Hub};
 
@@ -34,17 +34,4 @@ async fn listeners_are_matched_by_position() {
     until_known(&nodes[0], 0, &["a:1", "", ""]).await;
     until_known(&nodes[1], 1, &["a:2", "b:2", ""]).await;
     assert_eq!(hub.catalog().version(), version);
-}
-
-#[tokio::test(start_paused = true)]
-async fn listeners_are_not_fetched_from_an_older_release() {
-    let (hub, mut nodes) = Hub::of(1).await;
-    hub.register_older(NodeId(2));
-    let older = hub.start(NodeId(2), options()).await;
-    advertise(&older, &["c:1"]);
-    hub.register(NodeId(1));
-    nodes.push(hub.start(NodeId(1), options()).await);
-    advertise(&nodes[1], &["b:1"]);
-    advertise(&nodes[0], &["a:1"]);
-    until_known(&nodes[0], 0, &["a:1", "b:1"]).await;
 }

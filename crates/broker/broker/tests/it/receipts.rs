@@ -6,8 +6,7 @@ use test_broker::until;
 
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
-use crate::fixtures::{producer_batch, publish_of, record, replicated_topic, topic};
-use crate::reconcile::first_led_by;
+use crate::fixtures::{producer_batch, record, replicated_topic, topic};
 
 async fn publish(node: &ClusterNode, name: &TopicName, acks: Acks) -> Receipt {
     let publish = Publish::new(name, vec![record("a"), record("b")]);
@@ -76,16 +75,4 @@ async fn a_gossip_receipt_names_the_nodes_that_confirmed() {
         (receipt.mode, checked(&receipt, &name, &nodes).len()),
         (Mode::Gossip, 2)
     );
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_leader_of_an_earlier_release_is_not_asked_for_nodes() {
-    let (_hub, nodes) = Hub::with_older_node().await;
-    let name = topic("t");
-    let created = nodes[0].create(replicated_topic("t", 2, 1)).await;
-    let publish = publish_of(&name, &["a"]).to(first_led_by(&created, NodeId(1)));
-    let receipts = nodes[0].publish(publish, Acks::All).await.unwrap();
-    assert_eq!((receipts[0].copies, receipts[0].nodes.len()), (1, 0));
-    let stats = nodes[0].monitor().cluster_stats().await;
-    assert_eq!((stats.nodes.len(), stats.unavailable[0].0), (1, NodeId(1)));
 }

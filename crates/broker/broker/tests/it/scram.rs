@@ -9,7 +9,6 @@ use login::{LoginProof, ScramCredential, ScramExchange, ScramStart};
 use model::NodeId;
 
 use crate::cluster::Hub;
-use crate::fixtures::assert_mentions;
 
 async fn start(node: &Broker, user: &str) -> ScramExchange {
     let first = ScramStart::parse(format!("n,,n={user},r=x").as_bytes()).unwrap();
@@ -80,18 +79,12 @@ async fn guesses_are_throttled_without_delaying_passwords() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn importing_credentials_needs_all_nodes_to_be_upgraded() {
+async fn importing_credentials_raises_the_version() {
     let (hub, nodes) = Hub::of(1).await;
     let (node, change) = (&nodes[0].broker, credential("a"));
     let version = hub.catalog().version();
     node.change_scram("ann", &change).await.unwrap_err();
     assert_eq!(hub.catalog().version(), version, "a first user is refused");
-
-    add_root(node).await;
-    hub.register_older(NodeId(1));
-    let why = node.change_scram("ann", &change).await.unwrap_err();
-    assert_mentions(why, "an older release");
-    assert_eq!(node.users().len(), 1);
 
     let (hub, nodes) = Hub::of(2).await;
     let node = &nodes[1].broker;

@@ -28,9 +28,11 @@ fn the_receipts_of_transactions_stay_readable() {
                 it.nodes.to_vec(),
             )
         });
-        (
-            encode_receipts(&receipts, kind == "with_nodes"),
-            format!("{:?}", Vec::from_iter(described)),
-        )
+        // The older form is only read.
+        let written = match kind {
+            "with_nodes" => encode_receipts(&receipts),
+            _ => bytes,
+        };
+        (written, format!("{:?}", Vec::from_iter(described)))
     });
 }

@@ -77,7 +77,7 @@ impl<'a> Connection<'a> {
             silence_max: silence + keep_alive.unwrap_or_default(),
             caller: Caller {
                 claim: session.they,
-                release: session.release,
+                release: Some(session.release),
                 address: transport.address,
                 certificate: transport.certificate,
             },

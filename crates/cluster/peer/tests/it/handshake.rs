@@ -192,11 +192,30 @@ async fn incompatible_versions_are_rejected_with_a_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_release_before_the_oldest_peer_is_refused_with_the_way_to_upgrade() {
+    let two = Node::plain(2).await;
+    let previous = Release {
+        version: "0.2.0".to_owned(),
+        commands: catalog::OLDEST_PEER_VERSION - 1,
+    };
+    for (newest, release) in [(VERSION, None), (NEWEST_VERSION, Some(previous))] {
+        let mut hello = raw::hello(claim(1));
+        (hello.newest, hello.release) = (newest, release);
+        let (_, verdict) = raw::handshake(&two.address, &Message::Hello(hello).encode()).await;
+        let Message::Refusal { code, reason } = verdict else {
+            panic!("{verdict:?}")
+        };
+        assert_eq!(code, RejectionCode::Version);
+        assert!(reason.starts_with("node 1 runs a release before 0.3.0; upgrade"));
+        assert!(reason.ends_with("start this release on each"), "{reason}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_compatible_newer_version_may_append_fields() {
     let two = Node::plain(2).await;
     let mut hello = raw::hello(claim(1));
     hello.newest = NEWEST_VERSION + 1;
-    hello.release = Some(Release::own());
     let mut bytes = Message::Hello(hello).encode().to_vec();
     bytes.extend_from_slice(b"what we do not know");
     bytes[10] += 19;

@@ -16,13 +16,13 @@ use crate::node::{TIMEOUT, claim};
 
 pub(crate) fn hello(claim: PeerIdentity) -> Hello {
     Hello {
-        newest: VERSION,
+        newest: peer::protocol::NEWEST_VERSION,
         oldest: VERSION,
         lane: Lane::Data,
         has_key: false,
         nonce: [9; 32],
         claim,
-        release: None,
+        release: Some(peer::Release::own()),
     }
 }
 

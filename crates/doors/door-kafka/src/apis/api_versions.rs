@@ -31,19 +31,13 @@ pub(super) fn handle(cx: &Context, request: ApiVersionsRequest) -> Ready<ApiVers
             .knows_unknown_offsets
             .store(true, Ordering::Relaxed);
     }
-    ready(respond(
-        cx.session.apis,
-        cx.version,
-        request,
-        cx.client().supports_reconciling(),
-    ))
+    ready(respond(cx.session.apis, cx.version, request))
 }
 
 pub(crate) fn respond(
     served: ApiTable,
     version: i16,
     request: ApiVersionsRequest,
-    is_upgraded: bool,
 ) -> ApiVersionsResponse {
     let software = [
         request.client_software_name,
@@ -53,11 +47,8 @@ pub(crate) fn respond(
     if version >= 3 && !software.iter().all(|text| is_software_name(text)) {
         return response.with_error_code(ResponseError::InvalidRequest.code());
     }
-    // Its language bindings name the library in either field.
-    let shows_all = is_upgraded || software.iter().any(|text| text.contains("rdkafka"));
-    let is_shown = |api: &&Api| shows_all || api.key != ApiKey::ConsumerGroupHeartbeat as i16;
     let mut apis = Vec::<ApiVersion>::new();
-    for api in served.all().filter(is_shown) {
+    for api in served.all() {
         let by_key = apis.partition_point(|it| it.api_key < api.key);
         apis.insert(by_key, advertised(api));
     }

@@ -1,9 +1,11 @@
 //! The versions that nodes announce in their boot ids.
 
-use catalog::{Catalog, Command, Encryption, NEWEST_VERSION, Registration, new_boot_id};
+use catalog::{Catalog, Encryption, NEWEST_VERSION, Registration, new_boot_id};
 use model::BootId;
 
 use crate::clusters::{applied, boot, cluster, forget, node, register, set_fenced, start};
+
+const NEXT_VERSION: u8 = NEWEST_VERSION + 1;
 
 /// Registers another boot of node `id` of [`cluster`].
 pub(crate) fn restart(catalog: &mut Catalog, id: u8, boot: BootId) {
@@ -18,10 +20,24 @@ pub(crate) fn restart(catalog: &mut Catalog, id: u8, boot: BootId) {
 fn upgraded(nodes: u8) -> Catalog {
     let mut catalog = cluster(nodes);
     for id in 0..nodes {
-        assert!(!catalog.all_understand(1), "node {id} has not announced");
         restart(&mut catalog, id, new_boot_id([id; 16], Encryption::Off));
     }
     catalog
+}
+
+fn of_next_release(nodes: u8) -> Catalog {
+    let mut catalog = cluster(nodes);
+    for id in 0..nodes {
+        let mut boot = *new_boot_id([id; 16], Encryption::Off).as_bytes();
+        boot[15] = NEXT_VERSION;
+        restart(&mut catalog, id, BootId::from_bytes(boot));
+    }
+    catalog
+}
+
+fn older_than(catalog: &Catalog, version: u8) -> Vec<u16> {
+    let nodes = catalog.nodes_older_than(version);
+    nodes.map(|node| node.id.0).collect()
 }
 
 #[test]
@@ -41,37 +57,33 @@ fn an_upgrade_is_recorded_without_raising_the_version_or_the_format() {
     assert_eq!(bytes.first(), cluster(3).encode().first());
     let restored = Catalog::decode(&bytes).unwrap();
     assert_eq!(restored.version(), 0);
-    assert!(restored.all_understand(NEWEST_VERSION));
-    assert!(!restored.all_understand(NEWEST_VERSION + 1));
+    assert!(older_than(&restored, NEWEST_VERSION).is_empty());
+    assert_eq!(older_than(&restored, NEXT_VERSION), [0, 1, 2]);
+}
+
+/// Such a node cannot connect until it is upgraded.
+#[test]
+fn a_node_that_last_ran_a_release_before_the_oldest_peer_blocks_only_later_versions() {
+    assert!(older_than(&cluster(2), catalog::OLDEST_PEER_VERSION).is_empty());
+    assert_eq!(older_than(&cluster(2), NEXT_VERSION), [0, 1]);
 }
 
 #[test]
 fn a_rollback_or_a_new_node_of_an_older_release_withdraws_the_version() {
-    let mut rolled_back = upgraded(3);
-    restart(&mut rolled_back, 1, boot(200));
-    let mut joined = upgraded(3);
-    applied(&mut joined, &register(start(9, 200)));
-    for (catalog, older) in [(rolled_back, 1), (joined, 3)] {
-        assert!(!catalog.all_understand(NEWEST_VERSION));
-        let nodes = catalog.nodes_not_announcing(NEWEST_VERSION);
-        assert_eq!(nodes.map(|node| node.id.0).collect::<Vec<_>>(), [older]);
-    }
+    let mut catalog = of_next_release(3);
+    assert!(older_than(&catalog, NEXT_VERSION).is_empty());
+    restart(&mut catalog, 1, new_boot_id([200; 16], Encryption::Off));
+    applied(&mut catalog, &register(start(9, 201)));
+    assert_eq!(older_than(&catalog, NEXT_VERSION), [1, 3]);
 }
 
 #[test]
 fn a_node_whose_disk_was_given_up_does_not_count() {
-    let mut catalog = upgraded(3);
+    let mut catalog = of_next_release(3);
     restart(&mut catalog, 1, boot(200));
     set_fenced(&mut catalog, 1, true);
-    assert!(!catalog.all_understand(NEWEST_VERSION));
+    assert_eq!(older_than(&catalog, NEXT_VERSION), [1]);
     let given_up = forget(&catalog, 1, false);
     applied(&mut catalog, &given_up);
-    assert!(catalog.all_understand(NEWEST_VERSION));
-}
-
-#[test]
-fn a_raised_version_needs_no_announcement() {
-    let mut catalog = cluster(3);
-    applied(&mut catalog, &Command::RaiseVersion { version: 4 });
-    assert!(catalog.all_understand(4) && !catalog.all_understand(5));
+    assert!(older_than(&catalog, NEXT_VERSION).is_empty());
 }

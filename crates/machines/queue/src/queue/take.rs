@@ -123,6 +123,11 @@ impl Queue {
                 break;
             }
             self.open.update(number, |Entry { status, .. }| {
+                debug_assert_eq!(
+                    status.state,
+                    MessageState::Ready,
+                    "a message was leased twice"
+                );
                 status.state = MessageState::Leased;
                 status.attempts = status.attempts.saturating_add(1);
                 status.serial = status.serial.saturating_add(1);
@@ -148,6 +153,7 @@ impl Queue {
     /// Replaces a lease by a new one for the same attempt, so that the abandoned request cannot give the message back.
     fn reissue(&mut self, number: MessageNumber, holder: &Arc<Holder>) -> Option<GrantedLease> {
         self.open.update(number, |entry| {
+            debug_assert_eq!(entry.status.state, MessageState::Leased);
             entry.status.serial = entry.status.serial.saturating_add(1);
             entry.status.holder = Some(Arc::clone(holder));
             entry.deadline = None;

@@ -89,52 +89,17 @@ impl JoinTransport for JoinClient {
         Box::pin(async move { response.await.map_err(ProbeFailure::from) })
     }
 
-    fn join(
-        &self,
-        peer: PeerAddress,
-        others: Vec<PeerAddress>,
-    ) -> BoxFuture<'static, Result<JoinResult, StartError>> {
-        Box::pin(self.clone().join_through(peer, others))
+    fn join(&self, peer: PeerAddress) -> BoxFuture<'static, Result<JoinResult, StartError>> {
+        Box::pin(self.clone().join_through(peer))
     }
 }
 
 impl JoinClient {
-    async fn join_through(
-        self,
-        peer: PeerAddress,
-        others: Vec<PeerAddress>,
-    ) -> Result<JoinResult, StartError> {
-        if let Err(failure) = self.check_knows_edges(&peer).await {
-            return Ok(Err(failure));
-        }
-        let joined = match self.id_offer(&peer).await {
-            Ok(Some(offer)) => return self.accept(offer, &peer).await,
-            Ok(None) => self.register(&peer).await,
-            Err(error) => return Ok(Err(JoinFailure::NotNow(error.why))),
-        };
-        if is_id_unavailable(&joined) {
-            // During a rolling upgrade, only some members make offers.
-            for other in others.iter().filter(|other| **other != peer) {
-                if let Ok(Some(offer)) = self.id_offer(other).await {
-                    return self.accept(offer, &peer).await;
-                }
-            }
-        }
-        Ok(joined)
-    }
-
-    /// Keeps an edge node from joining through a member of an earlier release, which would register it as a hub.
-    async fn check_knows_edges(&self, peer: &PeerAddress) -> Result<(), JoinFailure> {
-        if !catalog::is_edge_boot(self.registration.boot) {
-            return Ok(());
-        }
-        let target = Target::anybody(peer.to_string());
-        match self.peers.who(&target, PROBE_TIMEOUT).await {
-            Ok(member) if catalog::knows_edges(member.boot) => Ok(()),
-            Ok(_) => Err(JoinFailure::Never(format!(
-                "the node at {peer} runs a release that knows no edge nodes; upgrade the cluster first, or start this node without --edge"
-            ))),
-            Err(error) => Err(JoinFailure::NotNow(ProbeError::from(error).why)),
+    async fn join_through(self, peer: PeerAddress) -> Result<JoinResult, StartError> {
+        match self.id_offer(&peer).await {
+            Ok(Some(offer)) => self.accept(offer, &peer).await,
+            Ok(None) => Ok(self.register(&peer).await),
+            Err(error) => Ok(Err(JoinFailure::NotNow(error.why))),
         }
     }
 
@@ -159,14 +124,13 @@ impl JoinClient {
         })
     }
 
-    /// Asks for an id, if this node's is tentative. A member of an earlier release makes no offer.
+    /// Asks for an id, if this node's is tentative.
     async fn id_offer(&self, peer: &PeerAddress) -> Result<Option<IdOffer>, ProbeError> {
         let Some(request) = self.id_request.as_ref().map(IdRequest::encode) else {
             return Ok(None);
         };
         let response = call(&self.peers, peer, Service::Discover, request, PROBE_TIMEOUT).await?;
-        let offer = (!response.is_empty()).then(|| IdOffer::decode(&response));
-        Ok(offer.transpose()?)
+        Ok(Some(IdOffer::decode(&response)?))
     }
 
     async fn register(&self, peer: &PeerAddress) -> JoinResult {

@@ -206,13 +206,6 @@ impl Formation {
         })
     }
 
-    /// Returns the addresses of all known peers, whether or not they have responded.
-    pub(crate) fn others(&self) -> Vec<PeerAddress> {
-        let peers = self.peers.iter();
-        let others = peers.filter(|(_, peer)| peer.state != PeerState::Ourselves);
-        others.map(|(address, _)| address.clone()).collect()
-    }
-
     /// Describes the peers that block a decision, as a text that follows "waiting for".
     pub(crate) fn waiting(&self) -> String {
         let Some(list) = &self.list else {

@@ -31,12 +31,8 @@ pub(crate) trait JoinTransport: Send + Sync + 'static {
         request: ProbeRequest,
     ) -> BoxFuture<'static, Result<ProbeResponse, ProbeFailure>>;
 
-    /// Sends the join request to `peer`. `others` may be asked for an id.
-    fn join(
-        &self,
-        peer: PeerAddress,
-        others: Vec<PeerAddress>,
-    ) -> BoxFuture<'static, Result<JoinResult>>;
+    /// Sends the join request to `peer`.
+    fn join(&self, peer: PeerAddress) -> BoxFuture<'static, Result<JoinResult>>;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -181,9 +177,8 @@ impl Search {
         cluster: ClusterId,
         through: Vec<PeerAddress>,
     ) -> Result<Option<SearchOutcome>> {
-        let others = self.seeker.formation.lock().others();
         for peer in through {
-            match self.transport.join(peer.clone(), others.clone()).await? {
+            match self.transport.join(peer.clone()).await? {
                 Ok(Ok(outcome)) => {
                     tracing::info!(%cluster, through = %peer, "joined a cluster");
                     return Ok(Some(SearchOutcome::Joined(outcome)));
@@ -267,11 +262,7 @@ mod tests {
             })
         }
 
-        fn join(
-            &self,
-            _: PeerAddress,
-            _: Vec<PeerAddress>,
-        ) -> BoxFuture<'static, Result<JoinResult>> {
+        fn join(&self, _: PeerAddress) -> BoxFuture<'static, Result<JoinResult>> {
             let refusal = self.0.refuses.clone();
             Box::pin(async move { Ok(Ok(refusal.map_or(Ok(RegistrationOutcome::Done), Err))) })
         }

@@ -92,7 +92,7 @@ impl JoinResponder {
 
     async fn offer_id(&self, request: &IdRequest, broker: PendingBroker) -> Bytes {
         let Ok((_, monitor)) = broker.await else {
-            // Startup has failed. An empty response would mean that this release makes no offers.
+            // Startup has failed. A caller of release 0.3.0 would take an empty response for "no offer".
             return std::future::pending().await;
         };
         let names = monitor.node_names().unambiguous();

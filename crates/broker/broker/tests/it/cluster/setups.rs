@@ -76,24 +76,6 @@ impl Hub {
         Self::with_topic(nodes, topic_in_mode("news", Mode::Gossip, Some(replicas))).await
     }
 
-    /// Starts two nodes, of which node 1 is registered as one of an older release.
-    pub(crate) async fn with_older_node() -> Started {
-        let hub = Self::registered(1);
-        hub.register_older(NodeId(1));
-        let newer = hub.start(NodeId(0), options()).await;
-        let older = hub.start(NodeId(1), options()).await;
-        (hub, vec![newer, older])
-    }
-
-    /// Starts node 0 of a cluster whose other node is down, and last ran an older release.
-    pub(crate) async fn with_older_node_down() -> (Arc<Self>, ClusterNode) {
-        let hub = Self::registered(1);
-        hub.register_older(NodeId(1));
-        hub.fence(NodeId(1), true);
-        let node = hub.start(NodeId(0), options()).await;
-        (hub, node)
-    }
-
     /// Simulates a crash. Copies the files first, because a dropped broker closes them cleanly at an unpredictable time.
     pub(crate) fn crash(&self, node: ClusterNode) -> CrashedNode {
         self.forget(node.id);

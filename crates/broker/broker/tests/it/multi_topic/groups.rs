@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    Assignment, Client, GroupPollRequest, MultiCommit, MultiGroupPollRequest, MultiPollRequest,
-    MultiPollResponse, ReadStart,
+    Assignment, Client, GroupPollRequest, MultiCommit, MultiGroupPollRequest, MultiPollResponse,
+    ReadStart,
 };
 use futures_util::future::join;
 use model::{ErrorCode, Mode, NodeId};
@@ -17,7 +17,7 @@ use crate::any_node::groups::{choose_coordinators, group_at};
 use crate::any_node::{led_by, spread};
 use crate::calls::Calls as _;
 use crate::cluster::{Hub, until_applied};
-use crate::fixtures::{assert_mentions, group_poll, subscription, topic};
+use crate::fixtures::{group_poll, subscription, topic};
 
 /// A member that commits each response with its next poll.
 pub(super) struct Member<'a> {
@@ -360,47 +360,5 @@ async fn the_assignment_omits_a_topic_while_its_predecessor_is_read() {
     for (line, partitions) in [("t.a:1", 0), ("t.a:2", 3)] {
         assert_eq!(member.read(1).await, [line]);
         assert_eq!(member.partitions(), partitions);
-    }
-}
-
-/// A leader of an earlier release is polled, and a coordinator of one is sent nothing that it cannot decode.
-#[tokio::test(start_paused = true)]
-async fn nodes_of_an_earlier_release_get_no_new_requests() {
-    let ((hub, nodes), older) = (Hub::with_older_node().await, NodeId(1));
-    let (broker, name) = (&nodes[0].broker, spread(&nodes, "t.a", 2).await);
-    choose_coordinators(&nodes[0], &name).await;
-    until_applied(&nodes).await;
-    broker
-        .send_one(&name, led_by(broker, &name, older)[0], "1")
-        .await;
-    let alone = MultiPollRequest {
-        wait: LONG,
-        ..super::from("t.*", ReadStart::Earliest)
-    };
-    assert_eq!(lines(&super::poll(broker, alone).await), ["t.a:1"]);
-    let member = MultiGroupPollRequest {
-        group: group_at(&hub, older),
-        ..Member::new(broker, "one", "t.*").poll
-    };
-    let refused = broker.group_poll_topics(member).await.unwrap_err();
-    assert_eq!(refused.code(), ErrorCode::CoordinatorUnavailable);
-    // `hark sub` of 0.2.0 looks for these words, and then polls each topic separately.
-    assert_mentions(refused, "does not know version");
-
-    // Such a leader always looks ready, so only the read finds that it is unavailable.
-    hub.cut(older, true);
-    let mut member = Member::new(broker, "one", "t.*");
-    member.poll.group = group_at(&hub, NodeId(0));
-    let alone = MultiPollRequest {
-        wait: Duration::ZERO,
-        ..super::from("t.*", ReadStart::Earliest)
-    };
-    member.join().await;
-    for polled in [
-        super::poll(broker, alone).await,
-        member.next(Duration::ZERO).await,
-    ] {
-        let unavailable = polled.unavailable.iter().map(|(_, it)| it.partition.0);
-        assert_eq!(Vec::from_iter(unavailable), led_by(broker, &name, older));
     }
 }

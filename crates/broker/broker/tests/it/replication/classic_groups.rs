@@ -1,8 +1,8 @@
-//! Classic members in a cluster: forwarding, failover, older coordinators and rights.
+//! Classic members in a cluster: forwarding, failover and rights.
 
 use std::time::Duration;
 
-use broker::{ClassicError, Client, CommittedOffset, GroupError, OffsetError, PartitionMap};
+use broker::{ClassicError, Client, CommittedOffset, OffsetError, PartitionMap};
 use groups::consumer_protocol::{
     decode_assignment, decode_subscription, encode_assignment, encode_subscription,
 };
@@ -125,22 +125,6 @@ async fn a_member_and_its_commits_outlive_the_coordinator() {
     assert_eq!(other.classic_heartbeat(group.clone(), fence).await, Ok(()));
     let found = other.committed_offsets(group, None, false).await.unwrap();
     assert_eq!(found.get(&name, FIRST), Some(&Ok(seven())));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_coordinator_of_an_older_release_gets_no_request() {
-    let (_hub, nodes) = Hub::with_older_node().await;
-    let (new, old) = (&nodes[0], &nodes[1]);
-    let group = group_of(old, old.id).await;
-    until_applied(&nodes[1..]).await;
-    let found = new.group_coordinators(&[group.as_str()]).await;
-    assert!(matches!(
-        found[0],
-        Err(GroupError::CoordinatorUnavailable(_))
-    ));
-    let refused = join(&new.broker, &group, &["t"]).await;
-    assert_eq!(code(refused), Some(ErrorCode::CoordinatorUnavailable));
-    assert_eq!(old.local_groups().await.unwrap(), []);
 }
 
 #[tokio::test(start_paused = true)]

@@ -30,6 +30,13 @@ async fn a_reader_that_prefers_a_node_reads_its_replicas() {
     let polled = broker.poll(from_replica(near, poll(&cluster.name, ReadStart::Earliest)));
     assert_eq!(texts(&polled.await.unwrap().records), ["a", "b"]);
 
+    // So it does for a stream, which resolves its start first.
+    let (name, start) = (&cluster.name, &ReadStart::Earliest);
+    broker.resolve(name, start).await.unwrap_err();
+    let cursor = broker.resolve_for(name, start, Some(near)).await.unwrap();
+    let polled = broker.poll(from_replica(near, poll(name, ReadStart::Cursor(cursor))));
+    assert_eq!(texts(&polled.await.unwrap().records), ["a", "b"]);
+
     // If the preferred node does not exist, the read falls back to the leader.
     cluster.hub.cut(leader, false);
     let gone = NodeId(9);
