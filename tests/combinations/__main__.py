@@ -34,9 +34,9 @@ class Failed(NamedTuple):
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="the hark program under test")
-    # Together, the default histories have every operation and writer, transactions in leader mode, and changes of mode
-    # under MQTT subscribers. Other weights need another seed.
-    parser.add_argument("--seed", type=int, default=160206, help="the first seed")
+    # Together, the default histories have every operation and writer, transactions in leader mode, changes of mode
+    # under MQTT subscribers, and a restore of retained messages. Other weights need another seed.
+    parser.add_argument("--seed", type=int, default=16026, help="the first seed")
     parser.add_argument("--seeds", type=int, default=3, help="the number of histories")
     parser.add_argument("--minutes", type=float, help="run further seeds for this long instead")
     parser.add_argument("--steps", type=int, default=26, help="the number of random steps in a history")

@@ -3,6 +3,7 @@
 from cluster import Cluster, Node
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
+from devices import retained_values
 from doors import TOPIC, call, record_of
 from model import KEYS, Model, Record
 from readers import Poll, Queue, Reader
@@ -46,6 +47,11 @@ def last_values(model: Model, node: Node) -> None:
         model.check_committed("a request for the last value", [found["message"]] if found else [])
         if key in by_key and key not in repeated and by_key[key].value in required:
             expect(found and found["message"], by_key[key].value, "the last value of a key")
+
+
+def retained(model: Model, node: Node) -> None:
+    if model.retained:
+        expect(retained_values(node, model.retained), model.retained, "the retained messages")
 
 
 def count(model: Model, node: Node) -> None:

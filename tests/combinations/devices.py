@@ -1,5 +1,7 @@
 """MQTT clients. The topic claims all names, so a message's key is its name."""
 
+import uuid
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
@@ -17,9 +19,10 @@ UNAVAILABLE = 0x03, 0x88, 0x89
 
 
 class Session:
-    """A persistent session, with at most one connection."""
+    """A session with at most one connection. It is persistent, unless it is `clean`."""
 
-    def __init__(self, version: int, client_id: str) -> None:
+    def __init__(self, version: int, client_id: str, *, clean: bool = False) -> None:
+        self.clean = clean
         self.version = version
         self.client_id = client_id
         self.device: Device | None = None
@@ -30,7 +33,7 @@ class Session:
             device = self.device = Device(Stream(node.address), self.version, self.client_id)
         except ConnectionError as error:
             raise NotYet(f"{self.client_id} cannot connect: {error}") from None
-        device.send(packets.connect(self.version, self.client_id, clean=False, keep_alive=0, session_expiry=3600))
+        device.send(packets.connect(self.version, self.client_id, clean=self.clean, keep_alive=0, session_expiry=3600))
         device.connack = device.take(Kind.CONNACK)
         if reason := device.connack.reason:
             raise (NotYet if reason in UNAVAILABLE else Failure)(f"{self.client_id} was refused: {device.connack}")
@@ -48,6 +51,20 @@ class Session:
         self.device = None
 
 
+def retained_values(node: Node, names: Collection[str]) -> dict[str, str]:
+    """Returns the retained messages that a new subscriber gets. Waits until it has one for each name."""
+    session = Session(V311, f"newcomer-{uuid.uuid4()}", clean=True)
+    try:
+        device, values = session.connect(node), dict[str, str]()
+        device.try_subscribe(dict.fromkeys(names, 0))
+        while len(values) < len(names):
+            if (packet := device.receive()).retain:
+                values[packet.name] = packet.text
+        return values
+    finally:
+        session.drop()
+
+
 class Publisher:
     """Publishes with QoS 1, and keeps its connection to one node."""
 
@@ -55,11 +72,11 @@ class Publisher:
         self._node = node
         self.session = Session(V311, f"publisher-{node.data.name}")
 
-    def publish(self, messages: list[Message]) -> None:
+    def publish(self, messages: list[Message], *, retain: bool = False) -> None:
         def attempt() -> None:
             device = self._connected()
             try:
-                device.publish_all((it.key, it.value) for it in messages)
+                device.publish_all(((it.key, it.value) for it in messages), retain=retain)
             except Closed:
                 for message in messages:
                     message.may_repeat = True

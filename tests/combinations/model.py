@@ -46,6 +46,8 @@ class Model:
     aborted: set[str] = field(default_factory=set)
     # The value that each partition and offset has ever named, in a receipt or a read.
     named: dict[tuple[int, int], str] = field(default_factory=dict)
+    # The value of each name that has a retained MQTT message.
+    retained: dict[str, str] = field(default_factory=dict)
     may_have_jumped: bool = False
     is_compacted: bool = False
     was_gossip: bool = False
@@ -56,11 +58,17 @@ class Model:
     # Continues when the topic is recreated, so that no value is used twice.
     numbers: "itertools.count[int]" = field(default_factory=itertools.count)
 
-    def add(self, origin: Hashable | None, *, own_key: bool = False, is_uncommitted: bool = False) -> Message:
+    def add(self, origin: Hashable | None, *, key: str | None = None, is_uncommitted: bool = False) -> Message:
         number = next(self.numbers)
-        key = f"own{number}" if own_key else f"key{number % KEYS}"
+        key = key or f"key{number % KEYS}"
         message = self.messages[f"m{number}"] = Message(key, f"m{number}", origin, is_uncommitted=is_uncommitted)
         self.note_superseded()
+        return message
+
+    def add_retained(self) -> Message:
+        """Uses only two names, so that values replace each other."""
+        message = self.add(None, key=f"state{len(self.messages) % 2}")
+        self.retained[message.key] = message.value
         return message
 
     def end_transaction(self, messages: list[Message], *, commits: bool) -> None:

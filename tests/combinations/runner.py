@@ -1,5 +1,6 @@
 """Runs one history on a cluster of its own. Every operation is valid in every state, so any part of a history is one too."""
 
+import shutil
 import signal
 import time
 import uuid
@@ -106,8 +107,11 @@ class Run:
             self.model.note([receipt])
 
     def delay(self, number: str) -> None:
-        node, message = self._node(number), self.model.add(None, own_key=True)
+        node, message = self._node(number), self.model.add(None, key=f"own-{uuid.uuid4()}")
         eventually(lambda: send("http", node, message, id=message.value, delay_ms=200))
+
+    def retain(self, number: str) -> None:
+        self.writers.retain(self._node(number), self.model.add_retained())
 
     def transact(self, door: str, number: str, count: str) -> None:
         """Runs a transaction in one request, and repeats it through the other door and another node."""
@@ -158,7 +162,7 @@ class Run:
     def check(self, number: str) -> None:
         model, node = self.model, self._node(number)
         records = eventually(lambda: checks.stored(model, self.cluster, node))
-        for check in checks.browse, checks.last_values, checks.count:
+        for check in checks.browse, checks.last_values, checks.retained, checks.count:
             eventually(partial(check, model, node))
         eventually(lambda: checks.kafka_offsets(model, self.admin, records))
         for reader in self.readers.values():
@@ -243,6 +247,30 @@ class Run:
         if self.uncommitted:
             self.producers["long"].end(commits=True)
         self.producers, self.uncommitted = {}, []
+
+    def restore(self) -> None:
+        """Replaces the cluster by a new one at the same addresses, with the backup of the old one."""
+        self.heal()
+        self.end_transaction("commit")
+        self.publish("exact_mqtt", "0", "0")
+        eventually(lambda: checks.stored(self.model, self.cluster, self.cluster.nodes[0]))
+        self.writers.close()
+        self.writers.disconnect_devices()
+        self.producers, self.with_id = {}, None
+        for name in [name for name, it in self.readers.items() if not it.outlives_topic]:
+            self.readers.pop(name).close()
+        for reader in self.readers.values():
+            reader.close()
+        backup = str(self.directory / f"backup-{self.era}")
+        self.cluster.change("backup", backup)
+        for node in self.cluster.nodes:
+            processes.kill(node.process)
+            shutil.rmtree(node.data)
+        self.cluster.start(*OPTIONS).change("restore", backup)
+        self._until_known()
+        self._note_fault()
+        self.admin = AdminClient(kafka_settings(self.cluster))
+        self.model.may_have_jumped |= self.model.was_gossip
 
     def store_sessions(self, number: str, mode: str) -> None:
         """Gives the topic `mqtt` this mode. It stays empty, but its mode decides where sessions are stored."""

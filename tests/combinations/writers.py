@@ -56,6 +56,9 @@ class Writers:
 
         return eventually(attempt)
 
+    def retain(self, node: Node, message: Message) -> None:
+        self._devices[node].publish([message], retain=True)
+
     def _cli(self, node: Node, messages: list[Message]) -> list[Record]:
         if node not in self._commands:
             command: processes.Command = [

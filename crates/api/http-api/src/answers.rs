@@ -335,7 +335,7 @@ pub struct StatusAnswer {
     /// The state of the node's storage.
     #[cfg_attr(feature = "schema", schemars(extend("enum" = ["ok", "disk_full", "disk_slow", "stopped"])))]
     pub health: Cow<'static, str>,
-    /// The cause, if `health` is `stopped`. On an edge node, also the reason why its hubs refuse it.
+    /// The cause, if `health` is `stopped`. On an edge node, also why its hubs refuse it or lack its messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The reason why a restarted node does not accept writes yet. It serves reads in the meantime.

@@ -21,6 +21,8 @@ pub struct NodeStatus {
     pub waits_for: Option<String>,
     /// The cluster that has taken the place of this edge node's hubs, as after a restore.
     pub other_cluster: Option<ClusterId>,
+    /// Set while an edge node has messages from before a restore that the cluster lacks.
+    pub former_upload: Option<String>,
     /// The topics that the node subscribes to, sorted by name.
     pub subscriptions: Vec<TopicName>,
     /// The entries of `subscriptions` that are listed only because a client has read them here recently.

@@ -106,7 +106,7 @@ impl Gossip {
             if !batches.is_empty() {
                 log.marks.lock().source_node = Some(node);
             }
-            self.store_batches(log, part.start, batches).await?;
+            self.store_batches(node, log, part.start, batches).await?;
             Ok(part.end)
         })
     }

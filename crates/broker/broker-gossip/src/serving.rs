@@ -8,6 +8,7 @@ use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::node::rebuild::RebuildSpace;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::lookup::read_failed;
+use broker_topics::log_extent::LogExtent;
 use model::limits::FETCH_BYTES_MAX;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::feeds;
@@ -29,7 +30,7 @@ impl Gossip {
                 continue;
             }
             self.note_push(from, id);
-            let end = match self.store_pushed_part(part).await {
+            let end = match self.store_pushed_part(from, part).await {
                 Ok(end) if is_edge_link => {
                     let (from, log) = (from.into(), id);
                     self.update_feeds(feeds::Input::Received { from, log, end });
@@ -75,22 +76,27 @@ impl Gossip {
         self.handle_push(from, vec![part]).await
     }
 
-    async fn store_pushed_part(&self, part: PushedBatches) -> Result<Offset, String> {
+    async fn store_pushed_part(&self, from: NodeId, part: PushedBatches) -> Result<Offset, String> {
         let topic = self.topics.gossip_by_id(part.log.topic);
         let topic = topic.ok_or_else(|| "there is no such topic".to_owned())?;
         let log = self.open_log(&topic, part.log.index).await;
         let log = log.map_err(|error| error.to_string())?;
-        self.store_batches(&log, part.start, part.batches).await?;
+        self.store_batches(from, &log, part.start, part.batches)
+            .await?;
         Ok(log.synced_end())
     }
 
     /// Appends received batches to the local replica. `start` is the log's start offset on the sender.
     pub(super) async fn store_batches(
         &self,
+        from: NodeId,
         log: &Arc<Replica>,
         start: Offset,
         batches: Vec<Batch>,
     ) -> Result<(), String> {
+        if log.synced_end() < start && !self.is_edge && self.node.is_edge_link(from) {
+            Box::pin(self.check_no_hub_has_next(log)).await?;
+        }
         self.pace_rebuild(log, &batches).await?;
         let mut batches = self.verified(log, batches).await?;
         let limit = self.accept_limit(log.id);
@@ -138,6 +144,30 @@ impl Gossip {
         }
         // Check again: another origin log may have stored the same batches concurrently.
         self.note_duplicates(log.id, &produced).await;
+        Ok(())
+    }
+
+    /// An edge node frees its disk of records that only one hub may have. A hub that lags must get those from there, because
+    /// restarting its log after them would also drop all earlier ones.
+    async fn check_no_hub_has_next(&self, log: &Replica) -> Result<(), String> {
+        let Some(topic) = self.topics.gossip_by_id(log.id.topic) else {
+            return Ok(());
+        };
+        let (mut hubs, lost) = (
+            self.topics.assigned_replicas(&topic),
+            self.node.rebuild.lost_nodes(),
+        );
+        hubs.retain(|it| *it != self.node.id() && !lost.contains(it));
+        for hub in hubs {
+            let logs = self.logs_on(hub, &topic).await;
+            let has_next = |it: &LogExtent| {
+                it.index == log.id.index
+                    && (it.extent.start..it.extent.end).contains(&log.synced_end())
+            };
+            if logs.is_none_or(|it| it.iter().any(has_next)) {
+                return Err(format!("node {hub} may have earlier records of this log"));
+            }
+        }
         Ok(())
     }
 

@@ -268,6 +268,7 @@ impl ProgressExchange {
             self.track_down_nodes();
             self.read_progress().await;
             self.progress.prune(&self.node.catalog());
+            self.prepare_to_work_alone().await;
             self.publish().await;
             tokio::select! {
                 biased;
@@ -276,6 +277,21 @@ impl ProgressExchange {
                 () = sleep(CHECK_INTERVAL) => {}
             }
             sleep(LINGER).await;
+        }
+    }
+
+    /// Creating the topic needs a majority. Without it, an edge node that is away would forget its groups' commits at a restart.
+    async fn prepare_to_work_alone(&self) {
+        if self.node.cluster.is_edge()
+            && self.node.can_propose()
+            && self.topics.gossip_by_id(PROGRESS_ID).is_none()
+            && let Ok(Err(why)) =
+                timeout(CHECK_INTERVAL, Box::pin(self.create_progress_topic())).await
+        {
+            tracing::debug!(
+                why,
+                "could not create the topic for the offsets of groups; retrying"
+            );
         }
     }
 

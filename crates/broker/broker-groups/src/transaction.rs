@@ -8,7 +8,7 @@ use broker_api::error::{FetchError, GroupError, Outage, QueueError};
 use broker_api::{ClassicError, ReadMode, ReadPositions, ReadRequest, ReadStart, TransactInput};
 use broker_partitions::topic::Topic;
 use groups::{CommitRequest, EndTransaction, Error, GroupName, GroupReply, Request};
-use model::{Offset, PartitionId};
+use model::{Delivered, Offset, PartitionId};
 use sorted::SortedSet;
 use wire::Cursor;
 use wire::transaction::{Outcome, Transaction};
@@ -20,6 +20,9 @@ use crate::error::stopping;
 use crate::member::name;
 use crate::message::GroupRequest;
 use crate::message::staged::TransactionRequest;
+
+/// Each check searches the topic for a key. Beyond these, the client gets a conflict and polls again.
+const SUPERSEDED_CHECKS_MAX: usize = 32;
 
 impl Groups {
     /// Sends a request to the group's coordinator, which may be this node.
@@ -161,28 +164,46 @@ impl Groups {
         if stored.max(first) >= from.max(first) {
             return Ok(stored.max(first) == from.max(first));
         }
-        // Markers, aborted and deleted records may lie between them.
-        let positions = ReadPositions::Start {
-            start: ReadStart::Cursor(Cursor::new(topic.id, [(id.index, stored)])),
-            partitions: Some(vec![id.index]),
-        };
-        let request = ReadRequest {
-            max_records: 1,
-            is_repeated: true,
-            mode: ReadMode::Passive,
-            ..ReadRequest::new(topic.name.clone(), positions, Duration::from_secs(1))
-        };
-        let polled = self.read.poll(request).await?;
-        match polled
-            .records
-            .first()
-            .map(|it| it.offset)
-            .or_else(|| polled.cursor.position(id.index))
-        {
-            _ if polled.cursor.topic() != topic.id => Ok(true),
-            Some(next) if next >= from || !polled.records.is_empty() => Ok(next >= from),
-            _ => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
+        // Markers, aborted, deleted and superseded records may lie between them.
+        let mut next = stored;
+        for _ in 0..SUPERSEDED_CHECKS_MAX {
+            let positions = ReadPositions::Start {
+                start: ReadStart::Cursor(Cursor::new(topic.id, [(id.index, next)])),
+                partitions: Some(vec![id.index]),
+            };
+            let request = ReadRequest {
+                max_records: 1,
+                is_repeated: true,
+                mode: ReadMode::Passive,
+                ..ReadRequest::new(topic.name.clone(), positions, Duration::from_secs(1))
+            };
+            let polled = self.read.poll(request).await?;
+            next = match polled.records.first() {
+                _ if polled.cursor.topic() != topic.id => return Ok(true),
+                Some(it) if it.offset >= from => it.offset,
+                Some(it) if self.is_superseded(topic, it).await? => it.offset.saturating_add(1),
+                Some(_) => return Ok(false),
+                None => (polled.cursor.position(id.index).filter(|it| *it >= from))
+                    .ok_or(FetchError::LeaderUnavailable(Outage::LeaderTimeout))?,
+            };
+            if next >= from {
+                return Ok(true);
+            }
         }
+        Ok(false)
+    }
+
+    /// Returns true if compaction may remove a record. The member may have read a replica that has done so already, while
+    /// another replica or a cache has not.
+    async fn is_superseded(&self, topic: &Topic, read: &Delivered) -> Result<bool, FetchError> {
+        if !self.node.catalog().is_compacted(topic.id) || read.record.key.is_none() {
+            return Ok(false);
+        }
+        let newest = self
+            .read
+            .last(&topic.name, read.record.key.as_ref(), ReadMode::Passive);
+        let is_other = |it: Delivered| (it.partition, it.offset) != (read.partition, read.offset);
+        Ok(newest.await?.is_none_or(is_other))
     }
 
     async fn end_transaction(

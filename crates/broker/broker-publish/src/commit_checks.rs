@@ -65,7 +65,7 @@ impl PublishService {
     }
 
     /// Confirms this node's leadership before returning a rejection based on producer state, which is stale on a
-    /// deposed leader.
+    /// deposed leader. An origin log never has another leader.
     pub(crate) async fn confirm_refusal(
         &self,
         replica: &Replica,
@@ -76,6 +76,7 @@ impl PublishService {
             PublishError::Fenced | PublishError::OutOfOrder { .. }
         );
         if !is_by_content
+            || replica.is_origin_log()
             || !replica.is_replicated()
             || self
                 .node

@@ -68,16 +68,7 @@ impl Transactions {
         drop(messages);
         let input = input.filter(|_| refusal.is_none());
         self.prepare().await?;
-        let logs = parts
-            .iter()
-            .map(|it| ParticipantTarget::Log(it.topic.partition_id(it.partition)));
-        let targets = logs
-            .chain(
-                input
-                    .as_ref()
-                    .map(|it| ParticipantTarget::Group(it.group().into())),
-            )
-            .collect();
+        let targets = targets_of(&parts, input.as_ref());
         let mut attempt = Attempt {
             service: Arc::clone(self),
             id: id.clone(),
@@ -279,6 +270,14 @@ impl Drop for Attempt {
             }
         }
     }
+}
+
+fn targets_of(parts: &[Part], input: Option<&TransactInput>) -> Vec<ParticipantTarget> {
+    let logs = parts
+        .iter()
+        .map(|it| ParticipantTarget::Log(it.topic.partition_id(it.partition)));
+    let group = input.map(|it| ParticipantTarget::Group(it.group().into()));
+    logs.chain(group).collect()
 }
 
 fn timed_out() -> TransactError {

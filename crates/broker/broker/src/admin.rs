@@ -54,6 +54,8 @@ pub(crate) struct Admin {
     pub(crate) trimmer: Arc<crate::trimming::Trimmer>,
     pub(crate) connections: OnceLock<Box<dyn ClientConnections>>,
     pub(crate) history: history::History,
+    /// The state of the upload of a former cluster's messages, until that is complete.
+    pub(crate) former_upload: parking_lot::Mutex<Option<String>>,
     pub(crate) started: (Timestamp, model::Instant),
 }
 
@@ -90,6 +92,7 @@ impl Admin {
                 .registration
                 .waits_for()
                 .map(|it| with_node_names(&it)),
+            former_upload: self.former_upload.lock().clone(),
             other_cluster: self.node.cluster.other_cluster(),
             subscriptions: self.gossip.subscribed_topics(),
             recent_reads: self.gossip.recently_read_topics(),

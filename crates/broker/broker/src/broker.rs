@@ -62,7 +62,10 @@ impl Broker {
 
     /// Uploads what this edge node has from a cluster which was lost, and the restored one lacks. Waits for the hubs and the
     /// restore as long as it takes. Fails only if the former data cannot be read.
-    pub fn upload_former(&self, former: crate::FormerNode) -> BoxFuture<'_, Result<(), String>> {
+    pub fn upload_former(
+        &self,
+        former: crate::former::FormerNode,
+    ) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(self.services.upload_former(former))
     }
 

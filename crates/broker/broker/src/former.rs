@@ -5,6 +5,7 @@
 
 mod compacted;
 
+use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,14 +19,15 @@ use broker_partitions::topic::Topic;
 use broker_publish::StoredRange;
 use catalog::Catalog;
 use futures_util::FutureExt as _;
-use model::{Mode, NodeId, PartitionId, Timestamp, TopicName};
+use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicName};
 use seglog::Store;
-use sorted::Order as _;
+use sorted::{Order as _, SortedMap};
 use tokio::time::sleep;
 
 use crate::services::Services;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+const NOT_UPLOADED: &str = "messages from before the restore are not uploaded yet";
 /// The number of failed rounds between two warnings.
 const ROUNDS_PER_WARNING: usize = 150;
 
@@ -49,6 +51,7 @@ struct FormerTopic {
 impl Services {
     /// Returns once all is uploaded, or if the former data cannot be read.
     pub(crate) async fn upload_former(&self, former: FormerNode) -> Result<(), String> {
+        *self.admin.former_upload.lock() = Some(NOT_UPLOADED.to_owned());
         let (directory, id) = (former.directory.clone(), former.id);
         let read = unblock(move || read_metadata(&directory, id)).await;
         let (rows, subscriptions) = read.map_err(|_| "the node is stopping")??;
@@ -82,14 +85,15 @@ impl Services {
             if has_subscribed && !has_delayed {
                 break;
             }
-            if let Some(why) = failure.filter(|_| round % ROUNDS_PER_WARNING == 1) {
-                tracing::warn!(
-                    why,
-                    "messages from before the restore are not uploaded yet; they are kept, and the node retries"
-                );
+            if let Some(why) = failure {
+                if round % ROUNDS_PER_WARNING == 1 {
+                    tracing::warn!(why, "{NOT_UPLOADED}; they are kept, and the node retries");
+                }
+                *self.admin.former_upload.lock() = Some(format!("{NOT_UPLOADED}: {why}"));
             }
             sleep(RETRY_INTERVAL).await;
         }
+        *self.admin.former_upload.lock() = None;
         tracing::info!("the messages from before the restore are uploaded");
         Ok(())
     }
@@ -118,7 +122,7 @@ impl Services {
         &self,
         former: &FormerNode,
         topic: &FormerTopic,
-    ) -> Result<(), PublishError> {
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let (store, logs) = (Arc::clone(&former.store), topic.logs.clone());
         let bounds = self.node.try_on_disk(move |_| {
             let bounds = logs
@@ -132,12 +136,9 @@ impl Services {
             return Ok(());
         }
         let target = self.restored_topic(&topic.name).await?;
-        let predecessors = self.topics.predecessors_of(&target);
-        let restored = predecessors.iter().find(|it| it.created == topic.created);
-        let restored = restored.and_then(|it| self.topics.succession(it));
-        let own = former.catalog.node(former.id).map(|it| it.slot.0);
+        let ends = self.ends_in_cluster(topic, &target).await;
         let mut ranges = Vec::from_iter(bounds.into_iter().map(|(log, bounds)| {
-            let saved_end = restored.as_ref().and_then(|it| it.end_of(log.index));
+            let saved_end = ends.get(&log.index).copied();
             StoredRange {
                 store: Arc::clone(&former.store),
                 log,
@@ -149,13 +150,18 @@ impl Services {
             .catalog
             .is_compacted(topic.logs.first().map_or(target.id, |it| it.topic))
         {
-            return self.upload_newer_values(ranges, &target).await;
+            return Ok(self.upload_newer_values(ranges, &target).await?);
+        }
+        let own = former.catalog.node(former.id).map(|it| it.slot.0);
+        if target.needs_leaders() && ranges.iter().any(|it| own != Some(it.log.index.0)) {
+            // Other sites would upload the same messages, and nothing would notice that.
+            return Err(
+                "it is in leader mode; change it to gossip mode, at least for the upload".into(),
+            );
         }
         for range in ranges {
             let messages = match target.as_gossip() {
                 Some(target) => self.publish.upload(range, &target).await?,
-                // Other sites would upload the same messages, and nothing would notice that.
-                None if own != Some(range.log.index.0) => continue,
                 None => {
                     let seed = range.offsets.start.get();
                     self.publish
@@ -163,9 +169,34 @@ impl Services {
                         .await?
                 }
             };
-            tracing::info!(topic = %topic.name, messages, "uploaded messages that the backup lacks");
+            if messages > 0 {
+                tracing::info!(topic = %topic.name, messages, "uploaded messages that the backup lacks");
+            }
         }
         Ok(())
+    }
+
+    /// Returns the offsets up to which the cluster has a former topic's logs.
+    async fn ends_in_cluster(
+        &self,
+        topic: &FormerTopic,
+        target: &Topic,
+    ) -> SortedMap<PartitionIndex, Offset> {
+        // A mistyped cluster id lets a node rejoin the cluster that it has just left.
+        if let Some(same) = topic
+            .logs
+            .first()
+            .and_then(|it| self.topics.gossip_by_id(it.topic))
+        {
+            let mut logs = self.gossip.logs_everywhere(&same).await;
+            logs.order_by(|a, b| a.extent.end.cmp(&b.extent.end));
+            return logs.iter().map(|it| (it.index, it.extent.end)).collect();
+        }
+        let predecessors = self.topics.predecessors_of(target);
+        let restored = predecessors.iter().find(|it| it.created == topic.created);
+        let restored = restored.and_then(|it| self.topics.succession(it));
+        let end = |log: &PartitionId| Some((log.index, restored.as_ref()?.end_of(log.index)?));
+        topic.logs.iter().filter_map(end).collect()
     }
 }
 

@@ -193,6 +193,7 @@ impl Services {
             remote: remote.clone(),
             connections: Default::default(),
             history: Default::default(),
+            former_upload: Default::default(),
             started: (node.clock.wall(), node.now()),
         });
         reconciler.open_topics().await?;

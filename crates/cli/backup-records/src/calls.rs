@@ -55,7 +55,7 @@ impl BackupClient {
             match &response {
                 Err(CallError::Unreachable(_)) => self.retry_for.set(Duration::ZERO),
                 Err(error) if error.is_transient() => {
-                    self.retry_for.update(|it| it.min(BRIEF_RETRY_FOR))
+                    self.retry_for.update(|it| it.min(BRIEF_RETRY_FOR));
                 }
                 _ => {}
             }

@@ -288,7 +288,7 @@ impl Run {
             Ok(copied) => return Ok(Some(copied)),
             Err(CopyError::Deleted) => {}
             Err(CopyError::Unavailable(why)) => {
-                self.copier.report(format!("could not copy {part}: {why}"))
+                self.copier.report(format!("could not copy {part}: {why}"));
             }
             Err(CopyError::Failed(why)) => {
                 return Err(Failure::new(why.exit, format!("{part}: {why}")));

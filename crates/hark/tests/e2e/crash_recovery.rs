@@ -49,7 +49,7 @@ async fn check_crash_recovery(store: &str) {
 #[tokio::test]
 async fn a_node_stops_when_its_data_directory_is_deleted() {
     for store in ["log", "sqlite"] {
-        let (_temp, mut node) = crate::fixtures::single(&["--store", store]).await;
+        let (_temp, mut node) = single(&["--store", store]).await;
         std::fs::remove_dir_all(&node.data).unwrap();
         let (code, said) = node.ends().await.unwrap();
         assert!(

@@ -13,10 +13,11 @@ use control::StoppedNode;
 use files::data_directory::ENGINE_MARKER;
 use model::ClusterId;
 use seglog::Sealer;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::error::{Result, StartError};
+use crate::plan::NodePlan;
 use crate::storage;
 
 const PREFIX: &str = "former-";
@@ -66,8 +67,13 @@ pub(crate) fn finish_moves(data: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Uploads and deletes all former data in `data`.
-pub(crate) async fn upload(data: PathBuf, sealer: Option<Arc<Sealer>>, broker: Broker) {
+/// Starts the task that uploads and deletes all former data of the node.
+pub(crate) fn spawn_upload(tasks: &mut JoinSet<()>, plan: &NodePlan, broker: &Broker) {
+    let (data, sealer) = (plan.data.clone(), plan.sealer.clone());
+    tasks.spawn(upload(data, sealer, broker.clone()));
+}
+
+async fn upload(data: PathBuf, sealer: Option<Arc<Sealer>>, broker: Broker) {
     for former in entries(&data, &[PREFIX]).unwrap_or_default() {
         while let Err(error) = upload_one(&former, sealer.clone(), &broker).await {
             let directory = former.display();

@@ -93,8 +93,7 @@ impl Node {
         // Bind the ports first, so that a second node started by mistake fails before it touches the data directory.
         let ports = Ports::bind(plan).await?;
         let disk = storage::lock(&plan.data)?;
-        former::finish_moves(&plan.data)
-            .map_err(StartError::during("set the former data aside"))?;
+        former::finish_moves(&plan.data).map_err(StartError::during("move former data"))?;
         let (own, clock, mut tasks) = (ports.own, SystemClock::new(), JoinSet::new());
 
         // Load the node's identity, then start outgoing connections and Raft.
@@ -124,8 +123,7 @@ impl Node {
         let mut registration = Registration::spawn(Arc::clone(&join), membership);
         tasks.spawn(stay_reachable(Arc::clone(&join), own.peer.clone()));
         let readable = registration.unless_failed(join.progress.wait_until_readable());
-        let waiting = ports.http.until(plan, &join, readable);
-        let (readable, http) = waiting.await?;
+        let (readable, http) = ports.http.until(plan, &join, readable).await?;
         readable?;
         plan.cluster.record_name(&plan.data);
 
@@ -152,17 +150,12 @@ impl Node {
             tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, on_map.clone()));
         }
         plan.access.spawn_tasks(&mut tasks, &broker, clock);
-        tasks.spawn(former::upload(
-            plan.data.clone(),
-            plan.sealer.clone(),
-            broker.clone(),
-        ));
+        former::spawn_upload(&mut tasks, plan, &broker);
         spawn_cluster_tasks(&mut tasks, cluster, join);
-        let client_ports = client_ports(plan, &own, &door, main, &extra, on_map);
         Ok(Self {
+            client_ports: client_ports(plan, &own, &door, main, &extra, on_map),
             own,
             member,
-            client_ports,
             extra_ports: extra,
             files: VitalFiles::of(&plan.data),
             door,

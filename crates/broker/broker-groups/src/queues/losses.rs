@@ -21,7 +21,7 @@ impl QueueHost {
     pub(super) fn on_unread_gaps(&self, state: &mut HostState, gaps: Vec<Gap>) {
         if !gaps.is_empty() {
             self.handle(state, Input::Skipped(gaps.iter().map(records_in).sum()));
-            report(state, gaps);
+            self.report(state, gaps);
         }
     }
 
@@ -39,7 +39,7 @@ impl QueueHost {
                 }
                 gap.to = last.map_or(gap.from, |it| it.saturating_add(1));
                 if !is_copy && gap.from < gap.to {
-                    report(state, [gap]);
+                    self.report(state, [gap]);
                 }
             }
         });
@@ -81,11 +81,22 @@ impl QueueHost {
         self.look_up(first.as_slice()).await;
         self.catch_up().await;
     }
-}
 
-fn report(state: &mut HostState, gaps: impl IntoIterator<Item = Gap>) {
-    state.reader.gaps.extend(gaps);
-    state.reader.gaps.truncate(GAPS_MAX);
+    fn report(&self, state: &mut HostState, gaps: impl IntoIterator<Item = Gap>) {
+        let topic = state.queue.topic();
+        if let Some(topic) = topic.and_then(|it| self.services.topics.by_name(it)) {
+            let pending = &mut state.reader.gaps;
+            pending.extend(gaps.into_iter().map(|gap| (topic.id, gap)));
+            pending.truncate(GAPS_MAX);
+        }
+    }
+
+    /// Leaves out the gaps of a deleted topic, whose offsets mean other messages in a new one of its name.
+    pub(super) fn take_gaps(&self, state: &mut HostState) -> Vec<Gap> {
+        let gaps = state.reader.gaps.drain(..);
+        let current = gaps.filter(|(topic, _)| !self.services.node.catalog().is_deleted(*topic));
+        current.map(|(_, gap)| gap).collect()
+    }
 }
 
 /// Returns the number of records in a gap. Across a jump, only those after it are known.

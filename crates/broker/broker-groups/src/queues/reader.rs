@@ -57,8 +57,8 @@ pub(super) struct ReaderState {
     /// The time at which a take last began or ended, or at which the queue was loaded.
     pub(super) last_take: Instant,
     pub(super) has_had_take: bool,
-    /// Gaps that no worker has received yet.
-    pub(super) gaps: Vec<Gap>,
+    /// Gaps that no worker has received yet, each with the id that the topic had then.
+    pub(super) gaps: Vec<(TopicId, Gap)>,
     /// The outcome of the latest read.
     pub(super) unavailable: Result<Vec<PartitionOutage>, FetchError>,
 }

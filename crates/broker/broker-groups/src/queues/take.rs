@@ -128,7 +128,7 @@ impl QueueHost {
             }
             Err(_) => {}
         }
-        taken.gaps = std::mem::take(&mut state.reader.gaps);
+        taken.gaps = self.take_gaps(&mut state);
         let topic = state
             .queue
             .topic()

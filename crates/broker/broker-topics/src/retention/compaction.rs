@@ -72,7 +72,10 @@ impl Retention {
             for log in topic.replicas() {
                 let state = state.entry(log.id).or_default();
                 let _compacting = self.compacting.lock().await;
-                if let Err(why) = self.compact(topic, &log, state).await {
+                // A replica that has moved away meanwhile needs no warning.
+                if let Err(why) = self.compact(topic, &log, state).await
+                    && topic.replica(log.id.index).is_some()
+                {
                     tracing::warn!(topic = %topic.name, partition = %log.id.index, why, "compaction failed; retrying at the next interval");
                 }
             }
@@ -210,6 +213,7 @@ impl Retention {
             let store = survivors.store;
             let replaced = store.replace(log.id, offsets, survivors);
             log.cache.partial.forget();
+            log.cache.tail.clear();
             match replaced {
                 Ok(()) => Ok(true),
                 Err(StoreError::Full) if is_full => Ok(false),

@@ -48,10 +48,10 @@ impl Admin {
             let deletions = chunk
                 .iter()
                 .map(|(link, (index, end))| self.delete_records_of(link, *index, *end));
-            join_all(deletions)
-                .await
-                .into_iter()
-                .try_for_each(|it| it.map(drop))?;
+            if let Some(error) = join_all(deletions).await.into_iter().find_map(Result::err) {
+                self.note_deletion(chain.current()).await;
+                return Err(error);
+            }
         }
         self.trim_everywhere(chain.current()).await;
         Ok(emptied)

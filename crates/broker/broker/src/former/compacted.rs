@@ -38,11 +38,11 @@ impl Services {
                 records.iter().for_each(|it| newest.add(it));
             }
         }
-        if !newest.versions.is_empty() {
-            self.remove_superseded(&mut newest, target).await?;
-        }
+        let mut unread = ReadStart::Earliest;
         for mut range in ranges {
             while let Some(records) = self.publish.read_next(&mut range).await? {
+                // Clients publish meanwhile, and in one log a later record wins whatever its timestamp.
+                unread = self.remove_superseded(&mut newest, target, unread).await?;
                 let newer = records.into_iter().filter(|it| newest.contains(it));
                 let newer = Vec::from_iter(newer.map(|it| without_id(it.record)));
                 if !newer.is_empty() {
@@ -56,23 +56,30 @@ impl Services {
         Ok(())
     }
 
-    /// Reads the whole topic, and removes the keys that have a value there which is not older.
+    /// Reads the topic from `start` on, and removes the keys that have a value there which is not older. Returns the position
+    /// that it has reached.
     async fn remove_superseded(
         &self,
         newest: &mut NewestRecords,
         target: &Topic,
-    ) -> Result<(), PublishError> {
+        mut start: ReadStart,
+    ) -> Result<ReadStart, PublishError> {
         let failed = |error| PublishError::store_failed(error);
-        let (mut start, began) = (ReadStart::Earliest, self.node.time());
+        let began = self.node.time();
+        // Only the first read may need other nodes, and a wait at the end would let more records pass unseen.
+        let wait = match start {
+            ReadStart::Earliest => READ_WAIT,
+            _ => Duration::ZERO,
+        };
         loop {
-            let mut request = ReadRequest::new(target.name.clone(), start.into(), READ_WAIT);
+            let mut request = ReadRequest::new(target.name.clone(), start.into(), wait);
             request.is_repeated = true;
             let polled = self.read.poll(request).await.map_err(failed)?;
             polled
                 .records
                 .iter()
                 .for_each(|it| newest.remove_if_older(&it.record));
-            // A steady publisher must not keep the read going. Its later values win by their timestamps.
+            // A steady publisher must not keep the read going.
             if polled
                 .records
                 .iter()
@@ -83,7 +90,7 @@ impl Services {
                     .by_id(polled.cursor.topic())
                     .is_some_and(|it| !it.is_superseded());
                 if is_past_backup {
-                    return Ok(());
+                    return Ok(ReadStart::Cursor(polled.cursor));
                 }
                 if polled.records.is_empty() {
                     return Err(PublishError::LeaderUnavailable(Outage::LeaderTimeout));

@@ -194,6 +194,22 @@ async fn a_recreated_topic_is_read_from_its_start() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_gaps_of_a_deleted_topic_are_not_reported_for_a_new_one() {
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
+    send(&node.broker, &["a1", "a2"]).await;
+    let [a1] = take(&node.broker, ["a1"]).await;
+    answer(&node.broker, &a1, NACK).await.unwrap();
+    node.delete_before(&name, PartitionIndex(0), offset(2))
+        .await;
+    until_queue(&node.broker, |it| it.totals.lost == 2).await;
+
+    node.delete_topic(&name).await.unwrap();
+    send(&node.broker, &["b1"]).await;
+    let taken = node.take(request(10, HOUR)).await.unwrap();
+    assert_eq!((taken.records.len(), taken.gaps), (1, Vec::new()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_reset_or_deleted_queue_refuses_its_old_leases() {
     let node = Node::new(Engine::Log).await;
     let (broker, name) = (&node.broker, topic("t"));

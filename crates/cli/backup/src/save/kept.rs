@@ -55,9 +55,11 @@ impl Run {
             .topic
             .id()
             .and_then(|id| self.deletions.borrow().get(&id).copied());
-        let is_unusual = deleted_at >= Some(earlier.copied) || retention(earlier) != retention(now);
-        let is_newly_compacted = now.topic.is_compacted && !earlier.topic.is_compacted;
-        is_unusual && has_lost_records(earlier, now) || is_newly_compacted && earlier.records() > 0
+        // A new setting may delete records only after this run, which the next one would take for the usual retention.
+        let has_new_settings = retention(earlier) != retention(now)
+            || now.topic.is_compacted && !earlier.topic.is_compacted;
+        deleted_at >= Some(earlier.copied) && has_lost_records(earlier, now)
+            || has_new_settings && earlier.records() > 0
     }
 }
 

@@ -30,8 +30,8 @@ impl Run {
         let (topics, unreachable) = (&manifest.topics, self.unreachable.borrow());
         if !unreachable.is_empty() {
             self.copier.report(format!(
-                "the backup lacks the gossip messages that only these nodes have, which did not answer: {}",
-                joined(unreachable.iter(), ", ")
+                "node {} did not answer, and may have gossip messages that the backup lacks",
+                joined(unreachable.iter(), " and node ")
             ));
         }
         let is_past_cut = self.copier.is_past_cut.get();

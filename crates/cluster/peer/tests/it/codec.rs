@@ -67,7 +67,9 @@ fn progress_reports_are_frames_that_earlier_releases_ignore() {
 fn a_hello_has_the_documented_bytes() {
     let mut claim = claim(3);
     claim.known_boots = vec![BootId::from_bytes([0xB0; 16])];
-    let bytes = Message::Hello(raw::hello(claim)).encode();
+    let mut hello = raw::hello(claim);
+    (hello.newest, hello.release) = (hello.oldest, None);
+    let bytes = Message::Hello(hello).encode();
     let lines: Vec<String> = bytes.chunks(16).map(hex).collect();
     expect![[r#"
         4841524b5045455201006f0101010309

@@ -67,7 +67,7 @@ async fn a_reader_misses_nothing_that_is_published_after_a_restore_of_all_nodes(
 
     while_stopped(&mut cluster.nodes, true).await;
     let backup = format!("backup {}", dir.display());
-    run(&cluster.servers(), &backup).fails(5, "only the backup still has");
+    run(&cluster.servers(), &backup).fails(9, "only the backup still has");
     assert!(publish_when_led(&cluster.nodes[0], "orders", 10).await > 10);
     publish(&cluster.nodes[0], "orders", 11..30).await;
     for node in &cluster.nodes {
@@ -81,7 +81,7 @@ async fn a_reader_misses_nothing_that_is_published_after_a_restore_of_all_nodes(
             23
         );
     }
-    run(&cluster.servers(), &backup).fails(5, "only the backup still has");
+    run(&cluster.servers(), &backup).fails(9, "only the backup still has");
     assert_eq!(
         summary(&cluster.nodes[0], "backup", &dir, "--full")["records"],
         23

@@ -18,6 +18,39 @@ async fn until_value(node: &Node, key: &str, expected: &str) {
     .await;
 }
 
+/// Runs the command that the sites name, and waits until they have uploaded their former data.
+async fn rejoin_all(sites: &mut [Node], hub: &Node) {
+    let cluster = hub.status().await.unwrap().cluster.cluster.unwrap();
+    let rejoin = format!("node recover --rejoin {cluster}");
+    for site in &mut *sites {
+        until("the site names the command", async || {
+            site.status()
+                .await
+                .unwrap()
+                .reason
+                .is_some_and(|it| it.contains(&rejoin))
+        })
+        .await;
+        site.stop().await.unwrap();
+        run(
+            &hub.url(),
+            &format!("{rejoin} --data {} --yes", site.data.display()),
+        )
+        .ok();
+    }
+    sites.iter_mut().for_each(|it| it.start().unwrap());
+    for site in &mut *sites {
+        site.ready().await.unwrap();
+        until("the former data is gone", async || {
+            let mut names = fs::read_dir(&site.data)
+                .unwrap()
+                .map(|it| it.unwrap().file_name());
+            names.all(|it| !it.to_string_lossy().starts_with("former"))
+        })
+        .await;
+    }
+}
+
 #[tokio::test]
 async fn edge_nodes_upload_what_the_backup_lacks_once() {
     let mut hubs = Cluster::form(1).await;
@@ -50,7 +83,9 @@ async fn edge_nodes_upload_what_the_backup_lacks_once() {
         records(site, "sales", 9).await;
     }
     hubs.nodes[0].kill();
-    publish(&sites[0], "sales", 9..12).await;
+    publish(&sites[0], "sales", 9..11).await;
+    // Each site now has more of its own log than the other, which uploads that log too.
+    publish(&sites[1], "sales", 11..12).await;
     set(&sites[0], "coffee", "offline").await;
     run(&sites[1].url(), "pub sales later --delay 1h").ok();
 
@@ -58,44 +93,10 @@ async fn edge_nodes_upload_what_the_backup_lacks_once() {
     hubs.nodes[0].options(["--bootstrap"]);
     hubs.nodes[0].up().await.unwrap();
     summary(&hubs.nodes[0], "restore", &dir, "");
-    let cluster = hubs.nodes[0]
-        .status()
-        .await
-        .unwrap()
-        .cluster
-        .cluster
-        .unwrap();
-    let rejoin = format!("node recover --rejoin {cluster}");
     sites[0].stop().await.unwrap();
     sites[0].up().await.unwrap();
     publish(&sites[0], "sales", 12..13).await;
-    for site in &mut sites {
-        until("the site names the command", async || {
-            site.status()
-                .await
-                .unwrap()
-                .reason
-                .is_some_and(|it| it.contains(&rejoin))
-        })
-        .await;
-        site.stop().await.unwrap();
-        run(
-            &server,
-            &format!("{rejoin} --data {} --yes", site.data.display()),
-        )
-        .ok();
-    }
-    sites.iter_mut().for_each(|it| it.start().unwrap());
-    for site in &mut sites {
-        site.ready().await.unwrap();
-        until("the former data is gone", async || {
-            let mut names = fs::read_dir(&site.data)
-                .unwrap()
-                .map(|it| it.unwrap().file_name());
-            names.all(|it| !it.to_string_lossy().starts_with("former"))
-        })
-        .await;
-    }
+    rejoin_all(&mut sites, &hubs.nodes[0]).await;
     assert_eq!(
         messages(&records(&hubs.nodes[0], "sales", 13).await),
         numbered(0..13)

@@ -199,7 +199,8 @@ async fn a_run_keeps_the_delayed_messages_of_a_node_that_is_down() {
     }
     summary(&source.nodes[0], "backup", &dir, "");
     source.nodes[2].stop().await.unwrap();
-    run(&source.nodes[0].url(), &format!("backup {}", dir.display())).fails(9, "did not answer: 2");
+    run(&source.nodes[0].url(), &format!("backup {}", dir.display()))
+        .fails(9, "node 2 did not answer");
     let (_temp, target) = single(&[]).await;
     assert_eq!(summary(&target, "restore", &dir, "")["delayed_messages"], 2);
 }

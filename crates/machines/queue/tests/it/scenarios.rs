@@ -23,6 +23,7 @@ scenarios! {
     backoff
     extensions
     failures
+    poison
     failed_topic
     key_order
     key_order_changes

@@ -79,10 +79,11 @@ async fn released_records_come_again_until_their_limit_and_rejected_ones_after_a
     let again = member
         .call(9, &[(0, 0, 3, &[RELEASE, ACCEPT, REJECT, RELEASE])])
         .await;
-    assert_eq!(deliveries(&again), [(0, 0, 2), (0, 3, 2)]);
-    let last = member
-        .call(9, &[(0, 0, 0, &[RELEASE]), (0, 3, 3, &[ACCEPT])])
-        .await;
+    // A last attempt comes alone, so that it cannot fail for another record.
+    assert_eq!(deliveries(&again), [(0, 0, 2)]);
+    let next = member.call(9, &[(0, 0, 0, &[RELEASE])]).await;
+    assert_eq!(deliveries(&next), [(0, 3, 2)]);
+    let last = member.call(9, &[(0, 3, 3, &[ACCEPT])]).await;
     assert_eq!(deliveries(&last), []);
     server.door.client().redrive("g", None).await.unwrap();
     assert_eq!(member.fetch(9).await, [(0, 0, 1), (0, 2, 1)]);

@@ -87,16 +87,21 @@ impl Reference {
         }
         let mut ready = self.views(Instant::ZERO);
         ready.retain(|it| it.1 == MessageState::Ready);
-        let (mut ready, mut served) = (ready.into_iter(), Vec::new());
-        while ready.len() > 0
+        let mut served = Vec::new();
+        let is_last_retry = |view: &View| view.2 > 0 && view.2 + 1 >= self.settings.max_attempts;
+        while !ready.is_empty()
             && let Some((token, take)) = takes.pop_first()
         {
-            let leases = ready.by_ref().take(take.max).map(|(last, ..)| {
-                let job = &mut self.jobs[last.number.0 as usize];
-                job.attempts += 1;
-                job.period = take.lease.unwrap_or(self.settings.lease);
-                job.lease(last.number.0, take.id)
-            });
+            // A last retry is leased alone.
+            let others = ready.iter().take_while(|it| !is_last_retry(it)).count();
+            let leases = ready
+                .drain(..others.max(1).min(take.max))
+                .map(|(last, ..)| {
+                    let job = &mut self.jobs[last.number.0 as usize];
+                    job.attempts += 1;
+                    job.period = take.lease.unwrap_or(self.settings.lease);
+                    job.lease(last.number.0, take.id)
+                });
             served.push((token, leases.collect()));
             self.version += 1;
         }
