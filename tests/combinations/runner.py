@@ -1,65 +1,30 @@
 """Runs one history on a cluster of its own. Every operation is valid in every state, so any part of a history is one too."""
 
 import shutil
-import signal
 import time
 import uuid
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import checks
 import processes
-from cluster import Cluster, Node
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, ResourceType
 from devices import SUBSCRIBERS
 from doors import TOPIC, call, kafka_settings
+from fixture import OPTIONS, Fixture
 from history import Step
-from model import Message, Model, Record
-from readers import KINDS, Reader
+from model import Message, Record
+from readers import KINDS
 from transactions import TransactionalProducer, transact
 from waiting import Failure, NotYet, eventually, expect
-from writers import Writers, send
+from writers import send
 
-OPTIONS = ["--retention-interval=1s", "--failure-timeout=3s"]
 ADMIN = f"/admin/topics/{TOPIC}"
 
 
-class Run:
-    def __init__(self, program: Path, directory: Path) -> None:
-        self.directory = directory
-        self.cluster = Cluster(program, directory, "node").start(*OPTIONS)
-        self.admin = AdminClient(kafka_settings(self.cluster))
-        self.writers = Writers(self.cluster, directory)
-        self.readers: dict[str, Reader] = {}
-        self.producers: dict[str, TransactionalProducer] = {}
-        # The messages of the transaction that stays open between operations.
-        self.uncommitted: list[Message] = []
-        self.stopped: Node | None = None
-        # The mode that the stopped node knows, and whether the topic has changed since.
-        self.mode_at_stop, self.has_missed_change = "", False
-        self.isolated: Node | None = None
-        self.with_id: tuple[Node, Message] | None = None
-        # Counts the events after which a publisher's keys may take another way than before.
-        self.era = 0
-        # The mode of the topic `mqtt`, if it exists. In gossip mode, each node stores the sessions of its clients.
-        self.session_mode: str | None = None
-        self.model = Model("leader", 0)
-        self._create("leader")
-
-    def close(self) -> None:
-        for node in self.cluster.nodes:
-            node.signal(signal.SIGCONT)
-        self.writers.close()
-        self.writers.disconnect_devices()
-        self.producers.clear()
-        for reader in self.readers.values():
-            reader.close()
-        for node in self.cluster.nodes:
-            processes.kill(node.process)
-
+class Run(Fixture):
     def execute(self, step: Step) -> None:
         if step.operation != "publish" and self.isolated:
             self.heal()
@@ -283,42 +248,6 @@ class Run:
         self.session_mode = mode
         self.model.had_local_sessions |= mode == "gossip"
 
-    def restart(self, number: str, how: str) -> None:
-        self.heal()
-        node = self._node(number)
-        processes.kill(node.process) if how == "kill" else node.stop()
-        node.start()
-        self._note_fault()
-        self.cluster.wait_until_healthy()
-
-    def stop(self, number: str) -> None:
-        self.heal()
-        # A delayed message of a gossip topic waits while its node is down.
-        eventually(lambda: checks.stored(self.model, self.cluster, self._node(number)))
-        self.stopped = self._node(number)
-        self.stopped.stop()
-        self.mode_at_stop = self.model.mode
-        self._note_fault()
-
-    def isolate(self, number: str) -> None:
-        """Pauses all other nodes. A stopped node takes the place of this one, and starts alone."""
-        self.isolated = self.stopped or self._node(number)
-        for node in self.cluster.nodes:
-            if node is not self.isolated:
-                node.signal(signal.SIGSTOP)
-        self._start_stopped()
-        self._note_fault()
-
-    def heal(self) -> None:
-        if self.stopped or self.isolated:
-            self._start_stopped()
-            for node in self.cluster.nodes:
-                node.signal(signal.SIGCONT)
-            self.isolated, self.has_missed_change = None, False
-            self.cluster.wait_until_healthy()
-            self._until_known()
-            self._note_fault()
-
     def _write(self, name: str, transaction: list[Message], count: str) -> bool:
         """Adds messages to a Kafka transaction. Returns whether the topic has accepted them."""
         self._until_known()
@@ -345,27 +274,6 @@ class Run:
             self.producers[name].end(commits=outcome == "commit")
         self.model.end_transaction(messages, commits=outcome == "commit")
 
-    def _start_stopped(self) -> None:
-        if node := self.stopped:
-            self.stopped = None
-            node.start()
-            eventually(lambda: node.get("/status"))
-
-    def _node(self, number: str) -> Node:
-        node = self.cluster.nodes[int(number)]
-        return self.cluster.nodes[int(number) - 1] if node is self.stopped else node
-
-    def _create(self, mode: str) -> None:
-        options = ["--mode", mode, "--mqtt-filter=#", *(["--partitions=2"] if mode == "leader" else [])]
-        # An attempt that fails during an election may still take effect.
-        eventually(lambda: TOPIC in self.cluster.nodes[0].topics() or self.cluster.hark("topic", "create", TOPIC, *options))
-        self.cluster.wait_for_topic(TOPIC)
-        old, partitions = self.model, 2 if mode == "leader" else len(self.cluster.nodes)
-        self.model = Model(
-            mode, partitions, was_gossip=mode == "gossip", had_local_sessions=old.had_local_sessions, numbers=old.numbers
-        )
-        self.admin, self.with_id = AdminClient(kafka_settings(self.cluster)), None
-
     def _change(self, number: str, mode: str, partitions: int, fields: dict[str, int]) -> None:
         eventually(lambda: call(self._node(number), f"{ADMIN}/mode", {"mode": mode, **fields}))
         self._changed(mode, partitions)
@@ -379,21 +287,6 @@ class Run:
             self.with_id = None
         model.mode, model.partitions = mode, max(model.partitions, partitions)
         model.was_gossip |= mode == "gossip"
-
-    def _note_fault(self) -> None:
-        self.era += 1
-        for message in self.writers.exact_device.unconfirmed.values():
-            message.may_repeat |= self.model.had_local_sessions
-        for reader in self.readers.values():
-            reader.has_seen_fault = True
-
-    def _until_known(self) -> None:
-        """Waits until the running nodes have the same catalog."""
-        running = [node for node in self.cluster.nodes if node is not self.stopped]
-        revision = max(eventually(partial(node.get, "/status"))["revision"] for node in running)
-        eventually(
-            lambda: expect(min(node.get("/status")["revision"] for node in running) >= revision, True, "the catalog spreads")
-        )
 
 
 def _kafka(request: Callable[[], Any], done: int | None = None) -> None:

@@ -1,0 +1,124 @@
+"""The nodes, clients and model of one history, and the operations that make nodes fail."""
+
+import signal
+from functools import partial
+from pathlib import Path
+
+import checks
+import processes
+from cluster import Cluster, Node
+from confluent_kafka.admin import AdminClient
+from doors import TOPIC, kafka_settings
+from model import Message, Model
+from readers import Reader
+from transactions import TransactionalProducer
+from waiting import eventually, expect
+from writers import Writers
+
+OPTIONS = ["--retention-interval=1s", "--failure-timeout=3s"]
+
+
+class Fixture:
+    def __init__(self, program: Path, directory: Path) -> None:
+        self.directory = directory
+        self.cluster = Cluster(program, directory, "node").start(*OPTIONS)
+        self.admin = AdminClient(kafka_settings(self.cluster))
+        self.writers = Writers(self.cluster, directory)
+        self.readers: dict[str, Reader] = {}
+        self.producers: dict[str, TransactionalProducer] = {}
+        # The messages of the transaction that stays open between operations.
+        self.uncommitted: list[Message] = []
+        self.stopped: Node | None = None
+        # The mode that the stopped node knows, and whether the topic has changed since.
+        self.mode_at_stop, self.has_missed_change = "", False
+        self.isolated: Node | None = None
+        self.with_id: tuple[Node, Message] | None = None
+        # Counts the events after which a publisher's keys may take another way than before.
+        self.era = 0
+        # The mode of the topic `mqtt`, if it exists. In gossip mode, each node stores the sessions of its clients.
+        self.session_mode: str | None = None
+        self.model = Model("leader", 0)
+        self._create("leader")
+
+    def close(self) -> None:
+        for node in self.cluster.nodes:
+            node.signal(signal.SIGCONT)
+        self.writers.close()
+        self.writers.disconnect_devices()
+        self.producers.clear()
+        for reader in self.readers.values():
+            reader.close()
+        for node in self.cluster.nodes:
+            processes.kill(node.process)
+
+    def restart(self, number: str, how: str) -> None:
+        self.heal()
+        node = self._node(number)
+        processes.kill(node.process) if how == "kill" else node.stop()
+        node.start()
+        self._note_fault()
+        self.cluster.wait_until_healthy()
+
+    def stop(self, number: str) -> None:
+        self.heal()
+        # A delayed message of a gossip topic waits while its node is down.
+        eventually(lambda: checks.stored(self.model, self.cluster, self._node(number)))
+        self.stopped = self._node(number)
+        self.stopped.stop()
+        self.mode_at_stop = self.model.mode
+        self._note_fault()
+
+    def isolate(self, number: str) -> None:
+        """Pauses all other nodes. A stopped node takes the place of this one, and starts alone."""
+        self.isolated = self.stopped or self._node(number)
+        for node in self.cluster.nodes:
+            if node is not self.isolated:
+                node.signal(signal.SIGSTOP)
+        self._start_stopped()
+        self._note_fault()
+
+    def heal(self) -> None:
+        if self.stopped or self.isolated:
+            self._start_stopped()
+            for node in self.cluster.nodes:
+                node.signal(signal.SIGCONT)
+            self.isolated, self.has_missed_change = None, False
+            self.cluster.wait_until_healthy()
+            self._until_known()
+            self._note_fault()
+
+    def _start_stopped(self) -> None:
+        if node := self.stopped:
+            self.stopped = None
+            node.start()
+            eventually(lambda: node.get("/status"))
+
+    def _node(self, number: str) -> Node:
+        node = self.cluster.nodes[int(number)]
+        return self.cluster.nodes[int(number) - 1] if node is self.stopped else node
+
+    def _create(self, mode: str) -> None:
+        options = ["--mode", mode, "--mqtt-filter=#", *(["--partitions=2"] if mode == "leader" else [])]
+        # An attempt that fails during an election may still take effect.
+        eventually(lambda: TOPIC in self.cluster.nodes[0].topics() or self.cluster.hark("topic", "create", TOPIC, *options))
+        self.cluster.wait_for_topic(TOPIC)
+        old, partitions = self.model, 2 if mode == "leader" else len(self.cluster.nodes)
+        self.model = Model(
+            mode, partitions, was_gossip=mode == "gossip", had_local_sessions=old.had_local_sessions, numbers=old.numbers
+        )
+        self.admin, self.with_id = AdminClient(kafka_settings(self.cluster)), None
+
+    def _note_fault(self) -> None:
+        self.era += 1
+        for message in self.writers.exact_device.unconfirmed.values():
+            message.may_repeat |= self.model.had_local_sessions
+        for reader in self.readers.values():
+            reader.has_seen_fault = True
+
+    def _until_known(self) -> None:
+        """Waits until the running nodes have the same catalog."""
+        running = [node for node in self.cluster.nodes if node is not self.stopped]
+        revision = max(eventually(partial(node.get, "/status"))["revision"] for node in running)
+        eventually(
+            lambda: expect(min(node.get("/status")["revision"] for node in running) >= revision, True, "the catalog spreads")
+        )
