@@ -6,7 +6,7 @@ from confluent_kafka.admin import AdminClient, OffsetSpec
 from devices import retained_values
 from doors import TOPIC, call, record_of
 from model import KEYS, Model, Record
-from readers import Poll, Queue, Reader
+from readers import Poll, Reader
 from waiting import NotYet, expect, expect_none
 
 KAFKA_TIMEOUT = 5
@@ -80,7 +80,7 @@ def lag(model: Model, node: Node, reader: Reader) -> None:
     if reader.group and reader.records and model.is_exact() and not reader.has_seen_fault:
         unread = model.required() - {it.value for it in reader.records}
         # A queue counts the messages that it has opened until a worker finds them deleted.
-        if not isinstance(reader, Queue) or len(model.required()) == len(model.messages):
+        if not reader.is_queue or len(model.required()) == len(model.messages):
             group = call(node, f"/admin/groups/{reader.group}")
             expect(group["lag"], len(unread), f"the lag of {reader.group}: {group.get('commits')}, {group.get('uncommitted')}")
 

@@ -1,12 +1,16 @@
 """Connections to each door of a node."""
 
 import json
+from collections.abc import Callable
 from functools import cache
 from typing import Any
 
 import grpc
 from cluster import Cluster, Node, request
+from confluent_kafka import KafkaException
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 from model import Record
+from waiting import NotYet, eventually
 
 TOPIC = "t"
 
@@ -31,3 +35,22 @@ def kafka_settings(cluster: Cluster) -> dict[str, Any]:
     """Clients notice changes and dead nodes sooner than by default, and do not create a topic that is about to be recreated."""
     times = {"topic.metadata.refresh.interval.ms": 300, "metadata.max.age.ms": 60_000, "reconnect.backoff.max.ms": 300}
     return {"bootstrap.servers": cluster.servers, "log_level": 0, "allow.auto.create.topics": False, **times}
+
+
+def kafka_configure(admin: AdminClient, kind: ResourceType, name: str, settings: dict[str, str]) -> None:
+    entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in settings.items()]
+    resource = ConfigResource(kind, name, incremental_configs=entries)
+    kafka_request(lambda: admin.incremental_alter_configs([resource])[resource].result())
+
+
+def kafka_request(send: Callable[[], Any], done: int | None = None) -> None:
+    """Repeats an administrative request. The error `done` means that an earlier attempt has succeeded."""
+
+    def attempt() -> None:
+        try:
+            send()
+        except KafkaException as error:
+            if error.args[0].code() != done:
+                raise NotYet(f"a Kafka request: {error}") from None
+
+    eventually(attempt)

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 WRITERS = ["http", "ndjson", "grpc", "cli", "kafka", "mqtt", "exact_mqtt"]
 SUBSCRIBERS = ["mqtt", "exact_mqtt", "shared_mqtt"]
-READERS = ["poll", "group", "queue", "grpc", "cli", "kafka", "exact_group", "exact_queue", *SUBSCRIBERS]
+READERS = ["poll", "group", "queue", "grpc", "cli", "kafka", "share", "exact_group", "exact_queue", *SUBSCRIBERS]
 NODES = ["0", "1", "2"]
 COUNTS = ["1", "3", "8"]
 PARTITIONS = ["1", "2", "3", "5"]

@@ -1,4 +1,4 @@
-"""Long-lived readers, one for each way to follow a topic."""
+"""Long-lived readers, one for each way to follow a topic over HTTP or gRPC."""
 
 import json
 import threading
@@ -11,8 +11,7 @@ from typing import Any
 import grpc
 import processes
 from cluster import Cluster, Node
-from confluent_kafka import Consumer, KafkaException
-from doors import TOPIC, call, kafka_settings, pb, record_of, stub
+from doors import TOPIC, call, pb, record_of, stub
 from model import Model, Record
 from waiting import Failure, NotYet, eventually
 
@@ -23,6 +22,8 @@ class Reader(ABC):
     keeps_order = True
     # The group that holds its position. After a fault, a group may deliver messages again.
     group: str | None = None
+    # That group is a queue.
+    is_queue = False
     # It finishes messages in transactions, so not even a fault repeats one.
     is_exactly_once = False
     # The cluster keeps its position, and it must start at the beginning of a recreated topic.
@@ -117,6 +118,7 @@ class ExactGroup(Group):
 
 class Queue(Reader):
     group = "queue"
+    is_queue = True
     outlives_topic = True
 
     def advance(self, node: Node) -> None:
@@ -192,39 +194,12 @@ class Command(Reader):
         processes.kill(self.process)
 
 
-class KafkaGroup(Reader):
-    keeps_order = False
-    group = "kafka"
-
-    def __init__(self, cluster: Cluster, directory: Path) -> None:
-        super().__init__(cluster, directory)
-        group = {"group.id": self.group, "auto.offset.reset": "earliest", "enable.auto.commit": False}
-        times = {"heartbeat.interval.ms": 300, "max.poll.interval.ms": 600_000, "fetch.wait.max.ms": WAIT_MS}
-        self.consumer = Consumer({**kafka_settings(cluster), **group, **times})
-        self.consumer.subscribe([TOPIC])
-
-    def advance(self, node: Node) -> None:
-        messages: list[Any] = [it for it in self.consumer.consume(1000, WAIT_MS / 1000) if not it.error()]
-        self.records += [Record(it.partition(), it.offset(), it.value().decode()) for it in messages]
-        try:
-            if messages:
-                self.consumer.commit(asynchronous=False)
-        except KafkaException as error:
-            # Added partitions cause a rebalance, after which uncommitted messages come again.
-            self.has_seen_fault = True
-            raise NotYet(f"Kafka commit: {error}") from None
-
-    def close(self) -> None:
-        self.consumer.close()
-
-
 KINDS: dict[str, type[Reader]] = {
     "poll": Poll,
     "group": Group,
     "queue": Queue,
     "grpc": GrpcStream,
     "cli": Command,
-    "kafka": KafkaGroup,
     "exact_group": ExactGroup,
     "exact_queue": ExactQueue,
 }

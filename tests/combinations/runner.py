@@ -3,22 +3,21 @@
 import shutil
 import time
 import uuid
-from collections.abc import Callable
 from functools import partial
-from typing import Any
 
 import checks
 import processes
-from confluent_kafka import KafkaError, KafkaException, TopicPartition
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, ResourceType
+from confluent_kafka import KafkaError, TopicPartition
+from confluent_kafka.admin import AdminClient, NewPartitions, ResourceType
 from devices import SUBSCRIBERS
-from doors import TOPIC, call, kafka_settings
+from doors import TOPIC, call, kafka_configure, kafka_request, kafka_settings
 from fixture import OPTIONS, Fixture
 from history import Step
+from kafka_readers import KAFKA_READERS
 from model import Message, Record
 from readers import KINDS
 from transactions import TransactionalProducer, transact
-from waiting import Failure, NotYet, eventually, expect
+from waiting import Failure, eventually, expect
 from writers import send
 
 ADMIN = f"/admin/topics/{TOPIC}"
@@ -111,7 +110,7 @@ class Run(Fixture):
 
     def read(self, name: str, number: str) -> None:
         if name not in self.readers:
-            new = self.readers[name] = (KINDS | SUBSCRIBERS)[name](self.cluster, self.directory)
+            new = self.readers[name] = (KINDS | KAFKA_READERS | SUBSCRIBERS)[name](self.cluster, self.directory)
             new.earlier = set(self.model.messages) if new.starts_at_end else set()
         reader, node = self.readers[name], self._node(number)
 
@@ -151,7 +150,7 @@ class Run(Fixture):
         if self.model.mode == "leader":
             self.model.partitions += int(count)
             new = [NewPartitions(TOPIC, self.model.partitions)]
-            _kafka(lambda: self.admin.create_partitions(new)[TOPIC].result(), done=KafkaError.INVALID_PARTITIONS)
+            kafka_request(lambda: self.admin.create_partitions(new)[TOPIC].result(), done=KafkaError.INVALID_PARTITIONS)
             self._until_known()
             self.era, self.with_id = self.era + 1, None
             # A running `hark pub` learns of partitions that are added in place only with the next change.
@@ -165,7 +164,7 @@ class Run(Fixture):
         if records:
             partition, offset, _ = records[len(records) // 2]
             before = TopicPartition(TOPIC, partition, offset + 1)
-            _kafka(lambda: self.admin.delete_records([before])[before].result())
+            kafka_request(lambda: self.admin.delete_records([before])[before].result())
             for message in (self.model.messages[it.value] for it in records if it.partition == partition and it.offset <= offset):
                 # Records of a gossip period are deleted on one node only.
                 message.is_deleted, message.may_be_gone = not self.model.was_gossip, True
@@ -187,9 +186,7 @@ class Run(Fixture):
 
     def compact(self) -> None:
         settings = {"cleanup.policy": "compact,delete", "max.compaction.lag.ms": "500"}
-        entries = [ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET) for name, value in settings.items()]
-        resource = ConfigResource(ResourceType.TOPIC, TOPIC, incremental_configs=entries)
-        _kafka(lambda: self.admin.incremental_alter_configs([resource])[resource].result())
+        kafka_configure(self.admin, ResourceType.TOPIC, TOPIC, settings)
         self.model.is_compacted = True
         self.model.note_superseded()
 
@@ -222,7 +219,7 @@ class Run(Fixture):
         self.writers.close()
         self.writers.disconnect_devices()
         self.producers, self.with_id = {}, None
-        for name in [name for name, it in self.readers.items() if not it.outlives_topic]:
+        for name in [name for name, it in self.readers.items() if not (it.outlives_topic or it.group)]:
             self.readers.pop(name).close()
         for reader in self.readers.values():
             reader.close()
@@ -287,16 +284,3 @@ class Run(Fixture):
             self.with_id = None
         model.mode, model.partitions = mode, max(model.partitions, partitions)
         model.was_gossip |= mode == "gossip"
-
-
-def _kafka(request: Callable[[], Any], done: int | None = None) -> None:
-    """Repeats an administrative request. The error `done` means that an earlier attempt has succeeded."""
-
-    def attempt() -> None:
-        try:
-            request()
-        except KafkaException as error:
-            if error.args[0].code() != done:
-                raise NotYet(f"a Kafka request: {error}") from None
-
-    eventually(attempt)
