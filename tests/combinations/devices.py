@@ -12,7 +12,7 @@ from model import Message, Model, Record
 from packets import V5, V311, Kind, Packet
 from readers import Reader
 from transports import Stream
-from waiting import Failure, NotYet, eventually
+from waiting import Failure, NotYet, eventually, expect
 
 # The reasons in CONNACK after which a client tries again, in MQTT 3 and 5.
 UNAVAILABLE = 0x03, 0x88, 0x89
@@ -107,6 +107,8 @@ class ExactPublisher:
         first_id = max(sent, default=0) % 16 + 1
         for packet_id, message in enumerate(messages, first_id):
             message.qos, self.unconfirmed[packet_id] = 2, message
+            # The node gives a message with QoS 2 an id.
+            message.has_id = True
 
         def attempt() -> None:
             try:
@@ -205,7 +207,22 @@ class ExactSubscriber(Subscriber):
 
 class SharedSubscriber(Subscriber):
     keeps_order = False
+    is_queue = True
     version, topic_filter = V5, "$share/workers/#"
+
+
+class Newcomer(Subscriber):
+    """Has a clean session. It must get the retained messages, and all later ones."""
+
+    def __init__(self, cluster: Cluster, directory: Path, model: Model) -> None:
+        super().__init__(cluster, directory)
+        self.session = Session(self.version, f"newcomer-{uuid.uuid4()}", clean=True)
+        self.earlier = set(model.messages)
+        self._retained = model.retained.copy()
+
+    def check(self, name: str, model: Model) -> None:
+        expect({it.name: it.text for it in self._received if it.retain}, self._retained, f"the retained messages of {name}")
+        super().check(name, model)
 
 
 SUBSCRIBERS: dict[str, type[Reader]] = {"mqtt": Subscriber, "exact_mqtt": ExactSubscriber, "shared_mqtt": SharedSubscriber}

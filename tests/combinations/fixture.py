@@ -9,6 +9,7 @@ import processes
 from cluster import Cluster, Node
 from confluent_kafka.admin import AdminClient
 from doors import TOPIC, kafka_settings
+from edge import Edge
 from model import Message, Model
 from readers import Reader
 from transactions import TransactionalProducer
@@ -23,7 +24,8 @@ class Fixture:
         self.directory = directory
         self.cluster = Cluster(program, directory, "node").start(*OPTIONS)
         self.admin = AdminClient(kafka_settings(self.cluster))
-        self.writers = Writers(self.cluster, directory)
+        self.edge = Edge(self.cluster, directory, OPTIONS)
+        self.writers = Writers(self.cluster, self.edge.node, directory)
         self.readers: dict[str, Reader] = {}
         self.producers: dict[str, TransactionalProducer] = {}
         # The messages of the transaction that stays open between operations.
@@ -50,6 +52,7 @@ class Fixture:
             reader.close()
         for node in self.cluster.nodes:
             processes.kill(node.process)
+        self.edge.close()
 
     def restart(self, number: str, how: str) -> None:
         self.heal()
@@ -97,12 +100,37 @@ class Fixture:
         node = self.cluster.nodes[int(number)]
         return self.cluster.nodes[int(number) - 1] if node is self.stopped else node
 
+    def _node_count(self) -> int:
+        return len(self.cluster.nodes) + self.edge.has_joined
+
+    def _connect_edge(self) -> None:
+        """Starts the edge node, for the first time or again, and waits until it has caught up."""
+        if not self.edge.is_running:
+            self.heal()
+            self.edge.start()
+        self._until_known()
+        self.edge.has_missed_change = False
+        self.edge.subscribe()
+        self.edge.until_sent()
+        if self.model.mode == "gossip":
+            self.model.partitions = max(self.model.partitions, self._node_count())
+
+    def _gather(self) -> None:
+        """Brings back all nodes, including an edge node that has joined."""
+        self.heal()
+        if self.edge.has_joined:
+            self._connect_edge()
+
+    def _running(self) -> list[Node]:
+        hubs = [node for node in self.cluster.nodes if node is not self.stopped]
+        return [*hubs, self.edge.node] if self.edge.is_running else hubs
+
     def _create(self, mode: str) -> None:
         options = ["--mode", mode, "--mqtt-filter=#", *(["--partitions=2"] if mode == "leader" else [])]
         # An attempt that fails during an election may still take effect.
         eventually(lambda: TOPIC in self.cluster.nodes[0].topics() or self.cluster.hark("topic", "create", TOPIC, *options))
         self.cluster.wait_for_topic(TOPIC)
-        old, partitions = self.model, 2 if mode == "leader" else len(self.cluster.nodes)
+        old, partitions = self.model, 2 if mode == "leader" else self._node_count()
         self.model = Model(
             mode, partitions, was_gossip=mode == "gossip", had_local_sessions=old.had_local_sessions, numbers=old.numbers
         )
@@ -114,10 +142,11 @@ class Fixture:
             message.may_repeat |= self.model.had_local_sessions
         for reader in self.readers.values():
             reader.has_seen_fault = True
+            reader.is_member = False
 
     def _until_known(self) -> None:
         """Waits until the running nodes have the same catalog."""
-        running = [node for node in self.cluster.nodes if node is not self.stopped]
+        running = self._running()
         revision = max(eventually(partial(node.get, "/status"))["revision"] for node in running)
         eventually(
             lambda: expect(min(node.get("/status")["revision"] for node in running) >= revision, True, "the catalog spreads")

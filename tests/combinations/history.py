@@ -31,6 +31,8 @@ OPERATIONS: dict[str, tuple[int, list[list[str]]]] = {
     "delete_records": (2, [NODES]),
     "expire": (1, []),
     "compact": (1, []),
+    "retention_policy": (4, [NODES, ["consumed", "consumed", "limits"]]),
+    "consume": (3, []),
     "recreate": (1, [["leader", "gossip"]]),
     "restore": (3, []),
     "store_sessions": (2, [NODES, ["leader", "gossip"]]),
@@ -38,6 +40,9 @@ OPERATIONS: dict[str, tuple[int, list[list[str]]]] = {
     "stop": (3, [NODES]),
     "isolate": (3, [NODES]),
     "heal": (2, []),
+    "edge_publish": (3, [["http", "ndjson", "grpc", "mqtt"], COUNTS]),
+    "edge_away": (5, [["http", "grpc", "mqtt", "mqtt"], COUNTS, ["running", "restart"]]),
+    "edge_stop": (2, []),
 }
 
 

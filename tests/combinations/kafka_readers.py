@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster import Cluster, Node
-from confluent_kafka import AcknowledgeType, Consumer, KafkaException, ShareConsumer
+from confluent_kafka import AcknowledgeType, Consumer, KafkaError, KafkaException, ShareConsumer
 from confluent_kafka.admin import AdminClient, ResourceType
 from doors import TOPIC, call, kafka_configure, kafka_settings
 from model import Record
@@ -89,6 +89,10 @@ class ShareGroup(Reader):
             self.records.append(_record_of(message))
             consumer.acknowledge(message, AcknowledgeType.ACCEPT)
         if messages and (errors := [it for it in consumer.commit_sync().values() if it]):
+            # The client drops its acknowledgements if the partition's leader has changed since the fetch, as with the mode.
+            self.has_seen_fault |= all(it.args[0].code() == KafkaError.NOT_LEADER_FOR_PARTITION for it in errors)
+            # The end of its session releases the records.
+            self.close()
             raise (NotYet if self.has_seen_fault else Failure)(f"the only share consumer cannot accept: {errors}")
         return bool(messages)
 

@@ -28,10 +28,11 @@ class Message:
     # A retry without a known outcome, or a republish, may have stored it again.
     may_repeat: bool = False
     is_deleted: bool = False
-    # Compaction, or a deletion on only some nodes, may have removed it.
+    # Compaction, retention by consumption, or a deletion on only some nodes may have removed it.
     may_be_gone: bool = False
     # Its transaction is open, so no reader may have it.
     is_uncommitted: bool = False
+    has_id: bool = False
     # The highest QoS with which MQTT delivers it.
     qos: int = 1
 
@@ -50,6 +51,7 @@ class Model:
     retained: dict[str, str] = field(default_factory=dict)
     may_have_jumped: bool = False
     is_compacted: bool = False
+    deletes_consumed: bool = False
     was_gossip: bool = False
     # Markers and aborted records take up offsets.
     has_markers: bool = False
@@ -58,10 +60,12 @@ class Model:
     # Continues when the topic is recreated, so that no value is used twice.
     numbers: "itertools.count[int]" = field(default_factory=itertools.count)
 
-    def add(self, origin: Hashable | None, *, key: str | None = None, is_uncommitted: bool = False) -> Message:
+    def add(
+        self, origin: Hashable | None, *, key: str | None = None, is_uncommitted: bool = False, has_id: bool = False
+    ) -> Message:
         number = next(self.numbers)
         key = key or f"key{number % KEYS}"
-        message = self.messages[f"m{number}"] = Message(key, f"m{number}", origin, is_uncommitted=is_uncommitted)
+        message = self.messages[f"m{number}"] = Message(key, f"m{number}", origin, is_uncommitted=is_uncommitted, has_id=has_id)
         self.note_superseded()
         return message
 

@@ -39,6 +39,8 @@ class Reader(ABC):
         self.earlier: set[str] = set()
         self.has_seen_fault = False
         self.has_seen_gap = False
+        # Its group knows it as a member, and has not had a fault since.
+        self.is_member = False
 
     @abstractmethod
     def advance(self, node: Node) -> None:
@@ -52,6 +54,10 @@ class Reader(ABC):
     def repeatable(self, model: Model) -> set[str]:
         """Returns the values that it may have received twice."""
         return set(model.messages) if self.group and self.has_seen_fault and not self.is_exactly_once else set()
+
+    def holds_back(self) -> bool:
+        """Returns whether retention by consumption must wait for it. That needs a queue, a commit or a member."""
+        return self.is_queue or self.is_member or bool(self.group and self.records)
 
     def pause(self) -> None:
         """Ends a step in which it has caught up."""
@@ -98,6 +104,7 @@ class Group(Reader):
     def advance(self, node: Node) -> None:
         member = {"group": self.group, "consumer": "one"}
         self._finish(node, call(node, "/poll", {"topic": TOPIC, "timeout_ms": WAIT_MS, "session_timeout_ms": 600_000, **member}))
+        self.is_member = True
 
     def _finish(self, node: Node, response: Any) -> None:
         self._take(response)

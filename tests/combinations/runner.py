@@ -6,6 +6,7 @@ import uuid
 from functools import partial
 
 import checks
+import consumption
 import processes
 from confluent_kafka import KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, ResourceType
@@ -21,6 +22,7 @@ from waiting import Failure, eventually, expect
 from writers import send
 
 ADMIN = f"/admin/topics/{TOPIC}"
+READERS = KINDS | KAFKA_READERS | SUBSCRIBERS
 
 
 class Run(Fixture):
@@ -32,13 +34,14 @@ class Run(Fixture):
         time.sleep(0.003)
 
     def finish(self) -> None:
-        self.heal()
+        self._gather()
         self.end_transaction("commit")
         self.publish("exact_mqtt", "0", "0")
         for name in self.readers:
             self.read(name, "0")
         for node in "012":
             self.check(node)
+        self.consume()
         eventually(lambda: expect(self.cluster.nodes[0].get("/admin/transactions"), {"transactions": []}, "open transactions"))
 
     def publish(self, door: str, number: str, count: str) -> None:
@@ -59,7 +62,7 @@ class Run(Fixture):
         self.model.note(self.writers.publish(door, node, messages))
 
     def publish_id(self, number: str) -> None:
-        node, message = self.with_id = self._node(number), self.model.add(None)
+        node, message = self.with_id = self._node(number), self.model.add(None, has_id=True)
         self.model.note([eventually(lambda: send("grpc", node, message, id=message.value))[0]])
 
     def repeat_id(self) -> None:
@@ -71,7 +74,7 @@ class Run(Fixture):
             self.model.note([receipt])
 
     def delay(self, number: str) -> None:
-        node, message = self._node(number), self.model.add(None, key=f"own-{uuid.uuid4()}")
+        node, message = self._node(number), self.model.add(None, key=f"own-{uuid.uuid4()}", has_id=True)
         eventually(lambda: send("http", node, message, id=message.value, delay_ms=200))
 
     def retain(self, number: str) -> None:
@@ -110,7 +113,7 @@ class Run(Fixture):
 
     def read(self, name: str, number: str) -> None:
         if name not in self.readers:
-            new = self.readers[name] = (KINDS | KAFKA_READERS | SUBSCRIBERS)[name](self.cluster, self.directory)
+            new = self.readers[name] = READERS[name](self.cluster, self.directory)
             new.earlier = set(self.model.messages) if new.starts_at_end else set()
         reader, node = self.readers[name], self._node(number)
 
@@ -120,6 +123,7 @@ class Run(Fixture):
 
         eventually(catch_up)
         reader.pause()
+        consumption.note_finished(self.model, self.readers.values())
         if reader.has_seen_gap and len(self.model.required()) == len(self.model.messages):
             raise Failure(f"the reader {name} got a gap: nothing was deleted")
 
@@ -131,9 +135,13 @@ class Run(Fixture):
         eventually(lambda: checks.kafka_offsets(model, self.admin, records))
         for reader in self.readers.values():
             eventually(partial(checks.lag, model, node, reader))
+        if self.edge.is_running and node is self.cluster.nodes[0]:
+            eventually(lambda: checks.stored(model, self.cluster, self.edge.node))
+            for check in checks.browse, checks.last_values, checks.retained, checks.count:
+                eventually(partial(check, model, self.edge.node))
 
     def to_gossip(self, number: str) -> None:
-        self._change(number, "gossip", len(self.cluster.nodes), {})
+        self._change(number, "gossip", self._node_count(), {})
 
     def to_leader(self, number: str, partitions: str) -> None:
         if partitions == "same":
@@ -159,7 +167,7 @@ class Run(Fixture):
     def delete_records(self, number: str) -> None:
         if self.model.mode != "leader" or self.model.is_compacted:
             return
-        self.heal()
+        self._gather()
         records = eventually(lambda: checks.stored(self.model, self.cluster, self._node(number)))
         if records:
             partition, offset, _ = records[len(records) // 2]
@@ -171,34 +179,67 @@ class Run(Fixture):
             self.with_id = None
 
     def expire(self) -> None:
-        self.heal()
+        if self.model.deletes_consumed:
+            return
+        self._gather()
         self.end_transaction("commit")
         node = self.cluster.nodes[0]
         eventually(lambda: checks.stored(self.model, self.cluster, node))
         eventually(lambda: call(node, ADMIN, {"retention_ms": 1}, "PATCH"))
         for message in self.model.messages.values():
             message.is_deleted, message.may_repeat = True, False
-        for node in self.cluster.nodes:
-            eventually(partial(checks.stored, self.model, self.cluster, node))
+        for it in self._running():
+            eventually(partial(checks.stored, self.model, self.cluster, it))
         eventually(lambda: call(node, ADMIN, {"retention_ms": None}, "PATCH"))
         self._until_known()
         self.with_id = None
 
+    def retention_policy(self, number: str, policy: str) -> None:
+        if not self.model.is_compacted:
+            eventually(lambda: call(self._node(number), ADMIN, {"retention_policy": policy}, "PATCH"))
+            self._until_known()
+            self.model.deletes_consumed = policy == "consumed"
+            consumption.note_finished(self.model, self.readers.values())
+
+    def consume(self) -> None:
+        """Lets all groups and queues finish the topic, which must then delete its messages if it has that policy."""
+        if not self.model.deletes_consumed:
+            return
+        self._gather()
+        self.end_transaction("commit")
+        self.publish("exact_mqtt", "0", "0")
+        names = [name for name, it in self.readers.items() if it.group or it.is_queue]
+        for name in names:
+            self.read(name, "0")
+        for message in consumption.due_for_deletion(self.model, self.readers.values()):
+            message.is_deleted = True
+
+        def check_deleted() -> None:
+            # A group may still get messages that it need not get, or gets again.
+            for name in names:
+                self.readers[name].advance(self.cluster.nodes[0])
+            for node in self._running():
+                checks.stored(self.model, self.cluster, node)
+
+        eventually(check_deleted)
+
     def compact(self) -> None:
+        if self.model.deletes_consumed:
+            return
         settings = {"cleanup.policy": "compact,delete", "max.compaction.lag.ms": "500"}
         kafka_configure(self.admin, ResourceType.TOPIC, TOPIC, settings)
         self.model.is_compacted = True
         self.model.note_superseded()
 
     def recreate(self, mode: str) -> None:
-        self.heal()
+        self._gather()
         # No delayed message may reach the new topic.
         eventually(lambda: checks.stored(self.model, self.cluster, self.cluster.nodes[0]))
         self.writers.close()
         for name in [name for name, it in self.readers.items() if not it.outlives_topic]:
             self.readers.pop(name).close()
         for reader in self.readers.values():
-            reader.records, reader.has_seen_gap = [], False
+            reader.records, reader.has_seen_gap, reader.is_member = [], False, False
             if reader.starts_at_end:
                 # Messages may be on their way to an MQTT client.
                 reader.earlier |= {it.value for it in self.model.messages.values() if not it.is_uncommitted}
@@ -212,7 +253,7 @@ class Run(Fixture):
 
     def restore(self) -> None:
         """Replaces the cluster by a new one at the same addresses, with the backup of the old one."""
-        self.heal()
+        self._gather()
         self.end_transaction("commit")
         self.publish("exact_mqtt", "0", "0")
         eventually(lambda: checks.stored(self.model, self.cluster, self.cluster.nodes[0]))
@@ -228,7 +269,12 @@ class Run(Fixture):
         for node in self.cluster.nodes:
             processes.kill(node.process)
             shutil.rmtree(node.data)
+        if self.edge.has_joined and self.model.mode == "gossip":
+            # The backup lacks these, so the edge node must upload them. NDJSON has no receipts, whose offsets would be reused.
+            self._publish_at_edge("ndjson", "3")
         self.cluster.start(*OPTIONS).change("restore", backup)
+        if self.edge.has_joined:
+            self.edge.rejoin()
         self._until_known()
         self._note_fault()
         self.admin = AdminClient(kafka_settings(self.cluster))
@@ -244,6 +290,45 @@ class Run(Fixture):
         self._until_known()
         self.session_mode = mode
         self.model.had_local_sessions |= mode == "gossip"
+
+    def edge_publish(self, door: str, count: str) -> None:
+        self._connect_edge()
+        self._publish_at_edge(door, count)
+
+    def edge_stop(self) -> None:
+        self._connect_edge()
+        self.edge.stop()
+        self.edge.mode_at_stop = self.model.mode
+
+    def edge_away(self, door: str, count: str, how: str) -> None:
+        """Uses the edge node while all hubs are paused. If it is stopped, it starts alone, and only publishes."""
+        self.heal()
+        edge = self.edge
+        if edge.has_joined and not edge.is_running:
+            with edge.away():
+                edge.start()
+                if edge.mode_at_stop == "gossip":
+                    self._publish_at_edge("http" if door == "mqtt" else door, count)
+        else:
+            self._connect_edge()
+            if self.model.mode != "gossip":
+                return
+            # A partition with an open transaction is not copied.
+            self.end_transaction("commit")
+            if door == "mqtt":
+                self.store_sessions("0", "gossip")
+            publish = partial(self._publish_at_edge, door, count)
+            edge.serve_alone(self.model, publish, restarts=how == "restart", has_mqtt=door == "mqtt")
+        self.cluster.wait_until_healthy()
+        self._note_fault()
+        self._connect_edge()
+
+    def _publish_at_edge(self, door: str, count: str) -> None:
+        node, is_outdated = self.edge.node, self.edge.has_missed_change
+        messages = [self.model.add(None if is_outdated else (door, node.address, self.era)) for _ in range(int(count))]
+        for message in messages:
+            message.may_repeat = is_outdated
+        self.model.note(self.writers.publish(door, node, messages))
 
     def _write(self, name: str, transaction: list[Message], count: str) -> bool:
         """Adds messages to a Kafka transaction. Returns whether the topic has accepted them."""
@@ -282,5 +367,8 @@ class Run(Fixture):
             # The log of an absent node is closed without it.
             model.may_have_jumped |= "gossip" in (mode, model.mode)
             self.with_id = None
+        if self.edge.has_joined and not self.edge.is_running:
+            self.edge.has_missed_change |= mode != model.mode or mode == "leader"
+            model.may_have_jumped |= "gossip" in (mode, model.mode)
         model.mode, model.partitions = mode, max(model.partitions, partitions)
         model.was_gossip |= mode == "gossip"

@@ -17,12 +17,12 @@ from waiting import Failure, NotYet, eventually, expect
 
 
 class Writers:
-    def __init__(self, cluster: Cluster, directory: Path) -> None:
+    def __init__(self, cluster: Cluster, edge: Node, directory: Path) -> None:
         self._cluster = cluster
         self._log = directory / "publishers.log"
         self._commands: dict[Node, subprocess.Popen[str]] = {}
         self._producer: Producer | None = None
-        self._devices = {node: Publisher(node) for node in cluster.nodes}
+        self._devices = {node: Publisher(node) for node in [*cluster.nodes, edge]}
         self.exact_device = ExactPublisher()
 
     def close(self) -> None:

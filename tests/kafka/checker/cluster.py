@@ -99,7 +99,7 @@ class Cluster:
         def check() -> None:
             for node in self.nodes:
                 status = node.get("/status")
-                members = [(it["liveness"], it["role"], it["fenced"]) for it in status["nodes"]]
+                members = [(it["liveness"], it["role"], it["fenced"]) for it in status["nodes"] if "edge" not in it]
                 expect((members, status["voters_changing"]), ([("alive", "voter", False)] * 3, False), "members")
                 node.get("/readyz?in_sync=true")
 
