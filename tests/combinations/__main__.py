@@ -15,9 +15,13 @@ from typing import NamedTuple
 
 import processes
 import waiting
-from history import History, draw, parse, shrink, text_of
+from history import TOUR, History, draw, parse, shrink, text_of
 from runner import Run
 from waiting import Failure
+
+# Together with TOUR, the default histories have every operation and writer, transactions in leader mode, and changes of mode
+# under MQTT subscribers. Other weights need another seed.
+DEFAULT_SEED = 71976
 
 
 class Failed(NamedTuple):
@@ -34,10 +38,8 @@ class Failed(NamedTuple):
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="the hark program under test")
-    # Together, the default histories have every operation and writer, transactions in leader mode, changes of mode
-    # under MQTT subscribers, and a restore of retained messages. Other weights need another seed.
-    parser.add_argument("--seed", type=int, default=16026, help="the first seed")
-    parser.add_argument("--seeds", type=int, default=3, help="the number of histories")
+    parser.add_argument("--seed", type=int, help="the first seed; without one, a fixed history runs too")
+    parser.add_argument("--seeds", type=int, default=2, help="the number of random histories")
     parser.add_argument("--minutes", type=float, help="run further seeds for this long instead")
     parser.add_argument("--steps", type=int, default=26, help="the number of random steps in a history")
     parser.add_argument("--jobs", type=int, default=3, help="the number of histories that run at once")
@@ -47,17 +49,28 @@ def main() -> int:
     arguments = parser.parse_args()
     waiting.DEADLINE = arguments.deadline
 
-    seeds: Iterator[int] = iter(range(arguments.seed, arguments.seed + (1 if arguments.replay else arguments.seeds)))
+    first = DEFAULT_SEED if arguments.seed is None else arguments.seed
+    seeds: Iterator[int] = iter(range(first, first + arguments.seeds))
     if arguments.minutes:
         until = time.monotonic() + 60 * arguments.minutes
-        seeds = itertools.takewhile(lambda _: time.monotonic() < until, itertools.count(arguments.seed))
+        seeds = itertools.takewhile(lambda _: time.monotonic() < until, itertools.count(first))
+
+    def drawn(seed: int) -> tuple[str, History]:
+        return f"seed {seed}", draw(seed, arguments.steps)
+
+    # Unlike a generator, `map` and `chain` can be shared by threads.
+    histories: Iterator[tuple[str, History]] = map(drawn, seeds)
+    if arguments.replay:
+        histories = iter([("replay", arguments.replay)])
+    elif arguments.seed is None:
+        histories = itertools.chain([("tour", parse(TOUR))], histories)
     outcomes: list[bool] = []
 
     def work() -> None:
-        for seed in seeds:
+        for name, history in histories:
             outcomes.append(False)
-            place, history = len(outcomes) - 1, arguments.replay or draw(seed, arguments.steps)
-            outcomes[place] = report(arguments.program.resolve(), f"seed {seed}", history, shrinks=arguments.shrink)
+            place = len(outcomes) - 1
+            outcomes[place] = report(arguments.program.resolve(), name, history, shrinks=arguments.shrink)
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     workers = [threading.Thread(target=work, daemon=True) for _ in range(arguments.jobs)]

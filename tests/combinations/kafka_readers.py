@@ -75,6 +75,11 @@ class ShareGroup(Reader):
         # The queue exists only once the member has subscribed.
         expect((call(node, f"/admin/groups/{self.group}").get("queue") or {}).get("topic"), TOPIC, "the share group's topic")
 
+    def forget_topic(self) -> None:
+        # The client may have fetched records since the last step.
+        self.close()
+        super().forget_topic()
+
     def close(self) -> None:
         if self.consumer is not None:
             self.consumer.close()

@@ -62,6 +62,11 @@ class Reader(ABC):
     def pause(self) -> None:
         """Ends a step in which it has caught up."""
 
+    def forget_topic(self) -> None:
+        """Prepares for the deletion of the topic."""
+        self.records = []
+        self.has_seen_gap = self.is_member = False
+
     def close(self) -> None:
         pass
 

@@ -239,7 +239,7 @@ class Run(Fixture):
         for name in [name for name, it in self.readers.items() if not it.outlives_topic]:
             self.readers.pop(name).close()
         for reader in self.readers.values():
-            reader.records, reader.has_seen_gap, reader.is_member = [], False, False
+            reader.forget_topic()
             if reader.starts_at_end:
                 # Messages may be on their way to an MQTT client.
                 reader.earlier |= {it.value for it in self.model.messages.values() if not it.is_uncommitted}
