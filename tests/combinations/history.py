@@ -46,10 +46,10 @@ OPERATIONS: dict[str, tuple[int, list[list[str]]]] = {
 }
 
 # The default run begins with this history, because few seeds combine its features. The queue reads last, so the topic must keep
-# everything for it through a restore, and the edge node must serve all that alone.
+# everything for it through a restore, and the edge node must serve all that alone. The end of every history runs `consume`.
 TOUR = (
     "read share 0; read queue 1; publish kafka 0 8; retain 0; repartition 1 3; retention_policy 0 consumed; read share 1; to_gossip 2; "
-    "edge_publish grpc 3; restore; check 0; read share 2; edge_away mqtt 3 running; consume; edge_stop"
+    "edge_publish grpc 3; restore; check 0; read share 2; edge_away mqtt 3 running; edge_stop"
 )
 
 
