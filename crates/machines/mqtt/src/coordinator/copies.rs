@@ -114,7 +114,13 @@ fn merged(mut later: StoredSession, earlier: StoredSession) -> StoredSession {
     later.header.revision += 1;
     for (filter, mut subscription) in earlier.subscriptions {
         if let Some(current) = later.subscriptions.get(&filter) {
-            Arc::make_mut(&mut subscription).options = current.options;
+            let joined = Arc::make_mut(&mut subscription);
+            joined.options = current.options;
+            // The session with the later connection may have subscribed first, if its client has returned to it.
+            for (topic, start) in &mut joined.starts {
+                let own = current.start_in(topic).map(Arc::as_ref);
+                *start = Arc::new(earliest(start, own.into_iter()));
+            }
         }
         later.subscriptions.insert(filter, subscription);
     }
