@@ -18,6 +18,9 @@ use crate::{Gossip, rpc};
 
 /// Timeout for other nodes to report their end offset of this node's origin log.
 const RECOVERY_TIMEOUT: Duration = Duration::from_millis(500);
+/// The time for which an edge node waits for the next records of its own log while a hub is pushing them.
+const PUSH_TIMEOUT: Duration = Duration::from_secs(5);
+const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The most by which each change of a topic moves its creation time ahead of the clock.
 const CREATION_LEAD_MAX: Duration = Duration::from_secs(2);
 
@@ -171,6 +174,7 @@ impl Gossip {
     }
 
     async fn pull_back(&self, log: &Arc<Replica>, node: NodeId, end: Offset) {
+        let mut progress_at = self.node.now();
         while log.synced_end() < end {
             let before = log.synced_end();
             let pulled = self.pull(node, log).await;
@@ -178,7 +182,15 @@ impl Gossip {
             while !log.is_written() {
                 sleep(WRITE_POLL_INTERVAL).await;
             }
-            if pulled.is_err() || log.synced_end() == before {
+            // A hub withholds the records that it is pushing to an edge node. After a jump they could not be stored.
+            let is_withheld = self.is_edge && pulled.as_ref().is_ok_and(|theirs| *theirs > before);
+            if is_withheld && log.synced_end() == before {
+                sleep(PUSH_CHECK_INTERVAL).await;
+            }
+            let now = self.node.now();
+            if pulled.is_ok() && log.synced_end() != before {
+                progress_at = now;
+            } else if !is_withheld || now.since(progress_at) >= PUSH_TIMEOUT {
                 break;
             }
         }
