@@ -10,7 +10,7 @@ use sim::crash::CrashRun;
 use sim::{Violation, chaos, crash, flip, offsets, rare_faults};
 
 const USAGE: &str =
-    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|queues|scheduled|transactions|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
+    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|new-topics|access|queues|scheduled|transactions|edge|mqtt|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--op N] [--per-page N] [--trace]
 
 crash   cut the power at every disk operation of a trace, in four ways
 flip    flip bits in every file
@@ -35,6 +35,8 @@ scheduled
         brokers with delayed messages and one wrong clock, COUNT seeds from N on
 transactions
         brokers with transactions of both protocols and of single requests, COUNT seeds from N on
+edge    brokers with a gossip topic and an edge node, COUNT seeds from N on
+mqtt    brokers with MQTT clients that change nodes, COUNT seeds from N on
 offsets one partition through restored disks and changes of mode, COUNT schedules from N on
 rare-faults
         scripted faults of disks and gossip topics, on COUNT seeds from N on
@@ -111,7 +113,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<(String, Args)> {
         match word.as_str() {
             "crash" | "flip" | "chaos" | "all" | "quick" | "pure" | "cluster" | "scripts"
             | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "new-topics"
-            | "access" | "queues" | "scheduled" | "transactions" | "offsets" | "rare-faults" => {
+            | "access" | "queues" | "scheduled" | "transactions" | "edge" | "mqtt" | "offsets"
+            | "rare-faults" => {
                 what = word;
             }
             "--seed" => args.seed = words.next()?.parse().ok()?,
@@ -257,6 +260,19 @@ fn every_broker_seed(scenario: Scenario, args: &Args) -> Result<(), String> {
             sum(|it| it.cancelled)
         ),
         Scenario::Transactions => format!("{acked} committed, {} aborted", sum(|it| it.aborted)),
+        Scenario::Edge => format!(
+            "{acked} batches acknowledged, {} of them while away, {} records served while away",
+            sum(|it| it.acknowledged_away),
+            sum(|it| it.served_away)
+        ),
+        Scenario::Mqtt => format!(
+            "{acked} publishes, {} of them while away, {} deliveries, {} resent, {} sessions moved, {} changes of mode",
+            sum(|it| it.acknowledged_away),
+            sum(|it| it.deliveries),
+            sum(|it| it.resent),
+            sum(|it| it.moves),
+            sum(|it| it.switches)
+        ),
     };
     println!("{}: {} seeds, {summary}", scenario.name(), args.seeds);
     Ok(())

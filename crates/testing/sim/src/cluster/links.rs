@@ -68,6 +68,8 @@ pub(super) struct Links {
     machines: usize,
     quality: Quality,
     cut: SortedSet<(Machine, Machine)>,
+    /// A machine that is isolated whatever the current fault is. Healing does not reconnect it.
+    pub(super) away: Option<Machine>,
 }
 
 impl Links {
@@ -77,6 +79,7 @@ impl Links {
             machines,
             quality: Quality::GOOD,
             cut: SortedSet::new(),
+            away: None,
         }
     }
 
@@ -100,7 +103,7 @@ impl Links {
     }
 
     pub(super) fn is_cut(&self, from: Machine, to: Machine) -> bool {
-        self.cut.contains(&(from, to))
+        self.cut.contains(&(from, to)) || (self.away == Some(from)) != (self.away == Some(to))
     }
 
     pub(super) fn are_connected(&self, a: Machine, b: Machine) -> bool {

@@ -9,6 +9,7 @@ mod agreement;
 mod check;
 mod contents;
 mod converge;
+mod edge;
 pub(crate) mod gossip;
 mod groups;
 mod history;
@@ -16,6 +17,7 @@ mod in_sync;
 mod life;
 mod machine;
 mod member;
+mod mqtt;
 mod new_topics;
 mod operator;
 mod origins;
@@ -62,13 +64,23 @@ pub struct Report {
     pub merged: u64,
     /// Commands that were refused because the rights of their client had changed.
     pub stale_guards: u64,
-    /// Leases that reached a worker.
+    /// Leases that reached a worker, or messages that reached an MQTT subscriber.
     pub deliveries: u64,
     pub redriven: u64,
     /// Delayed messages whose cancellation was confirmed.
     pub cancelled: u64,
     /// Transactions that had stored messages, and were never committed.
     pub aborted: u64,
+    /// Batches that an edge node acknowledged while its uplink was cut.
+    pub acknowledged_away: u64,
+    /// Records that an edge node served while its uplink was cut.
+    pub served_away: u64,
+    /// MQTT sessions that were resumed on another node.
+    pub moves: u64,
+    /// MQTT publishes that were sent again on a new connection, by a client or a node.
+    pub resent: u64,
+    /// Changes of a topic's mode.
+    pub switches: u64,
     /// The longest time that a gossip topic took to converge after publishing stopped.
     pub convergence: Duration,
 }
@@ -83,10 +95,12 @@ pub enum Scenario {
     Queues,
     Scheduled,
     Transactions,
+    Edge,
+    Mqtt,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::Replicas,
         Self::Gossip,
         Self::NewTopics,
@@ -94,6 +108,8 @@ impl Scenario {
         Self::Queues,
         Self::Scheduled,
         Self::Transactions,
+        Self::Edge,
+        Self::Mqtt,
     ];
 
     /// Returns the name on the simulator's command line.
@@ -106,6 +122,8 @@ impl Scenario {
             Self::Queues => "queues",
             Self::Scheduled => "scheduled",
             Self::Transactions => "transactions",
+            Self::Edge => "edge",
+            Self::Mqtt => "mqtt",
         }
     }
 
@@ -121,21 +139,32 @@ impl Scenario {
     fn play(self, seed: u64, trace: Trace) -> (Result<Report, Violation>, Trace) {
         simulate(seed, trace, self, async |world| match self {
             Self::Replicas => live(world, seed).await,
-            Self::Gossip => gossip::live(world).await,
+            Self::Gossip | Self::Edge => gossip::live(world).await,
             Self::NewTopics => new_topics::live(world).await,
             Self::Access => access::live(world).await,
             Self::Queues => queues::live(world).await,
             Self::Scheduled => scheduled::live(world).await,
             Self::Transactions => transactions::live(world).await,
+            Self::Mqtt => mqtt::live(world, seed).await,
         })
     }
 
     /// Returns the mode of the topics that a seed tests.
     const fn mode(self, seed: u64) -> Mode {
         match self {
-            Self::Gossip | Self::NewTopics => Mode::Gossip,
+            Self::Gossip | Self::NewTopics | Self::Edge => Mode::Gossip,
+            Self::Mqtt if !seed.is_multiple_of(3) => Mode::Gossip,
             Self::Queues | Self::Scheduled if seed.is_multiple_of(4) => Mode::Gossip,
             _ => Mode::Leader,
+        }
+    }
+
+    /// Returns whether a seed's cluster has an edge node besides its hubs.
+    fn has_edge(self, seed: u64) -> bool {
+        match self {
+            Self::Edge => true,
+            Self::Mqtt => self.mode(seed) == Mode::Gossip && seed.is_multiple_of(2),
+            _ => false,
         }
     }
 }

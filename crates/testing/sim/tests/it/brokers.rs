@@ -1,4 +1,5 @@
-//! Simulates brokers: replicated partitions, gossip topics, access rights, queues, delayed messages and transactions.
+//! Simulates brokers: replicated partitions, gossip topics, edge nodes, access rights, queues, delayed messages,
+//! transactions and MQTT.
 
 use sim::cluster::replicas::{Report, Scenario};
 use test_support::scaled;
@@ -45,6 +46,18 @@ fn gossip_topics_survive_seeded_faults() {
     assert!(
         starts > scaled(0, 50) && emptied == reports.len() as u64,
         "{starts} {emptied}"
+    );
+}
+
+#[test]
+fn edge_nodes_survive_seeded_faults() {
+    // Seed 102 once left a hole in the log of an edge node with a new disk.
+    let reports = run(Scenario::Edge, seeds(1, 100..104), 2);
+    let accepted = sum(&reports, |it| it.acknowledged_away);
+    let served = sum(&reports, |it| it.served_away);
+    assert!(
+        accepted > scaled(0, 100) && served > scaled(0, 1_000),
+        "{accepted} {served}"
     );
 }
 
@@ -105,6 +118,25 @@ fn transactions_survive_seeded_faults() {
         committed > scaled(0, 100) && aborted > scaled(0, 20),
         "{committed} {aborted}"
     );
+}
+
+#[test]
+fn mqtt_sessions_survive_seeded_faults() {
+    // The first seed has an edge node and changes of mode. Seed 109 once lost messages in a merge of sessions.
+    let reports = run(Scenario::Mqtt, seeds(1, 104..110), 3);
+    let messages = sum(&reports, |it| it.acknowledged);
+    let deliveries = sum(&reports, |it| it.deliveries);
+    assert!(
+        messages > scaled(50, 500) && deliveries > 2 * messages,
+        "{messages} {deliveries}"
+    );
+    let exercised = [
+        sum(&reports, |it| it.moves),
+        sum(&reports, |it| it.resent),
+        sum(&reports, |it| it.switches),
+        sum(&reports, |it| it.acknowledged_away),
+    ];
+    assert!(!exercised.contains(&0), "{exercised:?}");
 }
 
 #[test]

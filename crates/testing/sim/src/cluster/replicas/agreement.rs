@@ -150,14 +150,14 @@ impl State {
         Ok(outcome)
     }
 
-    /// Returns whether `of` is running and connected to a majority of the registered nodes.
+    /// Returns whether `of` is running and connected to a majority of the registered hubs.
     fn has_majority(&self, of: Machine) -> bool {
         let is_there = |machine: Machine| {
             let process = self.machines[machine].process.as_ref();
             process.is_some_and(|process| process.life.runs())
                 && self.links.are_connected(of, machine)
         };
-        let nodes = self.agreement.newest.nodes();
+        let nodes = self.agreement.newest.hubs();
         let voters: Vec<Machine> = nodes.filter_map(|node| self.machine_of(node.id)).collect();
         let there = voters.iter().filter(|machine| is_there(**machine)).count();
         let may_lead = voters.is_empty() || voters.contains(&of) && there > voters.len() / 2;
@@ -184,7 +184,7 @@ impl State {
         }
     }
 
-    /// Fences nodes that have been unreachable for three seconds, and unfences them when they return.
+    /// Fences hubs that have been unreachable for three seconds, and unfences them when they return.
     fn fence(&mut self, now: Instant) {
         let Some(controller) = self
             .agreement
@@ -194,7 +194,7 @@ impl State {
             return;
         };
         let newest = Arc::clone(&self.agreement.newest);
-        for node in newest.nodes() {
+        for node in newest.hubs() {
             let Some(machine) = self.machine_of(node.id) else {
                 continue;
             };

@@ -20,6 +20,7 @@
 //! | G7 | a reader gets each record once and in log order, even when it switches nodes; until nodes converge, it may get both copies of a batch that a stalled node forwarded twice | `origins`, `gossip` |
 //! | G8 | a running node accepts the first message of a new gossip topic, even if isolated | `new_topics` |
 //! | G9 | after faults stop, each name maps to one topic with every acked message once | `new_topics` |
+//! | E1 | an edge node whose uplink is cut serves every record on its disk | `gossip::away` |
 //! | A1 | a command takes effect only if the catalog that it changes authorizes the user | `access` |
 //! | Q1 | every job of a queue ends acknowledged, or failed with a cause; a redrive delivers the failed ones | `queues` |
 //! | Q2 | no job is delivered again after a confirmed ack | `queues::ledger` |
@@ -34,12 +35,18 @@
 //! | T2 | readers get all messages of a transaction once, or none; all, if its commit was acknowledged | `transactions::ledger` |
 //! | T3 | a group that copies a topic in transactions writes each message exactly once | `transactions::ledger` |
 //! | T4 | after faults stop, every transaction ends, and readers pass it | `transactions` |
+//! | M1 | after faults stop, every MQTT publish is acknowledged, and reaches each session that had subscribed before it | `mqtt::ledger` |
+//! | M2 | an MQTT client gets only messages that were published | `mqtt::ledger` |
+//! | M3 | in leader mode, a message with QoS 2 arrives once | `mqtt::ledger` |
+//! | M4 | in leader mode, a persistent session resumes on any node | `mqtt::ledger` |
+//! | M5 | after faults stop, all nodes have the same retained message | `mqtt` |
 
 pub(super) const A1: &str = "A1";
 pub(super) const D1: &str = "D1";
 pub(super) const D2: &str = "D2";
 pub(super) const D3: &str = "D3";
 pub(super) const D4: &str = "D4";
+pub(super) const E1: &str = "E1";
 pub(super) const L1: &str = "L1";
 pub(super) const L2: &str = "L2";
 pub(super) const L3: &str = "L3";
@@ -56,6 +63,11 @@ pub(super) const G6: &str = "G6";
 pub(super) const G7: &str = "G7";
 pub(super) const G8: &str = "G8";
 pub(super) const G9: &str = "G9";
+pub(super) const M1: &str = "M1";
+pub(super) const M2: &str = "M2";
+pub(super) const M3: &str = "M3";
+pub(super) const M4: &str = "M4";
+pub(super) const M5: &str = "M5";
 pub(super) const Q1: &str = "Q1";
 pub(super) const Q2: &str = "Q2";
 pub(super) const Q3: &str = "Q3";

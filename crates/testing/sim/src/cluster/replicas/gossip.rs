@@ -1,6 +1,9 @@
 //! Simulates a gossip topic. Every node must accept batches throughout the faults, even if it boots while isolated, and
 //! readers switch between nodes. After faults stop, all nodes must converge.
+//!
+//! The scenario `edge` adds an edge node, which must pass the same checks as the hubs.
 
+mod away;
 mod clients;
 mod converge;
 mod reader;
@@ -31,9 +34,12 @@ pub(crate) fn restart_with_unsent_batch(seed: u64) -> Result<(), Violation> {
 
 pub(super) async fn live(world: &World) -> Result<(), Violation> {
     let topic = world.start_gossip_cluster().await?;
-    let readers: Vec<_> = (0..3)
+    let mut readers: Vec<_> = (0..3)
         .map(|_| tokio::spawn(world.clone().follow(topic.clone())))
         .collect();
+    if world.lock().edge.is_some() {
+        readers.push(tokio::spawn(world.clone().read_while_away(topic.clone())));
+    }
     let publishers = world.publishers(&topic);
     world.storm(FAULT_PHASE).await?;
     world.heal();

@@ -26,7 +26,7 @@ pub(super) struct SimMachine {
     pub(super) files: Option<PathBuf>,
     /// The parent directory of `files`.
     root: PathBuf,
-    starts: usize,
+    pub(super) starts: usize,
     pub(super) storage: StorageId,
     /// The last registered boot, followed by the boots attempted since.
     pub(super) boots: Vec<BootId>,

@@ -16,6 +16,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use super::super::links::Machine;
+use super::edge::HubConnection;
 use super::life::Life;
 use super::machine::Process;
 use super::view::View;
@@ -53,6 +54,13 @@ impl Member {
             view: process.view.clone(),
             is_registered: Arc::clone(&process.is_registered),
         }
+    }
+
+    /// Returns the connection to a node, if one of the two is an edge node.
+    fn edge_connection(&self, node: NodeId) -> Option<HubConnection> {
+        let state = self.world.lock();
+        let other = state.machine_of(node)?;
+        state.edge.as_ref()?.connection(self.machine, other)
     }
 
     /// Sends a command to the controller. The request stays in flight even if the caller gives up.
@@ -157,11 +165,23 @@ impl Cluster for Member {
         Box::pin(self.decide(Some(command)))
     }
 
+    fn is_down(&self, node: NodeId) -> bool {
+        match self.edge_connection(node) {
+            Some(connection) => !connection.is_open,
+            None => self.catalog().node(node).is_some_and(|node| node.fenced),
+        }
+    }
+
+    fn connection_count(&self, hub: NodeId) -> u64 {
+        self.edge_connection(hub).map_or(0, |it| it.count)
+    }
+
     fn has_ended(&self, node: NodeId) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let (there, back) = {
                 let mut state = self.world.lock();
-                let Some(to) = state.machine_of(node) else {
+                // An edge node has no port to probe.
+                let Some(to) = state.machine_of(node).filter(|it| !state.is_edge(*it)) else {
                     return false;
                 };
                 let ways = (
@@ -203,6 +223,9 @@ impl Cluster for Member {
         Box::pin(async move {
             let unreachable = || CallError::Unreachable(format!("node {to} does not listen"));
             let machine = self.world.lock().machine_of(to).ok_or_else(unreachable)?;
+            if self.edge_connection(to).is_some_and(|it| !it.is_open) {
+                return Err(unreachable());
+            }
             // The request stays in flight even if the caller gives up.
             let ((arrived, mut answer), queued_us) =
                 (oneshot::channel(), Arc::<AtomicU64>::default());

@@ -32,10 +32,16 @@ const REGISTER_INTERVAL: Duration = Duration::from_millis(200);
 const UNREGISTERED_AFTER: Duration = Duration::from_secs(1);
 
 impl World {
-    /// Starts the controller and the first `machines` machines.
+    /// Starts the controller and the first `machines` machines. An edge node follows once a hub has registered.
     pub(super) fn start_cluster(&self, machines: usize) {
         drop(tokio::spawn(self.clone().run_controller()));
-        (0..machines).for_each(|machine| self.start(machine));
+        for machine in 0..machines {
+            if self.lock().is_edge(machine) {
+                drop(tokio::spawn(self.clone().run_edge(machine)));
+            } else {
+                self.start(machine);
+            }
+        }
     }
 
     /// Starts a process, unless the machine already runs one or was removed.
@@ -59,6 +65,7 @@ impl World {
     fn prepare(&self, machine: Machine) -> Result<Option<(Process, PeerIdentity, u64)>, Violation> {
         let state = &mut *self.lock();
         let seed = state.rng.next();
+        let is_edge = state.is_edge(machine);
         let newest = &state.agreement.newest;
         let place = &mut state.machines[machine];
         if place.process.is_some() || place.is_removed {
@@ -75,7 +82,10 @@ impl World {
         })?;
         let files = place.next_files();
         let files = files.or_violate(HARNESS)?;
-        let boot = catalog::new_boot_id(bytes(seed, 2), catalog::Encryption::Off);
+        let mut boot = catalog::new_boot_id(bytes(seed, 2), catalog::Encryption::Off);
+        if is_edge {
+            boot = catalog::edge_boot_id(boot);
+        }
         let claim = PeerIdentity {
             cluster,
             id: Some(place.id),

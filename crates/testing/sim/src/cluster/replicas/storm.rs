@@ -23,6 +23,7 @@ pub(super) struct FaultSchedule {
     operator: bool,
     next_network_fault: RandomTimer,
     next_fault: RandomTimer,
+    next_uplink_change: RandomTimer,
     rng: Rng,
 }
 
@@ -54,6 +55,7 @@ impl FaultSchedule {
             operator: rng.chance(60) && has_operator,
             next_network_fault: RandomTimer::now(now),
             next_fault: RandomTimer::now(now),
+            next_uplink_change: RandomTimer::now(now),
             rng,
         }
     }
@@ -74,6 +76,10 @@ impl World {
             }
             if storm.next_fault.is_due(now, 1_200, &mut storm.rng) {
                 self.fault(&mut storm);
+            }
+            let has_edge = self.lock().edge.is_some();
+            if has_edge && storm.next_uplink_change.is_due(now, 6_000, &mut storm.rng) {
+                self.lock().toggle_edge_uplink();
             }
         }
         Ok(())
@@ -157,6 +163,7 @@ impl World {
             let mut state = self.lock();
             state.note(format_args!("calm"));
             state.links.heal();
+            state.links.away = None;
             state.uplink = None;
             for machine in &mut state.machines {
                 machine.sync_us = 500;

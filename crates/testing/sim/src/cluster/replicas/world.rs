@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use super::super::links::{Links, Machine};
 use super::agreement::MockRaft;
 use super::contents::Witness;
+use super::edge::EdgeNode;
 use super::history::History;
 use super::life::Life;
 use super::machine::SimMachine;
@@ -39,6 +40,7 @@ pub(super) struct State {
     pub(super) rng: Rng,
     pub(super) links: Links,
     pub(super) uplink: Option<Uplink>,
+    pub(super) edge: Option<EdgeNode>,
     pub(super) machines: Vec<SimMachine>,
     pub(super) agreement: MockRaft,
     pub(super) witness: Witness,
@@ -55,11 +57,14 @@ pub(super) struct State {
 impl World {
     pub(super) fn new(seed: u64, trace: Trace, files: &Path, scenario: Scenario) -> Self {
         let mut rng = Rng::new(seed);
-        let machines = *rng.pick(&[3, 3, 3, 4, 5, 7]).unwrap_or(&3);
+        let hubs = *rng.pick(&[3, 3, 3, 4, 5, 7]).unwrap_or(&3);
+        let edge = scenario.has_edge(seed).then(|| EdgeNode::new(hubs));
+        let machines = hubs + usize::from(edge.is_some());
         let origin = tokio::time::Instant::now();
         let state = State {
             links: Links::new(rng.next(), machines),
             uplink: None,
+            edge,
             machines: (0..machines)
                 .map(|number| SimMachine::new(number, rng.next(), files))
                 .collect(),

@@ -85,7 +85,7 @@ impl World {
         match answer {
             Ok(Some(Ok(receipt))) => {
                 *refusing = None;
-                self.lock().history.acknowledged += 1;
+                self.lock().count_acknowledged(machine);
                 self.record_violation(self.g2_acked_batch_is_durable(topic, number, &receipt));
                 true
             }

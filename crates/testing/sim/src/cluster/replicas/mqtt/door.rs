@@ -1,0 +1,115 @@
+//! Replaces `door-mqtt`: a task on the node moves packets between a pair of channels and the broker's connection.
+
+use std::future::poll_fn;
+use std::task::{Context, Poll};
+
+use broker::{MqttConnect, MqttConnection};
+use mqtt::ClientId;
+use mqtt::coordinator::Disconnection;
+use mqtt::session::{InboundPacket, Options, OutboundPacket};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::oneshot;
+
+use super::super::super::links::Machine;
+use super::super::life::Life;
+use super::super::world::World;
+
+/// The client's end of a connection. The node notices when it is dropped.
+pub(super) struct Socket {
+    pub(super) is_resumed: bool,
+    to_node: UnboundedSender<InboundPacket>,
+    from_node: UnboundedReceiver<OutboundPacket>,
+}
+
+struct Door {
+    life: Life,
+    connection: MqttConnection,
+    from_client: UnboundedReceiver<InboundPacket>,
+    to_client: UnboundedSender<OutboundPacket>,
+}
+
+impl Socket {
+    /// Opens the persistent session of `client`, or else a clean one. The node continues if the caller gives up.
+    pub(super) async fn connect(
+        world: &World,
+        machine: Machine,
+        client: Option<ClientId>,
+    ) -> Option<Self> {
+        let (life, broker) = world.broker_on(machine)?;
+        let request = MqttConnect {
+            is_clean: client.is_none(),
+            expiry: client
+                .is_none()
+                .then_some(mqtt::SessionExpiry::AT_DISCONNECT),
+            client,
+            will: None,
+            options: Options {
+                window: 1 + world.below(16) as u16,
+                receive_max: None,
+            },
+            stops_at_refusal: true,
+        };
+        let (connack, accepted) = oneshot::channel();
+        let process = life.clone();
+        let serve = async move {
+            life.wait_while_paused().await.then_some(())?;
+            let connected = life.run_until_exit(broker.connect_mqtt(request));
+            let connection = connected.await?.ok()?;
+            let (to_node, from_client) = unbounded_channel();
+            let (to_client, from_node) = unbounded_channel();
+            let _ = connack.send(Self {
+                is_resumed: connection.is_resumed(),
+                to_node,
+                from_node,
+            });
+            let door = Door {
+                life,
+                connection,
+                from_client,
+                to_client,
+            };
+            door.serve().await;
+            Some(())
+        };
+        let task = async move { process.run_until_exit(serve).await };
+        drop(tokio::spawn(task));
+        accepted.await.ok()
+    }
+
+    pub(super) fn send(&self, packet: InboundPacket) {
+        // The next receive reports a closed connection.
+        let _ = self.to_node.send(packet);
+    }
+
+    pub(super) async fn receive(&mut self) -> Option<OutboundPacket> {
+        self.from_node.recv().await
+    }
+}
+
+impl Door {
+    async fn serve(mut self) {
+        while poll_fn(|cx| self.pump(cx)).await && self.life.wait_while_paused().await {}
+        drop(self.to_client);
+        self.connection.close(Disconnection::default()).await;
+    }
+
+    /// Moves packets. Returns true when the process is paused, and false when the connection must close.
+    fn pump(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
+        while self.life.runs() {
+            while let Poll::Ready(packet) = self.from_client.poll_recv(cx) {
+                let Some(packet) = packet else {
+                    return Poll::Ready(false);
+                };
+                self.connection.receive(packet);
+            }
+            if self.connection.drive(cx).is_err() {
+                return Poll::Ready(false);
+            }
+            let Some(packet) = self.connection.next_packet() else {
+                return Poll::Pending;
+            };
+            let _ = self.to_client.send(packet);
+        }
+        Poll::Ready(true)
+    }
+}
