@@ -262,8 +262,21 @@ async fn a_backup_under_load_has_the_output_of_exactly_the_input_that_its_group_
     })
     .await;
     let (server, words) = (node.url(), format!("backup {}", dir.display()));
-    let backups =
-        tokio::task::spawn_blocking(move || (0..3).for_each(|_| drop(run(&server, &words).ok())));
+    // On a busy machine a run may outlast the pause of the transactions. It says so, and the operator repeats it.
+    let is_consistent = move |_: &_| {
+        let (code, _, said) = run(&server, &words).output();
+        assert!(
+            code == 0 || code == 9 && said.contains("transaction"),
+            "{code}: {said}"
+        );
+        code == 0
+    };
+    let backups = tokio::task::spawn_blocking(|| {
+        assert!(
+            (0..12).filter(is_consistent).nth(2).is_some(),
+            "most runs are inconsistent"
+        );
+    });
     while !backups.is_finished() {
         transact(ids.next().unwrap()).await;
     }
