@@ -50,6 +50,11 @@ const CONFINED: &[(&str, &str)] = &[
     ),
     // Only `broker` checks rights, so nothing else may reach its services.
     ("broker-*", "broker*"),
+    // `broker` reports, copies and deletes a topic's links for administrators.
+    (
+        "links",
+        "catalog broker-topics broker-publish broker-read broker",
+    ),
     ("xaes-256-gcm", "seglog"),
     ("aes-gcm hpke", "envelope"),
     ("zstd snap lz4_flex flate2", "compress"),
@@ -69,7 +74,7 @@ const EXCLUDED: &[(&str, &str)] = &[
 
 /// Crates that cannot use files, sockets, clocks or threads.
 const NO_STD: &str =
-    "model sorted wire overlay catalog replica groups queue transactions archive mqtt";
+    "model sorted wire links overlay catalog replica groups queue transactions archive mqtt";
 
 /// Crates outside the layers. They may use any crate, but only behind a feature that the test build leaves off.
 const OPTIONAL: &str = "hark-beside hark-fuzz";

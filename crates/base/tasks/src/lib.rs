@@ -1,8 +1,9 @@
-//! Spawns and joins futures through one compiled copy of each algorithm.
+//! Spawns and joins futures through one compiled copy of each algorithm, and paces their retries.
 //!
 //! tokio and futures-util compile their schedulers again for each type of future. These functions box the futures and
 //! pass their outputs aside, so that the schedulers see one type. That costs an allocation for each future.
 
+mod backoff;
 mod join;
 mod stream;
 #[cfg(test)]
@@ -11,6 +12,7 @@ mod tests;
 use futures_util::future::BoxFuture;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
+pub use self::backoff::Backoff;
 pub use self::join::{JoinAll, join_all, try_join_all};
 pub use self::stream::Concurrently;
 

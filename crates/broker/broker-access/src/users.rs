@@ -41,10 +41,6 @@ impl AccessControl {
             login::check_no_credential(name)?;
         }
         let is_first = is_new && !self.catalog_to_change(permit).await?.has_users();
-        if is_first {
-            let agreed = self.remote.require_version(VERSION_OF_USERS).await;
-            agreed.map_err(unavailable)?;
-        }
         let keys = match changes.password {
             Some(password) => Some(self.derive_keys(password).await?),
             None => None,

@@ -1,7 +1,7 @@
 //! The age of a group's backlog, and the reasons why the group does not advance.
 
 use model::{Offset, PartitionIndex, Timestamp, TopicName};
-use sorted::SortedMap;
+use sorted::{SortedMap, SortedSet};
 
 use super::{GroupCommit, GroupDescription};
 
@@ -60,6 +60,15 @@ impl GroupReport {
 }
 
 impl GroupDescription {
+    /// Returns the topics that the group reads or has commits in.
+    pub fn topics(&self) -> SortedSet<TopicName> {
+        let held = self.members.iter().flat_map(|member| &member.partitions);
+        let held = held.map(|(topic, _)| topic.clone());
+        let committed = self.commits.iter().map(|commit| commit.topic.clone());
+        let queued = self.queue.as_ref().and_then(|queue| queue.topic.clone());
+        held.chain(committed).chain(queued).collect()
+    }
+
     /// Returns the total lag, or `None` if the lag of any partition is unknown. A queue's lag includes its open
     /// messages that have not failed.
     pub fn lag(&self) -> Option<u64> {

@@ -182,7 +182,7 @@ pub enum PublishError {
     )]
     TooManyProducers,
     #[error(
-        "the partition has reached the topic's retention_bytes of {bytes_max} with messages that a group or queue has not finished; try again when they have, raise the limit, or delete the group (`hark group list` shows the lags)"
+        "the partition has reached the topic's retention_bytes of {bytes_max} with messages that a group or queue has not finished; try again when they have, raise the limit, or delete the group (`hark group list` shows the lags). An edge node learns what is finished only from its hubs"
     )]
     TopicFull { bytes_max: u64 },
     #[error("only {acknowledged} of {of} records are on disk: {cause}")]

@@ -119,6 +119,18 @@ pub struct TopicRecords {
     pub gaps: Vec<Gap>,
 }
 
+impl TopicRecords {
+    /// Takes the records and gaps of a response, unless it has none.
+    pub fn take(name: &TopicName, polled: &mut crate::PollResponse) -> Option<Self> {
+        (!polled.records.is_empty() || !polled.gaps.is_empty()).then(|| Self {
+            name: name.clone(),
+            id: polled.cursor.topic(),
+            records: std::mem::take(&mut polled.records),
+            gaps: std::mem::take(&mut polled.gaps),
+        })
+    }
+}
+
 impl TopicSelection {
     /// Parses texts that each hold names and patterns, separated by commas.
     pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, SelectionError> {

@@ -26,10 +26,8 @@ impl TopicDescription {
         if extents().all(|it| it.is_some_and(|it| it.start == it.end)) {
             return Vec::new();
         }
-        let (before, after) = (
-            self.effective,
-            effective(&self.settings.with(&change.settings), defaults),
-        );
+        let before = self.effective;
+        let after = effective(&self.settings.with(&change.settings), defaults);
         let compacts = change.is_compacted == Some(true) && !self.is_compacted;
         if change.deletes_consumed.unwrap_or(self.deletes_consumed) {
             // Above half of the size limit, finished messages do not stay for the retention time.

@@ -19,10 +19,8 @@ pub struct NodeStatus {
     pub groups: usize,
     /// The step that this boot's registration waits for, phrased to follow "waiting for …". `None` once registered.
     pub waits_for: Option<String>,
-    /// The cluster that has taken the place of this edge node's hubs, as after a restore.
-    pub other_cluster: Option<ClusterId>,
-    /// Set while an edge node has messages from before a restore that the cluster lacks.
-    pub former_upload: Option<String>,
+    /// The reason why an edge node has messages that it cannot send, after its cluster was restored.
+    pub stranded: Option<String>,
     /// The topics that the node subscribes to, sorted by name.
     pub subscriptions: Vec<TopicName>,
     /// The entries of `subscriptions` that are listed only because a client has read them here recently.
@@ -116,12 +114,4 @@ pub struct RpcCounters {
     /// Sent calls that got no response.
     pub failed: u64,
     pub answered: u64,
-}
-
-/// Explains to the operator of an edge node that `cluster` has taken the place of its hubs.
-pub fn rejoin_advice_for_edge(cluster: ClusterId) -> String {
-    format!(
-        "the hubs now belong to cluster {cluster}, so this edge node works alone and sends nothing; if they were restored from a \
-         backup, stop it, run `hark node recover --rejoin {cluster} --data DIR --yes`, and start it"
-    )
 }

@@ -13,7 +13,6 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use broker_api::environment::RaftRole;
 use broker_partitions::blocking::unblock;
-use broker_partitions::revision::RevisionWatcher;
 use broker_remote::version::VERSION_OF_BACKUPS;
 use catalog::{Command, Rollback};
 use futures_util::StreamExt as _;
@@ -52,14 +51,9 @@ impl DataDirectory {
 
     /// Returns the time at which the database's file was created, if the file system records that.
     fn birth(&self) -> Option<String> {
-        let created = std::fs::metadata(self.0.join(DATABASE))
-            .ok()?
-            .created()
-            .ok()?;
-        Some(format!(
-            "{}\n",
-            created.duration_since(UNIX_EPOCH).ok()?.as_nanos()
-        ))
+        let file = std::fs::metadata(self.0.join(DATABASE)).ok()?;
+        let created = file.created().ok()?.duration_since(UNIX_EPOCH).ok()?;
+        Some(format!("{}\n", created.as_nanos()))
     }
 
     /// Blocks. A full disk must not stop the node, so a failure is only logged, and the next start tries again.
@@ -75,32 +69,24 @@ impl DataDirectory {
 
 impl Backups {
     /// Settles whether a copied directory was moved or restored, and then lets the node acknowledge writes.
-    pub async fn check_copy(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        let registration = &self.node.registration;
-        while registration.is_copy_unchecked.load(Ordering::SeqCst) {
-            let settle = async {
-                if registration.check_boot().is_ok() && self.settle().await {
-                    let directory = self.directory.clone();
-                    let _ = unblock(move || directory.mark_original()).await;
-                    registration
-                        .is_copy_unchecked
-                        .store(false, Ordering::SeqCst);
-                } else {
-                    sleep(RETRY_INTERVAL).await;
-                }
-            };
-            if stopped.unless_changed(settle).await.is_none() {
-                return;
-            }
+    pub async fn check_copy(self: Arc<Self>) {
+        if self.is_current() {
+            return;
         }
+        let registration = &self.node.registration;
+        while registration.check_boot().is_err() || !self.settle().await {
+            sleep(RETRY_INTERVAL).await;
+        }
+        let directory = self.directory.clone();
+        let _ = unblock(move || directory.mark_original()).await;
+        registration
+            .is_copy_unchecked
+            .store(false, Ordering::SeqCst);
     }
 
     pub(crate) fn is_current(&self) -> bool {
-        !self
-            .node
-            .registration
-            .is_copy_unchecked
-            .load(Ordering::SeqCst)
+        let registration = &self.node.registration;
+        !registration.is_copy_unchecked.load(Ordering::SeqCst)
     }
 
     /// Returns false if it must be tried again.
@@ -118,18 +104,12 @@ impl Backups {
                 node,
                 incarnation,
             });
-            let is_raised = self
-                .remote
-                .require_version(VERSION_OF_BACKUPS)
-                .await
-                .is_ok();
-            if !is_raised
-                || self
-                    .node
-                    .propose_within(PROPOSE_TIMEOUT, command)
-                    .await
-                    .is_err()
-            {
+            let raised = self.remote.require_version(VERSION_OF_BACKUPS);
+            if raised.await.is_err() {
+                return false;
+            }
+            let marked = self.node.propose_within(PROPOSE_TIMEOUT, command);
+            if marked.await.is_err() {
                 return false;
             }
             tracing::warn!(

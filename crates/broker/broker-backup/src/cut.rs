@@ -4,7 +4,7 @@
 //! transactions, and leaves out the batches that the cut excludes.
 
 use archive::{CommitPause, LogCut, Response};
-use broker_api::error::{BackupError, FetchError, Outage, TopicError};
+use broker_api::error::BackupError;
 use broker_partitions::topic::led_locally;
 use broker_transactions::Transactions;
 use model::{NodeId, PartitionId};
@@ -18,7 +18,7 @@ const LOGS_PER_CALL: usize = 10_000;
 
 impl Backups {
     pub(crate) async fn pause_commits(&self) -> Result<Response, BackupError> {
-        self.topics.refresh().await?;
+        self.refresh().await?;
         let catalog = self.node.catalog();
         let Some(epochs) = Transactions::coordinator_epochs(&catalog) else {
             return Ok(Response::Done);
@@ -46,22 +46,15 @@ impl Backups {
 
     /// Asks the leaders of these logs.
     async fn cuts_of(&self, logs: Vec<PartitionId>) -> Result<Vec<LogCut>, BackupError> {
-        let (catalog, mut by_leader) = (self.node.catalog(), SortedMap::<NodeId, Vec<_>>::new());
+        let mut by_leader = SortedMap::<NodeId, Vec<_>>::new();
         for log in logs {
-            let state = catalog
-                .partition(log)
-                .ok_or_else(|| crate::unknown_topic(log))?;
-            let leader = state
-                .leader
-                .ok_or(FetchError::LeaderUnavailable(Outage::NoLeader))?;
-            by_leader.entry(leader).or_default().push(log);
+            by_leader.entry(self.leader_of(log)?).or_default().push(log);
         }
         let mut calls = Vec::new();
         for (node, logs) in &by_leader {
-            calls.extend(
-                logs.chunks(LOGS_PER_CALL)
-                    .map(|it| self.cuts_at(*node, it.to_vec())),
-            );
+            for some in logs.chunks(LOGS_PER_CALL) {
+                calls.push(self.cuts_at(*node, some.to_vec()));
+            }
         }
         Ok(try_join_all(calls).await?.into_iter().flatten().collect())
     }
@@ -70,23 +63,17 @@ impl Backups {
     pub(crate) async fn led_cuts(&self, logs: &[PartitionId]) -> Result<Vec<LogCut>, BackupError> {
         let mut replicas = Vec::with_capacity(logs.len());
         for log in logs {
-            let topic = self
-                .topics
-                .by_id(log.topic)
-                .ok_or(TopicError::Unavailable(Outage::TopicNotOpen))?;
+            let topic = self.open_topic(log.topic)?;
             let replica = led_locally(&topic, log.index)?;
             replicas.push((replica.synced_end(), replica));
         }
         let mut cuts = Vec::with_capacity(logs.len());
         for (synced, replica) in replicas {
             until_committed(&replica, synced).await?;
-            let (log, start, (end, open)) = (
-                replica.id,
-                replica.start(),
-                replica.undecided_transactions(),
-            );
+            let start = replica.start();
+            let (end, open) = replica.undecided_transactions();
             cuts.push(LogCut {
-                log,
+                log: replica.id,
                 start,
                 end,
                 open,
@@ -98,23 +85,10 @@ impl Backups {
     async fn cut_all(&self) -> Result<Vec<LogCut>, BackupError> {
         self.topics.refresh().await?;
         let catalog = self.node.catalog();
-        let mut logs = Vec::new();
-        for topic in self
-            .topics
-            .all()
-            .iter()
-            .filter(|it| catalog.restoring(it.id).is_none())
-        {
-            for link in self
-                .topics
-                .chain(topic)
-                .links()
-                .iter()
-                .filter(|it| it.needs_leaders())
-            {
-                logs.extend(link.indexes().map(|index| link.partition_id(index)));
-            }
-        }
+        let mut topics = self.topics.all();
+        topics.retain(|it| catalog.restoring(it.id).is_none());
+        let mut logs = Vec::from_iter(topics.iter().flat_map(|it| self.topics.chain(it).log_ids()));
+        // Origin logs have no transactions, and no partitions in the catalog.
         logs.retain(|it| catalog.partition(*it).is_some());
         self.cuts_of(logs).await
     }

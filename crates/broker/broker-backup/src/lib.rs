@@ -25,12 +25,13 @@ use broker_groups::Groups;
 use broker_mqtt::Mqtt;
 use broker_partitions::node::Node;
 use broker_partitions::node::budget::ResponseMemory;
+use broker_partitions::topic::Topic;
 use broker_remote::RpcClient;
 use broker_replication::Replication;
 use broker_schedule::Scheduler;
 use broker_topics::Topics;
 use broker_transactions::Transactions;
-use model::{PartitionId, PartitionIndex};
+use model::{NodeId, PartitionId, PartitionIndex, TopicId};
 
 pub use self::copies::DataDirectory;
 
@@ -55,21 +56,22 @@ impl Backups {
         permit: Permit<'_>,
     ) -> Result<Response, BackupError> {
         match request {
-            Request::DescribeCluster => self.describe_cluster().await,
+            Request::DescribeCluster => {
+                self.topics.refresh().await?;
+                self.describe_cluster()
+            }
+            Request::DescribeLastKnown => self.describe_cluster(),
             Request::ReadAccess => self.read_access().await,
             Request::ReadGroups { partition, after } => {
-                self.topics.refresh().await?;
+                self.refresh().await?;
                 if !Groups::state_topic().exists_in(&self.node.catalog()) {
                     return Ok(Response::Groups {
                         groups: Vec::new(),
                         has_more: false,
                     });
                 }
-                self.at_leader(
-                    groups_log(partition),
-                    Request::ReadGroups { partition, after },
-                )
-                .await
+                let request = Request::ReadGroups { partition, after };
+                self.at_leader(groups_log(partition), request).await
             }
             Request::ReadSessions { partition, after } => {
                 self.read_sessions(partition, after).await
@@ -109,11 +111,8 @@ impl Backups {
             }
             Request::PutGroup(group) => {
                 self.groups.prepare_coordinators(&group.name).await?;
-                self.at_leader(
-                    groups_log(self.coordinator_of(&group.name)?),
-                    Request::PutGroup(group),
-                )
-                .await
+                let log = groups_log(self.coordinator_of(&group.name)?);
+                self.at_leader(log, Request::PutGroup(group)).await
             }
             Request::PutSessions(sessions) => self.put_sessions(sessions).await,
             Request::PutDelayed { topic, messages } => self.put_delayed(topic, messages).await,
@@ -158,16 +157,31 @@ impl Backups {
     }
 
     async fn at_leader(&self, log: PartitionId, request: Request) -> Result<Response, BackupError> {
-        let catalog = self.node.catalog();
-        let state = catalog.partition(log).ok_or_else(|| unknown_topic(log))?;
-        let leader = state
-            .leader
-            .ok_or(FetchError::LeaderUnavailable(Outage::NoLeader))?;
-        self.at_node(leader, request).await
+        self.at_node(self.leader_of(log)?, request).await
     }
 
-    async fn describe_cluster(&self) -> Result<Response, BackupError> {
-        self.topics.refresh().await?;
+    fn leader_of(&self, log: PartitionId) -> Result<NodeId, BackupError> {
+        let catalog = self.node.catalog();
+        let state = catalog.partition(log).ok_or_else(|| unknown_topic(log))?;
+        let leaderless = FetchError::LeaderUnavailable(Outage::NoLeader);
+        Ok(state.leader.ok_or(leaderless)?)
+    }
+
+    /// Returns a topic that the catalog lists, and that this node should therefore have opened.
+    fn open_topic(&self, id: TopicId) -> Result<Arc<Topic>, TopicError> {
+        let topic = self.topics.by_id(id);
+        topic.ok_or(TopicError::Unavailable(Outage::TopicNotOpen))
+    }
+
+    /// Brings the catalog up to date, if there is a majority. A run that began without one says so.
+    async fn refresh(&self) -> Result<(), TopicError> {
+        match self.node.cluster.has_majority() {
+            true => self.topics.refresh().await,
+            false => Ok(()),
+        }
+    }
+
+    fn describe_cluster(&self) -> Result<Response, BackupError> {
         let catalog = self.node.catalog();
         let (mut topics, mut restoring, mut restored) = (Vec::new(), Vec::new(), Vec::new());
         for topic in catalog.topics().filter(|it| !it.name.is_internal()) {

@@ -18,7 +18,8 @@ use model::{NodeId, Offset, PartitionIndex, TopicId, TopicName};
 use seglog::ReadError;
 use sorted::{Order as _, SortedMap};
 use tasks::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
+use tokio::time::{timeout, timeout_at};
 use wire::Batch;
 
 use crate::Backups;
@@ -27,11 +28,10 @@ const PAGE_BYTES: usize = 2 << 20;
 /// The time that a leader waits for its followers to commit what it has acknowledged alone.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 const TRANSACTION_WAIT: Duration = Duration::from_secs(2);
-const COMMIT_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Backups {
     pub(crate) async fn read_access(&self) -> Result<Response, BackupError> {
-        self.topics.refresh().await?;
+        self.refresh().await?;
         let catalog = self.node.catalog();
         Ok(Response::Access(SavedAccess {
             users: catalog.users().map(|it| catalog::User::clone(it)).collect(),
@@ -81,7 +81,7 @@ impl Backups {
         is_past_open: bool,
         skips_unavailable: bool,
     ) -> Result<TopicState, BackupError> {
-        self.topics.refresh().await?;
+        self.refresh().await?;
         let (current, began) = (self.topics.topic(name)?, self.node.time());
         let mut topic = self.topics.to_saved(&current);
         let (mut unreachable, mut unavailable) = (Vec::new(), Vec::new());
@@ -94,10 +94,8 @@ impl Backups {
                 unreachable.extend(self.measure_origin_logs(&gossip, &mut link.logs).await);
                 continue;
             }
-            for (led, error) in self
-                .measure_partitions(&open, &mut link.logs, is_past_open)
-                .await
-            {
+            let failed = self.measure_partitions(&open, &mut link.logs, is_past_open);
+            for (led, error) in failed.await {
                 if !skips_unavailable {
                     return Err(error);
                 }
@@ -163,10 +161,7 @@ impl Backups {
         topic: TopicId,
         partitions: &[PartitionIndex],
     ) -> Result<Vec<Range<Offset>>, BackupError> {
-        let topic = self
-            .topics
-            .by_id(topic)
-            .ok_or(TopicError::Unavailable(Outage::TopicNotOpen))?;
+        let topic = self.open_topic(topic)?;
         let replicas = partitions.iter().map(|index| led_locally(&topic, *index));
         let replicas = replicas.collect::<Result<Vec<_>, _>>()?;
         let ends = Vec::from_iter(replicas.iter().map(|it| it.synced_end()));
@@ -177,9 +172,7 @@ impl Backups {
         // Without a cut, a backup ends before the oldest open transaction. Most end soon.
         let until = Instant::now() + TRANSACTION_WAIT;
         for (replica, bounds) in replicas.iter().zip(&bounds) {
-            while replica.stable_end() < bounds.end && Instant::now() < until {
-                sleep(COMMIT_CHECK_INTERVAL).await;
-            }
+            let _ = timeout_at(until, replica.until(|| replica.stable_end() >= bounds.end)).await;
         }
         let stable = replicas.iter().zip(bounds);
         Ok(stable
@@ -195,15 +188,10 @@ impl Backups {
         let calls = others
             .iter()
             .map(|node| broker_read::rpc::logs(&self.remote, *node, topic.id));
-        let local = (
-            me,
-            Ok(topic.replicas().map(|it| LogExtent::of(&it)).collect()),
-        );
+        let local = Ok(topic.replicas().map(|it| LogExtent::of(&it)).collect());
+        let remote = others.iter().copied().zip(join_all(calls).await);
         let mut unreachable = Vec::new();
-        for (node, held) in [local]
-            .into_iter()
-            .chain(others.iter().copied().zip(join_all(calls).await))
-        {
+        for (node, held) in [(me, local)].into_iter().chain(remote) {
             let Ok(held) = held else {
                 unreachable.push(node);
                 continue;
@@ -214,25 +202,18 @@ impl Backups {
                 let Some(log) = logs.get_mut(index.0 as usize) else {
                     continue;
                 };
-                log.start = if log.holders.is_empty() {
-                    extent.start
-                } else {
-                    log.start.min(extent.start)
-                };
-                log.end = log
-                    .end
-                    .max(extent.end)
-                    .min(self.topics.read_limit(topic, index));
-                log.start = log.start.min(log.end);
+                if log.holders.is_empty() {
+                    log.start = extent.start;
+                }
+                let limit = self.topics.read_limit(topic, index);
+                log.end = log.end.max(extent.end).min(limit);
+                log.start = log.start.min(extent.start).min(log.end);
                 log.holders.push(node);
             }
         }
-        let succession = self.topics.succession(topic);
         let is_closed = |node: &NodeId| {
             let slot = catalog.node(*node).map(|it| PartitionIndex(it.slot.0));
-            let succession = succession.as_ref().zip(slot);
-            succession
-                .is_some_and(|(it, slot)| slot.0 >= it.partitions || it.end_of(slot).is_some())
+            slot.is_some_and(|slot| self.topics.final_offset(topic, slot).is_some())
         };
         unreachable.retain(|node| !is_closed(node));
         unreachable
@@ -263,13 +244,9 @@ impl Backups {
                 other => failure = other.err().or(failure),
             }
         }
-        match (best, failure) {
-            (Some((_, page)), _) => Ok(Response::Batches(page)),
-            (None, failure) => {
-                Err(failure
-                    .unwrap_or_else(|| FetchError::LeaderUnavailable(Outage::Isolated).into()))
-            }
-        }
+        let isolated = || BackupError::from(FetchError::LeaderUnavailable(Outage::Isolated));
+        let (_, page) = best.ok_or_else(|| failure.unwrap_or_else(isolated))?;
+        Ok(Response::Batches(page))
     }
 
     pub(crate) async fn read(
@@ -332,14 +309,12 @@ impl Backups {
 }
 
 pub(crate) async fn until_committed(replica: &Replica, end: Offset) -> Result<(), FetchError> {
-    let until = Instant::now() + COMMIT_TIMEOUT;
-    while replica.end() < end {
-        if !replica.serves() || Instant::now() >= until {
-            return Err(FetchError::LeaderUnavailable(Outage::FollowersSilent));
-        }
-        sleep(COMMIT_CHECK_INTERVAL).await;
-    }
-    Ok(())
+    let is_committed = || replica.end() >= end;
+    let ended = replica.until(|| is_committed() || !replica.serves());
+    let _ = timeout(COMMIT_TIMEOUT, ended).await;
+    is_committed()
+        .then_some(())
+        .ok_or(FetchError::LeaderUnavailable(Outage::FollowersSilent))
 }
 
 /// Drops the duplicates that a group would skip.

@@ -6,7 +6,7 @@ use archive::contents::{DelayedMessage, SavedAccess};
 use archive::{AppendLogRequest, Response};
 use broker_api::ScheduledMessage;
 use broker_api::environment::ProposeError;
-use broker_api::error::{BackupError, Outage, PublishError, TopicError};
+use broker_api::error::{BackupError, PublishError, TopicError};
 use broker_partitions::replica::jumps::fill_hole;
 use broker_partitions::replica::{Replica, bytes_of};
 use broker_partitions::topic::{Topic, led_locally};
@@ -29,12 +29,8 @@ impl Backups {
         let topic = self.hidden_topic(append.log.topic).await?;
         let replica = led_locally(&topic, append.log.index)?;
         replica.until_epoch_is_usable().await;
-        let memory = Arc::new(
-            self.node
-                .budget
-                .reserve_local(bytes_of(&append.batches))
-                .await?,
-        );
+        let bytes = bytes_of(&append.batches);
+        let memory = Arc::new(self.node.budget.reserve_local(bytes).await?);
         let next = replica.next_offset();
         if next >= append.from {
             let batches = continuation(next, append.batches, append.until)?;
@@ -44,11 +40,8 @@ impl Backups {
             }
             let mut outcomes = Vec::new();
             for batch in batches {
-                outcomes.push(replica.append_restored(
-                    &*self.node.store,
-                    batch,
-                    Arc::clone(&memory),
-                )?);
+                let memory = Arc::clone(&memory);
+                outcomes.push(replica.append_restored(&*self.node.store, batch, memory)?);
             }
             drop(memory);
             for outcome in outcomes {
@@ -153,10 +146,7 @@ impl Backups {
         if self.node.catalog().restoring(id).is_none() {
             return Err(BackupError::NotRestoring);
         }
-        Ok(self
-            .topics
-            .by_id(id)
-            .ok_or(TopicError::Unavailable(Outage::TopicNotOpen))?)
+        Ok(self.open_topic(id)?)
     }
 }
 

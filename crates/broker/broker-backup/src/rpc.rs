@@ -1,4 +1,4 @@
-//! The messages of backups between nodes. They need version 16, unless they say otherwise.
+//! The messages of backups between nodes.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use archive::LogCut;
 use broker_api::error::{BackupError, FetchError};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Reply, RpcError, RpcHandler, RpcRequest, unexpected_response};
+use broker_remote::{Reply, RpcCall, RpcError, RpcHandler, RpcRequest, unexpected_response};
 use bytes::Bytes;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, ProducerId, TopicId};
 
@@ -30,7 +30,7 @@ pub enum Request {
     },
     /// Asks whether the receiver's data directory is known to hold the cluster's present history.
     IsCurrent,
-    /// Like `Bounds`, past open transactions, which it lists. Supported from version 19 on.
+    /// Like `Bounds`, past open transactions, which it lists.
     Cuts(Vec<PartitionId>),
 }
 
@@ -61,12 +61,8 @@ impl RpcRequest for Request {
 impl RpcHandler for Backups {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        _: NodeId,
-        request: Request,
-        memory: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
+        let memory = call.memory;
         Box::pin(async move {
             let response = match request {
                 Request::Forward(call) => match archive::decode(&call) {
@@ -78,19 +74,13 @@ impl RpcHandler for Backups {
                 },
                 Request::Bounds { topic, partitions } => {
                     let bounds = self.led_bounds(topic, &partitions).await;
-                    bounds.map(|all| {
-                        Response::Bounds(all.into_iter().map(|it| (it.start, it.end)).collect())
-                    })
+                    let pair = |it: Range<Offset>| (it.start, it.end);
+                    bounds.map(|all| Response::Bounds(all.into_iter().map(pair).collect()))
                 }
                 Request::Cuts(logs) => {
                     let cuts = self.led_cuts(&logs).await;
-                    cuts.map(|all| {
-                        Response::Cuts(
-                            all.into_iter()
-                                .map(|it| ((it.start, it.end), it.open))
-                                .collect(),
-                        )
-                    })
+                    let parts = |it: LogCut| ((it.start, it.end), it.open);
+                    cuts.map(|all| Response::Cuts(all.into_iter().map(parts).collect()))
                 }
                 Request::IsCurrent => Ok(Response::IsCurrent(self.is_current())),
             };
@@ -129,10 +119,8 @@ impl Backups {
             return self.led_bounds(topic, &partitions).await;
         }
         let count = partitions.len();
-        match self
-            .request(node, Request::Bounds { topic, partitions }, WAIT_MAX)
-            .await?
-        {
+        let request = Request::Bounds { topic, partitions };
+        match self.request(node, request, WAIT_MAX).await? {
             Response::Bounds(bounds) if bounds.len() == count => {
                 Ok(bounds.into_iter().map(|(start, end)| start..end).collect())
             }
@@ -154,10 +142,8 @@ impl Backups {
             end,
             open,
         };
-        match self
-            .request(node, Request::Cuts(logs.clone()), WAIT_MAX)
-            .await?
-        {
+        let request = Request::Cuts(logs.clone());
+        match self.request(node, request, WAIT_MAX).await? {
             Response::Cuts(cuts) if cuts.len() == logs.len() => {
                 Ok(logs.into_iter().zip(cuts).map(cut).collect())
             }
@@ -179,16 +165,10 @@ impl Backups {
         request: Request,
         wait: Duration,
     ) -> Result<Response, BackupError> {
-        let (revision, timeout) = (
-            self.node.catalog().revision(),
-            self.remote.request_timeout(node) + wait,
-        );
-        match self
-            .remote
-            .request(node, revision, request, timeout)
-            .await
-            .map_err(failed)?
-        {
+        let revision = self.node.catalog().revision();
+        let timeout = self.remote.request_timeout(node) + wait;
+        let response = self.remote.request(node, revision, request, timeout);
+        match response.await.map_err(failed)? {
             Response::Failed(error) => Err(error),
             response => Ok(response),
         }

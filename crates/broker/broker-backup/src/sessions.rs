@@ -19,7 +19,7 @@ impl Backups {
         partition: PartitionIndex,
         after: Option<String>,
     ) -> Result<Response, BackupError> {
-        self.topics.refresh().await?;
+        self.refresh().await?;
         let page = self.mqtt.back_up_sessions(partition, after).await;
         let (sessions, has_more) = page.map_err(TopicError::Unavailable)?;
         let next = sessions

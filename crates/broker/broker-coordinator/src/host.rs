@@ -24,9 +24,6 @@ use crate::{StateLog, StateTopic};
 /// The pseudo partition of a coordinator that depends on no other node.
 pub const LOCAL_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
 
-/// The first and the longest polling interval while a new leader commits the log that it inherited.
-const READY_INTERVAL_MIN: Duration = Duration::from_millis(5);
-const READY_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// The pause before a log is replayed again after a failure.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -261,15 +258,17 @@ impl<C: Coordinator> CoordinatorHost<C> {
         if !pause.is_zero() {
             sleep(pause).await;
         }
-        let began = Instant::now();
-        while self.is_assigned(index) {
-            let interval = (began.elapsed() / 10).clamp(READY_INTERVAL_MIN, READY_INTERVAL_MAX);
-            match self.open_log(index) {
-                Some(log) => return Some(Arc::clone(service).load(log).await),
-                None => sleep(interval).await,
-            }
-        }
-        None
+        let mut log = None;
+        let is_ready = || {
+            log = self.is_assigned(index).then(|| self.open_log(index));
+            !matches!(log, Some(None))
+        };
+        let topic = self.topics.any_by_id(self.topic.id);
+        let changes = topic
+            .as_ref()
+            .map_or(&self.topics.applied.done, |it| &it.waiters.changes);
+        changes.until(is_ready).await;
+        Some(Arc::clone(service).load(log??).await)
     }
 
     /// Deposes a coordinator when its log gets another leader, and stops it at shutdown.

@@ -34,16 +34,13 @@ impl CoordinatorLocation {
         request: R,
         limit: Duration,
     ) -> Result<R::Response, RpcError> {
-        match remote
+        let response = remote
             .request(self.node, self.revision, request, limit)
-            .await
-        {
-            Err(moved @ RpcError::Moved(_)) => {
-                remote.refresh().await;
-                Err(moved)
-            }
-            response => response,
+            .await;
+        if matches!(response, Err(RpcError::Moved(_))) {
+            remote.refresh().await;
         }
+        response
     }
 }
 

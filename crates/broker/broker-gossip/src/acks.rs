@@ -78,19 +78,15 @@ impl Gossip {
             let is_over = Instant::now() >= until || self.node.is_closed() && !failed.is_empty();
             if missing == 0 || others.len() < missing || is_over {
                 let nodes: NodeSet = confirmed.into_iter().chain([self.node.id()]).collect();
+                if missing == 0 {
+                    return Ok(nodes);
+                }
                 let (disks, wanted) = (nodes.copies(), nodes.len() + missing);
-                let not_spread = PublishError::OutcomeUnknown(Outage::NotSpread { disks, wanted });
-                return if missing == 0 {
-                    Ok(nodes)
-                } else {
-                    Err(not_spread)
-                };
+                let why = Outage::NotSpread { disks, wanted };
+                return Err(PublishError::OutcomeUnknown(why));
             }
-            for node in others
-                .into_iter()
-                .take(missing)
-                .filter(|it| asked.insert(*it))
-            {
+            others.truncate(missing);
+            for node in others.into_iter().filter(|it| asked.insert(*it)) {
                 let has = rpc::await_offset(&self.remote, node, log, end, until);
                 pending.push(has.map(move |is_stored| (node, is_stored)));
             }

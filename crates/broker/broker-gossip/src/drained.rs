@@ -30,14 +30,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 impl Gossip {
     /// Returns whether publishes go to another node's log, because this node is drained or its disk hangs.
     pub fn forwards_publishes(&self, topic: TopicId) -> bool {
-        let is_internal = [SUBSCRIPTIONS_ID, PROGRESS_ID].contains(&topic);
         // Other nodes do not know a provisional topic, and would refuse its messages.
         let steps_aside = self.node.steps_aside() && !self.topics.is_provisional(topic);
         // A disk that has resumed is a better place than nodes that may be out of reach.
         let steps_aside =
             steps_aside && (self.node.is_disk_stalled() || self.unreliable_peers().is_empty());
         // The handoff marker promises no further appends, so keep forwarding until it is withdrawn.
-        !is_internal && (steps_aside || self.is_leaving_cluster() || self.interests.is_handed_off())
+        !is_internal(topic)
+            && (steps_aside || self.is_leaving_cluster() || self.interests.is_handed_off())
     }
 
     /// Returns the nodes to which publishes can be forwarded, the most promising first.
@@ -126,10 +126,7 @@ impl Gossip {
         let until = Instant::now() + REMOVAL_TIMEOUT;
         loop {
             let catalog = self.node.catalog();
-            let is_gossip = |topic: &catalog::Topic| {
-                let is_internal = [SUBSCRIPTIONS_ID, PROGRESS_ID].contains(&topic.id);
-                topic.mode == Mode::Gossip && !is_internal
-            };
+            let is_gossip = |it: &catalog::Topic| it.mode == Mode::Gossip && !is_internal(it.id);
             let Some(node) = catalog.node(id) else {
                 return Ok(());
             };
@@ -153,6 +150,10 @@ impl Gossip {
             };
         }
     }
+}
+
+fn is_internal(topic: TopicId) -> bool {
+    [SUBSCRIPTIONS_ID, PROGRESS_ID].contains(&topic)
 }
 
 fn active_nodes(catalog: &catalog::Catalog) -> impl Iterator<Item = NodeId> {

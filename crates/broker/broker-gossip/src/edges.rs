@@ -112,22 +112,13 @@ impl Gossip {
         edge: NodeId,
         attachments: Vec<EdgeTopicAttachment>,
     ) -> Vec<Option<Offset>> {
-        let origin = self
-            .node
-            .catalog()
-            .node(edge)
-            .map(|it| PartitionIndex(it.slot.0));
+        let catalog = self.node.catalog();
+        let origin = catalog.node(edge).map(|it| PartitionIndex(it.slot.0));
         let attach = |EdgeTopicAttachment { topic, heads }| {
-            let topic: GossipTopic = self
-                .topics
-                .gossip_by_id(topic)
-                .filter(|it| self.is_stored_here(it))?;
-            let peer = edge.into();
+            let topic = self.topics.gossip_by_id(topic);
+            let topic = topic.filter(|it| self.is_stored_here(it))?;
             let Some(theirs) = heads else {
-                self.update_feeds(Input::Stop {
-                    peer,
-                    topic: topic.id,
-                });
+                self.stop_feed(topic.id, edge);
                 return Some(topic);
             };
             let (last_known, now) = (&self.topics.last_known, self.node.time());
@@ -141,6 +132,11 @@ impl Gossip {
             Some(log.map_or(Offset::ZERO, |log| log.synced_end()))
         };
         topics.map(end_in).collect()
+    }
+
+    fn stop_feed(&self, topic: TopicId, to: NodeId) {
+        let peer = to.into();
+        self.update_feeds(Input::Stop { peer, topic });
     }
 
     fn start_feed(

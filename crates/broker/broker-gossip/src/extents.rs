@@ -17,11 +17,7 @@ impl Gossip {
 
     /// Returns the replicas of the topic's logs on all hubs that answer.
     pub async fn logs_everywhere(&self, topic: &GossipTopic) -> Vec<LogExtent> {
-        let hubs = self
-            .node
-            .other_hubs()
-            .into_iter()
-            .filter(|id| self.node.is_up(*id));
+        let hubs = self.node.live_hubs().into_iter();
         let others = join_all(hubs.map(|node| self.logs_on(node, topic))).await;
         let others = others.into_iter().flatten().flatten();
         others.chain(self.local_logs(topic)).collect()

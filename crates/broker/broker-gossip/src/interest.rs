@@ -129,7 +129,7 @@ impl Gossip {
     /// Returns the gossip topic that a predecessor has become.
     fn current_of(&self, predecessor: &Topic) -> Option<GossipTopic> {
         let current = || self.node.catalog().newest(predecessor.id);
-        let current = predecessor.is_superseded().then(current)?;
+        let current = predecessor.is_closed().then(current)?;
         self.topics
             .gossip_by_id(current)
             .filter(|it| it.id != predecessor.id)

@@ -175,16 +175,12 @@ impl Gossip {
     }
 
     pub fn feed_machine(&self, input: Input) {
-        match &input {
-            Input::Stored { log, .. } if log.topic == SUBSCRIPTIONS_ID => {
+        if let Input::Stored { log, end, .. } = input {
+            if log.topic == SUBSCRIPTIONS_ID {
                 self.interests.changed.notify_one();
-            }
-            Input::Stored { log, .. } if log.topic == PROGRESS_ID => {
+            } else if log.topic == PROGRESS_ID {
                 self.progress_changed.notify_one();
             }
-            _ => {}
-        }
-        if let Input::Stored { log, end, .. } = input {
             self.feed_stored(log, end);
         }
         if self.is_edge {
@@ -234,13 +230,13 @@ impl Gossip {
     }
 
     fn until_deadline(&self) -> Duration {
-        let deadline = self.machine.lock().deadline();
-        let deadline = deadline
+        let tree = self.machine.lock().deadline();
+        let feeds = self.edges.feeds.lock().deadline();
+        let left = tree
             .into_iter()
-            .chain(self.edges.feeds.lock().deadline())
-            .min();
-        let left = deadline.map(|deadline| deadline.since(self.node.now()));
-        left.unwrap_or(CHECK_INTERVAL).min(CHECK_INTERVAL)
+            .chain(feeds)
+            .map(|it| it.since(self.node.now()));
+        left.fold(CHECK_INTERVAL, Duration::min)
     }
 
     /// Recomputes the members of each topic if topics, subscriptions or live nodes have changed.

@@ -1,7 +1,6 @@
 //! Opens the local logs of a gossip topic.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use broker_api::error::{StoreFailure, TopicError, TopicRef};
 use broker_partitions::replica::Replica;
@@ -11,9 +10,12 @@ use model::PartitionIndex;
 
 use super::Gossip;
 
-pub(super) const WRITE_POLL_INTERVAL: Duration = Duration::from_millis(2);
-
 impl Gossip {
+    /// Returns this node's origin log, even if it is not open for writing.
+    pub(crate) fn own_replica(&self, topic: &GossipTopic) -> Option<Arc<Replica>> {
+        topic.replica(self.node.own_slot()?)
+    }
+
     pub fn open_log<'a>(
         &'a self,
         topic: &'a GossipTopic,

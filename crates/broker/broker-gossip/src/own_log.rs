@@ -11,9 +11,9 @@ use futures_util::future::BoxFuture;
 use model::{NodeId, Offset, PartitionIndex, Timestamp};
 use replica::continuity::{JumpCause, OwnLogState, ReplicaComparison};
 use tasks::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
+use tokio::time::timeout;
 
-use crate::logs::WRITE_POLL_INTERVAL;
 use crate::{Gossip, rpc};
 
 /// Timeout for other nodes to report their end offset of this node's origin log.
@@ -43,7 +43,7 @@ impl Gossip {
             if let Some(own) = topic.gossip.own() {
                 return Ok(own);
             }
-            if topic.is_superseded() {
+            if topic.is_closed() {
                 return Err(PublishError::Superseded);
             }
             self.node.registration.check_not_replaced()?;
@@ -163,10 +163,8 @@ impl Gossip {
         if !self.node.is_up(node) {
             return None;
         }
-        let (heads, revision) = (
-            vec![(log.id.index, log.synced_end())],
-            topic.agreed().changed,
-        );
+        let heads = vec![(log.id.index, log.synced_end())];
+        let revision = topic.agreed().changed;
         let request = rpc::exchange_heads(&self.remote, node, topic.id, revision, heads, false);
         let max_wait = RECOVERY_TIMEOUT + self.node.round_trip(node) * 2;
         let mut ahead = timeout(max_wait, request).await.ok()?.ok()?.into_iter();
@@ -179,9 +177,7 @@ impl Gossip {
             let before = log.synced_end();
             let pulled = self.pull(node, log).await;
             // Another node may have pushed the same batches, which may still be on their way to the disk.
-            while !log.is_written() {
-                sleep(WRITE_POLL_INTERVAL).await;
-            }
+            log.until(|| log.is_written()).await;
             // A hub withholds the records that it is pushing to an edge node. After a jump they could not be stored.
             let is_withheld = self.is_edge && pulled.as_ref().is_ok_and(|theirs| *theirs > before);
             if is_withheld && log.synced_end() == before {
@@ -202,7 +198,7 @@ impl Gossip {
         if self.node.provisional.contains(topic.id) {
             return Timestamp::default();
         }
-        let changes = self.node.catalog().before(topic.id).len() as u32;
+        let changes = self.node.catalog().ids_of(topic.id).len() as u32 - 1;
         topic.agreed().created.before(CREATION_LEAD_MAX * changes)
     }
 }

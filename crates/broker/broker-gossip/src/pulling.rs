@@ -6,16 +6,17 @@ use std::time::Duration;
 use broker_api::FetchedPartition;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::GossipTopic;
+use broker_remote::unexpected;
 use futures_util::future::BoxFuture;
 use model::{NodeId, Offset, PartitionId, PartitionIndex};
 use overlay::spread::RecordSource;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::sleep;
+use tokio::time::timeout;
 
 use super::Gossip;
-use super::logs::WRITE_POLL_INTERVAL;
 use crate::fragments::Reassembled;
-use crate::rpc::{self, Pulled};
+use crate::rpc::{Request, Response};
 
 const PUSH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The longest pause between the pushes of a backlog.
@@ -79,16 +80,11 @@ impl Gossip {
         topic: &GossipTopic,
         log: &Replica,
     ) -> Option<NodeId> {
-        let others = self.others_nearest_first(topic).into_iter();
-        let responses = self
-            .fetch_heads(topic, others.filter(|it| *it != source))
-            .await;
-        let has_more =
-            |ahead: &[(PartitionIndex, Offset)]| ahead.iter().any(|it| it.0 == log.id.index);
-        responses
-            .into_iter()
-            .find(|(_, ahead)| has_more(ahead))
-            .map(|(node, _)| node)
+        let mut others = self.others_nearest_first(topic);
+        others.retain(|it| *it != source);
+        let mut responses = self.fetch_heads(topic, others).await.into_iter();
+        let found = responses.find(|(_, ahead)| ahead.iter().any(|it| it.0 == log.id.index));
+        found.map(|(node, _)| node)
     }
 
     /// Pulls the next batches of a log, and returns its end offset on the other node.
@@ -118,7 +114,7 @@ impl Gossip {
         node: NodeId,
         log: &Replica,
     ) -> Result<Option<(FetchedPartition, PullTurn)>, String> {
-        let revision = self.revision_of([log.id.topic].into_iter());
+        let revision = self.revision_of([log.id.topic]);
         let mut may_split = true;
         loop {
             if self.arrives_by_push(log).await {
@@ -128,24 +124,18 @@ impl Gossip {
             let from = log.synced_end();
             let position = may_split.then(|| self.reassembly.lock().position(log.id, from));
             let link_bytes = self.node.cluster.link_speed(node).receive_bytes;
-            let bytes_max = self.message_bytes().min(link_bytes);
-            let pulled = rpc::pull(
-                &self.remote,
-                node,
-                revision,
-                log.id,
-                (from, position),
-                bytes_max,
-            );
-            let Pulled { mut part, fragment } = pulled.await?;
-            let Some(fragment) = fragment else {
-                return Ok(Some((part, turn)));
+            let request =
+                pull_request(log.id, from, position, self.message_bytes().min(link_bytes));
+            let (mut part, fragment) = match self.call(node, revision, request).await {
+                Ok(Response::Fragment(part, fragment)) => (part, fragment),
+                Ok(Response::Fetched(mut parts)) if !parts.is_empty() => {
+                    return Ok(Some((parts.swap_remove(0), turn)));
+                }
+                Ok(Response::FetchFailed(error)) => return Err(error.to_string()),
+                other => return Err(unexpected(node, other).to_string()),
             };
-            match self
-                .reassembly
-                .lock()
-                .add(self.node.now(), log.id, &fragment)
-            {
+            let now = self.node.now();
+            match self.reassembly.lock().add(now, log.id, &fragment) {
                 Reassembled::Whole(batch) => {
                     part.batches = Ok(vec![batch]);
                     return Ok(Some((part, turn)));
@@ -171,9 +161,10 @@ impl Gossip {
     /// Waits while a log is being pushed over a slow link. Returns true if it has grown during the wait.
     async fn arrives_by_push(&self, log: &Replica) -> bool {
         let before = log.synced_end();
-        let is_pushed = || self.slow_pushes.lock().get(&log.id) > Some(&self.node.now());
-        while log.synced_end() == before && is_pushed() {
-            sleep(PUSH_CHECK_INTERVAL).await;
+        let next_push = || Some(self.slow_pushes.lock().get(&log.id)?.since(self.node.now()));
+        while let Some(wait) = next_push().filter(|it| !it.is_zero() && log.synced_end() == before)
+        {
+            let _ = timeout(wait, log.until(|| log.synced_end() != before)).await;
         }
         log.synced_end() > before
     }
@@ -200,9 +191,8 @@ impl Gossip {
                 let before = log.synced_end();
                 let pulled = self.pull(from, &log).await;
                 // A concurrent push or pull may have queued the same batches.
-                while log.synced_end() == before && !log.is_written() {
-                    sleep(WRITE_POLL_INTERVAL).await;
-                }
+                log.until(|| log.synced_end() != before || log.is_written())
+                    .await;
                 let may_withhold = self.is_slow(from) || self.node.is_edge_link(from);
                 if pulled.is_ok() && log.synced_end() == before && may_withhold {
                     // The other node withholds records that it is pushing.
@@ -216,5 +206,23 @@ impl Gossip {
             }
             true
         })
+    }
+}
+
+/// With a `position`, a large batch comes as the fragment that starts there.
+fn pull_request(log: PartitionId, from: Offset, position: Option<u32>, bytes: usize) -> Request {
+    let max_bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+    match position {
+        Some(position) => Request::PullFragment {
+            log,
+            from,
+            max_bytes,
+            position,
+        },
+        None => Request::Pull {
+            log,
+            from,
+            max_bytes,
+        },
     }
 }

@@ -3,14 +3,15 @@
 mod builder;
 
 use broker_api::environment::LinkSpeed;
+use broker_remote::unexpected;
 use futures_util::future::{OptionFuture, join};
 use model::{NodeId, Offset, PartitionId};
 use overlay::spread::{PushReply, PushedRange};
 
-use self::builder::{PushBuilder, PushPart};
+use self::builder::{PushBuilder, PushPart, pushed};
 use super::Gossip;
 use crate::fragments::BatchFragment;
-use crate::rpc::{self, FragmentReply, PushedBatches};
+use crate::rpc::{PushedBatches, Request, Response};
 
 /// A batch that goes to a node in fragments.
 #[derive(Debug, Clone, Copy)]
@@ -62,6 +63,9 @@ impl Gossip {
                     }
                 }
                 PushPart::Deferred => {}
+                PushPart::Unavailable if let Some(start) = self.start_for_edge(node, part) => {
+                    whole.push((place, start));
+                }
                 PushPart::Unavailable => {
                     large.retain(|it| !it.is_next_of(part));
                     *replies.get_mut(place)? = unavailable(part);
@@ -85,6 +89,14 @@ impl Gossip {
             *replies.get_mut(place)? = reply;
         }
         Some(replies)
+    }
+
+    /// Returns a part without batches if the records that an edge node lacks were all deleted. It pulls nothing, so its readers
+    /// would otherwise wait for them.
+    fn start_for_edge(&self, node: NodeId, part: &PushedRange) -> Option<PushedBatches> {
+        let log = self.topics.replica(part.log)?;
+        let is_deleted = part.from < log.start() && log.start() == log.synced_end();
+        (is_deleted && self.node.catalog().is_edge(node)).then(|| pushed(part, &log, Vec::new()))
     }
 
     async fn read_parts(&self, parts: &[PushedRange], speed: LinkSpeed) -> Vec<PushPart> {
@@ -112,7 +124,10 @@ impl Gossip {
         }
         let logs = Vec::from_iter(parts.iter().map(|part| part.log));
         let revision = self.revision_of(logs.iter().map(|log| log.topic));
-        let ends = rpc::push(&self.remote, node, revision, parts).await?;
+        let ends = match self.call(node, revision, Request::Push { parts }).await {
+            Ok(Response::EndOffsets(ends)) if ends.len() == logs.len() => ends,
+            other => return Err(unexpected(node, other).to_string()),
+        };
         let ends = logs.into_iter().zip(ends);
         Ok(ends.map(|(log, end)| self.on_end(node, log, end)).collect())
     }
@@ -126,18 +141,25 @@ impl Gossip {
     ) -> Result<PushReply, String> {
         let batch = part.batches.pop().ok_or("there is no batch")?;
         let fragment = BatchFragment::of(&batch, large.from, large.position, speed.send_bytes);
-        let revision = self.revision_of([part.log.topic].into_iter());
-        match rpc::push_fragment(&self.remote, node, revision, part.clone(), fragment).await? {
-            FragmentReply::End(end) => Ok(self.on_end(node, part.log, end)),
-            FragmentReply::Next(Some(position)) => {
+        let revision = self.revision_of([part.log.topic]);
+        let request = Request::PushFragment {
+            part: part.clone(),
+            fragment,
+        };
+        match self.call(node, revision, request).await {
+            Ok(Response::EndOffsets(mut ends)) => {
+                Ok(self.on_end(node, part.log, ends.pop().flatten()))
+            }
+            Ok(Response::NextFragment(Some(position))) => {
                 large.position = position;
                 Ok(PushReply::Unsent)
             }
-            FragmentReply::Next(None) => {
+            Ok(Response::NextFragment(None)) => {
                 part.batches.push(batch);
                 let replies = self.push_whole(node, vec![part]).await?;
                 Ok(replies.first().copied().unwrap_or(PushReply::Refuses))
             }
+            other => Err(unexpected(node, other).to_string()),
         }
     }
 

@@ -6,12 +6,10 @@ use std::time::Duration;
 use broker_api::error::{FetchError, LimitExceeded, Outage, TopicError};
 use broker_api::{FetchedPartition, deadline};
 use broker_nodes::directory::NodeProfile;
-use broker_nodes::directory::rpc::PROFILE_TIMEOUT;
-use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::{batches_size, fetched_size};
 use broker_remote::{
-    Rejection, Reply, RpcClient, RpcHandler, RpcRequest, unexpected, unexpected_response,
+    Rejection, Reply, RpcCall, RpcClient, RpcError, RpcHandler, RpcRequest, unexpected,
 };
 use broker_topics::log_extent::LogExtent;
 use futures_util::future::BoxFuture;
@@ -26,7 +24,7 @@ use crate::serving::cut_if_oversized;
 
 /// The timeout of calls that wait for the other node's disk.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub enum Request {
@@ -80,22 +78,6 @@ pub enum Request {
         max_bytes: u32,
         position: u32,
     },
-}
-
-/// The answer to a pull.
-#[derive(Debug)]
-pub(crate) struct Pulled {
-    pub(crate) part: FetchedPartition,
-    pub(crate) fragment: Option<BatchFragment>,
-}
-
-/// The answer to a pushed fragment.
-#[derive(Debug)]
-pub(crate) enum FragmentReply {
-    /// The end offset of the log, or `None` if the receiver did not accept the batch.
-    End(Option<Offset>),
-    /// The position of the next fragment, or `None` if the batch must be sent whole.
-    Next(Option<u32>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -196,12 +178,9 @@ impl RpcRequest for Request {
 impl RpcHandler for Gossip {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        caller: NodeId,
-        request: Request,
-        memory: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
+        let caller = call.from;
+        let memory = call.memory;
         memory.mark_as_replication();
         Box::pin(async move {
             // Large futures are boxed, because every request would otherwise take the memory of the largest arm.
@@ -258,6 +237,20 @@ impl RpcHandler for Gossip {
     }
 }
 
+impl Gossip {
+    /// Sends a request whose response may wait for the other node's disk.
+    pub(crate) async fn call(
+        &self,
+        to: NodeId,
+        revision: u64,
+        request: Request,
+    ) -> Result<Response, RpcError> {
+        self.remote
+            .request(to, revision, request, PUSH_TIMEOUT)
+            .await
+    }
+}
+
 /// Reports this node's end offsets, and returns the logs in which the receiver is ahead.
 pub fn exchange_heads(
     remote: &RpcClient,
@@ -298,105 +291,6 @@ pub fn logs(
     })
 }
 
-pub(crate) async fn push(
-    remote: &RpcClient,
-    to: NodeId,
-    revision: u64,
-    parts: Vec<PushedBatches>,
-) -> Result<Vec<Option<Offset>>, String> {
-    let (count, request) = (parts.len(), Request::Push { parts });
-    match remote.request(to, revision, request, PUSH_TIMEOUT).await {
-        Ok(Response::EndOffsets(ends)) if ends.len() == count => Ok(ends),
-        other => Err(unexpected(to, other).to_string()),
-    }
-}
-
-pub(crate) async fn push_fragment(
-    remote: &RpcClient,
-    to: NodeId,
-    revision: u64,
-    part: PushedBatches,
-    fragment: BatchFragment,
-) -> Result<FragmentReply, String> {
-    let request = Request::PushFragment { part, fragment };
-    match remote.request(to, revision, request, PUSH_TIMEOUT).await {
-        Ok(Response::EndOffsets(mut ends)) => Ok(FragmentReply::End(ends.pop().flatten())),
-        Ok(Response::NextFragment(position)) => Ok(FragmentReply::Next(position)),
-        other => Err(unexpected(to, other).to_string()),
-    }
-}
-
-/// Returns the hub's end offset of this node's log in each topic, or `None` for a topic that the hub does not store.
-pub(crate) async fn attach(
-    remote: &RpcClient,
-    hub: NodeId,
-    revision: u64,
-    topics: Vec<EdgeTopicAttachment>,
-) -> Result<Vec<Option<Offset>>, Outage> {
-    match remote
-        .request(hub, revision, Request::Attach { topics }, PUSH_TIMEOUT)
-        .await
-    {
-        Ok(Response::EndOffsets(ends)) => Ok(ends),
-        other => Err(unexpected(hub, other)),
-    }
-}
-
-pub(crate) async fn report_unsent(
-    remote: &RpcClient,
-    hub: NodeId,
-    messages: u64,
-) -> Result<(), Outage> {
-    match remote
-        .request(hub, 0, Request::ReportUnsent { messages }, RESPONSE_TIMEOUT)
-        .await
-    {
-        Ok(Response::Done) => Ok(()),
-        other => Err(unexpected(hub, other)),
-    }
-}
-
-/// Pulls a log. With a `position`, a large batch comes as the fragment that starts there.
-pub(crate) async fn pull(
-    remote: &RpcClient,
-    to: NodeId,
-    revision: u64,
-    log: PartitionId,
-    (from, position): (Offset, Option<u32>),
-    max_bytes: usize,
-) -> Result<Pulled, String> {
-    let max_bytes = u32::try_from(max_bytes).unwrap_or(u32::MAX);
-    let request = match position {
-        Some(position) => Request::PullFragment {
-            log,
-            from,
-            max_bytes,
-            position,
-        },
-        None => Request::Pull {
-            log,
-            from,
-            max_bytes,
-        },
-    };
-    match remote.request(to, revision, request, PUSH_TIMEOUT).await {
-        Ok(Response::Fetched(parts)) => {
-            let part = parts.into_iter().next();
-            let part = part.ok_or_else(|| unexpected_response(to).into_text())?;
-            Ok(Pulled {
-                part,
-                fragment: None,
-            })
-        }
-        Ok(Response::Fragment(part, fragment)) => Ok(Pulled {
-            part,
-            fragment: Some(fragment),
-        }),
-        Ok(Response::FetchFailed(error)) => Err(error.to_string()),
-        other => Err(unexpected(to, other).to_string()),
-    }
-}
-
 /// Returns true if `node` has a log up to `end` before the deadline.
 pub(crate) async fn await_offset(
     remote: &RpcClient,
@@ -410,26 +304,5 @@ pub(crate) async fn await_offset(
     match remote.request(node, 0, request, wait).await {
         Ok(Response::EndOffsets(ends)) => ends.iter().flatten().any(|stored| *stored >= end),
         _ => false,
-    }
-}
-
-/// Asks `to` to change the subscriptions of `node`, and returns the new profile of `to`.
-///
-/// The inner error means that `to` has reached its limit of subscriptions. The outer one is temporary.
-pub(crate) async fn change_subscriptions(
-    remote: &RpcClient,
-    to: NodeId,
-    node: NodeId,
-    topics: &[TopicName],
-    is_on: bool,
-) -> Result<Result<NodeProfile, LimitExceeded>, Outage> {
-    let request = Request::ChangeSubscriptions {
-        node,
-        topics: topics.to_vec(),
-        is_on,
-    };
-    match remote.request(to, 0, request, PROFILE_TIMEOUT).await {
-        Ok(Response::Profile(outcome)) => Ok(outcome),
-        other => Err(unexpected(to, other)),
     }
 }

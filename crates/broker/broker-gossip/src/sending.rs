@@ -37,7 +37,7 @@ impl Gossip {
                 heads,
                 is_all,
                 ..
-            } => self.send_heads(node, peer, topic, (heads, is_all)).await,
+            } => self.send_heads(node, topic, heads, is_all).await,
             Output::Pull { log, .. } => {
                 self.pull_for_machine(node, log).await;
                 Input::Pulled(log)
@@ -65,28 +65,27 @@ impl Gossip {
     }
 
     /// Returns the newest catalog revision that changed these topics. The receiver waits until it has applied it.
-    pub(crate) fn revision_of(&self, topics: impl Iterator<Item = TopicId>) -> u64 {
-        let topics = topics.filter_map(|id| self.topics.any_by_id(id));
+    pub(crate) fn revision_of(&self, topics: impl IntoIterator<Item = TopicId>) -> u64 {
+        let topics = topics
+            .into_iter()
+            .filter_map(|id| self.topics.any_by_id(id));
         topics.map(|it| it.agreed().changed).max().unwrap_or(0)
     }
 
     async fn send_heads(
         &self,
         node: NodeId,
-        peer: Peer,
         topic: TopicId,
-        (heads, is_all): (OriginEnds, bool),
+        heads: OriginEnds,
+        is_all: bool,
     ) -> Input {
-        let revision = self.revision_of([topic].into_iter());
+        let by = Peer::from(node);
+        let revision = self.revision_of([topic]);
         match rpc::exchange_heads(&self.remote, node, topic, revision, heads, is_all).await {
-            Ok(heads) => Input::AnnounceResponse {
-                by: peer,
-                topic,
-                heads,
-            },
+            Ok(heads) => Input::AnnounceResponse { by, topic, heads },
             // A slow link delays announcements, and the machine would repeat the push in flight.
             Err(_) if self.is_slow(node) => Input::Tick,
-            Err(_) => Input::Silent(peer),
+            Err(_) => Input::Silent(by),
         }
     }
 }

@@ -107,10 +107,8 @@ impl Gossip {
         if let Some(topic) = self.topics.gossip_by_id(log.id.topic)
             && let Some(newest) = batches.iter().map(|it| it.header().max_timestamp).max()
         {
-            topic
-                .gossip
-                .clock
-                .observe_received(newest, self.node.time());
+            let clock = &topic.gossip.clock;
+            clock.observe_received(newest, self.node.time());
         }
         let sent_end = batches.last().map(Batch::next_offset);
         self.note_replicated(log.id, sent_end.unwrap_or(start));
@@ -153,10 +151,8 @@ impl Gossip {
         let Some(topic) = self.topics.gossip_by_id(log.id.topic) else {
             return Ok(());
         };
-        let (mut hubs, lost) = (
-            self.topics.assigned_replicas(&topic),
-            self.node.rebuild.lost_nodes(),
-        );
+        let mut hubs = self.topics.assigned_replicas(&topic);
+        let lost = self.node.rebuild.lost_nodes();
         hubs.retain(|it| *it != self.node.id() && !lost.contains(it));
         for hub in hubs {
             let logs = self.logs_on(hub, &topic).await;
@@ -177,10 +173,7 @@ impl Gossip {
         let Some(topic) = self.topics.any_by_id(log.topic) else {
             return Offset::MAX;
         };
-        let is_open = self
-            .topics
-            .succession(&topic)
-            .is_none_or(|it| it.end_of(log.index).is_none());
+        let is_open = self.topics.final_offset(&topic, log.index).is_none();
         match is_open && self.node.own_slot() == Some(log.index) {
             true => Offset::MAX,
             false => self.topics.read_limit(&topic, log.index),
@@ -200,14 +193,9 @@ impl Gossip {
         }
         // Later records are not paced, so that a substitute catches up with a topic that is faster than the limit.
         let began = self.node.time().before(self.node.rebuild.running_for());
-        let old = batches
-            .iter()
-            .filter(|it| it.header().max_timestamp < began);
-        self.node
-            .rebuild
-            .pacer
-            .charge(old.map(|it| it.bytes().len()).sum())
-            .await;
+        let is_old = |it: &&Batch| it.header().max_timestamp < began;
+        let bytes = batches.iter().filter(is_old).map(|it| it.bytes().len());
+        self.node.rebuild.pacer.charge(bytes.sum()).await;
         Ok(())
     }
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 use broker_partitions::blocking::unblock;
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::signer::{FILE, Signer, is_genuine};
-use broker_partitions::revision::RevisionWatcher;
 use catalog::{Command, PublicKey};
 use model::Slot;
 use parking_lot::Mutex;
@@ -41,22 +40,16 @@ impl Signing {
 
 impl Gossip {
     /// Registers this node's public key in the catalog once a signed topic exists. Runs until shutdown.
-    pub async fn announce_key(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn announce_key(self: Arc<Self>) {
         let mut watcher = self.topics.applied.watcher();
         loop {
             watcher.mark_seen();
-            let delay = match self.register_key().await {
-                Ok(()) => Duration::MAX,
+            match self.register_key().await {
+                Ok(()) => watcher.changed().await,
                 Err(why) => {
                     tracing::debug!(why, "could not register this node's signing key; retrying");
-                    RETRY_INTERVAL
+                    watcher.unless_changed(sleep(RETRY_INTERVAL)).await;
                 }
-            };
-            tokio::select! {
-                biased;
-                () = stopped.changed() => return,
-                () = watcher.changed() => {}
-                () = sleep(delay) => {}
             }
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use broker_api::error::TopicError;
+use broker_partitions::metadata::MetadataDb;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::GossipTopic;
 use model::{Offset, PartitionId};
@@ -35,17 +36,13 @@ impl Gossip {
         for topic in self.topics.gossip_topics() {
             let Some(log) = self.log_to_replicate(&topic) else {
                 // Records that had nowhere to go must not count as lost once there is another replica.
-                if let Some(log) = self.node.own_slot().and_then(|own| topic.replica(own)) {
+                if let Some(log) = self.own_replica(&topic) {
                     self.note_replicated(log.id, log.start());
                 }
                 continue;
             };
-            self.discard(
-                &topic,
-                &log,
-                log.start(),
-                "retention or a client deleted them",
-            );
+            let cause = "retention or a client deleted them";
+            self.discard(&topic, &log, log.start(), cause);
             let progress = *topic.gossip.own_log_progress.lock();
             if progress.replicated_end > progress.saved_end {
                 unsaved.push((topic, log.id, progress.replicated_end));
@@ -53,6 +50,12 @@ impl Gossip {
         }
         if !unsaved.is_empty() {
             self.save_progress(unsaved).await;
+        }
+        let discarded = self.node.counts.discarded.get();
+        if discarded > 0 {
+            // After a failure, the next call saves it.
+            let metadata = &self.node.metadata;
+            let _ = metadata.run(move |db| db.save_discarded(discarded)).await;
         }
     }
 
@@ -62,11 +65,8 @@ impl Gossip {
         logs: Vec<(GossipTopic, PartitionId, Offset)>,
     ) -> bool {
         let ends = Vec::from_iter(logs.iter().map(|(_, log, end)| (*log, *end)));
-        let saved = self
-            .node
-            .metadata
-            .run(move |db| db.save_replicated_ends(&ends));
-        if let Err(error) = saved.await {
+        let metadata = &self.node.metadata;
+        if let Err(error) = metadata.run(move |db| db.save_replicated_ends(&ends)).await {
             tracing::debug!(%error, "could not save the replicated ends of origin logs; retrying");
             return false;
         }
@@ -80,14 +80,13 @@ impl Gossip {
 
     /// Restores the progress of the open topics at startup.
     pub async fn restore_progress(&self) -> Result<(), TopicError> {
+        let metadata = &self.node.metadata;
+        let discarded = metadata.run(MetadataDb::discarded).await?;
+        self.node.counts.discarded.add(discarded);
         let Some(own) = self.node.own_slot() else {
             return Ok(());
         };
-        let saved = self
-            .node
-            .metadata
-            .run(move |db| db.replicated_ends(own))
-            .await?;
+        let saved = metadata.run(move |db| db.replicated_ends(own)).await?;
         for topic in self.topics.gossip_topics() {
             let log = topic.replica(own);
             let (start, end) = log
@@ -117,19 +116,14 @@ impl Gossip {
     pub fn confirmed_end(&self, log: &Replica) -> Offset {
         let topic = self.topics.gossip_by_id(log.id.topic);
         match topic.filter(|_| self.node.own_slot().is_none_or(|own| own == log.id.index)) {
-            Some(topic) => topic
-                .gossip
-                .own_log_progress
-                .lock()
-                .replicated_end
-                .min(log.end()),
+            Some(topic) => replicated_end(&topic).min(log.end()),
             None => log.stable_end(),
         }
     }
 
     fn log_to_replicate(&self, topic: &GossipTopic) -> Option<Arc<Replica>> {
         let is_replicated = topic.gossip.has_other_replicas.load(Ordering::Relaxed);
-        let log = topic.replica(self.node.own_slot()?);
+        let log = self.own_replica(topic);
         log.filter(|_| is_replicated && topic.name.holds_user_records())
     }
 
@@ -148,10 +142,12 @@ impl Gossip {
     }
 }
 
+fn replicated_end(topic: &GossipTopic) -> Offset {
+    topic.gossip.own_log_progress.lock().replicated_end
+}
+
 fn unsent_in(topic: &GossipTopic, log: &Replica, offsets: Range<Offset>) -> u64 {
-    let start = offsets
-        .start
-        .max(topic.gossip.own_log_progress.lock().replicated_end);
+    let start = offsets.start.max(replicated_end(topic));
     let skipped = log.origin.skipped.within(&(start..offsets.end));
     offsets.end.since(start).saturating_sub(skipped)
 }

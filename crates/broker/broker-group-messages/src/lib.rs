@@ -89,37 +89,17 @@ pub enum GroupResponse {
 }
 
 impl GroupRequest {
-    /// Returns the oldest form of a poll that carries these options.
-    pub fn poll(poll: GroupPollRequest, options: MemberOptions) -> Self {
-        match options {
-            MemberOptions {
-                after,
-                prefer: None,
-                never_commits: false,
-                max_uncommitted: None,
-            } => match after {
-                Some(after) => Self::PollAfter(poll, after),
-                None => Self::Poll(poll),
-            },
-            options => Self::PollWith(poll, options),
-        }
-    }
-
-    /// Returns the oldest form of a reset that carries its options.
-    pub fn reset(reset: GroupReset) -> Self {
-        match reset {
-            GroupReset {
+    /// Replaces the short forms that release 0.3.0 sends.
+    pub fn in_full(self) -> Self {
+        match self {
+            Self::Poll(poll) => Self::PollWith(poll, MemberOptions::default()),
+            Self::PollAfter(poll, after) => Self::PollWith(poll, Some(after).into()),
+            Self::Reset {
                 group,
                 topic,
                 start,
-                partition: None,
-                is_dry_run: false,
-            } => Self::Reset {
-                group,
-                topic,
-                start,
-            },
-            reset => Self::ResetWith(Box::new(reset)),
+            } => Self::ResetWith(Box::new(GroupReset::new(&group, &topic, start))),
+            other => other,
         }
     }
 

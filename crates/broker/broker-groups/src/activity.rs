@@ -153,7 +153,7 @@ impl Groups {
                 before = Some(known.visit.committed.replace(begun));
             }
         });
-        let request = GroupRequest::poll(poll, options);
+        let request = GroupRequest::PollWith(poll, options);
         let polled = self.call_group(request).await.and_then(|it| it.polled());
         let polled = polled.inspect_err(|_| {
             self.visits.update(&group, &consumer, false, |known| {

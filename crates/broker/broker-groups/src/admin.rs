@@ -16,8 +16,6 @@ use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::{refused, stopping};
 use super::member::name;
-use crate::classic::links::ChainCommits;
-use crate::commit::commit_at;
 
 impl Coordinator {
     pub(super) fn names(&self) -> Vec<GroupName> {
@@ -122,17 +120,13 @@ impl Groups {
         })
     }
 
-    /// Returns one position for each partition, however many of a topic's predecessors the commits lie in. They are sorted by
+    /// Returns one position for each partition, however many of its logs have a commit. They are sorted by
     /// topic and partition.
     pub(crate) fn positions_of(
         &self,
         commits: impl IntoIterator<Item = (PartitionId, Offset)>,
     ) -> Vec<GroupCommit> {
-        let commits = SortedMap::from_iter(
-            commits
-                .into_iter()
-                .map(|(id, offset)| (id, commit_at(offset))),
-        );
+        let commits = SortedMap::from_iter(commits);
         let mut by_name = SortedMap::<TopicName, (Arc<Topic>, SortedSet<PartitionIndex>)>::new();
         for id in commits.keys() {
             if let Some(link) = self.topics.by_id(id.topic) {
@@ -145,9 +139,9 @@ impl Groups {
             let chain = self
                 .topics
                 .chain(&self.topics.by_name(&name).unwrap_or(link));
-            let commits = ChainCommits::new(&chain, &commits);
+            let commits = chain.with_commits(&commits);
             for index in indexes {
-                let offset = commits.commit(index).map(|it| it.offset);
+                let offset = commits.position(index).map(|(_, at)| at);
                 positions.extend(offset.map(|it| GroupCommit::new(name.clone(), index, it)));
             }
         }
@@ -164,10 +158,10 @@ impl Groups {
             held.extend(assigned.map(|(topic, indexes)| (topic, Vec::from_iter(indexes))));
             held.retain(|(_, indexes)| !indexes.is_empty());
         }
-        // While the group still reads a predecessor, list the topic's name without partitions.
+        // While the group still reads closed logs, list the topic's name without partitions.
         let topics = partitions.into_iter().flat_map(|it| it.iter());
         let topics = topics.filter_map(|id| self.topics.by_id(id.topic));
-        for topic in topics.filter(|topic| topic.is_superseded()) {
+        for topic in topics.filter(|topic| topic.is_closed()) {
             if held.iter().all(|(name, _)| *name != topic.name) {
                 held.push((topic.name.clone(), Vec::new()));
             }

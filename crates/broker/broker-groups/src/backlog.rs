@@ -4,8 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::{GroupCommit, GroupReport};
-use broker_partitions::topic::Topic;
+use broker_api::GroupReport;
 use broker_partitions::topic::lookup::timestamp_at;
 use model::limits::BACKLOG_POSITIONS_MAX;
 use model::{NodeId, Offset, PartitionId, Timestamp};
@@ -34,7 +33,7 @@ impl Groups {
             if seen.len() == BACKLOG_POSITIONS_MAX {
                 break;
             }
-            let Some(topic) = self.topic_of_next_record(commit) else {
+            let Some(topic) = self.read.topic_of_next_record(commit) else {
                 continue;
             };
             let position = (topic.partition_id(commit.partition), commit.offset);
@@ -55,15 +54,6 @@ impl Groups {
         });
         let found = join_all(asked).await.into_iter().flatten();
         found.filter_map(|(at, time)| Some((at, time?))).collect()
-    }
-
-    /// Returns the topic, or the predecessor, that holds the unread records of a position with lag.
-    pub(super) fn topic_of_next_record(&self, commit: &GroupCommit) -> Option<Arc<Topic>> {
-        let current = self.topics.by_name(&commit.topic)?;
-        let end = commit.offset.saturating_add(1);
-        let mut predecessors = self.topics.predecessors_of(&current).into_iter().rev();
-        let found = predecessors.find(|topic| self.reaches(topic, commit.partition, end));
-        Some(found.unwrap_or(current))
     }
 
     pub(super) async fn local_timestamps(

@@ -3,7 +3,7 @@
 use archive::contents::{GroupState, SavedCommit, SavedGroup};
 use broker_api::error::GroupError;
 use broker_coordinator::StateTopic;
-use groups::{Commit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, Request};
+use groups::{Commit, Error, GroupName, GroupReply, Request};
 use model::PartitionIndex;
 use sorted::{SortedMap, SortedSet};
 
@@ -64,10 +64,8 @@ impl Groups {
         saved: SavedGroup,
     ) -> Result<(), GroupError> {
         self.node.registration.check()?;
-        let (coordinator, group) = (
-            self.local_coordinator(index).await?,
-            name::<GroupName>(&saved.name)?,
-        );
+        let coordinator = self.local_coordinator(index).await?;
+        let group = name::<GroupName>(&saved.name)?;
         let commits = match saved.state {
             GroupState::Queue(queue) => {
                 return self.queues.restore(&coordinator, group, queue).await;
@@ -85,19 +83,12 @@ impl Groups {
             };
             (it.partition, commit)
         });
-        let request = CommitRequest {
-            group,
-            fence: None,
-            offsets: offsets.collect(),
-        };
-        let count = request.offsets.len();
-        let mut reply = coordinator
-            .call_with_permits(Request::Commit(request.clone()), count)
-            .await;
+        let offsets = Vec::from_iter(offsets);
+        let commit = coordinator.call_commit(Request::Commit, &group, None, offsets.clone());
+        let mut reply = commit.await;
         if matches!(reply, Some(Err(Error::GroupNotEmpty))) {
-            reply = coordinator
-                .call_with_permits(Request::LateCommit(request), count)
-                .await;
+            let late = coordinator.call_commit(Request::LateCommit, &group, None, offsets);
+            reply = late.await;
         }
         let stored = match reply.ok_or_else(stopping)? {
             Ok(GroupReply::Committed(results)) => results.into_iter().try_for_each(|(_, it)| it),
@@ -111,31 +102,16 @@ fn saved_commits(
     coordinator: &Coordinator,
     group: &GroupName,
 ) -> Result<Vec<SavedCommit>, GroupError> {
-    let fetch = FetchCommits {
-        group: group.clone(),
-        partitions: None,
-    };
-    let Some(Ok(GroupReply::Commits(stored))) = coordinator.call_now(Request::FetchCommits(fetch))
-    else {
-        return Err(stopping());
-    };
-    let metadata = stored
-        .into_iter()
-        .filter_map(|(id, commit)| Some((id, commit?.metadata)));
-    let metadata = SortedMap::from_iter(metadata);
-    let commits = coordinator
-        .commits(group, None)
-        .into_iter()
-        .map(|(partition, offset)| {
-            let metadata = metadata
-                .get(&partition)
-                .map(ToString::to_string)
-                .unwrap_or_default();
-            SavedCommit {
-                partition,
-                offset,
-                metadata,
-            }
-        });
-    Ok(commits.collect())
+    let stored = coordinator.stored_commits(group, None);
+    let stored = SortedMap::from_iter(stored.map_err(|_| stopping())?);
+    let commits = coordinator.commits(group, None).into_iter();
+    let saved = commits.map(|(partition, offset)| {
+        let metadata = stored.get(&partition).map(|it| it.metadata.to_string());
+        SavedCommit {
+            partition,
+            offset,
+            metadata: metadata.unwrap_or_default(),
+        }
+    });
+    Ok(saved.collect())
 }

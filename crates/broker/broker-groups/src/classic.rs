@@ -5,7 +5,6 @@
 //! they can neither join nor commit.
 
 mod holds;
-pub(crate) mod links;
 mod offsets;
 mod reconcile;
 mod staged;
@@ -241,14 +240,14 @@ impl Coordinator {
         Ok(())
     }
 
-    fn description(&self, group: &GroupName) -> Result<Description, ClassicError> {
+    pub(super) fn description(&self, group: &GroupName) -> Result<Description, ClassicError> {
         match self.ask_now(Request::Describe(group.clone()))? {
             GroupReply::Description(description) => Ok(description),
             _ => Err(unexpected_answer()),
         }
     }
 
-    fn ask_now(&self, request: Request) -> Result<GroupReply, ClassicError> {
+    pub(super) fn ask_now(&self, request: Request) -> Result<GroupReply, ClassicError> {
         Ok(self.call_now(request).ok_or_else(stopping)??)
     }
 }

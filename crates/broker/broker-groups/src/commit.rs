@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError};
-use broker_api::{CursorCommit, is_unresolved};
+use broker_api::{ClassicError, CursorCommit, is_unresolved};
 use broker_partitions::topic::Topic;
 use broker_read::check_cursor;
 use groups::{
@@ -15,6 +15,7 @@ use sorted::SortedMap;
 use wire::cursor::Cursor;
 
 use super::Groups;
+use super::classic::unexpected_answer;
 use super::coordinator::Coordinator;
 use super::error::refused;
 use super::member::new_name;
@@ -34,14 +35,8 @@ impl Coordinator {
         if positions.is_empty() {
             return Ok(());
         }
-        let count = positions.len();
-        let offsets = positions.into_iter().map(|(id, at)| (id, commit_at(at)));
-        let request = request(CommitRequest {
-            group: group.clone(),
-            fence,
-            offsets: offsets.collect(),
-        });
-        match self.call_with_permits(request, count).await {
+        let offsets = commits_at(positions);
+        match self.call_commit(request, group, fence, offsets).await {
             Some(Ok(GroupReply::Committed(results))) => {
                 results.into_iter().try_for_each(|(_, result)| result)
             }
@@ -57,22 +52,27 @@ impl Coordinator {
         group: &GroupName,
         partitions: Option<Vec<PartitionId>>,
     ) -> SortedMap<PartitionId, Offset> {
-        let fetch = FetchCommits {
-            group: group.clone(),
-            partitions: partitions.clone(),
-        };
-        let mut known = match self.call_now(Request::FetchCommits(fetch)) {
-            Some(Ok(GroupReply::Commits(commits))) => {
-                let known = |(partition, commit): (_, Option<GroupsCommit>)| {
-                    commit.map(|commit| (partition, commit.offset))
-                };
-                commits.into_iter().filter_map(known).collect()
-            }
-            _ => SortedMap::new(),
-        };
+        let stored = self.stored_commits(group, partitions.clone());
+        let stored = stored.into_iter().flatten();
+        let mut known = SortedMap::from_iter(stored.map(|(id, it)| (id, it.offset)));
         self.progress
             .merge(group, partitions.as_deref(), &mut known);
         known
+    }
+
+    /// Returns the commits in the state machine, without the gossiped progress.
+    pub(super) fn stored_commits(
+        &self,
+        group: &GroupName,
+        partitions: Option<Vec<PartitionId>>,
+    ) -> Result<Vec<(PartitionId, GroupsCommit)>, ClassicError> {
+        let group = group.clone();
+        let request = Request::FetchCommits(FetchCommits { group, partitions });
+        let GroupReply::Commits(stored) = self.ask_now(request)? else {
+            return Err(unexpected_answer());
+        };
+        let stored = stored.into_iter().filter_map(|(id, it)| Some((id, it?)));
+        Ok(stored.collect())
     }
 
     /// Returns a consumer's cached membership, or looks it up by consumer name, as after a restart.
@@ -95,10 +95,7 @@ impl Coordinator {
     }
 
     fn described(&self, slot: &ConsumerSlot) -> Option<Arc<Membership>> {
-        let described = self.call_now(Request::Describe(slot.group.clone()));
-        let Some(Ok(GroupReply::Description(group))) = described else {
-            return None;
-        };
+        let group = self.description(&slot.group).ok()?;
         let generation = group.generation;
         let mut members = group.members.into_iter();
         let member = members.find(|member| member.instance.as_ref() == Some(&slot.consumer))?;
@@ -118,21 +115,28 @@ impl Groups {
         coordinator: &Coordinator,
         commit: CursorCommit,
     ) -> Result<(), GroupError> {
-        match &commit.consumer {
-            Some(consumer) => {
-                let slot = coordinator.known_slot(&commit.group, consumer)?;
-                self.commit_explicitly(coordinator, &slot, &commit.cursor)
-                    .await
-            }
-            None => {
-                let positions =
-                    positions_of(&*self.topic_of(&commit.cursor).await?, &commit.cursor);
-                let group = new_name::<GroupName>(&commit.group)?;
-                self.set_positions(coordinator, &group, positions).await?;
-                self.node.counts.commits.add(1);
-                Ok(())
-            }
-        }
+        let positions = positions_of(&*self.topic_of(&commit.cursor).await?, &commit.cursor);
+        let Some(consumer) = &commit.consumer else {
+            return self
+                .commit_outside(coordinator, &commit.group, positions)
+                .await;
+        };
+        let slot = coordinator.known_slot(&commit.group, consumer)?;
+        self.commit_explicitly(coordinator, &slot, positions, &commit.cursor)
+            .await
+    }
+
+    /// Commits for a client that has not joined the group.
+    pub(super) async fn commit_outside(
+        &self,
+        coordinator: &Coordinator,
+        group: &str,
+        positions: Positions,
+    ) -> Result<(), GroupError> {
+        let group = new_name::<GroupName>(group)?;
+        self.set_positions(coordinator, &group, positions).await?;
+        self.node.counts.commits.add(1);
+        Ok(())
     }
 
     pub(super) async fn set_positions(
@@ -214,6 +218,10 @@ pub(super) fn positions_of(topic: &Topic, cursor: &Cursor) -> Positions {
     // An unresolved end is a placeholder, not an offset that can be committed.
     let resolved = cursor.positions().iter().filter(|it| !is_unresolved(it.1));
     Vec::from_iter(resolved.map(|&(index, at)| (topic.partition_id(index), at)))
+}
+
+pub(super) fn commits_at(positions: Positions) -> Vec<(PartitionId, GroupsCommit)> {
+    Vec::from_iter(positions.into_iter().map(|(id, at)| (id, commit_at(at))))
 }
 
 pub(super) fn commit_at(offset: Offset) -> GroupsCommit {

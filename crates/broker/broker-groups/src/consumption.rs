@@ -15,19 +15,12 @@ impl Groups {
     /// Asks every coordinator about these topics. Returns `None` unless all have answered, because any group may be the last.
     pub async fn consumption(&self, topics: &[TopicId]) -> Option<Vec<ConsumptionProgress>> {
         let (others, _) = self.other_coordinators();
-        let mut unanswered = SortedSet::from_iter(
-            (0..)
-                .map(PartitionIndex)
-                .take(GROUPS.states(&self.node.catalog()).len()),
-        );
+        let count = GROUPS.states(&self.node.catalog()).len();
+        let mut unanswered = SortedSet::from_iter((0..).map(PartitionIndex).take(count));
         let nodes = others.into_iter().chain([self.node.id()]);
         let asked = nodes.map(|node| {
-            self.survey(
-                node,
-                SurveyRequest::Consumption {
-                    topics: topics.to_vec(),
-                },
-            )
+            let topics = topics.to_vec();
+            self.survey(node, SurveyRequest::Consumption { topics })
         });
         let mut all = vec![ConsumptionProgress::default(); topics.len()];
         for response in join_all(asked).await {
@@ -50,26 +43,20 @@ impl Groups {
     }
 
     pub(super) async fn local_consumption(&self, topics: &[TopicId]) -> SurveyResponse {
-        let current = topics
-            .iter()
-            .filter_map(|id| self.topics.by_id(*id))
-            .filter(|it| !it.is_superseded());
-        let chains = SortedMap::from_iter(current.map(|it| (it.id, self.topics.chain(&it))));
-        let mut found = SortedMap::from_iter(
-            chains
-                .keys()
-                .map(|id| (*id, ConsumptionProgress::default())),
-        );
+        let mut chains = SortedMap::new();
+        let mut found = SortedMap::new();
+        for id in topics {
+            if let Some(topic) = self.topics.by_id(*id).filter(|it| !it.is_closed()) {
+                chains.insert(*id, self.topics.chain(&topic));
+                found.insert(*id, ConsumptionProgress::default());
+            }
+        }
         let mut coordinators = Vec::new();
         for index in self.coordinators.led_partitions() {
             if let Some(coordinator) = self.coordinators.get(index) {
                 self.add_groups(&coordinator, &chains, &mut found);
-                if coordinator
-                    .queues
-                    .add_consumption(&chains, &mut found)
-                    .await
-                    .is_ok()
-                {
+                let stored = coordinator.queues.add_consumption(&chains, &mut found);
+                if stored.await.is_ok() {
                     coordinators.push(index);
                 }
             }
@@ -101,12 +88,7 @@ impl Groups {
             else {
                 continue;
             };
-            let partitions = chain
-                .links()
-                .iter()
-                .flat_map(|link| link.indexes().map(|it| link.partition_id(it)));
-            let positions =
-                self.positions_of(coordinator.commits(&group, Some(partitions.collect())));
+            let positions = self.positions_of(coordinator.commits(&group, Some(chain.log_ids())));
             consumption.add_reader(positions.into_iter().map(|it| (it.partition, it.offset)));
         }
     }
@@ -128,11 +110,7 @@ impl Groups {
     pub fn keep_awaited_groups(&self) {
         let topics = self.waiting_topics();
         for coordinator in self.coordinators.all() {
-            coordinator
-                .machine
-                .lock()
-                .coordinator
-                .set_waiting_topics(topics.clone());
+            coordinator.with_machine(|it| it.set_waiting_topics(topics.clone()));
         }
     }
 

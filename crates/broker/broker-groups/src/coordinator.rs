@@ -12,9 +12,10 @@ use broker_api::error::QueueError;
 use broker_partitions::node::Node;
 use broker_partitions::topic::Topic;
 use groups::{
-    CallId, CommitRequest, GroupReply, Input, JoinRequest, MemberEpoch, Output, Request,
-    StateRecord, WriteId,
+    CallId, Commit, CommitRequest, GroupName, GroupReply, Input, JoinRequest, MemberEpoch,
+    MemberFence, Output, Request, StateRecord, WriteId,
 };
+use model::PartitionId;
 use model::limits::COMMIT_POSITIONS_IN_FLIGHT_MAX;
 use parking_lot::Mutex;
 use sorted::SortedMap;
@@ -86,7 +87,7 @@ pub(crate) struct SubmittedWrite {
     pub(super) batches: Vec<PendingBatch>,
 }
 
-type MachineResponse = Result<GroupReply, groups::Error>;
+pub(crate) type MachineResponse = Result<GroupReply, groups::Error>;
 
 impl Coordinator {
     pub(super) fn new(
@@ -131,15 +132,8 @@ impl Coordinator {
     /// Reports a topic's new partition count to the state machine; 0 means that the topic was deleted.
     pub(crate) fn partitions_changed(&self, topic: &Topic, count: u32) {
         let catalog = self.node.catalog();
-        // A successor must not look like a new topic, even for a moment: reconciling members know it by its first predecessor.
-        if let Some(previous) = catalog.before(topic.id).pop().filter(|_| count > 0) {
-            self.feed(Input::Superseded {
-                topic: previous,
-                next: topic.id,
-            });
-        }
-        if let Some(succession) = catalog.succession(topic.id) {
-            let (topic, next) = (topic.id, succession.next);
+        // A new id must not look like a new topic, even for a moment: reconciling members know a topic by its first id.
+        for &[topic, next] in catalog.ids_of(catalog.newest(topic.id)).array_windows() {
             self.feed(Input::Superseded { topic, next });
         }
         self.feed(Input::PartitionsChanged {
@@ -151,6 +145,11 @@ impl Coordinator {
             self.queues.on_topic_deleted(topic.id);
         }
         self.slots.notify_all();
+    }
+
+    /// Runs `work` under the lock of the state machine. It must produce no output.
+    pub(crate) fn with_machine<T>(&self, work: impl FnOnce(&mut groups::Coordinator) -> T) -> T {
+        work(&mut self.machine.lock().coordinator)
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -199,6 +198,23 @@ impl Coordinator {
     /// Submits a request that the state machine handles without waiting for the disk.
     pub(crate) fn call_now(&self, request: Request) -> Option<MachineResponse> {
         self.request(request).try_recv().ok()
+    }
+
+    /// Submits a request that stores `offsets`. `kind` chooses among a commit, a late commit, initial and staged offsets.
+    pub(crate) async fn call_commit(
+        &self,
+        kind: impl FnOnce(CommitRequest) -> Request,
+        group: &GroupName,
+        fence: Option<MemberFence>,
+        offsets: Vec<(PartitionId, Commit)>,
+    ) -> Option<MachineResponse> {
+        let count = offsets.len();
+        let request = kind(CommitRequest {
+            group: group.clone(),
+            fence,
+            offsets,
+        });
+        self.call_with_permits(request, count).await
     }
 
     /// Submits a commit of this many positions once the in-flight limit allows it, and waits for the response.

@@ -150,8 +150,10 @@ impl Groups {
             ..Options::default()
         };
         let catalog = self.node.catalog();
-        for (topic, succession) in catalog.successions() {
-            records.supersede(topic, succession.next);
+        for current in catalog.topics().filter(|it| !it.name.is_internal()) {
+            for &[topic, next] in catalog.ids_of(current.id).array_windows() {
+                records.supersede(topic, next);
+            }
         }
         // The local catalog may be stale, so drop commits only for topics that it lists as deleted.
         let (now, topics) = (log.clock.now(), self.known_topics(inventory));

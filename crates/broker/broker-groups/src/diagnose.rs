@@ -36,7 +36,7 @@ impl Groups {
         for (report, outside_commit) in reports.iter_mut().zip(outside_commits) {
             let mut lagging = Vec::new();
             for position in report.group.lagging() {
-                let Some(topic) = self.topic_of_next_record(position) else {
+                let Some(topic) = self.read.topic_of_next_record(position) else {
                     continue;
                 };
                 let at = (topic.partition_id(position.partition), position.offset);
@@ -46,7 +46,7 @@ impl Groups {
                 lagging.push(LaggingPartition {
                     position,
                     oldest,
-                    is_predecessor: topic.is_superseded(),
+                    is_predecessor: topic.is_closed(),
                     has_newer: self.has_records_since_change(position),
                     is_gossip: topic.mode() == Mode::Gossip,
                 });

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use broker_partitions::topic::Topic;
+use broker_read::TopicExtents;
 use broker_topics::log_extent::LogExtent;
 use futures_util::{StreamExt as _, stream};
-use model::{NodeId, PartitionIndex, TopicId};
+use model::{NodeId, TopicId};
 use sorted::{Order as _, SortedMap, SortedSet};
 use tasks::{Concurrently as _, join_all};
 
@@ -14,12 +15,6 @@ use crate::message::survey::{SurveyRequest, SurveyResponse};
 
 const CONCURRENT_TOPICS_MAX: usize = 16;
 const TOPICS_PER_REQUEST_MAX: usize = 5_000;
-
-/// A topic with the offset range of each partition, or the reason why that is unknown.
-pub(super) struct TopicExtents {
-    pub(super) topic: Arc<Topic>,
-    pub(super) partitions: SortedMap<PartitionIndex, Result<LogExtent, String>>,
-}
 
 /// The logs of a topic that a node has reported, or the reason why it did not respond.
 type Reports = SortedMap<(TopicId, NodeId), Result<Vec<LogExtent>, String>>;

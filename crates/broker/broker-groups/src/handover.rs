@@ -5,15 +5,15 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::PollResponse;
 use groups::{
     Delivery, DeliveryAllowance, DeliveryRequest, DeliveryTracker, GroupLookup, GroupName,
-    GroupReply, InstanceId, PartitionStall, Request,
+    InstanceId, PartitionStall,
 };
-use model::{Instant, Offset, PartitionId, TopicId};
+use model::{Delivered, Instant, Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::RwLock;
+use wire::Cursor;
 
 use super::coordinator::Coordinator;
 use super::slot::ConsumerSlot;
@@ -29,6 +29,17 @@ pub(super) struct Ledger {
     /// Orders commits, which are invisible until stored. Partition owners share the lock, because their partitions
     /// differ. Late commits and resets take it exclusively, so that no commit undoes another.
     pub(super) commits: RwLock<()>,
+}
+
+/// The records of one topic in a response to a member.
+pub(super) struct MemberBatch<'a> {
+    pub(super) records: &'a [Delivered],
+    /// The number of records in the whole response, by which the member's pace is measured.
+    pub(super) count: usize,
+    /// True if the member holds the records until it commits them.
+    pub(super) will_commit: bool,
+    /// True if the batch has no single cursor whose commit would end it.
+    pub(super) ends_with_any_commit: bool,
 }
 
 /// The coordinator's view of one group while a poll claims its partitions.
@@ -153,8 +164,7 @@ impl Coordinator {
         deliveries.hand_over(self.log.clock.now(), partitions, to, &view)
     }
 
-    /// Records a poll response. If `will_commit`, its records count as held by the member until it commits them.
-    /// Returns false if the response must not be sent.
+    /// Records the delivery of a batch. Returns false if the response must not be sent.
     ///
     /// A member that reads ahead keeps reassigned partitions in its cursor until it has finished them, so that a commit
     /// of any later cursor completes their handover.
@@ -162,11 +172,11 @@ impl Coordinator {
         &self,
         slot: &ConsumerSlot,
         (claim, grant): (&DeliveryRequest<'_>, &DeliveryAllowance),
-        polled: &mut PollResponse,
-        will_commit: bool,
+        cursor: &mut Cursor,
+        batch: &MemberBatch<'_>,
     ) -> bool {
         let mut offsets = SortedMap::new();
-        for record in polled.records.iter().filter(|_| will_commit) {
+        for record in batch.records.iter().filter(|_| batch.will_commit) {
             let end = record.offset.saturating_add(1);
             let range = offsets.entry(record.partition);
             range.or_insert(record.offset..end).end = end;
@@ -174,16 +184,20 @@ impl Coordinator {
         self.with_deliveries(slot, |deliveries, now| {
             if let Some(after) = claim.after {
                 for index in deliveries.held_by(claim.consumer, claim.topic) {
-                    if let (None, Some(at)) = (polled.cursor.position(index), after.position(index))
-                    {
-                        polled.cursor.set(index, at);
+                    if let (None, Some(at)) = (cursor.position(index), after.position(index)) {
+                        cursor.set(index, at);
                     }
                 }
             }
+            let any = Cursor::awaiting();
+            let has_records = !batch.records.is_empty();
             let delivery = Delivery {
-                records: polled.records.len(),
+                records: if has_records { batch.count } else { 0 },
                 offsets,
-                cursor: &polled.cursor,
+                cursor: match batch.ends_with_any_commit {
+                    true => &any,
+                    false => &*cursor,
+                },
             };
             deliveries.deliver(now, claim, grant, delivery)
         })
@@ -193,14 +207,9 @@ impl Coordinator {
 impl GroupLookup for View<'_> {
     fn is_member(&self, consumer: &InstanceId) -> bool {
         let members = self.members.get_or_init(|| {
-            let request = Request::Describe(self.group.clone());
-            match self.coordinator.call_now(request) {
-                Some(Ok(GroupReply::Description(group))) => {
-                    let members = group.members.into_iter();
-                    members.filter_map(|member| member.instance).collect()
-                }
-                _ => HashSet::new(),
-            }
+            let described = self.coordinator.description(self.group);
+            let members = described.into_iter().flat_map(|group| group.members);
+            members.filter_map(|member| member.instance).collect()
         });
         members.contains(consumer)
     }

@@ -47,17 +47,9 @@ impl Groups {
         index
     }
 
-    /// Describes groups of an index, with lags, sorted by name. Skips those that were deleted or have moved since.
-    pub async fn describe_indexed(
-        &self,
-        index: &mut GroupIndex,
-        names: &[String],
-    ) -> Vec<GroupDescription> {
-        self.describe_matching(index, names, |_| true).await
-    }
-
-    /// Like [`Self::describe_indexed`], but skips the groups that do not match before it measures lags.
-    pub async fn describe_matching(
+    /// Describes the matching groups of an index, with lags, sorted by name. Skips those that were deleted or have moved
+    /// since. `matches` sees no lags yet.
+    pub async fn describe(
         &self,
         index: &mut GroupIndex,
         names: &[String],

@@ -22,7 +22,6 @@ mod extents;
 mod fallback;
 mod handover;
 mod index;
-mod initial_offsets;
 mod lag;
 mod list;
 mod log;
@@ -31,7 +30,6 @@ mod member_commit;
 mod missing_topic;
 mod multi_topic;
 mod poll;
-mod predecessor;
 mod progress;
 mod queues;
 mod reset;
@@ -55,7 +53,6 @@ use broker_partitions::node::Node;
 use broker_publish::PublishService;
 use broker_read::ReadService;
 use broker_remote::RpcClient;
-use broker_replication::Replication;
 use broker_topics::Topics;
 use broker_topics::internal::GROUPS_ID;
 use model::limits::GROUPS_PARTITIONS;
@@ -97,15 +94,12 @@ pub struct Groups {
 }
 
 impl Groups {
-    pub fn new(
-        node: Arc<Node>,
-        remote: RpcClient,
-        topics: Arc<Topics>,
-        replication: Arc<Replication>,
-        gossip: Arc<Gossip>,
-        read: Arc<ReadService>,
-        publish: Arc<PublishService>,
-    ) -> Arc<Self> {
+    pub fn new(read: Arc<ReadService>, publish: Arc<PublishService>) -> Arc<Self> {
+        let node = read.node.clone();
+        let remote = read.remote.clone();
+        let topics = read.topics.clone();
+        let gossip = read.gossip.clone();
+        let replication = read.replication.clone();
         let progress = Arc::new(Progress::new(Arc::clone(&gossip.progress_changed)));
         let exchange = Arc::new(ProgressExchange {
             node: node.clone(),

@@ -15,6 +15,7 @@ use groups::{
 use model::limits::{SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_MIN};
 use model::{PartitionId, TopicName};
 use sorted::{SortedMap, SortedSet};
+use tokio::time::{Instant, timeout_at};
 
 use super::Groups;
 use super::coordinator::Coordinator;
@@ -23,6 +24,10 @@ use super::slot::{ConsumerSlot, Membership};
 
 /// Each of a node's 32 coordinators remembers one ended session, of up to 5 KiB, for this much of the budget for groups.
 const BYTES_PER_ENDED_SESSION: usize = 512 << 10;
+const JOIN_WAIT_MIN: Duration = Duration::from_millis(500);
+
+/// Returns the topics to join with. It is called once the consumer's earlier joins are done.
+type Subscription<'a> = &'a (dyn Fn() -> SortedSet<TopicName> + Sync);
 
 impl Coordinator {
     /// Validates the names, and returns the consumer's slot, or a temporary one if the consumer is unknown.
@@ -43,10 +48,8 @@ impl Coordinator {
     ) -> Result<Arc<ConsumerSlot>, GroupError> {
         let group = new_name::<GroupName>(group)?;
         let consumer = new_name::<InstanceId>(consumer)?;
-        let (slot, kept) = (
-            self.slots.slot(&group, &consumer, self.node.now()),
-            self.node.budget.groups.capacity() / BYTES_PER_ENDED_SESSION,
-        );
+        let slot = self.slots.slot(&group, &consumer, self.node.now());
+        let kept = self.node.budget.groups.capacity() / BYTES_PER_ENDED_SESSION;
         for ended in self.slots.evict(self.node.now(), kept) {
             self.ledgers.forget(&ended);
         }
@@ -75,37 +78,22 @@ impl Coordinator {
         }
     }
 
-    /// Joins the group for at least `topics`, unless the consumer is already such a member. The caller must hold
+    /// Joins the group for `topics`, unless the consumer is already such a member. The caller must hold
     /// [`ConsumerSlot::joining`].
     async fn join(
         &self,
         slot: &ConsumerSlot,
         topics: SortedSet<TopicName>,
         session_timeout: Duration,
-        replace_topics: bool,
     ) -> Result<Arc<Membership>, GroupError> {
-        let known = slot.membership();
-        let topics = match &known {
-            Some(known) if !replace_topics => known.topics.union(&topics).cloned().collect(),
-            _ => topics,
-        };
         // The heartbeat comes first, because it forgets a member id that has expired.
-        if let Some(known) = &known
+        if let Some(known) = &slot.membership()
             && let Some(alive) = self.heartbeat(slot, known).await?
             && known.topics == topics
             && known.session_timeout == session_timeout
         {
             return Ok(alive);
         }
-        self.join_now(slot, topics, session_timeout).await
-    }
-
-    async fn join_now(
-        &self,
-        slot: &ConsumerSlot,
-        topics: SortedSet<TopicName>,
-        session_timeout: Duration,
-    ) -> Result<Arc<Membership>, GroupError> {
         if slot.has_left() {
             return Err(slot.refused(&Error::UnknownMember));
         }
@@ -165,21 +153,36 @@ impl Coordinator {
         }
     }
 
-    /// Joins the group in a task that survives cancellation of the caller. Concurrent calls for one consumer queue up
-    /// here, where they can still be cancelled, and then find the join done.
-    pub(super) async fn join_group(
+    /// Joins the group if necessary. Returns `None` if the rebalance outlasts the deadline; the join then continues in
+    /// the background for the next poll.
+    pub(super) async fn join_before(
         self: &Arc<Self>,
         slot: &Arc<ConsumerSlot>,
-        topics: SortedSet<TopicName>,
+        topics: Subscription<'_>,
         session_timeout: Duration,
-        replace_topics: bool,
+        deadline: Instant,
+    ) -> Result<Option<Arc<Membership>>, GroupError> {
+        let join = Box::pin(self.join_group(slot, topics, session_timeout));
+        // Even a poll without a wait must allow time to persist a new member.
+        timeout_at(deadline.max(Instant::now() + JOIN_WAIT_MIN), join)
+            .await
+            .ok()
+            .transpose()
+    }
+
+    /// Joins the group in a task that survives cancellation of the caller. Concurrent calls for one consumer queue up
+    /// here, where they can still be cancelled, and then find the join done.
+    async fn join_group(
+        self: &Arc<Self>,
+        slot: &Arc<ConsumerSlot>,
+        topics: Subscription<'_>,
+        session_timeout: Duration,
     ) -> Result<Arc<Membership>, GroupError> {
         let joining = Arc::clone(&slot.joining).lock_owned().await;
-        let (this, slot) = (Arc::clone(self), Arc::clone(slot));
+        let (this, slot, topics) = (Arc::clone(self), Arc::clone(slot), topics());
         let join = tokio::spawn(system::panics::contain(async move {
             let _joining = joining;
-            this.join(&slot, topics, session_timeout, replace_topics)
-                .await
+            this.join(&slot, topics, session_timeout).await
         }));
         join.await.map_err(|_| stopping())?
     }
@@ -198,10 +201,10 @@ impl Groups {
             .earliest_origin(&slot.group, self.topics.origin());
         let mut missing = subscribe.topics.clone();
         missing.retain(|topic| self.topics.by_name(topic).is_none());
-        let topics = subscribe.topics.into_iter().collect();
+        let topics = SortedSet::from_iter(subscribe.topics);
         slot.begin_subscribe(&topics).await;
         let membership = coordinator
-            .join_group(&slot, topics, subscribe.session_timeout, true)
+            .join_group(&slot, &|| topics.clone(), subscribe.session_timeout)
             .await?;
         missing
             .iter()
@@ -209,7 +212,7 @@ impl Groups {
         Ok(self.assignment(&membership))
     }
 
-    /// Returns a member's assignment by topic name, omitting deleted topics and predecessors.
+    /// Returns a member's assignment by topic name, omitting deleted topics and closed logs.
     pub(super) fn assignment(&self, membership: &Membership) -> Assignment {
         Assignment {
             generation: membership.generation,
@@ -224,7 +227,7 @@ impl Groups {
         let mut by_topic: SortedMap<TopicName, Vec<_>> = SortedMap::new();
         for partition in partitions {
             let topic = self.topics.by_id(partition.topic);
-            if let Some(topic) = topic.filter(|topic| !topic.is_superseded()) {
+            if let Some(topic) = topic.filter(|topic| !topic.is_closed()) {
                 let indexes = by_topic.entry(topic.name.clone()).or_default();
                 indexes.push(partition.index);
             }

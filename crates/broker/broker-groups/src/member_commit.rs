@@ -9,7 +9,7 @@ use model::{Offset, PartitionId};
 use wire::cursor::Cursor;
 
 use super::Groups;
-use super::commit::{Positions, positions_of};
+use super::commit::Positions;
 use super::coordinator::Coordinator;
 use super::slot::{ConsumerSlot, Membership};
 
@@ -19,46 +19,23 @@ impl Groups {
         &self,
         coordinator: &Coordinator,
         slot: &ConsumerSlot,
-        done: &Cursor,
-    ) -> Result<(), GroupError> {
-        let positions = positions_of(&*self.topic_of(done).await?, done);
-        self.commit_done_at(coordinator, slot, positions).await
-    }
-
-    pub(super) async fn commit_done_at(
-        &self,
-        coordinator: &Coordinator,
-        slot: &ConsumerSlot,
         positions: Positions,
     ) -> Result<(), GroupError> {
         let owned = self
             .commit_owned(coordinator, slot, &positions, false)
             .await;
-        if !is_incomplete(&owned) {
-            return self.finish_commit(coordinator, slot, &positions, owned.map(drop));
-        }
-        let result = match self.commit_late(coordinator, slot, &positions).await? {
-            Some(_) => Ok(()),
-            None => owned.map(drop),
-        };
+        let is_late = is_incomplete(&owned)
+            && self
+                .commit_late(coordinator, slot, &positions)
+                .await?
+                .is_some();
+        let result = if is_late { Ok(()) } else { owned.map(drop) };
         self.finish_commit(coordinator, slot, &positions, result)
     }
 
     /// Handles a commit request, which may rewind owned partitions. Rejects a late commit that another member has
-    /// overtaken.
+    /// overtaken. Ends the consumer's batch if that was recorded with `cursor`.
     pub(super) async fn commit_explicitly(
-        &self,
-        coordinator: &Coordinator,
-        slot: &ConsumerSlot,
-        cursor: &Cursor,
-    ) -> Result<(), GroupError> {
-        let positions = positions_of(&*self.topic_of(cursor).await?, cursor);
-        self.commit_explicitly_at(coordinator, slot, positions, cursor)
-            .await
-    }
-
-    /// Commits `positions`. That ends the consumer's batch if the batch was recorded with `cursor`.
-    pub(super) async fn commit_explicitly_at(
         &self,
         coordinator: &Coordinator,
         slot: &ConsumerSlot,

@@ -1,6 +1,7 @@
 //! Handles polls for a topic that does not exist yet: the consumer joins the group and waits for the topic.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_api::error::GroupError;
 use broker_api::{GroupPollRequest, GroupPollResponse, PollResponse};
@@ -16,6 +17,7 @@ impl Groups {
         &self,
         coordinator: &Arc<Coordinator>,
         poll: &GroupPollRequest,
+        session: Duration,
         until: Instant,
     ) -> Result<Option<GroupPollResponse>, GroupError> {
         let name = &poll.topic;
@@ -37,15 +39,16 @@ impl Groups {
                 return Ok(None);
             }
             // Sends a heartbeat, and rejoins after a rebalance.
+            let topics = || slot.topics_with([name.clone()].into_iter().collect());
             let membership = coordinator
-                .join_before(&slot, poll, name.clone(), until)
+                .join_before(&slot, &topics, session, until)
                 .await?;
             slot.mark_subscribed_early(name);
             let now = Instant::now();
             if now >= until || self.node.is_closed() {
                 break membership;
             }
-            let next_beat = now + heartbeat_interval(poll.session_timeout);
+            let next_beat = now + heartbeat_interval(session);
             tokio::select! {
                 biased;
                 () = expecting.waiter.notified() => {}

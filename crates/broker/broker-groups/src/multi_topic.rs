@@ -24,7 +24,6 @@ use super::Groups;
 use super::commit::{Positions, positions_of};
 use super::coordinator::Coordinator;
 use super::error::stopping;
-use super::member::new_name;
 use crate::message::GroupRequest;
 use crate::message::multi_topic::{
     TopicsCommit, TopicsPage, TopicsPollRequest, TopicsPollResponse,
@@ -120,17 +119,16 @@ impl Groups {
     ) -> Result<(), GroupError> {
         let mut positions = self.positions_in(&commit.cursors).await?;
         let Some(consumer) = &commit.consumer else {
-            let group = new_name(&commit.group)?;
-            self.set_positions(coordinator, &group, positions).await?;
-            self.node.counts.commits.add(1);
-            return Ok(());
+            return self
+                .commit_outside(coordinator, &commit.group, positions)
+                .await;
         };
         let slot = coordinator.known_slot(&commit.group, consumer)?;
         // Idle topics cost no write.
         let partitions = positions.iter().map(|(id, _)| *id).collect();
         let known = coordinator.commits(&slot.group, Some(partitions));
         positions.retain(|(id, at): &(PartitionId, Offset)| known.get(id) != Some(at));
-        self.commit_explicitly_at(coordinator, &slot, positions, &Cursor::awaiting())
+        self.commit_explicitly(coordinator, &slot, positions, &Cursor::awaiting())
             .await
     }
 

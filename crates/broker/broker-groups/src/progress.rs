@@ -202,11 +202,7 @@ impl Progress {
         let records = compress::records(batch).into_iter().flatten();
         let records = records.filter_map(|item| Some(item.ok()?.1));
         for record in records {
-            if self
-                .learn_queue(&record)
-                .or_else(|| self.learn_ranges(&record))
-                .is_some()
-            {
+            if self.learn_queue(&record).is_some() || self.learn_ranges(&record).is_some() {
                 continue;
             }
             let key = record.key.as_deref();
@@ -223,10 +219,8 @@ impl Progress {
                 let known = known.entry(partition).or_default();
                 *known = progress.max(*known);
             }
-            self.bytes.fetch_add(
-                of_name + (known.len() - before) * OFFSET_BYTES,
-                Ordering::Relaxed,
-            );
+            let growth = of_name + (known.len() - before) * OFFSET_BYTES;
+            self.bytes.fetch_add(growth, Ordering::Relaxed);
         }
     }
 }
@@ -352,10 +346,8 @@ impl ProgressExchange {
                 ..Record::default()
             };
             // The definition comes first: a node that has only offsets takes the group for a consumer group.
-            let (definition, ranges) = (
-                self.progress.queue_record(group),
-                self.progress.ranges_record(group),
-            );
+            let definition = self.progress.queue_record(group);
+            let ranges = self.progress.ranges_record(group);
             for record in definition.iter().chain([&record]).chain(&ranges) {
                 let appended = self.gossip.append_internal(&topic, record).await;
                 appended.map_err(|error| error.to_string())?;

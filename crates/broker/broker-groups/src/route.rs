@@ -3,14 +3,11 @@
 //! The coordinator is the leader of the `__groups` partition that the group's name hashes to. That topic is created
 //! together with the first group.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::GroupReset;
 use broker_api::environment::ProposeError;
 use broker_api::error::{FetchError, GroupError, Outage};
-use broker_api::{GroupPollRequest, MemberOptions, ReadStart, deadline};
 use broker_coordinator::{CoordinatorLocation, Failover};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::{PartitionEpoch, RpcError, no_leader, unexpected_response};
@@ -22,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use super::coordinator::Coordinator;
 use super::error::is_failover;
 use super::{FALLBACK_PARTITION, GROUPS, Groups, legacy_log};
-use crate::message::{GroupRequest, GroupResponse};
+use crate::message::{GroupRequest, GroupResponse, wrong_response};
 use crate::rpc::{Request, Response};
 
 /// Upper limit on the timeout of a request to a remote coordinator, not counting a poll's own wait.
@@ -162,23 +159,18 @@ impl Groups {
         memory: &mut ResponseMemory,
     ) -> Result<GroupResponse, GroupError> {
         let groups = self.coordinator_for(index, &request).await?;
-        Ok(match request {
+        Ok(match request.in_full() {
+            GroupRequest::Poll(_) | GroupRequest::PollAfter(..) | GroupRequest::Reset { .. } => {
+                return Err(wrong_response());
+            }
             GroupRequest::Queue(request) => {
                 Box::pin(self.queues.serve(&groups, *request, memory)).await?
             }
             GroupRequest::Share(request) => self.serve_share(&groups, *request, memory).await?,
-            GroupRequest::Poll(mut poll) => {
-                self.answer_poll(&groups, &mut poll, &mut None.into(), memory)
-                    .await?
-            }
-            GroupRequest::PollAfter(mut poll, after) => {
-                self.answer_poll(&groups, &mut poll, &mut Some(after).into(), memory)
-                    .await?
-            }
-            GroupRequest::PollWith(mut poll, mut options) => {
+            GroupRequest::PollWith(mut poll, mut options) => GroupResponse::Polled(
                 self.answer_poll(&groups, &mut poll, &mut options, memory)
-                    .await?
-            }
+                    .await?,
+            ),
             GroupRequest::PollTopics(poll) => {
                 let polled = Box::pin(self.answer_topics_poll(&groups, &poll, memory)).await?;
                 GroupResponse::TopicsPolled(Box::new(polled))
@@ -200,14 +192,6 @@ impl Groups {
             }
             GroupRequest::Describe { group } => {
                 GroupResponse::Described(self.group(&groups, &group)?)
-            }
-            GroupRequest::Reset {
-                group,
-                topic,
-                start,
-            } => {
-                let reset = GroupReset::new(&group, &topic, start);
-                GroupResponse::Described(Box::pin(self.reset_group(&groups, &reset)).await?)
             }
             GroupRequest::ResetWith(reset) => {
                 GroupResponse::Described(Box::pin(self.reset_group(&groups, &reset)).await?)
@@ -242,46 +226,6 @@ impl Groups {
         };
         groups.check_kind(request)?;
         Ok(groups)
-    }
-
-    /// Borrows the request, because a future would store an owned argument twice for as long as the poll waits.
-    async fn answer_poll(
-        &self,
-        coordinator: &Arc<Coordinator>,
-        poll: &mut GroupPollRequest,
-        options: &mut MemberOptions,
-        memory: &mut ResponseMemory,
-    ) -> Result<GroupResponse, GroupError> {
-        let until = deadline(poll.wait);
-        let (group, consumer) = (poll.group.clone(), poll.consumer.clone());
-        let (name, requested_session) = (poll.topic.clone(), poll.session_timeout);
-        loop {
-            let (known, topic) = (self.node.catalog(), self.topics.by_name(&name));
-            let is_gone = || topic.as_ref().is_none_or(|topic| topic.is_deleted());
-            let answer = {
-                // Pass the future by reference, so that a waiting poll stores it only once.
-                let answer = pin!(self.group_poll(coordinator, poll, options, memory));
-                coordinator
-                    .watch_poll((&group, &consumer, &name), answer)
-                    .await
-            };
-            match answer {
-                Err(GroupError::Fetch(FetchError::UnknownTopic(_)))
-                    if self.topics.would_create(&name) && is_gone() =>
-                {
-                    // The topic was deleted, so its cursors are void.
-                    (poll.done, options.after) = (None, None);
-                    poll.start = ReadStart::Earliest;
-                    poll.wait = until.saturating_duration_since(Instant::now());
-                    poll.session_timeout = requested_session;
-                }
-                Err(GroupError::Fetch(error)) => {
-                    let confirmed = self.read.confirm_range(&known, &name, error);
-                    return Err(Box::pin(confirmed).await.into());
-                }
-                polled => return polled.map(GroupResponse::Polled),
-            }
-        }
     }
 
     /// Creates `__groups` if it does not exist. A node with groups from an earlier release leads all its partitions.

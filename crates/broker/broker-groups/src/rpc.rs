@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use broker_api::GroupDescription;
 use broker_api::error::GroupError;
-use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Destination, PartitionEpoch, Reply, RpcClient, RpcHandler, RpcRequest};
+use broker_remote::{
+    Destination, PartitionEpoch, Reply, RpcCall, RpcClient, RpcHandler, RpcRequest,
+};
 use model::NodeId;
 use model::limits::FETCH_BYTES_MAX;
 
@@ -84,12 +85,8 @@ impl RpcHandler for Groups {
     type Request = Request;
 
     /// Boxes each arm separately, because a waiting poll would otherwise take the memory of the largest.
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        _: NodeId,
-        request: Request,
-        memory: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
+        let memory = call.memory;
         match request {
             Request::Group {
                 coordinator,

@@ -23,10 +23,8 @@ impl Groups {
     /// Sends a request to the group's coordinator, which may be this node.
     pub async fn call_share(&self, request: ShareRequest) -> Result<ShareResponse, GroupError> {
         name::<GroupName>(request.group())?;
-        match self
-            .call_group(GroupRequest::Share(Box::new(request)))
-            .await?
-        {
+        let request = GroupRequest::Share(Box::new(request));
+        match self.call_group(request).await? {
             GroupResponse::Share(response) => Ok(*response),
             _ => Err(wrong_response()),
         }
@@ -41,18 +39,14 @@ impl Groups {
             random: u64::from_le_bytes(self.node.random_bytes()),
             retries: 0,
         };
-        let gateway = self
-            .node
-            .catalog()
-            .node(self.node.id())
-            .map(|it| ShareGateway {
-                node: it.id,
-                incarnation: it.incarnation,
-            });
-        match self
-            .call_share(ShareRequest::Fetch(fetch, id, gateway))
-            .await?
-        {
+        let catalog = self.node.catalog();
+        let gateway = catalog.node(self.node.id()).map(|it| ShareGateway {
+            node: it.id,
+            incarnation: it.incarnation,
+        });
+        drop(catalog);
+        let request = ShareRequest::Fetch(fetch, id, gateway);
+        match self.call_share(request).await? {
             ShareResponse::Fetched(fetched) => Ok(fetched),
             _ => Err(wrong_response()),
         }

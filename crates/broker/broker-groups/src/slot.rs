@@ -175,18 +175,14 @@ impl ConsumerSlots {
         }
         let groups = self.groups.lock();
         let all = || groups.values().flat_map(|it| it.consumers.values());
-        let ended = all()
-            .filter(|it| Arc::strong_count(it) == 1)
-            .filter_map(|slot| {
-                let state = slot.state.lock();
-                let session = state
-                    .membership
-                    .as_ref()
-                    .map_or(Duration::ZERO, |it| it.session_timeout);
-                (now.since(state.last_active) >= session)
-                    .then(|| (state.last_active, Arc::clone(slot)))
-            });
-        let mut ended = Vec::from_iter(ended);
+        let mut ended = Vec::new();
+        for slot in all().filter(|it| Arc::strong_count(it) == 1) {
+            let state = slot.state.lock();
+            let session = state.membership.as_ref().map(|it| it.session_timeout);
+            if now.since(state.last_active) >= session.unwrap_or_default() {
+                ended.push((state.last_active, Arc::clone(slot)));
+            }
+        }
         ended.order_by(|a, b| a.0.cmp(&b.0));
         ended.truncate(ended.len().saturating_sub(kept));
         self.until_eviction
@@ -241,6 +237,12 @@ impl ConsumerSlot {
 
     pub(super) fn membership(&self) -> Option<Arc<Membership>> {
         self.state.lock().membership.clone()
+    }
+
+    /// Adds the topics that the consumer has subscribed to already.
+    pub(super) fn topics_with(&self, mut topics: SortedSet<TopicName>) -> SortedSet<TopicName> {
+        topics.extend(self.membership().iter().flat_map(|it| &it.topics).cloned());
+        topics
     }
 
     pub(super) fn subscription_epoch(&self) -> SubscriptionEpoch {

@@ -13,7 +13,6 @@ use sorted::{Order as _, SortedMap};
 
 use super::Groups;
 use super::admin::size_estimate;
-use super::lag::topics_of;
 use crate::message::survey::{StalledPartition, SurveyRequest, SurveyResponse};
 use crate::rpc::{Request, Response};
 
@@ -99,7 +98,7 @@ impl Groups {
         let mut names = found.into_iter().filter_map(|(name, coordinator)| {
             let reads = |topic| {
                 let group = self.group(coordinator, name.as_str());
-                group.is_ok_and(|group| topics_of(&group).contains(topic))
+                group.is_ok_and(|group| group.topics().contains(topic))
             };
             topic.is_none_or(reads).then(|| name.as_str().to_owned())
         });

@@ -14,7 +14,7 @@ use wire::Cursor;
 use wire::transaction::{Outcome, Transaction};
 
 use crate::Groups;
-use crate::commit::{commit_at, positions_of};
+use crate::commit::{commits_at, positions_of};
 use crate::coordinator::Coordinator;
 use crate::error::stopping;
 use crate::member::name;
@@ -39,24 +39,15 @@ impl Groups {
     pub fn staged_transactions(&self) -> Vec<(GroupName, Transaction)> {
         let mut all = Vec::new();
         for coordinator in self.coordinators.all() {
-            all.extend(
-                coordinator
-                    .queues
-                    .all()
-                    .iter()
-                    .flat_map(|it| it.transactions()),
-            );
+            let queues = coordinator.queues.all();
+            all.extend(queues.iter().flat_map(|it| it.transactions()));
             let machine = coordinator.machine.lock();
             let is_idle = machine.in_flight == 0 && machine.held.is_none();
             if is_idle && machine.coordinator.transactions().next().is_none() {
                 coordinator.may_have_staged.store(false, Ordering::SeqCst);
             }
-            all.extend(
-                machine
-                    .coordinator
-                    .transactions()
-                    .map(|(group, it)| (group.clone(), it)),
-            );
+            let staged = machine.coordinator.transactions();
+            all.extend(staged.map(|(group, it)| (group.clone(), it)));
         }
         all
     }
@@ -67,33 +58,27 @@ impl Groups {
         request: TransactionRequest,
     ) -> Result<(), GroupError> {
         let group: GroupName = name(request.group())?;
-        match (request, coordinator.queues.get(&group)) {
-            (TransactionRequest::End(transaction, _, outcome), Some(queue)) => {
-                queue.end_transaction(transaction, outcome).await
+        let queue = coordinator.queues.get(&group);
+        let (transaction, input) = match request {
+            TransactionRequest::Stage(transaction, input) => (transaction, input),
+            TransactionRequest::End(transaction, _, outcome) => {
+                return match queue {
+                    Some(queue) => queue.end_transaction(transaction, outcome).await,
+                    None => {
+                        self.end_transaction(coordinator, group, transaction, outcome)
+                            .await
+                    }
+                };
             }
-            (TransactionRequest::End(transaction, _, outcome), None) => {
-                self.end_transaction(coordinator, group, transaction, outcome)
-                    .await
-            }
-            (
-                TransactionRequest::Stage(transaction, TransactInput::Ack { leases, .. }),
-                Some(queue),
-            ) => queue.stage(transaction, &leases).await,
-            (TransactionRequest::Stage(..), Some(_)) => Err(QueueError::IsQueue.into()),
-            (TransactionRequest::Stage(..), None)
-                if !coordinator.machine.lock().coordinator.has_group(&group) =>
-            {
-                Err(GroupError::Unknown {
-                    group: group.to_string(),
-                })
-            }
-            (TransactionRequest::Stage(_, TransactInput::Ack { .. }), None) => {
-                Err(QueueError::NotQueue.into())
-            }
-            (
-                TransactionRequest::Stage(transaction, TransactInput::Commit { from, cursor, .. }),
-                None,
-            ) => {
+        };
+        match (input, queue) {
+            (TransactInput::Ack { leases, .. }, Some(it)) => it.stage(transaction, &leases).await,
+            (_, Some(_)) => Err(QueueError::IsQueue.into()),
+            _ if !coordinator.with_machine(|it| it.has_group(&group)) => Err(GroupError::Unknown {
+                group: group.to_string(),
+            }),
+            (TransactInput::Ack { .. }, None) => Err(QueueError::NotQueue.into()),
+            (TransactInput::Commit { from, cursor, .. }, None) => {
                 self.stage_cursor(coordinator, group, transaction, (&from, &cursor))
                     .await
             }
@@ -114,31 +99,20 @@ impl Groups {
         moved.retain(|(id, to)| start(id) < *to);
         let ledger = coordinator.ledgers.of(&group);
         let exclusive = ledger.commits.write().await;
-        let own = coordinator
-            .machine
-            .lock()
-            .coordinator
-            .staged(&group, transaction);
+        let own = coordinator.with_machine(|it| it.staged(&group, transaction));
         let unstable = coordinator.unstable_partitions(&group);
         let stored = coordinator.commits(&group, Some(moved.iter().map(|(id, _)| *id).collect()));
         for (id, _) in &moved {
             let is_taken = unstable.contains(id) && !own.iter().any(|(staged, _)| staged == id);
-            if is_taken
-                || !self
-                    .continues(&topic, *id, stored.get(id).copied(), start(id))
-                    .await?
-            {
+            let commit = stored.get(id).copied();
+            if is_taken || !self.continues(&topic, *id, commit, start(id)).await? {
                 return Err(GroupError::CommitConflict);
             }
         }
-        let offsets = moved
-            .into_iter()
-            .map(|(id, at)| (id, commit_at(at)))
-            .collect();
         let request = CommitRequest {
             group,
             fence: None,
-            offsets,
+            offsets: commits_at(moved),
         };
         let staged = coordinator.request(Request::Stage(transaction, request));
         drop(exclusive);
@@ -213,11 +187,7 @@ impl Groups {
         transaction: Transaction,
         outcome: Outcome,
     ) -> Result<(), GroupError> {
-        let staged = coordinator
-            .machine
-            .lock()
-            .coordinator
-            .staged(&group, transaction);
+        let staged = coordinator.with_machine(|it| it.staged(&group, transaction));
         let implied = match outcome {
             Outcome::Commit => self.implied_by_staged(coordinator, &group, &staged),
             Outcome::Abort => Ok(Vec::new()),
@@ -236,11 +206,8 @@ impl Groups {
             outcome,
             implied,
         };
-        match coordinator
-            .call_with_permits(Request::EndTransaction(end), set.len())
-            .await
-            .ok_or_else(stopping)?
-        {
+        let ended = coordinator.call_with_permits(Request::EndTransaction(end), set.len());
+        match ended.await.ok_or_else(stopping)? {
             Ok(_) | Err(Error::GroupNotFound) => {}
             Err(error) => return Err(not_stored(error)),
         }

@@ -118,10 +118,8 @@ impl Mqtt {
         let (mut copies, mut outage) = (Vec::new(), None);
         for index in [LOCAL_PARTITION, partition_of(client)] {
             let is_local = index == LOCAL_PARTITION;
-            match self
-                .call_if_exists(index, Request::Export(client.clone()))
-                .await
-            {
+            let request = Request::Export(client.clone());
+            match self.call_if_exists(index, request).await {
                 Ok(Reply::Session(session)) => copies.push(SessionCopy { session, is_local }),
                 Ok(_) => {}
                 Err(why) => outage = Some(why),
@@ -160,7 +158,7 @@ impl Mqtt {
         }
         let end = self
             .read
-            .resolve(topic, ReadStart::Latest, ReadMode::Passive);
+            .resolve(topic, ReadStart::Latest, ReadMode::Passive, None);
         let end = end.await.ok().filter(|it| it.topic() == cursor.topic())?;
         let lags = end.positions().iter().map(|(partition, end)| {
             let at = cursor.position(*partition).unwrap_or_default();

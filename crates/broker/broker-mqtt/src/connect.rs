@@ -9,6 +9,7 @@ use model::Mode;
 use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request};
 use mqtt::session::Options;
 use mqtt::{ClientId, Refusal, RefusalReason, SessionExpiry, StartCursors, StoredSession, Will};
+use tasks::Backoff;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::lookup::local_end;
@@ -73,11 +74,8 @@ impl Mqtt {
             let ends = timeout(ENDS_TIMEOUT, self.ends_of_session(&stored))
                 .await
                 .unwrap_or_default();
-            let read = stored
-                .progress
-                .cursors
-                .iter()
-                .filter_map(|(_, it)| self.topics.by_id(it.topic()));
+            let cursors = stored.progress.cursors.iter();
+            let read = cursors.filter_map(|(_, it)| self.topics.by_id(it.topic()));
             for topic in Vec::from_iter(read.filter(|it| it.mode() == Mode::Gossip)) {
                 stored.progress.rewind_to(&local_end(&topic));
             }
@@ -96,15 +94,13 @@ impl Mqtt {
         handle: &Handle,
         mut connect: ConnectRequest,
     ) -> Result<Box<StoredSession>, Refusal> {
-        let (began, mut pause) = (Instant::now(), WILL_PAUSE);
+        let began = Instant::now();
+        let mut backoff = Backoff::new(WILL_PAUSE, RETRY_INTERVAL);
         while began.elapsed() < FAILOVER_TIMEOUT {
             // A later connection has the session already, and must not be evicted in turn.
             handle.eviction().map_or(Ok(()), |it| Err(it.refusal()))?;
-            match self
-                .call(handle.home, Request::Connect(Box::new(connect.clone())))
-                .await
-                .map_err(unavailable)?
-            {
+            let request = Request::Connect(Box::new(connect.clone()));
+            match self.call(handle.home, request).await.map_err(unavailable)? {
                 Reply::Session(session) => return Ok(session),
                 Reply::Occupied(earlier) => {
                     Box::pin(self.evict(earlier, Eviction::TakenOver)).await;
@@ -113,10 +109,7 @@ impl Mqtt {
                 Reply::WillPending if began.elapsed() >= WILL_TIMEOUT => {
                     Box::pin(self.cancel_will(handle)).await;
                 }
-                Reply::WillPending => {
-                    sleep(pause).await;
-                    pause = RETRY_INTERVAL.min(pause * 2);
-                }
+                Reply::WillPending => sleep(backoff.next_delay()).await,
                 Reply::OtherUser => return Err(other_user()),
                 Reply::Full => return Err(memory_exhausted()),
                 _ => return Err(Eviction::Outdated.refusal()),
@@ -129,9 +122,8 @@ impl Mqtt {
 
     async fn cancel_will(&self, handle: &Handle) {
         let client = handle.client.clone();
-        if let Ok(Reply::Session(earlier)) = self
-            .call(handle.home, Request::Export(client.clone()))
-            .await
+        let export = Request::Export(client.clone());
+        if let Ok(Reply::Session(earlier)) = self.call(handle.home, export).await
             && !earlier.header.is_online()
         {
             tracing::warn!(%client, "cancelling an MQTT will that cannot be stored, because its client has returned");

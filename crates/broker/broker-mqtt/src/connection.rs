@@ -186,24 +186,18 @@ impl MqttConnection {
             poll_fn(settled).await;
             self.note_cursors();
             self.jobs = Jobs::default();
-            let (service, handle) = (
-                Arc::clone(self.service()),
-                Arc::clone(&self.registration.handle),
-            );
+            let service = Arc::clone(self.service());
+            let handle = Arc::clone(&self.registration.handle);
             disconnection.discards_will |= handle
                 .eviction()
                 .is_some_and(|it| !matches!(it, Eviction::TakenOver | Eviction::CutOff));
-            let (client, connection, update) =
-                (handle.client.clone(), handle.id, self.session.last_update());
-            let disconnect = service.call(
-                handle.home,
-                Request::Disconnect {
-                    client,
-                    connection,
-                    update,
-                    disconnection,
-                },
-            );
+            let request = Request::Disconnect {
+                client: handle.client.clone(),
+                connection: handle.id,
+                update: self.session.last_update(),
+                disconnection,
+            };
+            let disconnect = service.call(handle.home, request);
             if let (Err(why), ()) = join(disconnect, self.memberships.release(&service)).await {
                 tracing::debug!(client = %handle.client, %why, "could not store an MQTT session at its disconnect");
             }
@@ -256,7 +250,7 @@ impl MqttConnection {
         self.check_rights()?;
         let left = self.caller.principal.time_left(self.time());
         self.login_expires = left.map(|it| self.service().node.now().after(it));
-        if self.sources.update_routes(&self.registration.service) {
+        if self.sources.update_routes() {
             self.attach_all();
         }
         Ok(())
@@ -264,23 +258,14 @@ impl MqttConnection {
 
     /// Fails if the login has ended, or if a subscription that was allowed no longer is.
     fn check_rights(&mut self) -> Result<(), Refusal> {
-        let Some(rights) = self
-            .registration
-            .service
-            .changed_rights(&self.caller, &self.publisher.rights)?
-        else {
+        let known = &self.publisher.rights;
+        let Some(rights) = self.service().changed_rights(&self.caller, known)? else {
             return Ok(());
         };
-        let (before, routes) = (
-            std::mem::replace(&mut self.publisher.rights, rights),
-            self.service().routes(),
-        );
-        for share in Vec::from_iter(
-            self.session
-                .subscriptions()
-                .filter(|it| it.is_shared())
-                .cloned(),
-        ) {
+        let before = std::mem::replace(&mut self.publisher.rights, rights);
+        let routes = self.service().routes();
+        let shares = self.session.subscriptions().filter(|it| it.is_shared());
+        for share in Vec::from_iter(shares.cloned()) {
             self.join_share(&share);
         }
         let mut filters = self.session.subscriptions().map(|it| &it.filter);
@@ -295,17 +280,15 @@ impl MqttConnection {
         let login = self.login_expires.filter(|_| self.state == State::Open);
         let survey =
             Some(self.next_survey).filter(|_| self.session.is_persistent() && self.has_feeds());
-        let Some(at) = [
+        let deadlines = [
             self.session.deadline(),
             self.backlog_deadline(),
             login,
             survey,
             self.gives_up_at,
             self.memberships.deadline(),
-        ]
-        .into_iter()
-        .flatten()
-        .min() else {
+        ];
+        let Some(at) = deadlines.into_iter().flatten().min() else {
             return Ok(false);
         };
         let node = &self.registration.service.node;
@@ -318,10 +301,8 @@ impl MqttConnection {
         }
         self.timer = None;
         let now = node.now();
-        if let Some(why) = self
-            .handle()
-            .eviction()
-            .filter(|_| self.gives_up_at.is_some_and(|it| it <= now))
+        if let Some(why) = self.handle().eviction()
+            && self.gives_up_at.is_some_and(|it| it <= now)
         {
             return Err(why.refusal());
         }

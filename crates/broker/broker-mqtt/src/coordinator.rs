@@ -168,15 +168,12 @@ impl Coordinator {
     async fn run_timers(&self, own: NodeRun) -> Infallible {
         let mut next_round = None;
         loop {
-            let others = self
-                .query(|it| Vec::from_iter(it.owners().filter(|it| *it != own).map(|it| it.node)));
+            let mut others = self.query(|it| Vec::from_iter(it.owners()));
+            others.retain(|it| *it != own);
             let now = Instant::now();
             if next_round.take_if(|at| *at <= now).is_some() {
-                let down = others
-                    .iter()
-                    .copied()
-                    .filter(|it| !self.node.is_up(*it) || self.node.catalog().node(*it).is_none())
-                    .collect();
+                let mut down = Vec::from_iter(others.iter().map(|it| it.node));
+                down.retain(|it| !self.node.is_up(*it) || self.node.catalog().node(*it).is_none());
                 self.feed(Input::Round { down });
             }
             if !others.is_empty() {

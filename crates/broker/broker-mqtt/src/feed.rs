@@ -7,7 +7,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{PollResponse, ReadMode, ReadRequest, ReadStart, is_unresolved};
+use broker_api::{PollResponse, ReadMode, ReadRequest, ReadStart};
 use model::TopicName;
 use mqtt::fanout::{CatchUpStrategy, Fanout, ReadChunk, SubscriberId};
 use mqtt::{ClientId, Filter};
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use wire::Cursor;
 
 use crate::Mqtt;
-use crate::lookup::request;
+use crate::lookup::{request, without_unresolved};
 use crate::route::RETRY_INTERVAL;
 
 const LIVE_WAIT: Duration = Duration::from_secs(30);
@@ -92,12 +92,9 @@ impl Mqtt {
     ) -> (Arc<Feed>, SubscriberId) {
         let mut feeds = self.feeds.0.lock();
         let feed = feeds.entry(source).or_insert_with_key(|source| {
+            let (topic, claim) = source.clone();
             let feed = Arc::new(Feed {
-                fanout: Mutex::new(Fanout::new(
-                    source.0.clone(),
-                    source.1.clone(),
-                    self.meter.clone(),
-                )),
+                fanout: Mutex::new(Fanout::new(topic, claim, self.meter.clone())),
                 source: source.clone(),
                 reading: Mutex::default(),
                 catch_up_wanted: Notify::new(),
@@ -123,11 +120,9 @@ impl Mqtt {
     /// Takes the inboxes of slow subscribers back if memory is short. Returns true if it still is.
     pub(crate) fn shed_if_short(&self) -> bool {
         if self.meter.is_short() {
-            self.feeds
-                .0
-                .lock()
-                .values()
-                .for_each(|it| it.fanout.lock().shed());
+            for feed in self.feeds.0.lock().values() {
+                feed.fanout.lock().shed();
+            }
         }
         self.meter.is_short()
     }
@@ -224,11 +219,7 @@ impl Mqtt {
                 return None;
             }
         };
-        let positions = polled.cursor.positions().iter().copied();
-        polled.cursor = Cursor::new(
-            polled.cursor.topic(),
-            positions.filter(|(_, at)| !is_unresolved(*at)),
-        );
+        polled.cursor = without_unresolved(&polled.cursor);
         if polled.cursor == *from && !polled.unavailable.is_empty() {
             sleep(RETRY_INTERVAL).await;
         }
@@ -262,10 +253,8 @@ impl Mqtt {
             polled => return polled,
         };
         let catalog = self.node.catalog();
-        let Some(at) = catalog
-            .topic(topic)
-            .and_then(|it| catalog.restored_at(it.id))
-        else {
+        let current = catalog.topic(topic);
+        let Some(at) = current.and_then(|it| catalog.restored_at(it.id)) else {
             return polled;
         };
         let start = self
@@ -279,7 +268,7 @@ impl Mqtt {
             from,
             records: &polled.records,
             end: polled.cursor.clone(),
-            later: self.node.catalog().after(polled.cursor.topic()).collect(),
+            later: self.read.ids_ahead_of(polled.cursor.topic()),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::BoxFuture;
 use model::NodeId;
-use mqtt::coordinator::{Disconnection, Request};
+use mqtt::coordinator::{Disconnection, Request, SessionTable};
 use mqtt::{ClientId, SessionExpiry, SessionHeader};
 use tokio::time::{sleep, timeout};
 
@@ -52,26 +52,26 @@ impl Mqtt {
             }
         };
         let _ = timeout(MOVE_WILL_TIMEOUT, published).await;
-        if self.upload_if_marked(&client).await && connection.is_some() && !is_will_due() {
-            let client = client.clone();
-            let _ = self
-                .call_once(LOCAL_PARTITION, Request::Delete { client, connection })
-                .await;
+        if self.upload_if_marked(&client).await
+            && let Some(connection) = connection
+            && !is_will_due()
+        {
+            let _ = self.delete_locally(&client, connection).await;
         }
     }
 
     /// Publishes the wills that are due, and uploads the local sessions with those that are not. Call it after the doors have closed.
     pub fn finish(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
+            let has_due_will = |table: &SessionTable| {
+                let mut sessions = table.sessions(None);
+                sessions.any(|(_, it)| self.is_will_due(&it.header))
+            };
             let has_due_wills = || {
-                let mut all = self.coordinators.all().into_iter();
-                all.any(|it| {
-                    it.query(|table| {
-                        table
-                            .sessions(None)
-                            .any(|(_, it)| self.is_will_due(&it.header))
-                    })
-                })
+                self.coordinators
+                    .all()
+                    .iter()
+                    .any(|it| it.query(has_due_will))
             };
             let published = async {
                 while has_due_wills() {

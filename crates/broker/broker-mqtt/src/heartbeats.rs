@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use broker_coordinator::LOCAL_PARTITION;
 use model::PartitionIndex;
-use mqtt::coordinator::{COORDINATORS, HEARTBEAT_INTERVAL, Reply, Request, digest};
+use mqtt::coordinator::{HEARTBEAT_INTERVAL, Reply, Request, digest};
 use tasks::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::registry::{Eviction, Handle};
+use crate::route::all_logs;
 use crate::{Mqtt, SESSIONS};
 
 /// One mismatch is normal while a client connects or disconnects.
@@ -23,10 +24,7 @@ impl Mqtt {
         while !self.is_in_use() {
             sleep(HEARTBEAT_INTERVAL).await;
         }
-        let indexes = (0..COORDINATORS)
-            .map(PartitionIndex)
-            .chain([LOCAL_PARTITION]);
-        join_all(indexes.map(|index| self.send_heartbeats_to(index))).await;
+        join_all(all_logs().map(|index| self.send_heartbeats_to(index))).await;
     }
 
     /// Returns true once an MQTT client has connected to the cluster.
@@ -49,10 +47,8 @@ impl Mqtt {
             if !(open.is_empty() && is_known_idle) {
                 is_known_idle = false;
                 let (owner, digest) = (self.owner(), digest(open.iter().map(|it| it.id.number)));
-                match self
-                    .call_once(index, Request::Heartbeat { owner, digest })
-                    .await
-                {
+                let request = Request::Heartbeat { owner, digest };
+                match self.call_once(index, request).await {
                     Ok(Reply::Verdict(true)) => (is_known_idle, mismatches) = (open.is_empty(), 0),
                     Ok(_) => mismatches += 1,
                     Err(_) => {}
@@ -74,16 +70,12 @@ impl Mqtt {
         let is_established = |it: &Arc<Handle>| it.is_established.load(SeqCst);
         let established = Vec::from_iter(handles.into_iter().filter(is_established));
         let owner = self.owner();
-        let Ok(Reply::Unknown(unknown)) = self
-            .call_once(index, Request::Reconcile { owner, below, open })
-            .await
-        else {
+        let request = Request::Reconcile { owner, below, open };
+        let Ok(Reply::Unknown(unknown)) = self.call_once(index, request).await else {
             return;
         };
-        for handle in established
-            .iter()
-            .filter(|it| unknown.binary_search(&it.id.number).is_ok())
-        {
+        let is_unknown = |it: &&Arc<Handle>| unknown.binary_search(&it.id.number).is_ok();
+        for handle in established.iter().filter(is_unknown) {
             match handle.home == index {
                 true => handle.evict(Eviction::Outdated),
                 false => self.mirror.mark(&handle.client, None),

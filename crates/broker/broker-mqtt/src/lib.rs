@@ -153,16 +153,13 @@ impl Mqtt {
     }
 
     /// Runs the background work for this node's connections.
-    pub async fn maintain(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        let work = async {
-            tokio::join!(
-                self.send_heartbeats(),
-                self.upload_sessions(),
-                self.follow_catalog(),
-                self.align_companions()
-            )
-        };
-        stopped.unless_changed(Box::pin(work)).await;
+    pub async fn maintain(self: Arc<Self>) {
+        tokio::join!(
+            self.send_heartbeats(),
+            self.upload_sessions(),
+            self.follow_catalog(),
+            self.align_companions()
+        );
     }
 
     pub fn stop_coordinators(&self) {

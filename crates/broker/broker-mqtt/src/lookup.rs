@@ -8,17 +8,17 @@ use broker_api::{
     Isolation, PollResponse, ReadAllowance, ReadMode, ReadPositions, ReadRequest, ReadStart, id_of,
     is_unresolved,
 };
-use broker_partitions::node::until_catalog_change;
+use broker_coordinator::Failover;
 use broker_partitions::topic::Topic;
 use broker_read::UnorderedCursor;
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use mqtt::{MessageId, Position, Refusal, SharedMessage};
 use sorted::{Order as _, SortedMap};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use wire::Cursor;
 
-use crate::route::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
+use crate::route::FAILOVER_TIMEOUT;
 use crate::{Mqtt, refusal};
 
 const KNOWN_END_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,6 +47,11 @@ pub(crate) fn local_end(topic: &Topic) -> Cursor {
     Cursor::new(topic.id, ends)
 }
 
+pub(crate) fn without_unresolved(cursor: &Cursor) -> Cursor {
+    let known = cursor.positions().iter().copied();
+    Cursor::new(cursor.topic(), known.filter(|(_, at)| !is_unresolved(*at)))
+}
+
 impl Mqtt {
     pub(crate) fn end_of<'a>(
         &'a self,
@@ -66,11 +71,10 @@ impl Mqtt {
             return Arc::new(Cursor::awaiting());
         };
         let end = self.resolve(name, ReadStart::Latest, ReadMode::Passive);
-        let end = timeout(KNOWN_END_TIMEOUT, end)
-            .await
-            .ok()
-            .and_then(Result::ok);
-        Arc::new(end.unwrap_or_else(|| local_end(&topic)))
+        match timeout(KNOWN_END_TIMEOUT, end).await {
+            Ok(Ok(end)) => Arc::new(end),
+            _ => Arc::new(local_end(&topic)),
+        }
     }
 
     /// Fails unless the position is known in all partitions.
@@ -81,7 +85,7 @@ impl Mqtt {
         mode: ReadMode,
     ) -> BoxFuture<'a, Result<Cursor, FetchError>> {
         Box::pin(async move {
-            let cursor = self.read.resolve(topic, start, mode).await?;
+            let cursor = self.read.resolve(topic, start, mode, None).await?;
             match cursor.positions().iter().any(|(_, at)| is_unresolved(*at)) {
                 true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
                 false => Ok(cursor),
@@ -167,12 +171,8 @@ impl Mqtt {
                 ..request(topic, &cursor, Duration::ZERO)
             });
             let polled = polled.await?;
-            found.extend(
-                polled
-                    .records
-                    .iter()
-                    .filter_map(|it| wanted.remove(id_of(&it.record)?)),
-            );
+            let records = polled.records.iter();
+            found.extend(records.filter_map(|it| wanted.remove(id_of(&it.record)?)));
             // The topic remembers the ids of newer records itself.
             if polled.cursor == cursor || mqtt::fanout::has_reached(&cursor, &end) {
                 break;
@@ -188,10 +188,8 @@ impl Mqtt {
         last: &Position,
     ) -> Result<Vec<model::Delivered>, Refusal> {
         let catalog = self.node.catalog();
-        let Some(topic) = catalog
-            .topic_by_id(first.link)
-            .map(|it| catalog.public_name(it))
-        else {
+        let link = catalog.topic_by_id(first.link);
+        let Some(topic) = link.map(|it| catalog.public_name(it)) else {
             return Ok(Vec::new());
         };
         let from = Cursor::new(first.link, [(first.partition, first.offset)]);
@@ -216,16 +214,13 @@ impl Mqtt {
         read: impl Fn() -> BoxFuture<'a, Result<T, FetchError>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T, Refusal>> {
         Box::pin(async move {
-            let until = Instant::now() + FAILOVER_TIMEOUT;
+            let failover = Failover::lasting(FAILOVER_TIMEOUT);
             loop {
-                match read().await {
-                    Err(error)
-                        if error.code().is_transient()
-                            && Instant::now() < until
-                            && !self.node.is_closed() => {}
-                    result => return result.map_err(|error| refusal(error.code(), error)),
+                let result = read().await;
+                let is_transient = result.as_ref().is_err_and(|it| it.code().is_transient());
+                if !is_transient || !failover.wait(&self.node).await {
+                    return result.map_err(|error| refusal(error.code(), error));
                 }
-                Box::pin(until_catalog_change(&*self.node.cluster, RETRY_INTERVAL)).await;
             }
         })
     }

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::connect::other_user;
 use crate::registry::{Eviction, Handle};
-use crate::route::{RETRY_INTERVAL, partition_of};
+use crate::route::{RETRY_INTERVAL, deletion, partition_of};
 use crate::{Mqtt, SESSIONS};
 
 const CONCURRENT_UPLOADS_MAX: usize = 64;
@@ -50,11 +50,9 @@ impl Mirror {
     }
 
     pub(crate) fn closed_numbers(&self) -> Vec<u64> {
-        self.marked
-            .lock()
-            .values()
-            .filter_map(|it| Some(it.closed?.number))
-            .collect()
+        let marked = self.marked.lock();
+        let closed = marked.values().filter_map(|it| it.closed);
+        closed.map(|it| it.number).collect()
     }
 }
 
@@ -111,10 +109,8 @@ impl Mqtt {
             return Err(other_user());
         }
         let connection = copy.header.connection;
-        let local = self
-            .coordinators
-            .get(LOCAL_PARTITION)
-            .and_then(|it| it.header_of(client));
+        let coordinator = self.coordinators.get(LOCAL_PARTITION);
+        let local = coordinator.and_then(|it| it.header_of(client));
         if !is_clean
             && connection.owner.node == self.node.id()
             && local.as_ref().is_some_and(|it| {
@@ -137,21 +133,15 @@ impl Mqtt {
                 None => {}
             }
         }
-        let delete = |connection| Request::Delete {
-            client: client.clone(),
-            connection: Some(connection),
-        };
         // The client id has passed to another user since this node last served it.
         if let Some(stale) = local
             .filter(|it| it.user != copy.header.user && it.connected_at < copy.header.connected_at)
         {
-            let _ = self
-                .call_once(LOCAL_PARTITION, delete(stale.connection))
-                .await;
+            let _ = self.delete_locally(client, stale.connection).await;
         }
         if is_clean {
-            self.ask_cluster(client, delete(copy.header.connection))
-                .await;
+            let request = deletion(client, copy.header.connection);
+            self.ask_cluster(client, request).await;
         } else if copy.header.expiry.is_persistent() {
             let _ = self.import_locally(client, *copy).await;
         }
@@ -168,13 +158,9 @@ impl Mqtt {
 
     async fn upload(&self, client: &ClientId, closed: Option<ConnectionId>) -> Result<(), Outage> {
         let index = partition_of(client);
-        let local = match self
-            .call_once(LOCAL_PARTITION, Request::Export(client.clone()))
-            .await?
-        {
-            Reply::Session(session) => {
-                Some(session).filter(|it| it.header.connection.owner.node == self.node.id())
-            }
+        let export = Request::Export(client.clone());
+        let local = match self.call_once(LOCAL_PARTITION, export).await? {
+            Reply::Session(it) if it.header.connection.owner.node == self.node.id() => Some(it),
             _ => None,
         };
         if local.is_none() && closed.is_none() {
@@ -184,19 +170,11 @@ impl Mqtt {
             return Err(Outage::NoMajority);
         }
         self.prepare(index).await?;
-        let Some(session) = local else {
-            return self
-                .call_once(
-                    index,
-                    Request::Delete {
-                        client: client.clone(),
-                        connection: closed,
-                    },
-                )
-                .await
-                .map(drop);
-        };
-        self.offer(client, session).await
+        match (local, closed) {
+            (Some(session), _) => self.offer(client, session).await,
+            (None, Some(id)) => self.call_once(index, deletion(client, id)).await.map(drop),
+            (None, None) => Ok(()),
+        }
     }
 
     /// Sends a copy to the cluster, and acts on its verdict.
@@ -220,17 +198,12 @@ impl Mqtt {
         let is_known = handle
             .as_ref()
             .is_some_and(|it| it.is_uploaded.load(SeqCst));
-        match self
-            .call_once(
-                index,
-                Request::Import {
-                    client: client.clone(),
-                    session,
-                    is_known,
-                },
-            )
-            .await?
-        {
+        let request = Request::Import {
+            client: client.clone(),
+            session,
+            is_known,
+        };
+        match self.call_once(index, request).await? {
             Reply::Full => return Err(Outage::NoLeader),
             Reply::Lost => self.evict_own(id, Eviction::Outdated).await,
             reply @ (Reply::Fenced | Reply::Merged(_)) => {
@@ -238,14 +211,7 @@ impl Mqtt {
                 if let Reply::Merged(later) = reply {
                     self.evict(later, Eviction::Outdated).await;
                 }
-                self.call_once(
-                    LOCAL_PARTITION,
-                    Request::Delete {
-                        client: client.clone(),
-                        connection: Some(id),
-                    },
-                )
-                .await?;
+                self.delete_locally(client, id).await?;
             }
             Reply::Session(earlier) => {
                 self.evict_own(id, Eviction::Outdated).await;
@@ -268,17 +234,21 @@ impl Mqtt {
         Ok(())
     }
 
+    pub(crate) async fn delete_locally(
+        &self,
+        client: &ClientId,
+        id: ConnectionId,
+    ) -> Result<Reply, Outage> {
+        self.call_once(LOCAL_PARTITION, deletion(client, id)).await
+    }
+
     async fn import_locally(&self, client: &ClientId, copy: StoredSession) -> Result<(), Outage> {
-        let (client, session) = (client.clone(), Box::new(copy.detached(self.node.time())));
-        let reply = self.call_once(
-            LOCAL_PARTITION,
-            Request::Import {
-                client,
-                session,
-                is_known: false,
-            },
-        );
-        match reply.await? {
+        let request = Request::Import {
+            client: client.clone(),
+            session: Box::new(copy.detached(self.node.time())),
+            is_known: false,
+        };
+        match self.call_once(LOCAL_PARTITION, request).await? {
             Reply::Occupied(replaced) => self.evict_own(replaced, Eviction::Superseded).await,
             Reply::Merged(later) => self.evict_own(later, Eviction::Outdated).await,
             _ => {}

@@ -71,12 +71,8 @@ impl Registry {
     }
 
     pub(crate) fn get(&self, id: ConnectionId) -> Option<Arc<Handle>> {
-        self.0
-            .lock()
-            .1
-            .get(&id.number)
-            .filter(|it| it.id == id)
-            .cloned()
+        let (_, all) = &*self.0.lock();
+        all.get(&id.number).filter(|it| it.id == id).cloned()
     }
 
     /// Returns the connections that a log knows, and a number above those of all present connections.
@@ -129,19 +125,12 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        let handle = &self.handle;
+        let Self { service, handle } = &*self;
         if handle.is_local() {
-            self.service.mirror.mark(
-                &handle.client,
-                handle.is_offered.load(SeqCst).then_some(handle.id),
-            );
+            let offered = handle.is_offered.load(SeqCst).then_some(handle.id);
+            service.mirror.mark(&handle.client, offered);
         }
-        self.service
-            .connections
-            .0
-            .lock()
-            .1
-            .remove(&handle.id.number);
+        service.connections.0.lock().1.remove(&handle.id.number);
         let _ = handle.closed.set(());
     }
 }
@@ -195,11 +184,7 @@ impl Mqtt {
         if node == self.node.id() {
             return self.evict_own(id, why).await;
         }
-        let request = rpc::Request::Evict {
-            boot: id.owner.boot,
-            number: id.number,
-            is_deleted: why == Eviction::Deleted,
-        };
+        let request = rpc::Request::evict(id, why == Eviction::Deleted);
         self.close_on(node, request).await;
     }
 

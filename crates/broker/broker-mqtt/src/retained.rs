@@ -6,15 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
-use broker_api::{PollResponse, ReadMode, ReadStart, is_unresolved};
+use broker_api::{PollResponse, ReadMode, ReadStart};
 use broker_partitions::topic::Topic;
 use broker_read::UnorderedCursor;
 use memory::PoolShare;
 use model::{Timestamp, TopicId, TopicName};
 use mqtt::fanout::has_reached;
-use mqtt::{
-    ByteString, Refusal, RetainedIndex, RetainedReplay, RetainedSource, RetainedView, SharedMessage,
-};
+use mqtt::session::Input;
+use mqtt::{Refusal, RetainedIndex, RetainedReplay, RetainedSource, RetainedView};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::OwnedMutexGuard;
@@ -22,7 +21,7 @@ use tokio::time::Instant;
 use wire::Cursor;
 
 use crate::Mqtt;
-use crate::lookup::READ_RECORDS_MAX;
+use crate::lookup::{READ_RECORDS_MAX, without_unresolved};
 use crate::rights::Rights;
 
 /// The time for which an index may keep names that have expired, or that an operator has deleted.
@@ -92,10 +91,8 @@ impl IndexState {
 
     /// Scans the index for expired messages, unless it has just done so.
     fn expire(&mut self, time: Timestamp) {
-        if self
-            .expired_at
-            .is_none_or(|it| it.elapsed() >= TRIM_INTERVAL)
-        {
+        let is_due = |last: Instant| last.elapsed() >= TRIM_INTERVAL;
+        if self.expired_at.is_none_or(is_due) {
             self.index.expire(time);
             self.expired_at = Some(Instant::now());
         }
@@ -111,13 +108,13 @@ impl IndexState {
 }
 
 impl Mqtt {
-    /// Returns the next retained messages of a replay, and the name after which it continues.
-    pub(crate) async fn read_retained(
+    /// Returns the next retained messages of a replay, with the name after which it continues.
+    pub(crate) async fn replay(
         &self,
         rights: &Rights,
-        replay: &RetainedReplay,
+        replay: RetainedReplay,
         max: usize,
-    ) -> Result<(Vec<Arc<SharedMessage>>, Option<ByteString>), Refusal> {
+    ) -> Result<Input, Refusal> {
         let page = self.view_retained(&replay.topic, rights, |view| {
             view.positions(&replay.filter, replay.after.as_deref(), max)
         });
@@ -131,7 +128,11 @@ impl Mqtt {
                 rest.split_off_first();
             }
         }
-        Ok((entries, page.after))
+        Ok(Input::Retained {
+            replay,
+            entries,
+            after: page.after,
+        })
     }
 
     /// Locks the index of a companion, which then has all records that were stored before the call.
@@ -205,16 +206,17 @@ impl Mqtt {
             return;
         }
         state.expire(self.node.time());
-        let start =
-            (self.read).resolve(&companion.name, ReadStart::Earliest, ReadMode::Subscribing);
+        let mode = ReadMode::Subscribing;
+        let start = (self.read).resolve(&companion.name, ReadStart::Earliest, mode, None);
         let Ok(start) = Box::pin(start).await else {
             return;
         };
-        let known = start.positions().iter().copied();
-        let start = Cursor::new(start.topic(), known.filter(|(_, at)| !is_unresolved(*at)));
+        let start = without_unresolved(&start);
         if state.start.as_ref().is_none_or(|it| it.0 != start) {
-            let deleted = self.node.catalog().before(start.topic());
-            let is_kept = |link| self.topics.by_id(link).is_some() && !deleted.contains(&link);
+            let is_kept = |id| {
+                self.topics.by_id(id).is_some()
+                    && !self.read.ids_ahead_of(id).contains(&start.topic())
+            };
             state.index.trim(&start, is_kept);
             state.memory.set(state.index.bytes());
         }

@@ -55,12 +55,11 @@ impl Mqtt {
     /// Fails if a login is required, or is no longer valid.
     pub(crate) fn rights_of(&self, caller: &MqttCaller) -> Result<Rights, Refusal> {
         let catalog = self.node.catalog();
-        match self
-            .access
-            .has_all_rights(&caller.login, &caller.principal, &catalog)
-        {
+        let principal = &caller.principal;
+        let has_all = (self.access).has_all_rights(&caller.login, principal, &catalog);
+        match has_all {
             Ok(true) => Ok(Rights(None)),
-            Ok(false) => Ok(self.limited(&catalog, caller.principal.user())),
+            Ok(false) => Ok(self.limited(&catalog, principal.user())),
             Err(denied) => Err(Refusal::new(RefusalReason::NotAuthorized, denied)),
         }
     }
@@ -72,11 +71,8 @@ impl Mqtt {
         known: &Rights,
     ) -> Result<Option<Rights>, Refusal> {
         let catalog = self.node.catalog();
-        let is_same = match (
-            self.access
-                .has_all_rights(&caller.login, &caller.principal, &catalog),
-            &known.0,
-        ) {
+        let has_all = (self.access).has_all_rights(&caller.login, &caller.principal, &catalog);
+        let is_same = match (has_all, &known.0) {
             (Ok(true), None) => true,
             (Ok(false), Some(it)) => Arc::ptr_eq(&it.rules, &self.access.rules(&catalog)),
             _ => false,
@@ -179,10 +175,9 @@ impl Limited {
         applies: impl Fn(&Filter) -> bool,
     ) -> bool {
         let (user, topic) = (self.user.as_deref(), Resource::Topic(topic));
-        let filters = if operation == Read {
-            &self.read
-        } else {
-            &self.write
+        let filters = match operation {
+            Read => &self.read,
+            _ => &self.write,
         };
         let is_allowed =
             filters.allowed.iter().any(&applies) || self.rules.allow(user, operation, topic);
@@ -192,10 +187,8 @@ impl Limited {
     }
 
     fn lacking(&self, operation: &str, names: &str) -> Refusal {
-        let (subject, (names, _)) = (
-            self.subject(),
-            names.split_at(names.floor_char_boundary(256)),
-        );
+        let subject = self.subject();
+        let (names, _) = names.split_at(names.floor_char_boundary(256));
         let text = format_args!(
             "{subject} may not {operation} the MQTT topic '{names}'; see `hark acl list`"
         );

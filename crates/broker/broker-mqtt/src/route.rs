@@ -9,6 +9,7 @@ use broker_remote::version::VERSION_OF_MQTT;
 use futures_util::future::BoxFuture;
 use model::PartitionIndex;
 use mqtt::coordinator::{COORDINATORS, Reply, Request};
+use mqtt::{ClientId, ConnectionId};
 use seglog::Health;
 use tokio::time::timeout;
 
@@ -25,6 +26,21 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Returns the partition of `__hark_mqtt` that stores a client's session.
 pub(crate) fn partition_of(client: &str) -> PartitionIndex {
     wire::partition_for_key(client.as_bytes(), COORDINATORS)
+}
+
+/// Returns the indexes of all logs that may have sessions: those of the cluster, then the local one.
+pub(crate) fn all_logs() -> impl Iterator<Item = PartitionIndex> {
+    (0..COORDINATORS)
+        .map(PartitionIndex)
+        .chain([LOCAL_PARTITION])
+}
+
+/// Returns the request that deletes a session, unless a later connection has taken it.
+pub(crate) fn deletion(client: &ClientId, connection: ConnectionId) -> Request {
+    Request::Delete {
+        client: client.clone(),
+        connection: Some(connection),
+    }
 }
 
 impl Mqtt {

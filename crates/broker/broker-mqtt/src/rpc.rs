@@ -1,12 +1,12 @@
-//! The messages for the coordinators of sessions, and for the nodes of their connections. Supported from version 20 on.
+//! The messages for the coordinators of sessions, and for the nodes of their connections.
 
 use std::sync::Arc;
 
-use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
+use broker_remote::{
+    Destination, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler, RpcRequest,
+};
 use bytes::Bytes;
-use model::NodeId;
 use mqtt::{ClientId, ConnectionId, NodeRun};
 
 use crate::registry::Eviction;
@@ -50,6 +50,16 @@ wire::coded! { RpcFormat:
     }
 }
 
+impl Request {
+    pub(crate) const fn evict(id: ConnectionId, is_deleted: bool) -> Self {
+        Self::Evict {
+            boot: id.owner.boot,
+            number: id.number,
+            is_deleted,
+        }
+    }
+}
+
 impl RpcRequest for Request {
     type Response = Response;
 
@@ -70,12 +80,7 @@ impl RpcRequest for Request {
 impl RpcHandler for Mqtt {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        _: NodeId,
-        request: Request,
-        _: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {
             match request {
                 Request::Coordinator {
@@ -85,10 +90,8 @@ impl RpcHandler for Mqtt {
                     SESSIONS.check_leader(&self.node, coordinator)?;
                     let request =
                         mqtt::coordinator::Request::decode(&request).map_err(Rejection::refused)?;
-                    let reply = self
-                        .serve(coordinator.index, request)
-                        .await
-                        .map_err(Rejection::refused)?;
+                    let reply = self.serve(coordinator.index, request).await;
+                    let reply = reply.map_err(Rejection::refused)?;
                     Ok(Response::Replied(reply.encode().into()))
                 }
                 Request::Evict {
@@ -96,18 +99,16 @@ impl RpcHandler for Mqtt {
                     number,
                     is_deleted,
                 } => {
-                    let owner = NodeRun {
-                        node: self.node.id(),
-                        boot,
-                    };
+                    let node = self.node.id();
+                    let owner = NodeRun { node, boot };
+                    let id = ConnectionId { owner, number };
                     let why = if is_deleted {
-                        let id = ConnectionId { owner, number };
                         self.delete_own(id).await.map_err(Rejection::refused)?;
                         Eviction::Deleted
                     } else {
                         Eviction::TakenOver
                     };
-                    self.evict_own(ConnectionId { owner, number }, why).await;
+                    self.evict_own(id, why).await;
                     Ok(Response::Evicted)
                 }
                 Request::HandOver { client, is_clean } => {

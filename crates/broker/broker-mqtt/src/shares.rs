@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use broker_api::error::{GroupError, QueueError};
 use broker_api::{NewQueue, ReadStart};
-use broker_coordinator::LOCAL_PARTITION;
 use broker_groups::message::GroupRequest;
 use broker_groups::message::queues::QueueRequest;
 use broker_groups::shared_queue_name;
-use model::{PartitionIndex, TopicName};
-use mqtt::coordinator::{COORDINATORS, Reply, Request};
+use model::TopicName;
+use mqtt::coordinator::{Reply, Request};
 use mqtt::{DEFAULT_TOPIC, Filter, Refusal, RefusalReason, SharedSubscription, StartCursors};
+use tasks::Backoff;
 use tasks::join_all;
 use tokio::time::sleep;
 use wire::Cursor;
 
-use crate::{Mqtt, SESSIONS, refusal};
+use crate::route::all_logs;
+use crate::{Mqtt, refusal};
 
 /// Lets a member that is joining store its subscription, so that its queue is not deleted under it.
 const CLEAN_UP_DELAY: Duration = Duration::from_secs(5);
@@ -49,21 +50,14 @@ impl Mqtt {
                 topic: Some((topic.clone(), ReadStart::Cursor(Cursor::clone(start)))),
                 settings: Default::default(),
             };
-            match self
-                .groups
-                .call_group(GroupRequest::Queue(Box::new(QueueRequest::Create(new))))
-                .await
-            {
+            let request = GroupRequest::Queue(Box::new(QueueRequest::Create(new)));
+            match self.groups.call_group(request).await {
                 // An operator has changed its settings.
                 Ok(_) | Err(GroupError::Queue(QueueError::Exists)) => {}
                 Err(error) if error.code().is_transient() => {
                     // A node that is cut off can serve only a queue that it knows.
-                    if self
-                        .queues
-                        .describe(&queue_name(share, topic))
-                        .await
-                        .is_err()
-                    {
+                    let name = queue_name(share, topic);
+                    if self.queues.describe(&name).await.is_err() {
                         return Err(Refusal::new(RefusalReason::Rejected, error));
                     }
                 }
@@ -74,8 +68,9 @@ impl Mqtt {
     }
 
     pub(crate) async fn clean_up_share(&self, share: Filter) {
-        for attempt in 0..CLEAN_UP_ATTEMPTS {
-            sleep(CLEAN_UP_DELAY * (1 << attempt)).await;
+        let mut backoff = Backoff::new(CLEAN_UP_DELAY, Duration::MAX);
+        for _ in 0..CLEAN_UP_ATTEMPTS {
+            sleep(backoff.next_delay()).await;
             match self.has_members(&share).await {
                 Some(true) => return,
                 Some(false) if self.delete_queues(&share).await => return,
@@ -103,13 +98,7 @@ impl Mqtt {
 
     /// Returns `None` if no member is known, but a coordinator has not replied.
     async fn has_members(&self, share: &Filter) -> Option<bool> {
-        let in_cluster = if SESSIONS.exists_in(&self.node.catalog()) {
-            COORDINATORS
-        } else {
-            0
-        };
-        let local = self.coordinators.has_local_log().then_some(LOCAL_PARTITION);
-        let indexes = (0..in_cluster).map(PartitionIndex).chain(local);
+        let indexes = all_logs().filter(|it| self.has_log(*it));
         let replies =
             join_all(indexes.map(|it| self.call_once(it, Request::HasShare(share.clone())))).await;
         let has_members = replies.contains(&Ok(Reply::Verdict(true)));

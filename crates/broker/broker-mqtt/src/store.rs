@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use broker_access::Permit;
 use broker_api::error::{PublishError, TopicError};
 use broker_api::{Acks, ID_HEADER, Publish, PublishOutcome};
-use broker_partitions::node::until_catalog_change;
+use broker_coordinator::Failover;
 use broker_partitions::topic::Topic;
 use broker_publish::sources::PublishSource;
 use bytes::Bytes;
@@ -15,10 +15,9 @@ use model::{Header, Record, TopicName};
 use mqtt::session::Publication;
 use mqtt::{Qos, Refusal, RefusalReason, RetainedIndex};
 use sorted::SortedMap;
-use tokio::time::Instant;
 
 use crate::rights::Rights;
-use crate::route::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
+use crate::route::FAILOVER_TIMEOUT;
 use crate::{Mqtt, memory_exhausted, refusal, unavailable};
 
 /// The size of a batch header, and of the fields of its one record.
@@ -54,18 +53,15 @@ impl Mqtt {
         let (mut outcomes, mut stopped) = (vec![Ok(()); round.len()], None);
         let mut by_topic = SortedMap::<&TopicName, Vec<Pending<'_>>>::new();
         for ((index, publication), outcome) in round.iter().enumerate().zip(&mut outcomes) {
-            let topic = routes.topic_of(&publication.message.name);
+            let message = &publication.message;
+            let topic = routes.topic_of(&message.name);
             *outcome = match &stopped {
                 Some(refusal) => Err(Refusal::clone(refusal)),
-                None => publisher
-                    .rights
-                    .check_write(topic, &publication.message.name),
+                None => publisher.rights.check_write(topic, &message.name),
             };
             stopped = outcome.clone().err().filter(|_| publisher.stops_at_refusal);
             if outcome.is_ok() {
-                let record = publication
-                    .message
-                    .to_record(publisher.client.clone(), time);
+                let record = message.to_record(publisher.client.clone(), time);
                 by_topic.entry(topic).or_default().push(Pending {
                     index,
                     publication,
@@ -96,10 +92,8 @@ impl Mqtt {
         outcomes: &mut [Outcome],
     ) -> Result<usize, Refusal> {
         let topic = self.topic_to_use(name).await?;
-        if messages
-            .iter()
-            .any(|it| it.publication.search_from.is_some())
-        {
+        let needs_search = |it: &Pending<'_>| it.publication.search_from.is_some();
+        if messages.iter().any(needs_search) {
             Box::pin(self.drop_stored(name, &mut messages)).await?;
         }
         if messages.iter().any(|it| it.publication.message.retain) {
@@ -164,25 +158,17 @@ impl Mqtt {
         for pending in messages.iter().filter(|it| it.publication.message.retain) {
             let (message, mut pending) = (&pending.publication.message, pending.clone());
             let is_new = !message.payload.is_empty() && !state.index.contains(&message.name);
-            let cost = if is_new {
-                RetainedIndex::cost_of(&message.name)
-            } else {
-                0
+            let cost = match is_new {
+                true => RetainedIndex::cost_of(&message.name),
+                false => 0,
             };
             // A message that its topic will refuse must not be retained.
-            let (size, max) = (
-                pending.record.size() + BATCH_OVERHEAD_BYTES,
-                topic.max_message_bytes(),
-            );
+            let size = pending.record.size() + BATCH_OVERHEAD_BYTES;
+            let max = topic.max_message_bytes();
             if size > max {
-                refuse(
-                    outcomes,
-                    pending.index,
-                    Refusal::new(
-                        RefusalReason::TooLarge,
-                        PublishError::TooLarge { size, max },
-                    ),
-                );
+                let error = PublishError::TooLarge { size, max };
+                let refusal = Refusal::new(RefusalReason::TooLarge, error);
+                refuse(outcomes, pending.index, refusal);
             } else if cost > room {
                 refuse(outcomes, pending.index, memory_exhausted());
             } else {
@@ -228,18 +214,18 @@ impl Mqtt {
         messages: Vec<Pending<'_>>,
         outcomes: &mut [Outcome],
     ) -> Result<usize, Refusal> {
-        let (until, mut stored) = (Instant::now() + FAILOVER_TIMEOUT, 0);
+        let failover = Failover::lasting(FAILOVER_TIMEOUT);
+        let mut stored = 0;
         let mut parts = vec![messages];
         while let Some(mut part) = parts.pop() {
             if part.is_empty() {
                 continue;
             }
             let publish = Publish::new(topic, part.iter().map(|it| it.record.clone()).collect());
-            let error = match self
+            let published = self
                 .publish
-                .publish_each(publish, Acks::Usual, Permit::Node)
-                .await
-            {
+                .publish_each(publish, Acks::Usual, Permit::Node);
+            let error = match published.await {
                 Ok(PublishOutcome { receipts, refusal }) => {
                     stored += receipts.iter().flatten().count();
                     let Some(error) = refusal else { continue };
@@ -255,13 +241,9 @@ impl Mqtt {
             }
             let refused = refusal(error.code(), &error);
             if refused.reason == RefusalReason::Unavailable {
-                if Instant::now() >= until
-                    || self.node.is_closed()
-                    || !prepare_retry(&error, &mut part)
-                {
+                if !prepare_retry(&error, &mut part) || !failover.wait(&self.node).await {
                     return Err(refused);
                 }
-                Box::pin(until_catalog_change(&*self.node.cluster, RETRY_INTERVAL)).await;
                 parts.push(part);
             } else if let [only] = part.as_slice() {
                 refuse(outcomes, only.index, refused);

@@ -141,11 +141,8 @@ impl Mqtt {
                 continue;
             }
             let routes = self.routes();
-            let names = routes
-                .claims
-                .iter()
-                .map(|(name, _)| name)
-                .chain([&routes.default]);
+            let claiming = routes.claims.iter().map(|(name, _)| name);
+            let names = claiming.chain([&routes.default]);
             for topic in Vec::from_iter(names.filter_map(|it| self.topics.by_name(it))) {
                 let _creating = self.creating.lock().await;
                 if let Err(error) = self.align_companion(&topic).await {
@@ -165,11 +162,8 @@ impl Mqtt {
                 return self.topics.topic_to_publish(name, Permit::Node).await;
             }
             let mut new = new_topic(name.clone(), options.default_mode);
-            new.settings.retention = options
-                .topic_defaults
-                .retention
-                .is_none()
-                .then_some(RETENTION);
+            let has_default = options.topic_defaults.retention.is_some();
+            new.settings.retention = (!has_default).then_some(RETENTION);
             unless_exists(self.topics.create_topic(new, Permit::Node).await)?;
         }
         self.topics.find_topic(name).await

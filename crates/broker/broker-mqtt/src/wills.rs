@@ -61,10 +61,8 @@ impl Mqtt {
 
     /// Returns true if the cluster knows a later connection than that of the local log.
     async fn has_moved(&self, client: &ClientId, local: &SessionHeader) -> bool {
-        match self
-            .ask_cluster(client, Request::Export(client.clone()))
-            .await
-        {
+        let export = Request::Export(client.clone());
+        match self.ask_cluster(client, export).await {
             Some(Reply::Session(copy)) => copy.header.connected_at > local.connected_at,
             _ => false,
         }
@@ -98,11 +96,8 @@ impl Mqtt {
             .will_due_at()
             .filter(|it| it.after(ID_WINDOW / 2) < self.node.time())?;
         let (routes, start) = (self.routes(), ReadStart::Time(due_at.before(ID_WINDOW / 2)));
-        let found = self.read.resolve(
-            routes.topic_of(&due.will.message.name),
-            start,
-            ReadMode::Passive,
-        );
+        let topic = routes.topic_of(&due.will.message.name);
+        let found = self.read.resolve(topic, start, ReadMode::Passive, None);
         found.await.ok().map(Arc::new)
     }
 }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use broker_api::error::{Corruption, LimitExceeded, OpenError, TopicError};
 use broker_partitions::node::Node;
+use broker_partitions::revision::RevisionCounter;
 use broker_remote::RpcClient;
 use model::limits::TOPICS_AWAITED_MAX;
 use model::{NodeId, TopicName};
@@ -37,6 +38,8 @@ pub struct NodeDirectory {
     write_lock: tokio::sync::Mutex<()>,
     peers: Mutex<HashMap<NodeId, Peer>>,
     changed: Notify,
+    /// Counts the deliveries of profiles that have ended.
+    deliveries: RevisionCounter,
     listeners: Listeners,
 }
 
@@ -68,6 +71,7 @@ impl NodeDirectory {
             write_lock: tokio::sync::Mutex::default(),
             peers: Mutex::default(),
             changed: Notify::new(),
+            deliveries: RevisionCounter::default(),
             listeners: Listeners::default(),
             node,
             remote,

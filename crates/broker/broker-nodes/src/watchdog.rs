@@ -16,8 +16,8 @@ use std::time::Duration;
 use broker_api::{NodeHealth, StoreCondition};
 use broker_partitions::blocking::unblock;
 use broker_partitions::node::Node;
-use broker_partitions::revision::{RevisionWatcher, every};
-use broker_remote::RpcClient;
+use broker_partitions::revision::every;
+use broker_remote::{RpcClient, unexpected};
 use catalog::NodeState;
 use futures_util::{StreamExt, stream};
 use model::{Incarnation, Instant, NodeId};
@@ -29,6 +29,7 @@ use tokio::time::timeout;
 
 use self::clocks::ClockSkewMonitor;
 use self::disk_events::{DiskEvent, DiskEvents};
+use self::rpc::{HEALTH_TIMEOUT, Request, Response};
 use self::slow_disk::SlowDiskDetector;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -59,8 +60,7 @@ pub struct Watchdog {
 #[derive(Debug, Clone, Copy)]
 struct HealthExchange {
     incarnation: Incarnation,
-    /// The other node's health; `None` if its release does not support health reports.
-    health: Option<NodeHealth>,
+    health: NodeHealth,
     reported: NodeHealth,
     at: Instant,
 }
@@ -85,13 +85,14 @@ impl Watchdog {
         })
     }
 
-    pub async fn watch_disk(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn watch_disk(self: Arc<Self>) {
         let mut ticks = every(CHECK_INTERVAL);
         let mut events = DiskEvents::default();
         let mut detector = SlowDiskDetector::new(self.node.cluster.failure_grace());
         let mut last_at_work = self.node.now();
         let mut sampling = Box::pin(self.sample_disk());
-        while stopped.unless_changed(ticks.tick()).await.is_some() {
+        loop {
+            ticks.tick().await;
             // A hung disk may hold up the sample, which then continues in the next round.
             if timeout(CHECK_INTERVAL, &mut sampling).await.is_ok() {
                 sampling.set(self.sample_disk());
@@ -117,18 +118,12 @@ impl Watchdog {
             }
             // Only stores in tests have no disk.
             if mine.disk.is_some() {
-                let reported = stopped.unless_changed(self.report_health(mine)).await;
-                if reported.is_none() {
-                    return;
-                }
+                self.report_health(mine).await;
             }
             if !self.node.steps_aside() {
                 last_at_work = self.node.now();
             } else if self.node.now().since(last_at_work) >= HAND_OVER_DELAY {
-                let handed_over = stopped.unless_changed(self.node.cluster.hand_over_control());
-                if handed_over.await.is_none() {
-                    return;
-                }
+                self.node.cluster.hand_over_control().await;
             }
         }
     }
@@ -175,10 +170,7 @@ impl Watchdog {
     /// Returns the other nodes whose last valid report names a problem.
     pub fn unhealthy_nodes(&self) -> Vec<(NodeId, StoreCondition)> {
         let others = self.others.lock();
-        let is_unhealthy = |it: &HealthExchange| {
-            it.health
-                .is_some_and(|it| it.condition != StoreCondition::Ok)
-        };
+        let is_unhealthy = |it: &HealthExchange| it.health.condition != StoreCondition::Ok;
         let nodes = others.iter().filter(|(_, it)| is_unhealthy(it));
         let nodes: Vec<NodeId> = nodes.map(|(node, _)| *node).collect();
         drop(others);
@@ -205,38 +197,42 @@ impl Watchdog {
         }
         let other = self.others.lock().get(&node).copied()?;
         let is_new = self.node.now().since(other.at) < self.report_interval(node) * INTERVALS_VALID;
-        other
-            .health
-            .filter(|_| is_new && !self.node.cluster.is_down(node))
+        (is_new && !self.node.cluster.is_down(node)).then_some(other.health)
     }
 
     pub(crate) fn on_health(&self, from: NodeId, health: NodeHealth) -> NodeHealth {
         let mine = self.own_health();
-        self.note_health(from, Some(health), mine);
+        self.note_health(from, health, mine);
         mine
     }
 
     /// Caches the disk usage, so that no other caller has to wait for a slow disk.
     async fn sample_disk(&self) {
-        let (store, headroom) = (
-            Arc::clone(&self.node.store),
-            Arc::clone(&self.node.headroom),
-        );
+        let store = Arc::clone(&self.node.store);
+        let headroom = Arc::clone(&self.node.headroom);
         if let Ok(space) = unblock(move || headroom.measure(&*store)).await {
             *self.disk.lock() = space;
         }
     }
 
     async fn report_health(&self, mine: NodeHealth) {
-        let report = async |node| match rpc::exchange_health(&self.remote, node, mine).await {
-            Ok(health) => self.note_health(node, health, mine),
-            Err(why) => tracing::debug!(%node, %why, "could not send a health report"),
-        };
-        let reports = stream::iter(self.nodes_to_notify(mine)).map(report);
+        let nodes = stream::iter(self.nodes_to_notify(mine));
+        let reports = nodes.map(|node| self.exchange_health(node, mine));
         reports
             .run_unordered(CONCURRENT_REPORTS_MAX)
             .collect::<()>()
             .await;
+    }
+
+    async fn exchange_health(&self, node: NodeId, mine: NodeHealth) {
+        let request = Request::Health(mine);
+        match self.remote.request(node, 0, request, HEALTH_TIMEOUT).await {
+            Ok(Response::Health(health)) => self.note_health(node, health, mine),
+            other => {
+                let why = unexpected(node, other);
+                tracing::debug!(%node, %why, "could not send a health report");
+            }
+        }
     }
 
     fn nodes_to_notify(&self, mine: NodeHealth) -> Vec<NodeId> {
@@ -245,8 +241,7 @@ impl Watchdog {
         let others = self.others.lock();
         let is_due = |node: &&Arc<catalog::Node>| match others.get(&node.id) {
             Some(other) if other.incarnation == node.incarnation => {
-                other.health.is_some()
-                    && (mine.is_urgent_after(other.reported) || now.since(other.at) >= every)
+                mine.is_urgent_after(other.reported) || now.since(other.at) >= every
             }
             _ => true,
         };
@@ -267,7 +262,7 @@ impl Watchdog {
         up.filter(is_due).chain(edges).map(|node| node.id).collect()
     }
 
-    fn note_health(&self, node: NodeId, health: Option<NodeHealth>, reported: NodeHealth) {
+    fn note_health(&self, node: NodeId, health: NodeHealth, reported: NodeHealth) {
         let Some(incarnation) = self.node.catalog().node(node).map(|node| node.incarnation) else {
             return;
         };

@@ -15,6 +15,7 @@
 //! | `hidden` | each block of offsets without messages in such a partition |
 //! | `id_windows` | each partition that has had message ids: the offset from which a restart rebuilds them |
 //! | `replicated_ends` | each origin log of this node: the offset up to which another node has had it |
+//! | `discarded` | one row: the number of messages that were lost before another node had them |
 //! | `edge_reports` | each edge node that this hub has seen: when, and how many messages it had not sent |
 //! | `continuity` | the node: how its last boot ended, and when it last suspected that its directory was outdated |
 //! | `lifetime` | the node: its [run time and downtime](crate::ages) |
@@ -216,7 +217,7 @@ impl MetadataDb {
     pub fn hold(&self, topic: &TopicRow) -> rusqlite::Result<()> {
         self.change(|change| {
         let settings = rows::settings(&topic.settings);
-        change.execute(
+change.execute(
             "INSERT OR IGNORE INTO topics (id, name, partitions, created_ms, applied, retention_ms, \
              retention_bytes, segment_bytes, max_message_bytes) \
              VALUES (?1, ?2, ?3, ?4, 1, ?5, ?6, ?7, ?8)",
@@ -259,10 +260,8 @@ insert.execute(params![topic.id.as_bytes(), index])?;
         self.change(|change| {
             change.execute("DELETE FROM topics WHERE id = ?1", [id.as_bytes()])?;
             for table in PARTITION_TABLES.into_iter().chain(["replicated_ends"]) {
-                change.execute(
-                    &format!("DELETE FROM {table} WHERE topic = ?1"),
-                    [id.as_bytes()],
-                )?;
+                let delete = format!("DELETE FROM {table} WHERE topic = ?1");
+                change.execute(&delete, [id.as_bytes()])?;
             }
             Ok(())
         })

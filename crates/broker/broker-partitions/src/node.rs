@@ -133,6 +133,24 @@ impl Node {
         hubs.filter(|id| *id != self.id()).collect()
     }
 
+    /// Returns the other hubs that are not known to be down.
+    pub fn live_hubs(&self) -> Vec<NodeId> {
+        let mut hubs = self.other_hubs();
+        hubs.retain(|id| self.is_up(*id));
+        hubs
+    }
+
+    pub fn is_controller(&self) -> bool {
+        self.cluster.overview().controller == Some(self.id())
+    }
+
+    /// Returns whether the newest catalog names this node as the partition's leader.
+    pub fn leads(&self, partition: PartitionId) -> bool {
+        let catalog = self.catalog();
+        let state = catalog.partition(partition);
+        state.is_some_and(|state| state.is_led_by(self.id()))
+    }
+
     /// Returns whether this node or `other` is an edge node.
     pub fn is_edge_link(&self, other: NodeId) -> bool {
         self.cluster.is_edge() || self.cluster.catalog().is_edge(other)

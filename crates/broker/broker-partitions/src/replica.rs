@@ -285,8 +285,7 @@ impl Replica {
     /// Applies the partition's catalog state. If this node loses leadership, its uncommitted batches fail with an
     /// unknown outcome.
     pub(crate) fn agree(&self, agreed: &PartitionState, now: Instant) {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
+        let mut log = self.lock_log();
         let led = std::mem::replace(&mut log.leads, agreed.leader == Some(self.context.me));
         if log.leads && !led {
             // After an unclean election, the producer table from the old leader may cover batches that this log lacks.
@@ -328,6 +327,7 @@ impl Replica {
         let (_log, _outcome) = (self.log.lock(), self.outcomes.lock());
         self.role.resigns.store(true, Ordering::Release);
         self.role.serves.store(false, Ordering::Release);
+        self.context.waiters.changes.advance();
     }
 
     pub fn resume(&self) {
@@ -335,6 +335,11 @@ impl Replica {
         let due = self.commit(&mut self.outcomes.lock());
         due.send();
         self.context.waiters.notify(self.id.index);
+    }
+
+    /// Waits until `condition` holds. It is checked after each change of the replica's offsets, role or writes.
+    pub async fn until(&self, condition: impl FnMut() -> bool) {
+        self.context.waiters.changes.until(condition).await;
     }
 
     /// Returns true if every accepted batch is committed.

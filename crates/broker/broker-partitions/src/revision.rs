@@ -20,7 +20,7 @@ struct Counter {
     changed: Notify,
 }
 
-/// A watcher of a [`RevisionCounter`]. Background tasks also receive one as their shutdown signal.
+/// A watcher of a [`RevisionCounter`].
 #[derive(Debug)]
 pub struct RevisionWatcher {
     revision: RevisionCounter,
@@ -44,17 +44,27 @@ impl RevisionCounter {
     }
 
     pub async fn reached(&self, revision: u64) {
-        self.wait_for(|newest| newest >= revision).await;
+        self.until(|| self.get() >= revision).await;
     }
 
-    async fn wait_for(&self, is_it: impl Fn(u64) -> bool) {
+    /// Waits until `condition` holds. It is checked now, and after each new revision.
+    pub async fn until(&self, mut condition: impl FnMut() -> bool) {
         loop {
             // Created before the check, so that no notification is missed.
             let changed = self.0.changed.notified();
-            if is_it(self.get()) {
+            if condition() {
                 return;
             }
             changed.await;
+        }
+    }
+
+    /// Like [`Self::until`], for a condition that also depends on what `other` counts.
+    pub async fn until_with(&self, other: &Self, condition: impl Fn() -> bool) {
+        tokio::select! {
+            biased;
+            () = self.until(&condition) => {}
+            () = other.until(&condition) => {}
         }
     }
 
@@ -73,8 +83,9 @@ impl RevisionWatcher {
     }
 
     pub async fn changed(&mut self) {
-        let seen = self.seen;
-        self.revision.wait_for(|newest| newest > seen).await;
+        self.revision
+            .until(|| self.revision.get() > self.seen)
+            .await;
         self.mark_seen();
     }
 

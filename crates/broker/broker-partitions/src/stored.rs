@@ -105,11 +105,8 @@ impl PartitionScan<'_> {
         let mut batches = LogReader::new(self.store, self.id, offsets, BatchVisibility::Stored);
         while let Some(batch) = batches.next() {
             match batch {
-                Ok(batch) => {
-                    if !self.is_withheld(&batch, bounds) {
-                        self.read_batch(&batch, bounds.start, take)?;
-                    }
-                }
+                Ok(batch) if self.is_withheld(&batch, bounds) => {}
+                Ok(batch) => self.read_batch(&batch, bounds.start, take)?,
                 Err(ReadError::Damaged { at, .. }) => {
                     self.record_unreadable(at, "the records are damaged".to_owned());
                 }

@@ -16,13 +16,30 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// Spawns a task of a service, and passes it the shutdown signal.
-    pub fn spawn<S, F>(&self, service: &Arc<S>, task: fn(Arc<S>, RevisionWatcher) -> F)
+    /// Spawns a task of a service, which is cancelled at shutdown.
+    pub fn spawn<S, F>(&self, service: &Arc<S>, task: fn(Arc<S>) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        // Boxed, so that the runtime's code for tasks is compiled once.
-        let task: BoxFuture<'_, ()> = Box::pin(task(Arc::clone(service), self.stop.watcher()));
+        self.run_until_stopped(Box::pin(task(Arc::clone(service))));
+    }
+
+    /// Spawns a task that has work to finish at shutdown, and passes it the signal.
+    pub fn spawn_graceful<S, F>(&self, service: &Arc<S>, task: fn(Arc<S>, RevisionWatcher) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.run(Box::pin(task(Arc::clone(service), self.stop.watcher())));
+    }
+
+    fn run_until_stopped(&self, task: BoxFuture<'static, ()>) {
+        let mut stopped = self.stop.watcher();
+        self.run(Box::pin(async move {
+            stopped.unless_changed(task).await;
+        }));
+    }
+
+    fn run(&self, task: BoxFuture<'static, ()>) {
         self.running.lock().push(tokio::spawn(task));
     }
 

@@ -47,7 +47,7 @@ pub struct Topic {
 pub struct TopicState {
     deleted: AtomicBool,
     /// True once a successor has taken over the name, so that this topic accepts no new records.
-    pub superseded: Arc<AtomicBool>,
+    pub closed: Arc<AtomicBool>,
     /// True once this superseded topic is known to have no open transaction.
     pub is_decided: AtomicBool,
     /// The size from which a partition refuses publishes, instead of deleting records.
@@ -79,7 +79,7 @@ impl Topic {
         defaults: TopicSettings,
         waiters: Arc<Waiters>,
     ) -> Self {
-        let superseded = Arc::new(AtomicBool::new(agreed.name.is_predecessor()));
+        let closed = Arc::new(AtomicBool::new(agreed.name.is_predecessor()));
         let states = (0..).map(PartitionIndex).zip(&agreed.partitions);
         let partitions = states.map(|(index, state)| {
             let partition = Partition::new(index, state);
@@ -104,7 +104,7 @@ impl Topic {
                 defaults,
             },
             state: TopicState {
-                superseded,
+                closed,
                 counts,
                 bytes_max: Arc::new(u64::MAX.into()),
                 ..TopicState::default()
@@ -240,11 +240,12 @@ impl Topic {
 
     /// Returns true if clients can find the topic by its name.
     pub fn is_listed(&self) -> bool {
-        !self.name.is_internal() && !self.is_superseded()
+        !self.name.is_internal() && !self.is_closed()
     }
 
-    pub fn is_superseded(&self) -> bool {
-        self.state.superseded.load(Ordering::SeqCst)
+    /// Returns true once these logs accept no more records.
+    pub fn is_closed(&self) -> bool {
+        self.state.closed.load(Ordering::SeqCst)
     }
 
     pub fn is_open(&self) -> bool {

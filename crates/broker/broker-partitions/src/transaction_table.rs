@@ -137,14 +137,10 @@ impl TransactionTable {
 
     /// Applies the markers and gaps before the high watermark.
     pub fn settle(&mut self, committed_end: Offset) {
-        let Some(last) = committed_end
-            .get()
-            .checked_sub(1)
-            .and_then(Offset::new)
-            .filter(|it| *it >= self.settled)
-        else {
+        if committed_end <= self.settled {
             return;
-        };
+        }
+        let last = Offset::new(committed_end.get() - 1).unwrap_or_default();
         self.settled = committed_end;
         while let Some((start, end)) = self.gaps.pop_front_if(|(_, end)| *end <= committed_end) {
             self.hidden.recent.insert(start..end);
@@ -194,12 +190,8 @@ impl TransactionTable {
     /// Returns the first offset whose transaction has no known outcome.
     pub(crate) fn held_from(&self) -> Option<Offset> {
         let damaged = self.damage.map(|it| it.stable_end);
-        self.firsts
-            .first()
-            .copied()
-            .into_iter()
-            .chain(damaged)
-            .min()
+        let open = self.firsts.first().copied();
+        open.into_iter().chain(damaged).min()
     }
 
     /// Returns true if a batch belongs to a transaction that is aborted, has no known outcome, or is forgotten.
@@ -226,9 +218,12 @@ impl TransactionTable {
     }
 
     pub fn open(&self) -> impl Iterator<Item = OpenTransaction> {
-        self.open
-            .iter()
-            .map(|(producer, open)| open.described(*producer))
+        self.open.iter().map(|(producer, open)| OpenTransaction {
+            producer: *producer,
+            epoch: open.epoch,
+            first: open.first,
+            end: open.batches.0.last().map_or(open.first, |(_, end)| *end),
+        })
     }
 
     /// Returns the transactions without a committed marker.
@@ -301,16 +296,5 @@ impl TransactionTable {
             .filter_map(|it| it.ended.as_ref())
             .chain(self.open.get(&producer));
         self.damage.is_some() || unsettled.any(|it| it.first <= at)
-    }
-}
-
-impl Open {
-    pub(crate) fn described(&self, producer: ProducerId) -> OpenTransaction {
-        OpenTransaction {
-            producer,
-            epoch: self.epoch,
-            first: self.first,
-            end: self.batches.0.last().map_or(self.first, |(_, end)| *end),
-        }
     }
 }

@@ -1,7 +1,5 @@
 //! The readers that wait in a topic. A new batch wakes only those that read its partition.
 
-mod multi_topic;
-
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,8 +12,8 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::task::yield_now;
 
-pub use self::multi_topic::MultiWaiter;
 use crate::node::counts::NodeCounters;
+use crate::revision::RevisionCounter;
 
 /// The notifier wakes up to this many waiters itself. A task wakes larger numbers, so that the store's thread is not
 /// delayed.
@@ -26,6 +24,8 @@ const WAKE_AT_ONCE: usize = 32;
 
 #[derive(Debug)]
 pub struct Waiters {
+    /// Counts every change of the topic and of its replicas, for tasks that wait for something other than records.
+    pub changes: RevisionCounter,
     state: Mutex<State>,
     waiting: AtomicUsize,
     counts: Arc<NodeCounters>,
@@ -35,8 +35,8 @@ pub struct Waiters {
 /// A registered reader. It misses no notification until it is dropped.
 #[derive(Debug)]
 pub struct Waiter {
-    waiters: Arc<Waiters>,
-    id: u64,
+    /// Its topics, and its id in each.
+    registered: Vec<(Arc<Waiters>, u64)>,
     events: Vec<Event>,
     signal: Arc<Notify>,
 }
@@ -59,6 +59,7 @@ enum Event {
 impl Waiters {
     pub fn new(runtime: Handle, counts: Arc<NodeCounters>) -> Self {
         Self {
+            changes: RevisionCounter::default(),
             state: Mutex::default(),
             waiting: AtomicUsize::new(0),
             counts,
@@ -78,11 +79,7 @@ impl Waiters {
         partitions: impl IntoIterator<Item = PartitionIndex>,
     ) -> Waiter {
         let events = partitions.into_iter().map(Event::Partition);
-        self.register(events.chain([Event::Topic]).collect())
-    }
-
-    pub fn wait_for_any(self: &Arc<Self>) -> Waiter {
-        self.register(vec![Event::AnyPartition, Event::Topic])
+        Waiter::register([self], events.chain([Event::Topic]).collect())
     }
 
     pub(crate) fn notify(self: &Arc<Self>, partition: PartitionIndex) {
@@ -92,18 +89,6 @@ impl Waiters {
     /// Wakes all readers, because the topic itself has changed.
     pub fn notify_all(self: &Arc<Self>) {
         self.deliver(&[Event::Topic]);
-    }
-
-    fn register(self: &Arc<Self>, events: Vec<Event>) -> Waiter {
-        let signal = Arc::new(Notify::new());
-        let id = self.add_signal(&events, &signal);
-        self.counts.polls_waiting.add(1);
-        Waiter {
-            waiters: Arc::clone(self),
-            id,
-            events,
-            signal,
-        }
     }
 
     /// Adds a reader's signal for these events, and returns the reader's id.
@@ -127,6 +112,7 @@ impl Waiters {
     }
 
     fn deliver(self: &Arc<Self>, events: &[Event]) {
+        self.changes.advance();
         if self.is_empty() {
             return;
         }
@@ -187,6 +173,28 @@ impl State {
 }
 
 impl Waiter {
+    /// Registers a reader that any batch or change in its topics wakes. It must check for records again before it sleeps.
+    pub fn in_topics<'a>(topics: impl IntoIterator<Item = &'a Arc<Waiters>>) -> Self {
+        Self::register(topics, vec![Event::AnyPartition, Event::Topic])
+    }
+
+    fn register<'a>(
+        topics: impl IntoIterator<Item = &'a Arc<Waiters>>,
+        events: Vec<Event>,
+    ) -> Self {
+        let signal = Arc::new(Notify::new());
+        let add = |it: &Arc<Waiters>| (Arc::clone(it), it.add_signal(&events, &signal));
+        let registered = Vec::from_iter(topics.into_iter().map(add));
+        registered
+            .first()
+            .inspect(|(it, _)| it.counts.polls_waiting.add(1));
+        Self {
+            registered,
+            events,
+            signal,
+        }
+    }
+
     /// Completes once a notification has arrived since the previous wait completed.
     pub fn notified(&self) -> Notified<'_> {
         self.signal.notified()
@@ -195,8 +203,12 @@ impl Waiter {
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        self.waiters.counts.polls_waiting.subtract(1);
-        self.waiters.remove_signal(&self.events, self.id);
+        self.registered
+            .first()
+            .inspect(|(it, _)| it.counts.polls_waiting.subtract(1));
+        for (waiters, id) in &self.registered {
+            waiters.remove_signal(&self.events, *id);
+        }
     }
 }
 
@@ -221,7 +233,7 @@ mod tests {
         for _ in 0..FOLLOWERS {
             let (waiters, count) = (Arc::clone(&waiters), Arc::clone(&count));
             followers.spawn(async move {
-                waiters.wait_for_any().notified().await;
+                Waiter::in_topics([&waiters]).notified().await;
                 count.fetch_add(1, Ordering::SeqCst);
             });
         }

@@ -50,17 +50,14 @@ struct RoundState {
 }
 
 impl TopicAdopter {
-    pub async fn resolve_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn resolve_topics(self: Arc<Self>) {
         let mut changes = self.node.provisional.changes();
         let mut progress = RoundState::default();
-        let work = async {
-            loop {
-                self.until_provisional(&mut changes).await;
-                self.resolve_round(&mut progress).await;
-                sleep(RETRY_INTERVAL).await;
-            }
-        };
-        stopped.unless_changed(work).await;
+        loop {
+            self.until_provisional(&mut changes).await;
+            self.resolve_round(&mut progress).await;
+            sleep(RETRY_INTERVAL).await;
+        }
     }
 
     async fn until_provisional(&self, changes: &mut RevisionWatcher) {
@@ -207,13 +204,9 @@ impl TopicAdopter {
             .await?;
         // Seed the producer id with the offset range: replicas of different lengths are split into different batches.
         let seed = bounds.start.get() ^ bounds.end.get().rotate_left(32);
-        let (offsets, skipped) = (bounds.start..bounds.end, SortedSet::new());
-        let republished = self.publish.republish(
-            self.publish.stored_range(log, offsets),
-            &skipped,
-            seed,
-            &target,
-        );
+        let range = self.publish.stored_range(log, bounds.start..bounds.end);
+        let skipped = SortedSet::new();
+        let republished = self.publish.republish(range, &skipped, seed, &target);
         let messages = republished.await?;
         tracing::info!(
             topic = %topic.name, messages,

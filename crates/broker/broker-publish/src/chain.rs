@@ -62,7 +62,7 @@ impl PublishService {
         append: &ChainAppend<'_>,
     ) -> Result<Option<Receipt>, PublishError> {
         loop {
-            if !topic.is_superseded() {
+            if !topic.is_closed() {
                 match self.append_to_link(&topic, append).await {
                     Err(PublishError::Superseded) => {}
                     appended => return appended,

@@ -40,7 +40,7 @@ impl PublishService {
         }
         let to = leader.unwrap_or(me);
         let memory = self.node.budget.reserve_remote(to, batch.bytes().len());
-        let memory = Box::new(memory.await?);
+        let memory = memory.await?;
         let id = topic.partition_id(partition.index);
         let original = Box::new(batch.clone());
         let (batch, sent) = match options.acks {
@@ -76,16 +76,17 @@ impl PublishService {
             Err(error) => error,
         };
         let can_retry = is_idempotent(&as_sent);
+        let id = topic.partition_id(partition.index);
         match error {
             // An earlier batch with this node's producer id was lost. This one was not written, so resend it.
             PublishError::OutOfOrder { .. } if has_forwarding_id => {
                 let accepted = self.accept(topic, partition, batch, options).await?;
                 accepted.outcome().await
             }
-            PublishError::LeaderUnavailable(_) if self.is_next(topic, partition) => {
+            PublishError::LeaderUnavailable(_) if self.node.leads(id) => {
                 self.take_over(topic, partition, batch, options).await
             }
-            PublishError::OutcomeUnknown(_) if can_retry && self.is_next(topic, partition) => {
+            PublishError::OutcomeUnknown(_) if can_retry && self.node.leads(id) => {
                 match self.take_over(topic, partition, as_sent, options).await {
                     Ok(receipt) => Ok(Receipt {
                         // If this node added the producer id, the publisher sent the batch only once.
@@ -116,12 +117,6 @@ impl PublishService {
         let _ = timeout_at(options.until, self.topics.applied.reached(revision)).await;
         let accepted = self.accept(topic, partition, batch, options).await?;
         accepted.outcome().await
-    }
-
-    fn is_next(&self, topic: &Topic, partition: &Partition) -> bool {
-        let catalog = self.node.catalog();
-        let state = catalog.partition(topic.partition_id(partition.index));
-        state.is_some_and(|state| state.is_led_by(self.node.id()))
     }
 
     /// Appends batches forwarded by another node, in order. Each succeeds or fails on its own, because they come from

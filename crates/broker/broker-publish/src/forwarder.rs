@@ -6,29 +6,28 @@
 //! Every batch gets an outcome by its own deadline. A batch that expires in the queue was never sent, and is reported
 //! as not written. A batch that was sent and got no response has an unknown outcome.
 
-use std::any::Any;
 use std::collections::VecDeque;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::Acks;
 use broker_api::error::{Outage, PublishError};
+use broker_partitions::node::budget::PeerPermit;
 use broker_partitions::node::counts::NodeCounters;
 use broker_partitions::node::{round_trip, until_catalog_change};
 use broker_partitions::replica::ids::marker::is_marked;
 use broker_partitions::replica::{AppendOutcome, is_deposed};
-use broker_remote::{PartitionEpoch, RpcClient, RpcError};
+use broker_remote::{RpcClient, RpcError, unexpected_response};
 use catalog::Catalog;
+use model::PartitionId;
 use model::limits::PEER_APPEND_BYTES_MAX;
-use model::{NodeId, PartitionId};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::Batch;
 
-use crate::rpc;
+use crate::rpc::{Request, Response};
 
 /// A batch with less time left is not sent, because the response would come too late.
 const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
@@ -63,25 +62,18 @@ struct AppendQueues(Mutex<SortedMap<PartitionId, VecDeque<QueuedBatch>>>);
 struct AppendCall {
     queued: Vec<QueuedBatch>,
     acks: Acks,
-    /// The earliest deadline of the batches.
-    until: Option<Instant>,
     /// Batches that expired in the queue.
     late: Vec<QueuedBatch>,
 }
 
+#[derive(Debug)]
 struct QueuedBatch {
     batch: Batch,
     acks: Acks,
     until: Instant,
     answer: oneshot::Sender<AppendOutcome>,
     /// Released once the outcome is known.
-    _budget: Box<dyn Any + Send>,
-}
-
-impl fmt::Debug for QueuedBatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Queued({} bytes)", self.batch.bytes().len())
-    }
+    _budget: PeerPermit,
 }
 
 impl Forwarder {
@@ -100,7 +92,7 @@ impl Forwarder {
         to: PartitionId,
         batch: Batch,
         acks: Acks,
-        budget: Box<dyn Any + Send>,
+        budget: PeerPermit,
         until: Instant,
     ) -> oneshot::Receiver<AppendOutcome> {
         let (answer, receiver) = oneshot::channel();
@@ -123,7 +115,8 @@ impl Forwarder {
             for late in run.late {
                 self.complete(late, Err(too_late()));
             }
-            let Some(until) = run.until else { continue };
+            let until = run.queued.iter().map(|queued| queued.until).min();
+            let Some(until) = until else { continue };
             let batches = run.queued.iter().map(|queued| queued.batch.clone());
             let to = AppendTarget {
                 partition: to,
@@ -158,8 +151,7 @@ impl Forwarder {
                 .filter(|(_, outcome)| was_deposed(outcome))
                 .map(|(batch, _)| batch.clone())
                 .collect();
-            let is_late = Instant::now() + CALL_TIMEOUT_MIN >= until;
-            if again.is_empty() || is_late || !self.has_next_leader(to.partition) {
+            if again.is_empty() || !self.may_await_leader(to.partition, until) {
                 return outcomes;
             }
             self.wait_for_catalog_change().await;
@@ -234,8 +226,7 @@ impl Forwarder {
             answer = self.call_append(to, batches.to_vec(), until).await;
         }
         while let Err(RpcError::Moved(_) | RpcError::Unavailable(_)) = &answer
-            && self.has_next_leader(to.partition)
-            && Instant::now() + CALL_TIMEOUT_MIN < until
+            && self.may_await_leader(to.partition, until)
         {
             self.wait_for_catalog_change().await;
             answer = self.call_append(to, batches.to_vec(), until).await;
@@ -247,15 +238,15 @@ impl Forwarder {
         until_catalog_change(&*self.remote.cluster, RETRY_DELAY).await;
     }
 
-    /// Returns true if another remote node may become the leader soon. If this node becomes the leader, the caller
-    /// appends the batch itself.
-    fn has_next_leader(&self, partition: PartitionId) -> bool {
+    /// Returns true if another remote node may become the leader, and there is time left to call it. If this node
+    /// becomes the leader, the caller appends the batch itself.
+    fn may_await_leader(&self, partition: PartitionId, until: Instant) -> bool {
         let catalog = self.remote.cluster.catalog();
         let state = catalog.partition(partition);
         let may_move = state
             .is_some_and(|it| it.replicas.len() > 1 && it.leader != Some(self.remote.cluster.me()));
         // A failover needs a majority.
-        may_move && self.remote.cluster.has_majority()
+        may_move && self.remote.cluster.has_majority() && Instant::now() + CALL_TIMEOUT_MIN < until
     }
 
     /// Resends idempotent batches to learn their outcome, waiting for a failover if one is possible. Returns an empty
@@ -269,10 +260,9 @@ impl Forwarder {
         loop {
             self.refresh_until(until).await;
             let outcomes = self.call_leader(to, batches, until).await;
-            let is_late = Instant::now() + CALL_TIMEOUT_MIN >= until;
             match outcomes {
                 Ok(outcomes) if !outcomes.iter().any(was_deposed) => return outcomes,
-                _ if is_late || !self.has_next_leader(to.partition) => return Vec::new(),
+                _ if !self.may_await_leader(to.partition, until) => return Vec::new(),
                 _ => self.wait_for_catalog_change().await,
             }
         }
@@ -294,34 +284,31 @@ impl Forwarder {
             true => DEPOSED_GRACE_MIN,
             false => DEPOSED_GRACE,
         };
-        let (place, append) = ((topic, partition), (batches, to.acks));
-        let outcomes = rpc::append(&self.remote, leader, revision, place, append, limit);
-        self.unless_deposed(to.partition, (leader, partition), grace, outcomes)
-            .await
-    }
-
-    /// Waits for a leader's response, but only for a grace period once the leader epoch has changed. A deposed leader
-    /// may never respond.
-    async fn unless_deposed(
-        &self,
-        id: PartitionId,
-        (leader, led): (NodeId, PartitionEpoch),
-        grace: Duration,
-        answer: impl Future<Output = Result<Vec<AppendOutcome>, RpcError>>,
-    ) -> Result<Vec<AppendOutcome>, RpcError> {
+        let count = batches.len();
+        let request = Request::Append {
+            topic,
+            partition,
+            batches,
+            acks: to.acks,
+        };
+        // A deposed leader may never respond, so it gets only a grace period once the leader epoch has changed.
         let deposed = async {
             let mut changes = self.remote.cluster.changes();
             let is_it = |catalog: &Arc<Catalog>| {
-                let state = catalog.partition(id);
-                state.is_none_or(|state| state.leader_epoch != led.epoch)
+                let state = catalog.partition(to.partition);
+                state.is_none_or(|state| state.leader_epoch != partition.epoch)
             };
             let _ = changes.wait_for(is_it).await;
             sleep(grace + round_trip(&*self.remote.cluster, leader)).await;
         };
-        tokio::select! {
+        let response = tokio::select! {
             biased;
-            answer = answer => answer,
-            () = deposed => Err(RpcError::Unknown(Outage::OldLeaderSilent)),
+            response = self.remote.request(leader, revision, request, limit) => response?,
+            () = deposed => return Err(RpcError::Unknown(Outage::OldLeaderSilent)),
+        };
+        match response {
+            Response::Receipts(outcomes) if outcomes.len() == count => Ok(outcomes),
+            _ => Err(unexpected_response(leader)),
         }
     }
 
@@ -362,7 +349,6 @@ impl AppendQueues {
                 break;
             }
             run.acks = next.acks;
-            run.until = Some(run.until.map_or(next.until, |until| until.min(next.until)));
             run.queued.push(next);
         }
         Some(run)

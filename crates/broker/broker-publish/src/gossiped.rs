@@ -16,7 +16,6 @@ use wire::{Batch, BatchHeader};
 
 use super::PublishService;
 use super::check::{CheckedPublish, Route};
-use crate::rpc;
 
 impl PublishService {
     /// Appends a batch to this node's origin log, unless it is a retry of a batch in another origin log.
@@ -144,39 +143,18 @@ impl PublishService {
             let _permit = budget.reserve_remote(node, batch.bytes().len()).await?;
             let limit = until.saturating_duration_since(Instant::now());
             let append = (batch.clone(), acks);
-            let taken =
-                rpc::append_for_drained(&self.remote, node, revision, topic.id, append, limit);
-            let taken = taken.await;
+            let taken = self
+                .append_at(node, revision, topic.id, append, limit)
+                .await;
             if taken.as_ref().is_err_and(|it| it.code().is_transient()) {
                 self.gossip.note_failed_forward(node);
             }
-            match taken {
+            why = match taken {
                 Ok(receipt) => return Ok(receipt),
-                // Without a producer id, a retry on another node could deliver the batch twice.
-                Err(error @ PublishError::OutcomeUnknown(_))
-                    if batch.header().producer.is_none() =>
-                {
-                    return Err(error);
-                }
-                Err(
-                    error @ (PublishError::Superseded
-                    | PublishError::Partial { .. }
-                    | PublishError::TooManyIds
-                    | PublishError::TooManyProducers),
-                ) => {
-                    return Err(error);
-                }
-                Err(error)
-                    if error.code().is_transient()
-                        || error.code() == model::ErrorCode::StoreStopped =>
-                {
-                    why = match error {
-                        PublishError::LeaderUnavailable(why) => why,
-                        error => Outage::Publish(Box::new(error)),
-                    };
-                }
-                Err(error) => return Err(error),
-            }
+                Err(error) if !allows_next_node(&error, &batch) => return Err(error),
+                Err(PublishError::LeaderUnavailable(why)) => why,
+                Err(error) => Outage::Publish(Box::new(error)),
+            };
             if Instant::now() >= until {
                 break;
             }
@@ -197,7 +175,7 @@ impl PublishService {
     ) -> AppendOutcome {
         let unknown = || broker_api::error::TopicError::Unknown(TopicRef::Id(topic));
         let topic = self.topics.by_id(topic).ok_or_else(unknown)?;
-        if let Some(closed) = topic.as_gossip().filter(|it| it.is_superseded())
+        if let Some(closed) = topic.as_gossip().filter(|it| it.is_closed())
             && let Some(known) = self.receipt_in_logs(&closed, &batch)
         {
             return Ok(known);
@@ -209,6 +187,17 @@ impl PublishService {
         let own = self.gossip.begin_own_log(&topic).await?;
         let taken = Box::pin(self.append_in(&topic, own, batch, acks, None)).await?;
         taken.ok_or_else(PublishError::stopping)
+    }
+}
+
+/// Returns true if a batch that one node has failed to append may go to another.
+fn allows_next_node(error: &PublishError, batch: &Batch) -> bool {
+    use PublishError::{OutcomeUnknown, Partial, Superseded, TooManyIds, TooManyProducers};
+    match error {
+        // Without a producer id, a retry on another node could deliver the batch twice.
+        OutcomeUnknown(_) if batch.header().producer.is_none() => false,
+        Superseded | Partial { .. } | TooManyIds | TooManyProducers => false,
+        _ => error.code().is_transient() || error.code() == model::ErrorCode::StoreStopped,
     }
 }
 

@@ -16,15 +16,17 @@ use broker_partitions::replica::ids::marker::Fingerprint;
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_QUEUES;
 use futures_util::future::BoxFuture;
+use links::prelude::*;
 use model::limits::BATCH_BYTES_MAX;
 use model::{PartitionIndex, Record};
 use sorted::{SortedMap, SortedSet};
 use tasks::join_all;
 
+use super::PublishService;
 use super::batches::with_id;
 use super::check::AppendOptions;
 use super::gossiped::is_drained;
-use super::{PublishService, rpc};
+use super::rpc::{QUERY_TIMEOUT, Request, Response};
 
 /// The time after a change in which the predecessor is asked. It allows for partitions that close late.
 const LOOKUP_PERIOD: Duration = ID_WINDOW.saturating_mul(2);
@@ -83,12 +85,7 @@ impl PublishService {
         let answers = asked
             .into_iter()
             .map(|(index, (places, messages))| async move {
-                let found = match topic.led(index) {
-                    Some(_) => Some(find_locally(topic, index, &messages)),
-                    None => {
-                        rpc::find_messages(&self.remote, topic.partition_id(index), messages).await
-                    }
-                };
+                let found = self.find_messages(topic, index, messages).await;
                 let found = places.into_iter().zip(found.unwrap_or_default());
                 Vec::from_iter(found.filter_map(|(at, is_found)| is_found.then_some(at)))
             });
@@ -99,6 +96,29 @@ impl PublishService {
             .unwrap_or_default();
         let is_repeat = |at| found.contains(&at) || matches!(earlier.get(at), Some(Some(Ok(_))));
         (0..publish.records.len()).map(is_repeat).collect()
+    }
+
+    /// Asks a partition's leader which of these messages it has. Returns `None` if it cannot tell.
+    async fn find_messages(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+        messages: Vec<[u8; 16]>,
+    ) -> Option<Vec<bool>> {
+        if topic.led(index).is_some() {
+            return Some(find_locally(topic, index, &messages));
+        }
+        let (node, partition, revision) = self.remote.leader(topic.id, index).ok()?;
+        let request = Request::FindMessages {
+            topic: topic.id,
+            partition,
+            messages,
+        };
+        let limit = QUERY_TIMEOUT + self.node.cluster.failure_grace();
+        match self.remote.request(node, revision, request, limit).await {
+            Ok(Response::FoundMessages(found)) => Some(found),
+            _ => None,
+        }
     }
 
     /// Returns, for each record whose id a predecessor knows, the first receipt or [`PublishError::IdReused`].
@@ -119,7 +139,7 @@ impl PublishService {
             self.topics.until_open(topic).await;
             // A gossip topic accepts records whichever nodes are unreachable.
             let is_required = is_recent && topic.needs_leaders();
-            match self.topics.by_id(id).filter(|link| link.is_superseded()) {
+            match self.topics.by_id(id).filter(|link| link.is_closed()) {
                 Some(link) => {
                     self.ask_for_ids(&link, publish, &mut found, is_required)
                         .await?;
@@ -194,12 +214,8 @@ pub(crate) fn find_locally(
     messages: &[[u8; 16]],
 ) -> Vec<bool> {
     let replica = topic.led(index);
-    let has = |it| {
-        replica
-            .as_ref()
-            .is_some_and(|log| log.has_message(Fingerprint::from_bytes(it)))
-    };
-    messages.iter().copied().map(has).collect()
+    let messages = messages.iter().map(|it| Fingerprint::from_bytes(*it));
+    Vec::from_iter(messages.map(|it| replica.as_ref().is_some_and(|log| log.has_message(it))))
 }
 
 /// Returns true if a closed partition's error leaves open whether it knows the id.

@@ -17,6 +17,7 @@ mod gossiped;
 mod ids;
 mod merge;
 pub(crate) mod producer_ids;
+mod records;
 mod republish;
 mod retried;
 mod retries;
@@ -28,11 +29,10 @@ pub mod transaction;
 mod upload;
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{PublishError, StoreFailure, TopicError, TopicRef};
-use broker_api::{Acks, ExpectedTopic, Publish, PublishOutcome, Receipt, check_id};
+use broker_api::{Acks, ExpectedTopic, Receipt};
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
 use broker_partitions::partition::Partition;
@@ -41,23 +41,19 @@ use broker_partitions::replica::{AppendOutcome, Replica, is_deposed};
 use broker_partitions::topic::Topic;
 use broker_remote::RpcClient;
 use broker_topics::Topics;
-use futures_util::future::BoxFuture;
 use model::{PartitionId, PartitionIndex, TopicName};
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use wire::Batch;
 
-use self::batches::{PartitionBatch, build};
 use self::check::{AppendOptions, CheckedPublish, Route, check_flags, check_size};
 use self::forward::ForwardedBatch;
 use self::forwarder::{Forwarder, too_late};
 use self::gossiped::{drained, is_drained};
-use self::merge::{Lanes, mergeable};
+use self::merge::Lanes;
 use self::producer_ids::ProducerIds;
 pub use self::republish::StoredRange;
 use self::sources::Publishers;
-
-const SERVING_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
 pub struct PublishService {
@@ -97,115 +93,6 @@ impl PublishService {
         })
     }
 
-    /// Publishes records, and returns their receipts in order; none with [`Acks::None`]. `permit` authorizes creating a
-    /// missing topic.
-    pub async fn publish(
-        &self,
-        publish: Publish,
-        acks: Acks,
-        permit: Permit<'_>,
-    ) -> Result<Vec<Receipt>, PublishError> {
-        let PublishOutcome { receipts, refusal } = self.publish_each(publish, acks, permit).await?;
-        let Some(cause) = refusal else {
-            return Ok(receipts.into_iter().flatten().collect());
-        };
-        Err(match receipts.iter().flatten().count() {
-            0 => cause,
-            acknowledged => PublishError::Partial {
-                acknowledged,
-                of: receipts.len(),
-                cause: cause.to_string(),
-            },
-        })
-    }
-
-    /// Publishes records, and reports the outcome of each, so that a partial failure is visible.
-    pub fn publish_each<'a>(
-        &'a self,
-        publish: Publish,
-        acks: Acks,
-        permit: Permit<'a>,
-    ) -> BoxFuture<'a, Result<PublishOutcome, PublishError>> {
-        Box::pin(async move {
-            if publish.records.is_empty() {
-                return Err(PublishError::Empty);
-            }
-            let mut has_ids = false;
-            for record in &publish.records {
-                has_ids |= check_id(record).inspect_err(|_| self.count_refusal())?;
-            }
-            let topic = self.topics.topic_to_publish(&publish.topic, permit).await?;
-            match has_ids {
-                true => self.publish_with_ids(&topic, publish, acks, permit).await,
-                false => self.publish_to(&topic, publish, acks, permit).await,
-            }
-        })
-    }
-
-    async fn publish_to(
-        &self,
-        topic: &Arc<Topic>,
-        mut publish: Publish,
-        acks: Acks,
-        permit: Permit<'_>,
-    ) -> Result<PublishOutcome, PublishError> {
-        let checked = &self.check(topic, acks).await?;
-        let now = checked.time(self.node.time());
-        if checked.may_have_later(now) {
-            Box::pin(self.date_records(topic, &mut publish.records, now)).await;
-        }
-        // Keep the records for a retry: a remote leader may report that the topic changed its mode.
-        let keeps_records = topic.has_copies();
-        let (outcomes, entries, publish) = if let Some(record) = mergeable(checked, &publish) {
-            let appended = self.append_merged(topic, checked, (&publish, record), now);
-            let (outcome, entry) = appended.await.inspect_err(|_| self.count_refusal())?;
-            (vec![outcome], vec![entry], keeps_records.then_some(publish))
-        } else {
-            let (batches, entries) =
-                build(checked, &publish, now).inspect_err(|_| self.count_refusal())?;
-            let publish = keeps_records.then_some(publish);
-            let outcomes = Box::pin(self.append_all(checked, batches)).await;
-            (outcomes, entries, publish)
-        };
-        let refusals = outcomes.iter().filter_map(|it| it.as_ref().err());
-        // Report the first error, but prefer one that says that records may have been written.
-        let refusal = refusals.min_by_key(|it| match it {
-            PublishError::OutcomeUnknown(_) => 0,
-            // A reused id concerns one record, and must not hide an error that a retry can overcome.
-            PublishError::IdReused => 2,
-            _ => 1,
-        });
-        if acks == Acks::None {
-            let (receipts, refusal) = (Vec::new(), refusal.cloned());
-            return Ok(PublishOutcome { receipts, refusal });
-        }
-        let uses_append_time = topic.timestamp_rules().uses_append_time;
-        let mut receipts: Vec<_> = entries
-            .iter()
-            .map(|it| it.receipt(&outcomes, uses_append_time))
-            .collect();
-        // The last record may be a repeat of an earlier one.
-        if let Some(last) = receipts.iter().flatten().max_by_key(|it| it.offset) {
-            let nodes = self.until_spread(checked, last, 1).await?;
-            receipts
-                .iter_mut()
-                .flatten()
-                .for_each(|it| it.add_nodes(&nodes));
-        }
-        let refusal = match (refusal, publish) {
-            (Some(cause), Some(rest))
-                if *cause == PublishError::Superseded || is_drained(cause) =>
-            {
-                let predecessor = (*cause == PublishError::Superseded).then_some(topic);
-                let published =
-                    Box::pin(self.publish_rest(predecessor, rest, &mut receipts, acks, permit));
-                published.await.err()
-            }
-            (refusal, _) => refusal.cloned(),
-        };
-        Ok(PublishOutcome { receipts, refusal })
-    }
-
     pub async fn append(
         &self,
         name: &TopicName,
@@ -226,7 +113,7 @@ impl PublishService {
             None => self.topics.topic_to_publish(name, permit).await?,
         };
         // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
-        let is_superseded = topic.is_superseded();
+        let is_superseded = topic.is_closed();
         let again = (is_superseded || topic.has_copies()).then(|| batch.clone());
         let appended = match is_superseded {
             // Its leaders may be gone, and the successor does not depend on them.
@@ -296,42 +183,6 @@ impl PublishService {
         outcome
             .map(Some)
             .map_err(|it| self.or_unknown_topic(it, topic))
-    }
-
-    /// Appends batches in order and waits for all outcomes. Stops accepting at the first rejection.
-    async fn append_all(
-        &self,
-        checked: &CheckedPublish<'_>,
-        batches: Vec<PartitionBatch>,
-    ) -> Vec<AppendOutcome> {
-        let CheckedPublish { topic, options, .. } = *checked;
-        let mut outcomes = Vec::with_capacity(batches.len());
-        let mut accepted = Vec::with_capacity(batches.len());
-        let accepting = async {
-            for (index, batch) in batches {
-                if let Route::OtherNode(topic) = &checked.route {
-                    let taken = Box::pin(self.append_elsewhere(topic, batch, checked.acks));
-                    outcomes.push(match taken.await {
-                        Err(PublishError::IdReused) => Err(PublishError::IdReused),
-                        taken => Ok(taken?),
-                    });
-                } else {
-                    let partition = checked.partition(index)?;
-                    let batch = self.accept(topic, partition, batch, options).await?;
-                    accepted.push((partition, batch));
-                }
-            }
-            Ok(())
-        };
-        let refusal = accepting.await.err();
-        if options.acks != Acks::None {
-            for (partition, accepted) in accepted {
-                outcomes.push(self.outcome(topic, partition, accepted, options).await);
-            }
-        }
-        outcomes.extend(refusal.map(Err));
-        let named = |it: AppendOutcome| it.map_err(|error| self.or_unknown_topic(error, topic));
-        outcomes.into_iter().map(named).collect()
     }
 
     /// Reserves memory, then passes the batch to the local replica or forwards it to the leader. An accepted batch runs
@@ -433,8 +284,13 @@ impl PublishService {
                     .replica()
                     .map_or_else(is_opening, |replica| !replica.serves())
         };
-        while begins() && Instant::now() < until && !self.node.is_closed() {
-            sleep(SERVING_INTERVAL).await;
+        let is_over = || !begins() || self.node.is_closed();
+        if !is_over() {
+            let serving = topic
+                .waiters
+                .changes
+                .until_with(&self.topics.applied.done, is_over);
+            let _ = Box::pin(timeout_at(until, serving)).await;
         }
     }
 

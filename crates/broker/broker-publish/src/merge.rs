@@ -103,12 +103,8 @@ impl PublishService {
                 due,
             } => {
                 if let Some((due, this)) = due.zip(self.this.upgrade()) {
-                    tasks::spawn(this.append_when_due(
-                        Arc::clone(topic),
-                        key,
-                        due,
-                        checked.options,
-                    ));
+                    let topic = Arc::clone(topic);
+                    tasks::spawn(this.append_when_due(topic, key, due, checked.options));
                 }
                 let stopping = |_| Err(PublishError::stopping());
                 (outcome.await.unwrap_or_else(stopping), index)
@@ -128,13 +124,8 @@ impl PublishService {
             Ok(merged) => merged.ok(),
             Err(_) => self.lanes.take_overdue(key, &mut due),
         };
-        let Some(MergedBatch {
-            builder,
-            mut publishers,
-        }) = merged
-        else {
-            return;
-        };
+        let Some(merged) = merged else { return };
+        let mut publishers = merged.publishers;
         let flight = Flight(&self.lanes, key);
         // Cancel the append once all publishers have cancelled, so that batches do not pile up on a stalled partition.
         let cancelled = async {
@@ -145,13 +136,10 @@ impl PublishService {
         let outcome = tokio::select! {
             biased;
             () = cancelled => return,
-            outcome = self.append_built(&topic, key, builder, options) => outcome,
+            outcome = self.append_built(&topic, key, merged.builder, options) => outcome,
         };
         drop(flight);
-        if outcome
-            .as_ref()
-            .is_err_and(|it| *it != PublishError::Superseded)
-        {
+        if !matches!(outcome, Ok(_) | Err(PublishError::Superseded)) {
             // The append has counted one failure.
             let others = publishers.len().saturating_sub(1);
             self.node.counts.publishes_failed.add(others as u64);
@@ -190,30 +178,25 @@ impl Lanes {
                 return Ok(Admission::Alone(Flight(self, key)));
             }
         };
-        let ((publisher, outcome), size) = (oneshot::channel(), size_at_most(record));
-        if let Some((next, _)) = &mut lane.next
-            && next.builder.size() + size <= max
-        {
-            let index = next.builder.record_count();
-            next.builder
-                .push(record)
-                .map_err(|error| unfit(error, max))?;
-            next.publishers.push(publisher);
-            let due = None;
-            return Ok(Admission::Merged {
-                index,
-                outcome,
-                due,
-            });
-        }
-        let next = MergedBatch {
-            builder: builder_with(record, max)?,
-            publishers: vec![publisher],
+        let (publisher, outcome) = oneshot::channel();
+        let (index, due) = match &mut lane.next {
+            Some((next, _)) if next.builder.size() + size_at_most(record) <= max => {
+                let index = next.builder.record_count();
+                next.builder.push(record).map_err(|it| unfit(it, max))?;
+                next.publishers.push(publisher);
+                (index, None)
+            }
+            _ => {
+                let next = MergedBatch {
+                    builder: builder_with(record, max)?,
+                    publishers: vec![publisher],
+                };
+                lane.send_next();
+                let (task, due) = oneshot::channel();
+                lane.next = Some((next, task));
+                (0, Some(due))
+            }
         };
-        lane.send_next();
-        let (task, due) = oneshot::channel();
-        lane.next = Some((next, task));
-        let (index, due) = (0, Some(due));
         Ok(Admission::Merged {
             index,
             outcome,

@@ -8,7 +8,6 @@ use broker_api::ProducerGrant;
 use broker_api::environment::Cluster;
 use broker_api::error::{Outage, PublishError, TopicError};
 use broker_partitions::metadata::MetadataDb;
-use broker_partitions::revision::RevisionWatcher;
 use catalog::{Command, CommandOutcome};
 use model::limits::PRODUCER_IDS_PER_BLOCK;
 use model::{ProducerEpoch, ProducerId};
@@ -97,24 +96,17 @@ impl ProducerIds {
 }
 
 impl PublishService {
-    pub async fn refill_producer_ids(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn refill_producer_ids(self: Arc<Self>) {
         loop {
-            let pause = match self.producer_ids.left() {
-                0 => EMPTY_CHECK_INTERVAL,
-                _ => CHECK_INTERVAL,
-            };
-            if stopped.unless_changed(sleep(pause)).await.is_none() {
-                return;
+            match self.producer_ids.left() {
+                0 => sleep(EMPTY_CHECK_INTERVAL).await,
+                _ => sleep(CHECK_INTERVAL).await,
             }
-            if self.producer_ids.left() >= IDS_MIN || !self.may_take_ids() {
-                continue;
-            }
-            tokio::select! {
-                biased;
-                () = stopped.changed() => return,
-                taken = self.producer_ids.fill_up_to(IDS_MIN) => if let Err(error) = taken {
-                    tracing::debug!(%error, "could not reserve producer ids; retrying");
-                }
+            if self.producer_ids.left() < IDS_MIN
+                && self.may_take_ids()
+                && let Err(error) = self.producer_ids.fill_up_to(IDS_MIN).await
+            {
+                tracing::debug!(%error, "could not reserve producer ids; retrying");
             }
         }
     }

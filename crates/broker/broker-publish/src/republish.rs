@@ -60,11 +60,9 @@ impl PublishService {
             partitions: SortedMap::new(),
         };
         let mut count = 0;
-        while let Some(batches) = self.next_batches(&mut range).await? {
-            for batch in batches
-                .iter()
-                .filter(|it| !skipped.contains(&it.header().base_offset))
-            {
+        while let Some(mut batches) = self.next_batches(&mut range).await? {
+            batches.retain(|it| !skipped.contains(&it.header().base_offset));
+            for batch in &batches {
                 for item in compress::records(batch).map_err(PublishError::store_failed)? {
                     let (offset, record) = item.map_err(PublishError::store_failed)?;
                     count += 1;

@@ -10,13 +10,15 @@ use std::sync::Arc;
 use broker_api::error::PublishError;
 use broker_partitions::log_reader::{BatchVisibility, LogReader};
 use broker_partitions::topic::{GossipTopic, Topic};
+use links::prelude::*;
 use model::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCERS_PER_PARTITION_MAX};
 use model::{Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 use sorted::{SortedMap, SortedSet};
 use wire::Batch;
 
+use super::PublishService;
+use super::rpc::{Request, Response};
 use super::successor::derived_id;
-use super::{PublishService, rpc};
 
 /// The base sequence and the offset of each producer's last batches. Only those can have been without a response.
 type LastBatches = SortedMap<(ProducerId, ProducerEpoch), VecDeque<(Sequence, Offset)>>;
@@ -60,11 +62,8 @@ impl PublishService {
         };
         let offsets = last.values().flatten().map(|(_, at)| *at);
         let mut retried = SortedSet::from_iter(offsets.filter(is_in_other_log));
-        let Some(next) = self
-            .topics
-            .by_id(after.next)
-            .filter(|it| it.needs_leaders())
-        else {
+        let next = self.topics.by_id(after.next);
+        let Some(next) = next.filter(|it| it.needs_leaders()) else {
             return Ok(retried);
         };
         let ids = last.keys().map(|(id, _)| *id).collect();
@@ -84,7 +83,22 @@ impl PublishService {
     ) -> Result<Vec<StoredRun>, PublishError> {
         let (local, others): (Vec<_>, Vec<_>) =
             next.indexes().partition(|it| next.led(*it).is_some());
-        let mut runs = rpc::stored_runs(&self.remote, next.id, others, &late).await?;
+        let request = |partitions| Request::StoredRuns {
+            topic: next.id,
+            partitions,
+            late: late.clone(),
+        };
+        let read = |response| match response {
+            Response::StoredRuns(runs) => Some(runs),
+            _ => None,
+        };
+        let results = self
+            .remote
+            .request_leaders(next.id, others, None, request, read);
+        let mut runs = Vec::new();
+        for (_, result) in results.await {
+            runs.extend(result.map_err(|it| PublishError::LeaderUnavailable(it.into_cause()))?);
+        }
         runs.extend(local_runs(next, &local, &late));
         Ok(runs)
     }
@@ -110,15 +124,12 @@ pub(crate) fn local_runs(
             // The id of a Kafka client is derived in the origin log.
             let of_kafka = Some(derived_id(in_origin(replica.id.index), run.id));
             let of_kafka = of_kafka.filter(|id| late.ids.binary_search(id).is_ok());
-            runs.extend(
-                of_kafka
-                    .or_else(|| derived.get(&run.id).copied())
-                    .map(|id| StoredRun {
-                        producer: (id, run.epoch),
-                        first: run.first,
-                        next: run.next,
-                    }),
-            );
+            let id = of_kafka.or_else(|| derived.get(&run.id).copied());
+            runs.extend(id.map(|id| StoredRun {
+                producer: (id, run.epoch),
+                first: run.first,
+                next: run.next,
+            }));
         }
     }
     runs

@@ -14,6 +14,7 @@ use broker_partitions::replica::AppendOutcome;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
 use catalog::SuccessorLink;
+use links::prelude::*;
 use model::{Mode, Offset, PartitionIndex, TopicId};
 use tokio::time::Instant;
 use wire::Batch;
@@ -21,7 +22,6 @@ use wire::Batch;
 use super::PublishService;
 use super::check::AppendOptions;
 use super::gossiped::is_drained;
-use crate::rpc;
 
 /// The time after a change in which retries are likely: three times the longest default delivery timeout of Kafka's clients.
 /// Afterwards an unavailable predecessor no longer blocks new producers.
@@ -54,11 +54,8 @@ impl PublishService {
     /// there in between leaves a gap in its sequence numbers here, and would give up if that were refused.
     pub(super) fn may_have_late_batches(&self, topic: &Topic) -> bool {
         let catalog = self.node.catalog();
-        let is_gossip = |id: &TopicId| {
-            catalog
-                .topic_by_id(*id)
-                .is_some_and(|it| it.mode == Mode::Gossip)
-        };
+        let is_gossip =
+            |id: &TopicId| catalog.topic_by_id(*id).map(|it| it.mode) == Some(Mode::Gossip);
         let before = catalog.before(topic.id).pop().filter(is_gossip);
         let Some((id, link)) = before.and_then(|id| Some((id, catalog.succession(id)?))) else {
             return false;
@@ -170,8 +167,7 @@ impl PublishService {
             let budget = &self.node.budget;
             let _memory = budget.reserve_remote(node, batch.bytes().len()).await?;
             let (revision, append) = (catalog.revision(), (batch.clone(), Acks::Usual));
-            let (remote, limit) = (&self.remote, LOOKUP_TIMEOUT);
-            let asked = rpc::append_for_drained(remote, node, revision, link.id, append, limit);
+            let asked = self.append_at(node, revision, link.id, append, LOOKUP_TIMEOUT);
             if let Some(original) = found(asked.await)? {
                 return Ok(Some(original));
             }

@@ -1,22 +1,26 @@
 //! The messages that forward batches to other nodes, and list their publishers.
 
-mod calls;
-
 use std::sync::Arc;
+use std::time::Duration;
 
+use broker_api::error::PublishError;
 use broker_api::{Acks, Publisher};
-use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::replica::AppendOutcome;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::batches_size;
-use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
+use broker_remote::{
+    Destination, PartitionEpoch, Rejection, Reply, RpcCall, RpcError, RpcHandler, RpcRequest,
+    unexpected,
+};
 use model::{NodeId, TopicId};
 use wire::Batch;
 
-pub(crate) use self::calls::{append, append_for_drained, find_messages, publishers, stored_runs};
 use crate::PublishService;
 use crate::ids::find_locally;
 use crate::retried::{LateProducers, StoredRun, local_runs};
+
+/// A node that takes longer to answer a query is skipped, because a client is waiting.
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub enum Request {
@@ -122,12 +126,7 @@ impl RpcRequest for Request {
 impl RpcHandler for PublishService {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        _: NodeId,
-        request: Request,
-        _: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {
             Ok(match request {
                 Request::Append {
@@ -156,11 +155,8 @@ impl RpcHandler for PublishService {
                     late,
                 } => {
                     let topic = self.topics.led_topic(topic, &partitions)?;
-                    Response::StoredRuns(local_runs(
-                        &topic,
-                        &PartitionEpoch::indexes(&partitions),
-                        &late,
-                    ))
+                    let indexes = PartitionEpoch::indexes(&partitions);
+                    Response::StoredRuns(local_runs(&topic, &indexes, &late))
                 }
             })
         })
@@ -168,6 +164,25 @@ impl RpcHandler for PublishService {
 }
 
 impl PublishService {
+    /// Appends a batch to the origin log of `node`, on behalf of this node.
+    pub(crate) async fn append_at(
+        &self,
+        node: NodeId,
+        revision: u64,
+        topic: TopicId,
+        (batch, acks): (Batch, Acks),
+        limit: Duration,
+    ) -> AppendOutcome {
+        let request = Request::AppendForDrained { topic, batch, acks };
+        match self.remote.request(node, revision, request, limit).await {
+            Ok(Response::Receipt(outcome)) => outcome,
+            Err(RpcError::Moved(why) | RpcError::Unavailable(why)) => {
+                Err(PublishError::LeaderUnavailable(why))
+            }
+            other => Err(PublishError::OutcomeUnknown(unexpected(node, other))),
+        }
+    }
+
     async fn serve_append(
         &self,
         topic: TopicId,

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use broker_api::Publisher;
+use links::prelude::*;
 use model::limits::{PUBLISHERS_PER_TOPIC_MAX, PUBLISHERS_REMEMBERED_MAX};
 use model::{Instant, NodeId, ProducerId, TopicId, TopicName};
 use parking_lot::Mutex;
@@ -11,7 +12,7 @@ use sorted::{Entry, Order as _, SortedMap};
 use tasks::join_all;
 
 use super::PublishService;
-use crate::rpc;
+use crate::rpc::{QUERY_TIMEOUT, Request, Response};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const AGENT_CHARS_MAX: usize = 64;
@@ -134,7 +135,7 @@ impl PublishService {
     pub fn active_publishers(&self, period: Duration) -> Vec<(TopicName, usize)> {
         let counts = self.publishers.active(period, self.node.now());
         let named = counts.into_iter().filter_map(|(id, count)| {
-            let topic = self.topics.by_id(id).filter(|it| !it.is_superseded())?;
+            let topic = self.topics.by_id(id).filter(|it| !it.is_closed())?;
             Some((topic.name.clone(), count))
         });
         named.collect()
@@ -143,9 +144,19 @@ impl PublishService {
     /// Returns a topic's publishers on all nodes that respond, most recent first.
     pub async fn publishers_of(&self, topic: TopicId) -> Vec<Publisher> {
         let others = self.node.others();
-        let ask = |id: &NodeId| rpc::publishers(&self.remote, *id, topic);
+        let ask = |id: &NodeId| self.publishers_on(*id, topic);
         let elsewhere = join_all(others.iter().map(ask)).await.into_iter().flatten();
         merged(self.local_publishers(topic).into_iter().chain(elsewhere))
+    }
+
+    /// Returns a topic's recent publishers on another node. Empty if it does not respond.
+    async fn publishers_on(&self, node: NodeId, topic: TopicId) -> Vec<Publisher> {
+        let request = Request::Publishers { topic };
+        let limit = QUERY_TIMEOUT + self.node.cluster.failure_grace();
+        match self.remote.request_report(node, request, limit).await {
+            Ok(Response::Publishers(publishers)) => publishers,
+            _ => Vec::new(),
+        }
     }
 
     /// Returns the clients that published through this node to a topic or to its predecessors.

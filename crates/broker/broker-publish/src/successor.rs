@@ -88,13 +88,11 @@ impl PublishService {
             Ordering::Equal => Some((from, batch.clone())),
             Ordering::Greater => Some((index_in(link, keyed, &derived), derived.clone())),
         };
-        let (header, sequencer) = (
-            batch.header(),
-            written_partition(first, from).map(|it| &it.sequencer),
-        );
+        let header = batch.header();
+        let sequencer = written_partition(first, from).map(|it| &it.sequencer);
         let mut topic = Arc::clone(first);
         loop {
-            while topic.id == first.id || topic.is_superseded() {
+            while topic.id == first.id || topic.is_closed() {
                 topic = self.topics.successor_of(&topic).await?;
             }
             let index = index_in(&topic, keyed, &derived);
@@ -132,15 +130,9 @@ impl PublishService {
         let topic = self.topics.topic_to_publish(name, permit).await?;
         let batch = with_derived_producer(meant, batch);
         let index = index_in(&topic, None, &batch);
-        self.append(
-            name,
-            ExpectedTopic::OrSuccessor(topic.id),
-            index,
-            batch,
-            acks,
-            permit,
-        )
-        .await
+        let expected = ExpectedTopic::OrSuccessor(topic.id);
+        self.append(name, expected, index, batch, acks, permit)
+            .await
     }
 
     /// Appends a republished batch to a successor topic. Does not wait for the successor to open, which may depend on

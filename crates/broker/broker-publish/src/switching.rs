@@ -19,6 +19,7 @@ use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_topics::Topics;
 use catalog::{Command, FINAL_OFFSETS_MAX, FinalOffset, SuccessorLink};
+use links::prelude::*;
 use model::{LeaderEpoch, PartitionIndex, TopicId};
 use sorted::SortedMap;
 use tokio::time::{Instant, sleep};
@@ -74,12 +75,12 @@ impl TopicSwitcher {
         let closing = catalog.successions().filter(|(_, it)| !it.is_complete());
         // A restore closes its predecessors itself.
         for (id, after) in closing.filter(|(id, _)| catalog.restoring(*id).is_none()) {
-            let Some(topic) = self.topics.any_by_id(id).filter(|it| it.is_superseded()) else {
+            let Some(topic) = self.topics.any_by_id(id).filter(|it| it.is_closed()) else {
                 awaited = WaitingFor::ThisNode;
                 continue;
             };
             awaited = awaited.max(self.close_own(&topic, after).await);
-            if self.node.cluster.overview().controller == Some(self.node.id()) {
+            if self.node.is_controller() {
                 let began = before.get(&id).copied().unwrap_or_else(Instant::now);
                 since.insert(id, began);
                 self.act_for_absent(&topic, began.elapsed()).await;

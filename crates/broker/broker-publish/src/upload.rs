@@ -11,7 +11,7 @@ use model::{Delivered, ProducerId, Sequence, Timestamp};
 use wire::BatchBuilder;
 
 use crate::republish::numbered;
-use crate::{PublishService, StoredRange, rpc};
+use crate::{PublishService, StoredRange};
 
 const BATCH_BYTES: usize = 64 << 10;
 
@@ -41,16 +41,8 @@ impl PublishService {
                 };
                 let (count, revision) = (batch.header().record_count, target.agreed().changed);
                 let append = (batch, Acks::Usual);
-                known = match rpc::append_for_drained(
-                    &self.remote,
-                    hub,
-                    revision,
-                    target.id,
-                    append,
-                    CALL_TIMEOUT,
-                )
-                .await
-                {
+                let appended = self.append_at(hub, revision, target.id, append, CALL_TIMEOUT);
+                known = match appended.await {
                     Ok(receipt) => {
                         added += if receipt.duplicate {
                             0

@@ -22,6 +22,7 @@ use broker_api::error::FetchError;
 use broker_api::{BrowsePage, BrowseRequest, ReadMode, ReadStart};
 use broker_partitions::topic::{Topic, partition_in};
 use futures_util::future::BoxFuture;
+use links::prelude::*;
 use model::{Offset, PartitionIndex, StartAt};
 use sorted::SortedMap;
 use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, BrowsedTopic};

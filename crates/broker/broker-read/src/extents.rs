@@ -7,6 +7,7 @@ use broker_api::ReadStart;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::Topic;
 use broker_topics::log_extent::LogExtent;
+use links::prelude::*;
 use model::{Offset, PartitionIndex};
 use sorted::Order as _;
 
@@ -37,14 +38,14 @@ impl ReadService {
 
     /// Returns the predecessor in which `start` lies, if it does not lie in `topic` itself. The latest position lies before the
     /// oldest open transaction.
-    pub async fn predecessor_at(
+    pub(crate) async fn predecessor_at(
         &self,
         topic: &Topic,
         start: &ReadStart,
         partitions: Option<&[PartitionIndex]>,
     ) -> Option<Arc<Topic>> {
         if *start != ReadStart::Latest || !rpc::has_transactions(&self.remote) {
-            return self.topics.predecessor_at(topic, start, partitions);
+            return self.predecessor_with(topic, start, partitions);
         }
         for link in self.topics.predecessors_of(topic).into_iter().rev() {
             let may_be_held =
@@ -54,6 +55,35 @@ impl ReadService {
             }
         }
         None
+    }
+
+    /// An offset lies in the first predecessor that has it in one of `partitions`, or in any partition.
+    fn predecessor_with(
+        &self,
+        topic: &Topic,
+        start: &ReadStart,
+        partitions: Option<&[PartitionIndex]>,
+    ) -> Option<Arc<Topic>> {
+        let catalog = self.node.catalog();
+        catalog.successions().next()?;
+        let mut before = catalog.before(topic.id).into_iter();
+        let id = match start {
+            ReadStart::Cursor(cursor) => before.find(|id| *id == cursor.topic()),
+            ReadStart::Earliest => before.next(),
+            ReadStart::Time(time) => before.find(|id| {
+                let after = catalog.succession(*id);
+                after.is_some_and(|after| after.since > *time)
+            }),
+            ReadStart::Offset(at) => before.find(|id| {
+                let after = catalog.succession(*id);
+                let has_it = |(index, end): &(_, Offset)| {
+                    at < end && partitions.is_none_or(|it| it.contains(index))
+                };
+                after.is_some_and(|after| after.ends.iter().any(has_it))
+            }),
+            ReadStart::Latest => None,
+        };
+        self.topics.by_id(id?)
     }
 
     /// Returns true if a leader reports an open transaction in one of these partitions of a predecessor.

@@ -228,7 +228,7 @@ impl Fetches {
         let has_failed = partitions.iter().any(|it| self.failed.contains_key(it));
         let pause = match has_failed {
             true => PAUSE,
-            false if self.was_empty && self.topic.is_superseded() => SUPERSEDED_PAUSE,
+            false if self.was_empty && self.topic.is_closed() => SUPERSEDED_PAUSE,
             false => Duration::ZERO,
         };
         let fetch = Box::pin(fetch);

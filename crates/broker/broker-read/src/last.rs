@@ -11,6 +11,7 @@ use broker_partitions::topic::lookup::{SearchResult, last_of, look_back};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use links::prelude::*;
 use model::{Offset, PartitionIndex, TopicName};
 use tasks::Concurrently as _;
 use wire::{RecordVersion, partition_for_key};

@@ -17,11 +17,14 @@ mod decode;
 mod extents;
 mod fetches;
 mod last;
+mod locate;
 pub mod multi_topic;
 mod output;
 mod peer;
+mod position;
 mod progress;
 mod redirect;
+mod replay;
 pub mod rpc;
 mod scan;
 mod shared;
@@ -47,6 +50,7 @@ use broker_replication::Replication;
 use broker_topics::Topics;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, FusedFuture};
+use links::prelude::*;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -55,6 +59,7 @@ pub use self::ahead::ReadAhead;
 pub use self::decode::{Decoder, detached};
 pub use self::fetches::FetchSize;
 pub use self::output::ScanOutput;
+pub use self::position::{ChainBounds, TopicExtents};
 pub use self::progress::ActiveRead;
 use self::progress::next_response;
 use self::scan::ScanOutcome;
@@ -161,9 +166,12 @@ impl ReadService {
         &'a self,
         read: Box<ActiveRead<Decoder>>,
         memory: &'a mut ResponseMemory,
-        interrupt: Interrupt<'a>,
     ) -> BoxFuture<'a, Result<Box<ActiveRead<Decoder>>, FetchError>> {
-        Box::pin(self.wait(read, memory, interrupt))
+        Box::pin(async move {
+            // Ends the wait for memory too.
+            let deadline = pin!(sleep_until(read.deadline).fuse());
+            self.wait(read, memory, deadline).await
+        })
     }
 
     pub fn count_delivery(&self, topic: Option<&Topic>, (records, bytes): (usize, usize)) {
@@ -255,14 +263,6 @@ impl ReadService {
                 }
                 if read.scan.output.is_empty() {
                     memory.release();
-                }
-                // A member returns for its heartbeats, and continues afterwards.
-                let is_member = read.scan.purpose == ReadPurpose::Group;
-                if is_member
-                    && read.is_skipping()
-                    && (interrupt.is_terminated() || interrupt.as_mut().now_or_never().is_some())
-                {
-                    return Ok(read);
                 }
             }
             if read.is_skipping()

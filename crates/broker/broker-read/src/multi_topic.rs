@@ -98,7 +98,7 @@ impl ReadService {
     }
 
     /// Resolves a start position in each of several topics concurrently. Returns the results in no particular order.
-    pub fn locate_all(&self, starts: Vec<(Arc<Topic>, ReadStart)>) -> BoxFuture<'_, Vec<Located>> {
+    fn locate_all(&self, starts: Vec<(Arc<Topic>, ReadStart)>) -> BoxFuture<'_, Vec<Located>> {
         Box::pin(async move {
             let until = Instant::now() + RESOLVE_TIMEOUT;
             let mut calls = Vec::with_capacity(starts.len());

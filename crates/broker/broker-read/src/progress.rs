@@ -29,10 +29,8 @@ pub(super) const SLOW_LINK_CHECK_INTERVAL: Duration = Duration::from_millis(200)
 #[derive(Debug)]
 pub struct ActiveRead<O> {
     pub scan: Scan<O>,
-    pub first_response_wait: Duration,
+    pub(super) first_response_wait: Duration,
     pub(super) deadline: Instant,
-    /// True if another node has read the records and counted them as delivered.
-    pub is_forwarded: bool,
     /// The topic's partition count when the read began.
     partitions: u32,
     pub(super) fetches: Option<Box<Fetches>>,
@@ -54,7 +52,6 @@ impl<O: ScanOutput> ActiveRead<O> {
                 false => FIRST_RESPONSE_WAIT_MAX,
             },
             deadline,
-            is_forwarded: false,
             fetches: None,
             has_only_joined: false,
             waiter: None,

@@ -74,7 +74,6 @@ impl ReadService {
         let found = &mut scan.output.found;
         found.bytes = polled.records.iter().map(|it| it.record.size()).sum();
         (found.records, found.gaps) = (polled.records, polled.gaps);
-        read.is_forwarded = true;
         Ok(true)
     }
 

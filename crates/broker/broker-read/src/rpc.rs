@@ -14,11 +14,13 @@ use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::partition::extent;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::fetched_size;
-use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
+use broker_remote::{
+    Destination, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler, RpcRequest,
+};
 use broker_topics::log_extent::LogExtent;
 use bytes::Bytes;
 use futures_util::TryFutureExt as _;
-use model::{NodeId, Offset, PartitionIndex, TopicId};
+use model::{Offset, PartitionIndex, TopicId};
 use wire::cursor::Cursor;
 
 pub use self::calls::{DESCRIBE_TIMEOUT, LogExtents, extents, log_extents, logs};
@@ -198,12 +200,8 @@ impl RpcHandler for ReadService {
     type Request = Request;
 
     /// Boxes each arm separately, because a waiting fetch would otherwise take the memory of the largest.
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        _: NodeId,
-        request: Request,
-        memory: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
+        let memory = call.memory;
         match request {
             Request::Fetch(fetch) => {
                 Box::pin(self.serve_fetch(fetch, Isolation::Committed, memory))

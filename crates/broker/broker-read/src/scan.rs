@@ -229,7 +229,7 @@ impl<O: ScanOutput> Scan<O> {
     pub(super) fn waiter(&self) -> Waiter {
         let indexes = self.positions.iter().map(|(index, _)| *index);
         match indexes.clone().eq(self.topic.indexes()) {
-            true => self.topic.waiters.wait_for_any(),
+            true => Waiter::in_topics([&self.topic.waiters]),
             false => self.topic.waiters.wait_for(indexes),
         }
     }

@@ -1,28 +1,18 @@
-//! Resolves the topic and the start offsets of a read.
+//! Finds the topic of a read, and opens the read at its start.
 
 use std::future::pending;
 use std::sync::Arc;
 
 use broker_api::error::FetchError;
-use broker_api::{
-    ReadMode, ReadPositions, ReadRequest, ReadStart, UNRESOLVED_END, UNRESOLVED_START,
-    is_unresolved,
-};
-use broker_partitions::replica::Replica;
-use broker_partitions::topic::lookup::find_time;
-use broker_partitions::topic::{Topic, complete_locally, partition_in};
-use futures_util::future::{BoxFuture, join};
+use broker_api::{ReadMode, ReadPositions, ReadRequest, ReadStart, UNRESOLVED_START};
+use broker_partitions::topic::{Topic, partition_in};
+use links::prelude::*;
 use model::{NodeId, Offset, PartitionIndex, TopicName};
-use sorted::{Order as _, SortedMap};
+use sorted::Order as _;
 use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
-use super::scan::resolved;
-use super::stored::unanswered;
 use super::{ActiveRead, ReadPurpose, ReadService, Scan, ScanOutput};
-use crate::rpc;
-
-type Position = Result<Offset, FetchError>;
 
 impl ReadService {
     pub(super) async fn open_read<O: ScanOutput>(
@@ -72,17 +62,8 @@ impl ReadService {
         Ok(ActiveRead::new(scan, until))
     }
 
+    /// Resolves a start to a cursor. The replicas of the node to `prefer` need no leader.
     pub async fn resolve(
-        &self,
-        name: &TopicName,
-        start: ReadStart,
-        mode: ReadMode,
-    ) -> Result<Cursor, FetchError> {
-        self.resolve_for(name, start, mode, None).await
-    }
-
-    /// Like [`Self::resolve`], for a reader that may prefer the replicas of a node. These need no leader.
-    pub async fn resolve_for(
         &self,
         name: &TopicName,
         mut start: ReadStart,
@@ -97,7 +78,7 @@ impl ReadService {
         {
             return Ok(Cursor::awaiting());
         }
-        let topic = self.topic_to_read_from(name, &start, mode).await?;
+        let topic = self.link_to_read(name, &start, None, mode).await?;
         let partitions: Vec<_> = topic.indexes().collect();
         let is_in_sync = |index: &PartitionIndex| {
             let partition = topic.partition(*index).zip(prefer);
@@ -162,18 +143,8 @@ impl ReadService {
         Ok(self.with_subscription(topic, mode).await)
     }
 
-    /// Returns the topic in which `start` lies, which may be a predecessor. A cursor may belong to a just recreated
+    /// Returns the link in which `start` lies, for an offset in one of `partitions`. A cursor may belong to a just recreated
     /// topic that this node does not know yet.
-    pub async fn topic_to_read_from(
-        &self,
-        name: &TopicName,
-        start: &ReadStart,
-        mode: ReadMode,
-    ) -> Result<Arc<Topic>, FetchError> {
-        self.link_to_read(name, start, None, mode).await
-    }
-
-    /// Like [`Self::topic_to_read_from`], for an offset in one of `partitions`.
     pub async fn link_to_read(
         &self,
         name: &TopicName,
@@ -217,196 +188,6 @@ impl ReadService {
         }
         topic
     }
-
-    /// Returns the start offset of each partition. An explicit offset must be in range, and a partition that is absent
-    /// from a cursor starts at the earliest record.
-    ///
-    /// The bounds of a remote partition stay [`UNRESOLVED_START`] or [`UNRESOLVED_END`] until the first fetch resolves them.
-    pub async fn positions(
-        &self,
-        topic: &Arc<Topic>,
-        partitions: &[PartitionIndex],
-        start: &ReadStart,
-    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
-        let is_local = |index: &PartitionIndex| topic.is_local(*index);
-        match start {
-            ReadStart::Time(_) => return self.located(topic, partitions, start).await,
-            ReadStart::Offset(_) if !partitions.iter().all(is_local) => {
-                return self.located(topic, partitions, start).await;
-            }
-            ReadStart::Cursor(cursor) => check_cursor(topic, cursor)?,
-            _ => {}
-        }
-        let position = |index: &PartitionIndex| {
-            let position = match (
-                origin_log_end(topic, *index, start),
-                partition_in(topic, *index)?.complete_replica(),
-            ) {
-                // This origin log has no records yet.
-                (Some(Offset::ZERO), _) => UNRESOLVED_START,
-                (Some(end), _) => end,
-                (None, Some(partition)) => position_in(&partition, start)?,
-                (None, None) => unresolved(*index, start),
-            };
-            Ok((*index, position))
-        };
-        partitions.iter().map(position).collect()
-    }
-
-    /// Returns concrete start offsets, querying the leaders.
-    ///
-    /// If a leader does not respond, an earliest position is omitted (which means the same in a cursor), a latest one
-    /// becomes [`UNRESOLVED_END`], and an explicit offset is used unchecked. A timestamp needs all leaders.
-    pub async fn located(
-        &self,
-        topic: &Arc<Topic>,
-        partitions: &[PartitionIndex],
-        start: &ReadStart,
-    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
-        let found = self.positions_anywhere(topic, partitions, start).await?;
-        known_positions(found, start)
-    }
-
-    /// Returns concrete start offsets, and fails unless all leaders respond.
-    pub async fn all_positions(
-        &self,
-        topic: &Arc<Topic>,
-        partitions: &[PartitionIndex],
-        start: &ReadStart,
-    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
-        let found = self.positions_anywhere(topic, partitions, start).await?;
-        let sure = |(index, at): (_, Position)| Ok((index, at?));
-        let positions = found.into_iter().map(sure);
-        let mut positions = positions.collect::<Result<Vec<_>, FetchError>>()?;
-        positions.retain(|(_, at)| !is_unresolved(*at));
-        Ok(positions)
-    }
-
-    /// Like [`Self::all_positions`] for the latest position, but past open transactions.
-    pub async fn high_watermarks(
-        &self,
-        topic: &Arc<Topic>,
-        partitions: &[PartitionIndex],
-    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
-        if !topic.needs_leaders() {
-            return self
-                .all_positions(topic, partitions, &ReadStart::Latest)
-                .await;
-        }
-        let local = |index: &PartitionIndex| Some(topic.complete_replica(*index)?.end());
-        let remote = partitions
-            .iter()
-            .filter(|it| local(it).is_none())
-            .copied()
-            .collect();
-        let remote = rpc::extents(&self.remote, topic.id, remote).await;
-        let end = |index: &PartitionIndex| {
-            let end = local(index).or_else(|| Some(remote.get(index)?.as_ref().ok()?.end));
-            Ok((
-                *index,
-                end.ok_or_else(|| FetchError::LeaderUnavailable(unanswered(topic, *index)))?,
-            ))
-        };
-        partitions.iter().map(end).collect()
-    }
-
-    /// Queries the leaders of all partitions concurrently.
-    pub(super) fn positions_anywhere<'a>(
-        &'a self,
-        topic: &'a Arc<Topic>,
-        partitions: &'a [PartitionIndex],
-        start: &'a ReadStart,
-    ) -> BoxFuture<'a, Result<SortedMap<PartitionIndex, Position>, FetchError>> {
-        Box::pin(async move {
-            if let ReadStart::Cursor(cursor) = start {
-                check_cursor(topic, cursor)?;
-            }
-            let mut found = SortedMap::new();
-            let (mut local, mut remote) = (Vec::new(), Vec::new());
-            for index in partitions {
-                match (partition_in(topic, *index)?.complete_replica(), start) {
-                    (Some(_), _) => local.push(*index),
-                    (None, ReadStart::Cursor(cursor)) if let Some(at) = cursor.position(*index) => {
-                        found.insert(*index, Ok(at));
-                    }
-                    // An origin log that has not reached this node yet.
-                    (None, _) if topic.is_local(*index) => {
-                        let end =
-                            origin_log_end(topic, *index, start).filter(|end| *end > Offset::ZERO);
-                        found.extend(end.map(|end| (*index, Ok(end))));
-                    }
-                    (None, _) => remote.push(*index),
-                }
-            }
-            let remote_start = match start {
-                ReadStart::Cursor(_) => &ReadStart::Earliest,
-                other => other,
-            };
-            let (local, remote) = join(
-                self.local_positions(topic, &local, start),
-                rpc::resolve(&self.remote, topic.id, remote, remote_start),
-            )
-            .await;
-            found.extend(local?);
-            found.extend(remote);
-            Ok(found)
-        })
-    }
-
-    pub(crate) async fn local_positions(
-        &self,
-        topic: &Arc<Topic>,
-        partitions: &[PartitionIndex],
-        start: &ReadStart,
-    ) -> Result<Vec<(PartitionIndex, Position)>, FetchError> {
-        let ReadStart::Time(time) = *start else {
-            let position = |index: &PartitionIndex| (*index, local_position(topic, *index, start));
-            return Ok(partitions.iter().map(position).collect());
-        };
-        if partitions.is_empty() {
-            return Ok(Vec::new());
-        }
-        let (topic, partitions) = (Arc::clone(topic), partitions.to_vec());
-        self.node
-            .on_disk(move |store| {
-                let find =
-                    |index| find_time(store, &topic, &*complete_locally(&topic, index)?, time);
-                let find = |index: PartitionIndex| (index, find(index));
-                partitions.into_iter().map(find).collect()
-            })
-            .await
-    }
-}
-
-/// Applies the fallbacks of [`ReadService::located`] to partitions whose leader did not respond.
-fn known_positions(
-    found: SortedMap<PartitionIndex, Position>,
-    start: &ReadStart,
-) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
-    let mut positions = Vec::with_capacity(found.len());
-    let mut silent = None;
-    for (index, at) in found {
-        match (at, start) {
-            (Ok(at), _) => positions.push((index, at)),
-            (Err(FetchError::LeaderUnavailable(_)), ReadStart::Latest) => {
-                positions.push((index, UNRESOLVED_END));
-            }
-            (Err(FetchError::LeaderUnavailable(_)), ReadStart::Offset(at)) => {
-                positions.push((index, *at));
-            }
-            (
-                Err(error @ FetchError::LeaderUnavailable(_)),
-                ReadStart::Earliest | ReadStart::Cursor(_),
-            ) => {
-                silent = Some(error);
-            }
-            (Err(error), _) => return Err(error),
-        }
-    }
-    match silent {
-        Some(error) if positions.is_empty() => Err(error),
-        _ => Ok(positions),
-    }
 }
 
 /// Returns the requested partitions, or all, sorted and deduplicated. An unknown partition is an error, except in a
@@ -419,7 +200,7 @@ fn partitions_asked(
         return Ok(topic.indexes().collect());
     };
     let mut partitions = asked.to_vec();
-    if topic.is_superseded() {
+    if topic.is_closed() {
         partitions.retain(|index| partition_in(topic, *index).is_ok());
     }
     for index in &partitions {
@@ -448,49 +229,5 @@ pub fn check_cursor(topic: &Arc<Topic>, cursor: &Cursor) -> Result<(), FetchErro
         Ok(())
     } else {
         Err(FetchError::ForeignCursor)
-    }
-}
-
-fn local_position(topic: &Topic, index: PartitionIndex, start: &ReadStart) -> Position {
-    match origin_log_end(topic, index, start) {
-        Some(end) => Ok(end),
-        None => position_in(&*complete_locally(topic, index)?, start),
-    }
-}
-
-/// Resolves `Latest` in an origin log, which may be longer on other nodes.
-fn origin_log_end(topic: &Topic, index: PartitionIndex, start: &ReadStart) -> Option<Offset> {
-    topic
-        .known_end(index)
-        .filter(|_| *start == ReadStart::Latest)
-}
-
-/// Resolves a start position in a local replica. The caller handles timestamps, which need the disk.
-fn position_in(local: &Replica, from: &ReadStart) -> Position {
-    let (partition, start, end) = (local.id.index, local.start(), local.stable_end());
-    match *from {
-        // The origin logs of one topic have unrelated offset ranges.
-        ReadStart::Offset(wanted) if local.is_origin_log() => Ok(wanted.clamp(start, end)),
-        // The offset lies in a successor, but another partition has it here.
-        ReadStart::Offset(wanted) if wanted > local.end() && local.is_closed() => Ok(local.end()),
-        ReadStart::Offset(wanted) if !(start..=end.max(local.synced_end())).contains(&wanted) => {
-            Err(FetchError::OutOfRange {
-                partition,
-                wanted,
-                start,
-                end,
-            })
-        }
-        _ => Ok(resolved(unresolved(partition, from), start, end)),
-    }
-}
-
-/// Returns the offset or placeholder for a start position, without knowing the log bounds.
-fn unresolved(index: PartitionIndex, start: &ReadStart) -> Offset {
-    match start {
-        ReadStart::Latest => UNRESOLVED_END,
-        ReadStart::Cursor(cursor) => cursor.position(index).unwrap_or(UNRESOLVED_START),
-        ReadStart::Offset(at) => *at,
-        ReadStart::Earliest | ReadStart::Time(_) => UNRESOLVED_START,
     }
 }

@@ -9,6 +9,7 @@ use broker_api::error::FetchError;
 use broker_api::{PollResponse, ReadPositions, ReadRequest, ReadStart};
 use broker_partitions::topic::Topic;
 use futures_util::future::BoxFuture;
+use links::prelude::*;
 use model::{PartitionIndex, TopicId};
 use sorted::SortedSet;
 use wire::Cursor;
@@ -65,7 +66,7 @@ impl ReadService {
                 }
                 request.positions = ReadPositions::Start {
                     start: ReadStart::Cursor(position.clone()),
-                    partitions: link.is_superseded().then(|| partitions.clone()),
+                    partitions: link.is_closed().then(|| partitions.clone()),
                 };
                 polled = self.poll(request.clone()).await?;
                 if polled.cursor.topic() != link.id {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_partitions::node::round_trip;
-use broker_partitions::revision::{RevisionCounter, RevisionWatcher};
+use broker_partitions::revision::RevisionCounter;
 use catalog::Catalog;
 use model::{NodeId, PartitionId, TopicId};
 use parking_lot::Mutex;
@@ -36,15 +36,14 @@ pub(super) struct Suspects {
 }
 
 impl RpcClient {
-    pub async fn watch_suspects(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn watch_suspects(self: Arc<Self>) {
         let mut changes = self.cluster.changes();
         loop {
             let catalog = Arc::clone(&changes.borrow_and_update());
             let others = catalog.nodes().filter(|node| node.id != self.cluster.me());
             let suspects = others.filter(|node| node.fenced || self.cluster.is_down(node.id));
             self.suspects.replace(suspects.map(|it| it.id).collect());
-            let changed = timeout(CHECK_INTERVAL, changes.changed());
-            if let None | Some(Ok(Err(_))) = stopped.unless_changed(changed).await {
+            if let Ok(Err(_)) = timeout(CHECK_INTERVAL, changes.changed()).await {
                 return;
             }
         }
@@ -63,7 +62,8 @@ impl RpcClient {
             return pending().await;
         }
         loop {
-            self.suspects.wait_for(to).await;
+            let suspects = &self.suspects;
+            suspects.changed.until(|| suspects.contains(to)).await;
             // Boxed, because few calls get here and every call would carry the memory.
             if let Some(error) = Box::pin(self.check_suspect(to, request)).await {
                 return error;
@@ -119,13 +119,6 @@ impl Suspects {
         drop(nodes);
         if has_grown {
             self.changed.advance();
-        }
-    }
-
-    async fn wait_for(&self, node: NodeId) {
-        let mut watcher = self.changed.watcher();
-        while !self.contains(node) {
-            watcher.changed().await;
         }
     }
 }

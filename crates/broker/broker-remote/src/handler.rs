@@ -17,13 +17,19 @@ use super::message::{Rejection, RpcRequest};
 pub trait RpcHandler: Send + Sync {
     type Request: RpcRequest;
 
-    /// Handles a request of the node `from`. A handler reserves `memory` before it reads the data of a large response.
     fn handle<'a>(
         self: &'a Arc<Self>,
-        from: NodeId,
+        call: RpcCall<'a>,
         request: Self::Request,
-        memory: &'a mut ResponseMemory,
     ) -> Reply<'a, Self::Request>;
+}
+
+/// The caller of a request, and the memory for its response.
+#[derive(Debug)]
+pub struct RpcCall<'a> {
+    pub from: NodeId,
+    /// A handler reserves it before it reads the data of a large response.
+    pub memory: &'a mut ResponseMemory,
 }
 
 /// The pending response to a request of type `R`.

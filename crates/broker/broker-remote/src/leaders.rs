@@ -56,10 +56,8 @@ impl RpcClient {
         index: PartitionIndex,
     ) -> Result<(NodeId, PartitionEpoch, u64), RpcError> {
         let leaders = self.leaders(topic, &[index]);
-        let found = leaders.others.into_iter().next();
-        let found = found.and_then(|(node, led)| Some((node, led.first().copied()?)));
-        let (node, led) = found.ok_or_else(no_leader)?;
-        Ok((node, led, leaders.revision))
+        let (node, led) = leaders.others.into_iter().next().ok_or_else(no_leader)?;
+        Ok((node, *led.first().ok_or_else(no_leader)?, leaders.revision))
     }
 
     /// Calls the leaders of the partitions, and retries once for those that have moved. `limit` shortens the timeout of

@@ -30,7 +30,7 @@ use wire::codec::{Coded, DecodeError};
 
 use self::codec::RpcFormat;
 use self::failover::Suspects;
-pub use self::handler::{Reply, RpcHandler};
+pub use self::handler::{Reply, RpcCall, RpcHandler};
 pub use self::leaders::{LeaderResult, PartitionsByLeader};
 pub use self::message::{Destination, PartitionEpoch, Rejection, RpcRequest};
 use self::message::{encode_request, response_body};

@@ -4,13 +4,11 @@
 use std::sync::Arc;
 
 use broker_api::error::{Outage, TopicError};
-use broker_partitions::node::budget::ResponseMemory;
 use catalog::{Command, NEWEST_VERSION};
 use futures_util::future::BoxFuture;
-use model::NodeId;
 
 use super::codec::RpcFormat;
-use super::{Rejection, Reply, RpcClient, RpcHandler, RpcRequest};
+use super::{Rejection, Reply, RpcCall, RpcClient, RpcHandler, RpcRequest};
 
 pub const VERSION_OF_REPLICATION: u8 = 1;
 /// Adds changing the replication factor.
@@ -70,12 +68,7 @@ impl RpcRequest for Request {
 impl RpcHandler for RpcClient {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        _: NodeId,
-        request: Request,
-        _: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         let Request::CheckVersion { version } = request;
         Box::pin(std::future::ready(match version <= NEWEST_VERSION {
             true => Ok(Response::Done),

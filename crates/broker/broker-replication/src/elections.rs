@@ -44,7 +44,7 @@ impl Replication {
             let next = agreed
                 .preferred_leader()
                 .filter(|it| *it != self.node.id() && agreed.isr.contains(it))?;
-            let change = change(&replica, &agreed, agreed.isr.clone(), Some(next));
+            let change = change(replica.id, &agreed, agreed.isr.clone(), Some(next));
             Some((replica, change))
         });
         for leaving in Vec::from_iter(leaving).chunks(CHANGES_PER_COMMAND_MAX) {

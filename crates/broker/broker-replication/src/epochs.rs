@@ -9,34 +9,31 @@ use std::time::Duration;
 
 use broker_partitions::node::until_catalog_change;
 use broker_partitions::replica::Replica;
-use broker_partitions::revision::RevisionWatcher;
 use broker_topics::placement::CHANGES_PER_COMMAND_MAX;
-use catalog::{Command, PartitionChange, PartitionState};
+use catalog::{PartitionChange, PartitionState};
 
+use crate::Replication;
 use crate::in_sync::change;
-use crate::{PROPOSAL_TIMEOUT, Replication};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Replication {
-    pub async fn renew_epochs(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn renew_epochs(self: Arc<Self>) {
         let spent = &self.topics.shared.spent_epochs;
         let mut due = Vec::new();
-        let renew = async {
-            loop {
-                match due.is_empty() {
-                    true => spent.added.notified().await,
-                    false => until_catalog_change(&*self.node.cluster, RETRY_INTERVAL).await,
-                }
-                due.extend(spent.take());
-                // Only a catalog that lists this boot has every epoch that an earlier boot may have used.
-                if self.node.registration.check_boot().is_ok() {
-                    let is_stalled = !self.propose_epochs(&mut due).await;
-                    spent.is_stalled.store(is_stalled, Ordering::Relaxed);
-                }
+        loop {
+            match due.is_empty() {
+                true => spent.added.notified().await,
+                false => until_catalog_change(&*self.node.cluster, RETRY_INTERVAL).await,
             }
-        };
-        stopped.unless_changed::<()>(renew).await;
+            due.extend(spent.take());
+            // Only a catalog that lists this boot has every epoch that an earlier boot may have used.
+            if self.node.registration.check_boot().is_ok() {
+                let is_stalled = !self.propose_epochs(&mut due).await;
+                spent.is_stalled.store(is_stalled, Ordering::Relaxed);
+                spent.attempts.advance();
+            }
+        }
     }
 
     /// Removes the replicas that need no new epoch, and proposes one for the others. Returns false if a proposal fails.
@@ -54,9 +51,7 @@ impl Replication {
         });
         renewals.retain(|changes| !changes.is_empty());
         for renewals in renewals.chunks(CHANGES_PER_COMMAND_MAX / 2) {
-            let changes = renewals.concat();
-            let command = Command::ChangePartitions { changes };
-            if let Err(error) = self.node.propose_within(PROPOSAL_TIMEOUT, command).await {
+            if let Err(error) = self.propose_changes(renewals.concat()).await {
                 tracing::debug!(%error, "could not begin new leader epochs");
                 return false;
             }
@@ -74,11 +69,11 @@ impl Replication {
             }
             let mut others = state.replicas.iter().copied().filter(|it| *it != me);
             let next = others.find(|it| isr.contains(it) && self.node.is_up(*it));
-            return Vec::from_iter(next.map(|next| change(replica, state, isr, Some(next))));
+            return Vec::from_iter(next.map(|next| change(replica.id, state, isr, Some(next))));
         }
         // The second change also applies if another one has taken the place of the first. It then needs this node to be
         // in sync, and claims that of no other node, so it loses no record.
-        let resign = change(replica, state, isr, None);
+        let resign = change(replica.id, state, isr, None);
         let lead = PartitionChange {
             expected_epoch: state.epoch.saturating_add(1),
             leader: Some(me),

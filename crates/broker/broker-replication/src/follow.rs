@@ -5,7 +5,6 @@
 //! together, so one sync makes them durable and the next request acknowledges them all.
 
 mod extents;
-mod ids;
 mod lanes;
 mod pacing;
 mod producers;
@@ -15,17 +14,19 @@ use std::time::Duration;
 
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::ids::marker::is_marked;
+use broker_remote::PartitionEpoch;
 use model::{LeaderEpoch, NodeId, Offset};
 use seglog::StoreError;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
+use wire::Batch;
 
 use self::extents::{listed, moved};
 use self::lanes::LaneReplicas;
 use super::Replication;
 use crate::message::{FetchLane, FetchSessionId, FollowerAction, ReplicaUpdate};
-use crate::rpc;
+use crate::rpc::Request;
 
 const RESPONSE_BYTES: u32 = 4 << 20;
 const WAIT: Duration = Duration::from_millis(150);
@@ -42,6 +43,15 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 struct FollowerReplica {
     replica: Arc<Replica>,
     epoch: LeaderEpoch,
+}
+
+impl FollowerReplica {
+    fn partition(&self) -> PartitionEpoch {
+        PartitionEpoch {
+            index: self.replica.id.index,
+            epoch: self.epoch,
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -88,14 +98,15 @@ impl Replication {
                 .await?;
             let place = u32::try_from(first).map_err(|error| error.to_string())?;
             // The session's first fetch may still be on its way. If the session is lost, its next fetch finds out.
-            while !rpc::extend(
-                &self.remote,
-                leader,
+            let request = || Request::Extend {
                 session,
-                place,
-                listed(&replicas, &extents),
-            )
-            .await?
+                first: place,
+                replicas: listed(&replicas, &extents),
+            };
+            while self
+                .call_in_session(leader, request(), Duration::ZERO)
+                .await?
+                .is_none()
             {
                 sleep(EXTEND_RETRY_INTERVAL).await;
             }
@@ -119,20 +130,24 @@ impl Replication {
         loop {
             let extents = self.extents_of(&list.all(), &changed).await?;
             reported_starts.extend(extents.iter().map(|(place, log)| (*place, log.start)));
-            let listing = if begins {
-                (listed(&list.all(), &extents), Vec::new())
-            } else {
-                (Vec::new(), moved(&extents))
+            let (replicas, changed_replicas) = match std::mem::take(&mut begins) {
+                true => (listed(&list.all(), &extents), Vec::new()),
+                false => (Vec::new(), moved(&extents)),
             };
-            begins = false;
             let asked = Instant::now();
             let bytes_max = self.node.cluster.link_speed(leader).receive_bytes;
             let bytes_max = match lane {
                 FetchLane::Live => bytes_max,
                 FetchLane::CatchUp => bytes_max.min(self.node.rebuild.transfer_bytes_max()),
             };
-            let bytes_max = RESPONSE_BYTES.min(bytes_max.try_into().unwrap_or(u32::MAX));
-            let answer = rpc::follow(&self.remote, leader, session, listing, bytes_max, WAIT);
+            let request = Request::Follow {
+                session,
+                replicas,
+                changed: changed_replicas,
+                max_bytes: RESPONSE_BYTES.min(bytes_max.try_into().unwrap_or(u32::MAX)),
+                wait: WAIT,
+            };
+            let answer = self.call_in_session(leader, request, WAIT);
             let Some(parts) = self.or_check_alive(leader, answer).await? else {
                 return Ok(());
             };
@@ -155,13 +170,8 @@ impl Replication {
     /// Waits for writes in flight, from this node's own leadership or from an earlier leader. The end offsets that a
     /// session starts with must be stable.
     async fn until_written(&self, replicas: &[FollowerReplica]) {
-        loop {
-            let written = self.topics.shared.written.notified();
-            if replicas.iter().all(|copy| copy.replica.is_written()) {
-                return;
-            }
-            // A failed write sends no notification.
-            let _ = timeout(RETRY_INTERVAL, written).await;
+        for FollowerReplica { replica, .. } in replicas {
+            replica.until(|| replica.is_written()).await;
         }
     }
 
@@ -235,8 +245,13 @@ impl Replication {
         match part.next {
             FollowerAction::Batches(batches) => {
                 let catches_up = lane == FetchLane::CatchUp;
-                self.learn_before_replicating((leader, epoch), &replica, &batches, catches_up)
-                    .await?;
+                // The batches may not be enough to rebuild the producer table.
+                if let Some(up_to) = batches.last().map(Batch::next_offset)
+                    && replica.lacks_producers(up_to, catches_up)
+                {
+                    let table = self.fetch_producers(leader, copy, replica.end()).await?;
+                    replica.learn_producers(table, up_to);
+                }
                 if batches.iter().any(|it| it.header().producer.is_some()) {
                     // Advance the high watermark first, because a restart replays producer state from there.
                     replica.heard_committed(epoch, part.committed);
@@ -245,8 +260,7 @@ impl Replication {
                 prepared.map_err(|error| error.to_string())?;
                 if batches.iter().any(is_marked) {
                     replica.heard_committed(epoch, part.committed);
-                    self.prepare_for_ids((leader, epoch), &replica, catches_up)
-                        .await?;
+                    self.prepare_for_ids(leader, copy, catches_up).await?;
                 }
                 if catches_up && !batches.is_empty() {
                     replica.marks.lock().source_node = Some(leader);
@@ -270,7 +284,7 @@ impl Replication {
             FollowerAction::Restart { at } => {
                 // Save the producer table before emptying the log, or a restart would assume that no producer wrote
                 // here.
-                let from_leader = self.fetch_producers(leader, epoch, &replica, at).await?;
+                let from_leader = self.fetch_producers(leader, copy, at).await?;
                 self.node
                     .try_on_disk(move |store| {
                         replica.begin_at(store, at)?;

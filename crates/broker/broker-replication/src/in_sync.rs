@@ -108,27 +108,24 @@ impl Replication {
                 && let Some(next) = interim_leaders.leader(&catalog, replica.id, &agreed, &is_unfit)
             {
                 let others = agreed.isr.iter().filter(|node| **node != self.node.id());
-                let change = change(&replica, &agreed, others.copied().collect(), Some(next));
+                let change = change(replica.id, &agreed, others.copied().collect(), Some(next));
                 due.leaving.push((replica, change));
                 continue;
             }
             due.silent.extend(replica.silent_followers(now, silence));
-            if catalog
-                .partition(replica.id)
-                .is_none_or(|it| it.epoch != agreed.epoch)
-            {
+            if catalog.partition(replica.id).map(|it| it.epoch) != Some(agreed.epoch) {
                 // Wait until replica and catalog have the same epoch: the catalog skips changes based on another.
                 continue;
             }
             let excluded = sick.excluded(&replica, &agreed);
             let is_out = |node| is_fenced(node) || excluded.contains(&node);
             if let Some(isr) = replica.next_isr(now, grace, is_out) {
-                let change = change(&replica, &agreed, isr, agreed.leader);
+                let change = change(replica.id, &agreed, isr, agreed.leader);
                 due.in_sync.push((replica, change));
             } else if let Some(next) =
                 self.next_leader(&catalog, &mut interim_leaders, &replica, &agreed)
             {
-                let change = change(&replica, &agreed, agreed.isr.clone(), Some(next));
+                let change = change(replica.id, &agreed, agreed.isr.clone(), Some(next));
                 due.leaving.push((replica, change));
             } else if agreed.preferred_leader() == agreed.leader
                 && replica.settle(&agreed, now, silence)
@@ -145,17 +142,14 @@ impl Replication {
         watched: &mut Watched,
         are_all_due: bool,
     ) -> Vec<(Arc<Replica>, Arc<PartitionState>)> {
-        watched
-            .partitions
-            .extend(self.topics.shared.unsettled.take());
+        let partitions = &mut watched.partitions;
+        partitions.extend(self.topics.shared.unsettled.take());
         if are_all_due {
-            watched
-                .partitions
-                .extend(self.led_replicas().map(|(_, it, _)| it.id));
+            partitions.extend(self.led_replicas().map(|(_, it, _)| it.id));
         }
         let (me, catalog, mut found) = (self.node.id(), self.node.catalog(), Vec::new());
         let is_mine = |state: &PartitionState| has_followers_of(me, state);
-        watched.partitions.retain(|id| {
+        partitions.retain(|id| {
             let topic = self.topics.any_by_id(id.topic);
             let partition = topic.as_ref().and_then(|it| it.partition(id.index));
             let led = partition.and_then(|it| Some((it.replica()?, it.agreed())));
@@ -256,13 +250,13 @@ fn has_followers_of(leader: NodeId, state: &PartitionState) -> bool {
 }
 
 pub(crate) fn change(
-    replica: &Replica,
+    partition: PartitionId,
     agreed: &PartitionState,
     isr: Vec<NodeId>,
     leader: Option<NodeId>,
 ) -> PartitionChange {
     PartitionChange {
-        partition: replica.id,
+        partition,
         expected_epoch: agreed.epoch,
         replicas: agreed.replicas.clone(),
         isr,

@@ -22,21 +22,20 @@ use broker_partitions::node::Node;
 use broker_partitions::replica::Replica;
 use broker_remote::RpcClient;
 use broker_topics::Topics;
-use catalog::Command;
+use catalog::{Command, PartitionChange};
 use model::{Offset, PartitionId};
 use sorted::SortedSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout};
 
 use self::serve::Followers;
 
 /// The time for committing accepted batches before a leadership transfer, in addition to two round trips.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
-const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time that a shutdown waits for the followers to catch up.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
-const SHUTDOWN_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
 pub struct Replication {
@@ -78,9 +77,8 @@ impl Replication {
     ) {
         partitions.iter().for_each(|replica| replica.resign());
         let until = Instant::now() + DRAIN_TIMEOUT + self.node.farthest() * 2;
-        let is_drained = || partitions.iter().all(|replica| replica.is_drained());
-        while !is_drained() && Instant::now() < until {
-            sleep(DRAIN_INTERVAL).await;
+        for replica in partitions {
+            let _ = timeout_at(until, replica.until(|| replica.is_drained())).await;
         }
         let drained = partitions.iter().filter(|replica| replica.is_drained());
         if let Some(command) = command(&drained.map(|replica| replica.id).collect()) {
@@ -89,28 +87,26 @@ impl Replication {
                 tracing::debug!(partitions, %error, "could not transfer leadership");
             }
         }
-        let catalog = self.node.catalog();
-        let is_mine = |replica: &&Arc<Replica>| {
-            let state = catalog.partition(replica.id);
-            state.is_some_and(|state| state.is_led_by(self.node.id()))
-        };
-        let kept = partitions.iter().filter(is_mine);
+        let kept = partitions.iter().filter(|it| self.node.leads(it.id));
         kept.for_each(|replica| replica.resume());
+    }
+
+    /// Proposes changes of partitions, unless there are none.
+    async fn propose_changes(&self, changes: Vec<PartitionChange>) -> Result<(), String> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let command = Command::ChangePartitions { changes };
+        self.node.propose_within(PROPOSAL_TIMEOUT, command).await
     }
 
     /// Waits briefly until the followers have all batches that this leader accepted. Otherwise nodes that forwarded
     /// them would get no receipt.
     pub async fn until_replicated(&self) {
-        let topics = self.topics.all();
-        let is_replicated = || {
-            topics
-                .iter()
-                .flat_map(|it| it.replicas())
-                .all(|it| it.is_written() && !it.has_waiting())
-        };
+        let replicas = Vec::from_iter(self.topics.all().iter().flat_map(|it| it.replicas()));
         let copied = async {
-            while !is_replicated() {
-                sleep(SHUTDOWN_INTERVAL).await;
+            for it in replicas {
+                it.until(|| it.is_written() && !it.has_waiting()).await;
             }
         };
         // Batches still uncommitted after the timeout get an unknown outcome.

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use broker_api::{NodeHealth, StoreCondition};
 use broker_partitions::node::rebuild::RebuildSpace;
-use broker_partitions::revision::{RevisionWatcher, every};
-use catalog::{Catalog, Command, NodeState, PartitionChange, PartitionState};
+use broker_partitions::revision::every;
+use catalog::{Catalog, NodeState, PartitionChange, PartitionState};
 use model::limits::REPLICAS_MAX;
 use model::{NodeId, PartitionId, PartitionIndex};
 use sorted::{SortedMap, SortedSet};
 
-use super::{PROPOSAL_TIMEOUT, Replication};
+use super::Replication;
+use crate::in_sync::change;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const CONCURRENT_PARTITIONS_MAX: usize = 32;
@@ -54,28 +55,21 @@ fn room_of(health: Option<NodeHealth>) -> RebuildSpace {
 
 impl Replication {
     /// Keeps track of the lost nodes and, on the controller, adds their substitutes. Runs until shutdown.
-    pub async fn rebuild_replicas(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn rebuild_replicas(self: Arc<Self>) {
         let (mut ticks, mut withdrawn) = (every(CHECK_INTERVAL), SortedSet::new());
-        while stopped.unless_changed(ticks.tick()).await.is_some() {
+        loop {
+            ticks.tick().await;
             let lost = self.update_lost_nodes();
             if lost.is_empty() {
                 withdrawn.clear();
                 continue;
             }
-            if self.node.cluster.overview().controller != Some(self.node.id()) {
+            if !self.node.is_controller() {
                 continue;
             }
             let changes = self.plan_substitutes(&lost, &mut withdrawn);
-            if changes.is_empty() {
-                continue;
-            }
-            let proposed = self
-                .node
-                .propose_within(PROPOSAL_TIMEOUT, Command::ChangePartitions { changes });
-            match stopped.unless_changed(proposed).await {
-                Some(Ok(())) => {}
-                Some(Err(error)) => tracing::debug!(%error, "could not rebuild replicas yet"),
-                None => return,
+            if let Err(error) = self.propose_changes(changes).await {
+                tracing::debug!(%error, "could not rebuild replicas yet");
             }
         }
     }
@@ -170,11 +164,8 @@ impl Plan<'_> {
                     free_slots -= usize::from(replicas.is_some());
                 }
                 changes.extend(replicas.map(|replicas| PartitionChange {
-                    partition,
-                    expected_epoch: state.epoch,
-                    isr: state.isr.clone(),
-                    leader: state.leader,
                     replicas,
+                    ..change(partition, state, state.isr.clone(), state.leader)
                 }));
             }
         }
@@ -197,14 +188,8 @@ impl Plan<'_> {
         let crowded =
             *substitutes.find(|it| self.crowded.contains(it) && !state.isr.contains(it))?;
         self.withdrawn.insert((id, crowded));
-        Some(
-            state
-                .replicas
-                .iter()
-                .copied()
-                .filter(|it| *it != crowded)
-                .collect(),
-        )
+        let others = state.replicas.iter().filter(|it| **it != crowded);
+        Some(others.copied().collect())
     }
 
     fn with_substitute(
@@ -218,12 +203,8 @@ impl Plan<'_> {
             return None;
         }
         let rack_of = |node: NodeId| self.catalog.node(node)?.rack.as_deref();
-        let in_rack = |rack| {
-            remaining
-                .iter()
-                .filter(|it| rack_of(***it) == Some(rack))
-                .count()
-        };
+        let racks = Vec::from_iter(remaining.iter().filter_map(|it| rack_of(**it)));
+        let in_rack = |rack: &str| racks.iter().filter(|it| **it == rack).count();
         let free = self.candidates.iter_mut();
         let free = free.filter(|(node, _)| {
             !state.is_held_by(**node) && !self.withdrawn.contains(&(id, **node))

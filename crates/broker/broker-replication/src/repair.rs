@@ -14,7 +14,7 @@ use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::lookup::read_failed;
-use broker_remote::Rejection;
+use broker_remote::{Rejection, unexpected};
 use futures_util::future::BoxFuture;
 use model::limits::FETCH_BYTES_MAX;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use wire::{Batch, CompactedRange};
 
 use super::Replication;
-use crate::rpc::{self, Response};
+use crate::rpc::{Request, Response};
 
 /// The time after a failed repair during which it is not tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -79,11 +79,8 @@ impl Replication {
         };
         // Any node may have a gossiped log, but these certainly do.
         let mut nodes = self.topics.replicas_and_substitutes(&topic);
-        nodes.extend(
-            origin_of(&catalog, id.index)
-                .into_iter()
-                .chain(self.node.other_hubs()),
-        );
+        nodes.extend(origin_of(&catalog, id.index));
+        nodes.extend(self.node.other_hubs());
         let mut seen = SortedSet::from([me]);
         nodes.retain(|node| seen.insert(*node) && self.node.is_up(*node));
         nodes
@@ -133,8 +130,7 @@ impl Replication {
         let (id, mut next) = (log.id, lost.start);
         while next < lost.end {
             let batches = self.batches_elsewhere(others, log, next..lost.end).await?;
-            let last = batches.last().map(|batch| batch.header().last_offset);
-            next = last.map_or(lost.end, |last| last.saturating_add(1));
+            next = batches.last().map_or(lost.end, Batch::next_offset);
             self.node
                 .try_on_disk(move |store| store.restore(id, batches))
                 .await?;
@@ -167,22 +163,33 @@ impl Replication {
         log: &Replica,
         wanted: Range<Offset>,
     ) -> Result<Vec<Batch>, String> {
-        let mut fetched = rpc::committed_batches(&self.remote, node, log.id, wanted).await?;
+        let request = Request::Repair {
+            topic: log.id.topic,
+            partition: log.id.index,
+            from: wanted.start,
+            to: wanted.end,
+        };
+        let limit = self.remote.request_timeout(node);
+        let (part, aborted) = match self.remote.request(node, 0, request, limit).await {
+            Ok(Response::Outcomes { part, aborted }) => (part, aborted),
+            other => return Err(unexpected(node, other).to_string()),
+        };
+        let mut batches = part.batches.map_err(|it| it.to_string())?;
         let may_forget = log.has_transactions() && self.node.catalog().is_compacted(log.id.topic);
-        for batch in &mut fetched.batches {
+        for batch in &mut batches {
             let header = batch.header();
             if header.transactional_producer().is_none() || log.withholds(&header) {
                 continue;
             }
-            if fetched.aborted.binary_search(&header.base_offset).is_ok() {
+            if aborted.binary_search(&header.base_offset).is_ok() {
                 *batch = CompactedRange::replacing(&header);
-            } else if may_forget && header.base_offset >= fetched.decided_until {
+            } else if may_forget && header.base_offset >= part.end {
                 return Err(format!(
                     "node {node} did not report the outcome of a transaction there"
                 ));
             }
         }
-        Ok(fetched.batches)
+        Ok(batches)
     }
 
     /// Serves a repair request from the local replica, provided that the whole range is committed.

@@ -1,21 +1,17 @@
 //! The messages between followers and leaders: replication fetches, producer state and repairs.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::FetchedPartition;
 use broker_api::error::FetchError;
-use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::{batches_size, fetched_size};
-use broker_remote::version::VERSION_OF_QUEUES;
 use broker_remote::{
-    CALL_TIMEOUT, PartitionEpoch, Rejection, Reply, RpcClient, RpcHandler, RpcRequest, unexpected,
+    CALL_TIMEOUT, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler, RpcRequest, unexpected,
 };
 use bytes::Bytes;
-use model::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
-use wire::Batch;
+use model::{NodeId, Offset, PartitionIndex, TopicId};
 
 use crate::Replication;
 use crate::message::{
@@ -106,15 +102,6 @@ wire::coded! { RpcFormat:
     }
 }
 
-/// Another replica's batches for a damaged range.
-#[derive(Debug)]
-pub(crate) struct Replacements {
-    pub(crate) batches: Vec<Batch>,
-    /// The offset before which `aborted` is complete.
-    pub(crate) decided_until: Offset,
-    pub(crate) aborted: Vec<Offset>,
-}
-
 impl RpcRequest for Request {
     type Response = Response;
 
@@ -144,12 +131,9 @@ impl RpcRequest for Request {
 impl RpcHandler for Replication {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        caller: NodeId,
-        request: Request,
-        memory: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
+        let caller = call.from;
+        let memory = call.memory;
         memory.mark_as_replication();
         Box::pin(async move {
             let led = |topic, partition| {
@@ -205,114 +189,21 @@ impl RpcHandler for Replication {
     }
 }
 
-/// Adds replicas to a session. Returns false if the leader does not know the session.
-pub(crate) async fn extend(
-    remote: &RpcClient,
-    leader: NodeId,
-    session: FetchSessionId,
-    first: u32,
-    replicas: Vec<FollowedReplica>,
-) -> Result<bool, String> {
-    let (revision, request) = (
-        remote.cluster.catalog().revision(),
-        Request::Extend {
-            session,
-            first,
-            replicas,
-        },
-    );
-    match remote
-        .request(leader, revision, request, CALL_TIMEOUT)
-        .await
-    {
-        Ok(Response::Updates(_)) => Ok(true),
-        Ok(Response::UnknownSession) => Ok(false),
-        other => Err(unexpected(leader, other).to_string()),
+impl Replication {
+    /// Sends a request of a fetch session, which long-polls for `wait`. Returns `None` if the leader does not know
+    /// the session.
+    pub(crate) async fn call_in_session(
+        &self,
+        leader: NodeId,
+        request: Request,
+        wait: Duration,
+    ) -> Result<Option<Vec<ReplicaUpdate>>, String> {
+        let revision = self.node.cluster.catalog().revision();
+        let limit = wait + CALL_TIMEOUT;
+        match self.remote.request(leader, revision, request, limit).await {
+            Ok(Response::Updates(updates)) => Ok(Some(updates)),
+            Ok(Response::UnknownSession) => Ok(None),
+            other => Err(unexpected(leader, other).to_string()),
+        }
     }
-}
-
-/// Sends a replication fetch. Returns `None` if the leader does not know the session.
-pub(crate) async fn follow(
-    remote: &RpcClient,
-    leader: NodeId,
-    session: FetchSessionId,
-    (replicas, changed): (Vec<FollowedReplica>, Vec<ChangedReplica>),
-    max_bytes: u32,
-    wait: Duration,
-) -> Result<Option<Vec<ReplicaUpdate>>, String> {
-    let (revision, limit) = (remote.cluster.catalog().revision(), wait + CALL_TIMEOUT);
-    let request = Request::Follow {
-        session,
-        replicas,
-        changed,
-        max_bytes,
-        wait,
-    };
-    match remote.request(leader, revision, request, limit).await {
-        Ok(Response::Updates(updates)) => Ok(Some(updates)),
-        Ok(Response::UnknownSession) => Ok(None),
-        other => Err(unexpected(leader, other).to_string()),
-    }
-}
-
-/// Returns the leader's encoded producer table and the offset that it covers. Returns `None` if the leader refuses the
-/// request.
-pub(crate) async fn producers(
-    remote: &RpcClient,
-    leader: NodeId,
-    PartitionId { topic, index }: PartitionId,
-    epoch: LeaderEpoch,
-) -> Result<Option<(Bytes, Offset)>, String> {
-    let partition = PartitionEpoch { index, epoch };
-    let request = Request::Producers { topic, partition };
-    match remote.request(leader, 0, request, CALL_TIMEOUT).await {
-        Ok(Response::Producers { table, up_to }) => Ok(Some((table, up_to))),
-        Err(error) if error.is_refusal() => Ok(None),
-        other => Err(unexpected(leader, other).to_string()),
-    }
-}
-
-/// Returns the offset before which the leader's message ids have expired.
-pub(crate) async fn id_window_start(
-    remote: &RpcClient,
-    leader: NodeId,
-    PartitionId { topic, index }: PartitionId,
-    epoch: LeaderEpoch,
-) -> Result<Offset, String> {
-    if remote.cluster.catalog().version() < VERSION_OF_QUEUES {
-        return Ok(Offset::ZERO);
-    }
-    let partition = PartitionEpoch { index, epoch };
-    let request = Request::IdWindow { topic, partition };
-    match remote.request(leader, 0, request, CALL_TIMEOUT).await {
-        Ok(Response::IdWindow(start)) => Ok(start),
-        other => Err(unexpected(leader, other).to_string()),
-    }
-}
-
-/// Fetches committed batches from another node's replica, as many as fit in one response.
-pub(crate) async fn committed_batches(
-    remote: &RpcClient,
-    node: NodeId,
-    of: PartitionId,
-    wanted: Range<Offset>,
-) -> Result<Replacements, String> {
-    let (topic, partition, from, to) = (of.topic, of.index, wanted.start, wanted.end);
-    let request = Request::Repair {
-        topic,
-        partition,
-        from,
-        to,
-    };
-    let limit = remote.request_timeout(node);
-    let (part, aborted) = match remote.request(node, 0, request, limit).await {
-        Ok(Response::Outcomes { part, aborted }) => (part, aborted),
-        other => return Err(unexpected(node, other).to_string()),
-    };
-    let (decided_until, batches) = (part.end, part.batches.map_err(|it| it.to_string())?);
-    Ok(Replacements {
-        batches,
-        decided_until,
-        aborted,
-    })
 }

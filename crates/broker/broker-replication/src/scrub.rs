@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use broker_partitions::node::rebuild::ByteRateLimiter;
 use broker_partitions::replica::{Replica, bytes_of};
-use broker_partitions::revision::RevisionWatcher;
 use seglog::ReadError;
 use tokio::time::{Instant, sleep};
+use wire::Batch;
 
 use super::Replication;
 
@@ -22,23 +22,17 @@ const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 impl Replication {
-    pub async fn scrub_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn scrub_regularly(self: Arc<Self>) {
         if self.node.options.scrub_rate == 0 {
             return;
         }
-        let (pacer, mut pause) = (
-            ByteRateLimiter::new(self.node.options.scrub_rate),
-            PAUSE_MIN,
-        );
-        let passes = async {
-            loop {
-                sleep(pause).await;
-                let began = Instant::now();
-                self.scrub_all(&pacer).await;
-                pause = (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
-            }
-        };
-        stopped.unless_changed(passes).await;
+        let pacer = ByteRateLimiter::new(self.node.options.scrub_rate);
+        sleep(PAUSE_MIN).await;
+        loop {
+            let began = Instant::now();
+            self.scrub_all(&pacer).await;
+            sleep((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        }
     }
 
     async fn scrub_all(&self, pacer: &ByteRateLimiter) {
@@ -71,11 +65,8 @@ impl Replication {
             }
             let (after, bytes) = match read {
                 Ok(Ok(batches)) => {
-                    let last = batches.last().map(|it| it.header().last_offset);
-                    (
-                        last.map_or(end, |last| last.saturating_add(1)),
-                        bytes_of(&batches),
-                    )
+                    let after = batches.last().map_or(end, Batch::next_offset);
+                    (after, bytes_of(&batches))
                 }
                 Ok(Err(ReadError::Damaged { at, resume_at })) => {
                     self.repair(id, at).await;
@@ -84,13 +75,8 @@ impl Replication {
                 Ok(Err(ReadError::Io(why))) => {
                     tracing::error!(%id, at = %from, why, "the scrub cannot read stored records");
                     self.node.counts.repairs_failed.add(1);
-                    let parts = self
-                        .node
-                        .try_on_disk(move |store| store.finished(id))
-                        .await
-                        .unwrap_or_default();
-                    let part = parts.into_iter().find(|it| it.offsets.contains(&from));
-                    (part.map_or(end, |it| it.offsets.end), 0)
+                    let part = self.finished_part(id, from).await.unwrap_or_default();
+                    (part.map_or(end, |it| it.end), 0)
                 }
                 // The log was deleted or truncated during the scrub, or the node is stopping.
                 Ok(Err(ReadError::NoPartition | ReadError::OutOfRange { .. })) | Err(_) => return,

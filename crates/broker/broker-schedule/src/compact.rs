@@ -13,7 +13,6 @@ use super::entry::Entry;
 use super::index::Index;
 use super::log::decode;
 use super::shard::Shard;
-use crate::rpc::SchedulePosition;
 
 /// The garbage that a log may hold beyond the size of its waiting messages.
 const SLACK_BYTES: u64 = 4 << 20;
@@ -74,23 +73,10 @@ impl Shard {
 
 /// Returns the entry to append before the one at `offset` may be deleted, if any.
 fn to_keep(index: &Index, offset: Offset, entry: Entry) -> Option<Entry> {
-    match entry {
-        Entry::Add {
-            ref target,
-            sequence,
-            ref message,
-        } => {
-            let position = SchedulePosition {
-                deliver_at: message.deliver_at,
-                sequence,
-            };
-            (index.offset_at(target.id, position) == Some(offset)).then_some(entry)
-        }
-        Entry::Release { target, .. } => {
-            let (release, at) = index.topic(target.id)?.release.as_ref()?;
-            let release = (*at == offset).then(|| release.clone())?;
-            Some(Entry::Release { target, release })
-        }
-        Entry::Remove { .. } | Entry::Discard { .. } => None,
-    }
+    let Entry::Release { target, .. } = entry else {
+        return index.is_waiting(offset, &entry).then_some(entry);
+    };
+    let (release, at) = index.topic(target.id)?.release.as_ref()?;
+    let release = (*at == offset).then(|| release.clone())?;
+    Some(Entry::Release { target, release })
 }

@@ -6,11 +6,13 @@ use broker_api::error::TopicError;
 use broker_partitions::topic::Topic;
 use broker_publish::StoredRange;
 use futures_util::future::BoxFuture;
-use model::{Delivered, Offset, TopicId, TopicName};
+use model::{Delivered, Offset, TopicName};
 use seglog::{ReadError, Store};
 use sorted::SortedMap;
 
 use crate::entry::Entry;
+use crate::index::Index;
+use crate::log::decode;
 use crate::{LOCAL_LOG, Scheduler};
 
 impl Scheduler {
@@ -29,14 +31,20 @@ impl Scheduler {
             log: LOCAL_LOG,
             offsets: bounds.start..bounds.end,
         };
-        let waiting = self.waiting_in(range.clone()).await?;
+        let mut index = Index::default();
+        let mut unread = range.clone();
+        while let Some(entries) = self.next_entries(&mut unread).await? {
+            for (offset, entry) in entries {
+                index.apply(offset, &entry, 0);
+            }
+        }
         while let Some(entries) = self.next_entries(&mut range).await? {
             let mut by_topic = SortedMap::<TopicName, Vec<_>>::new();
             for (offset, entry) in entries {
-                if let Entry::Add {
-                    target, message, ..
-                } = entry
-                    && waiting.get(&(target.id, message.id.clone())) == Some(&offset)
+                if index.is_waiting(offset, &entry)
+                    && let Entry::Add {
+                        target, message, ..
+                    } = entry
                 {
                     by_topic.entry(target.name).or_default().push(message);
                 }
@@ -51,46 +59,13 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Returns the offset of the last `Add` of each waiting message, by its topic and id.
-    async fn waiting_in(
-        &self,
-        mut range: StoredRange,
-    ) -> Result<SortedMap<(TopicId, String), Offset>, String> {
-        let mut waiting = SortedMap::new();
-        while let Some(entries) = self.next_entries(&mut range).await? {
-            for (offset, entry) in entries {
-                match entry {
-                    Entry::Add {
-                        target, message, ..
-                    } => {
-                        waiting.insert((target.id, message.id), offset);
-                    }
-                    Entry::Remove { topic, messages } => {
-                        for message in messages {
-                            waiting.remove(&(topic, message.id));
-                        }
-                    }
-                    Entry::Discard { topic } => waiting.retain(|(id, _), _| *id != topic),
-                    Entry::Release { .. } => {}
-                }
-            }
-        }
-        Ok(waiting)
-    }
-
     async fn next_entries(
         &self,
         range: &mut StoredRange,
     ) -> Result<Option<Vec<(Offset, Entry)>>, String> {
-        let records = self
-            .publish
-            .read_next(range)
-            .await
-            .map_err(|it| it.to_string())?;
-        let decode = |it: Delivered| {
-            let entry = Entry::decode(it.record.value.as_deref().unwrap_or_default());
-            Ok((it.offset, entry.map_err(|it| it.to_string())?))
-        };
+        let records = self.publish.read_next(range).await;
+        let records = records.map_err(|it| it.to_string())?;
+        let decode = |it: Delivered| Ok((it.offset, decode(it.record)?.0));
         records
             .map(|it| it.into_iter().map(decode).collect())
             .transpose()

@@ -45,10 +45,7 @@ impl Index {
                 message,
             } => {
                 self.next_sequence = self.next_sequence.max(sequence.saturating_add(1));
-                let position = SchedulePosition {
-                    deliver_at: message.deliver_at,
-                    sequence: *sequence,
-                };
+                let position = SchedulePosition::of(message, *sequence);
                 self.create(target);
                 self.update(target.id, |it| it.add(position, &message.id, offset, size));
             }
@@ -111,6 +108,19 @@ impl Index {
 
     pub(super) fn offset_at(&self, topic: TopicId, position: SchedulePosition) -> Option<Offset> {
         self.topic(topic)?.by_time.get(&position).copied()
+    }
+
+    /// Returns true if the entry at `offset` is the last `Add` of a message that still waits.
+    pub(super) fn is_waiting(&self, offset: Offset, entry: &Entry) -> bool {
+        let Entry::Add {
+            target,
+            sequence,
+            message,
+        } = entry
+        else {
+            return false;
+        };
+        self.offset_at(target.id, SchedulePosition::of(message, *sequence)) == Some(offset)
     }
 
     /// Returns the time of the first message of any topic.

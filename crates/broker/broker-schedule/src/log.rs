@@ -91,10 +91,7 @@ impl Log {
 
 impl StoredMessage {
     pub(super) const fn position(&self) -> SchedulePosition {
-        SchedulePosition {
-            deliver_at: self.message.deliver_at,
-            sequence: self.sequence,
-        }
+        SchedulePosition::of(&self.message, self.sequence)
     }
 
     pub(super) fn reference(&self) -> StoredMessageRef {

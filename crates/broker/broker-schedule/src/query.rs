@@ -118,9 +118,8 @@ impl Scheduler {
     /// Returns the nodes whose local logs may hold messages of a topic: all, if it is or was a gossip topic.
     fn nodes_holding(&self, topic: &Topic) -> Vec<Holder> {
         let catalog = self.node.catalog();
-        let links = catalog.before(topic.id).into_iter();
-        let modes = links.filter_map(|id| Some(catalog.topic_by_id(id)?.mode));
-        let is_gossiped = modes.chain([topic.mode()]).any(|mode| mode == Mode::Gossip);
+        let is_gossip = |id| catalog.topic_by_id(id).map(|it| it.mode) == Some(Mode::Gossip);
+        let is_gossiped = catalog.ids_of(topic.id).into_iter().any(is_gossip);
         let nodes = catalog.nodes().map(|node| node.id).filter(|_| is_gossiped);
         nodes.map(Some).collect()
     }
@@ -136,7 +135,8 @@ impl Scheduler {
             return self.call(node, ScheduleLog::Local, target, operation).await;
         }
         let exists = || SCHEDULED.exists_in(&self.node.catalog());
-        if !exists() {
+        let is_list = matches!(operation, ScheduleOperation::List { .. });
+        if !exists() && (!is_list || self.node.cluster.has_majority()) {
             // Another node may just have created it.
             self.topics.refresh().await?;
         }
@@ -165,10 +165,7 @@ impl Merge {
         self.total += total;
         let mut last = None;
         for (sequence, message) in messages {
-            let position = SchedulePosition {
-                deliver_at: message.deliver_at,
-                sequence,
-            };
+            let position = SchedulePosition::of(&message, sequence);
             last = Some((position, holder));
             self.messages.insert((position, holder), message);
         }

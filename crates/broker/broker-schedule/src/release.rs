@@ -17,6 +17,7 @@ use broker_partitions::topic::Topic;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use model::{ErrorCode, PartitionIndex, TopicId};
+use tasks::Backoff;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::sleep;
 
@@ -93,16 +94,20 @@ impl Scheduler {
     /// Runs rounds until the topic has nothing left to do now.
     async fn serve_topic(&self, shard: &Shard, target: TargetTopic) -> TopicId {
         let mut failures = 0;
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             match Box::pin(self.step(shard, &target, failures > 0)).await {
-                Ok(true) => failures = 0,
+                Ok(true) => {
+                    failures = 0;
+                    backoff.reset();
+                }
                 Ok(false) => break,
                 Err(error) => {
                     failures += 1;
                     if failures == FAILURES_TO_WARN {
                         tracing::warn!(topic = %target.name, %error, "scheduled messages cannot be delivered yet; retrying");
                     }
-                    sleep(RETRY_MAX.min(RETRY_MIN * (1 << failures.min(8)))).await;
+                    sleep(backoff.next_delay()).await;
                 }
             }
         }

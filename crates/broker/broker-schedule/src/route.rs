@@ -31,7 +31,7 @@ const BYTES_MAX: u64 = 2 << 30;
 
 impl Scheduler {
     pub(super) fn target_of(&self, topic: &Topic) -> TargetTopic {
-        let first = self.node.catalog().before(topic.id).first().copied();
+        let first = self.node.catalog().ids_of(topic.id).first().copied();
         TargetTopic {
             id: first.unwrap_or(topic.id),
             name: topic.name.clone(),

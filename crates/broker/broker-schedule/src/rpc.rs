@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use broker_api::ScheduledMessage;
 use broker_api::error::ScheduleError;
-use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Reply, RpcHandler, RpcRequest};
-use model::{NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
+use broker_remote::{Reply, RpcCall, RpcHandler, RpcRequest};
+use model::{PartitionIndex, Timestamp, TopicId, TopicName};
 
 use crate::Scheduler;
 
@@ -84,6 +83,15 @@ pub enum ScheduleResponse {
     Cancelled,
 }
 
+impl SchedulePosition {
+    pub(crate) const fn of(message: &ScheduledMessage, sequence: u64) -> Self {
+        Self {
+            deliver_at: message.deliver_at,
+            sequence,
+        }
+    }
+}
+
 impl ScheduleOperation {
     /// Returns true if the operation may be sent again after an unknown outcome. A repeated cancellation would report
     /// its own success as an unknown message.
@@ -136,12 +144,7 @@ impl RpcRequest for Request {
 impl RpcHandler for Scheduler {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        _: NodeId,
-        request: Request,
-        _: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {
             let Request::Scheduled(request) = request;
             Ok(Response::Scheduled(self.serve(request).await))

@@ -3,12 +3,11 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use broker_api::error::{FetchError, Outage};
-use broker_api::{ID_HEADER, Isolation, ReadMode, ReadPositions, ReadRequest, ReadStart};
+use broker_api::error::FetchError;
+use broker_api::{ID_HEADER, ReadStart};
 use broker_partitions::topic::Topic;
-use model::{Offset, PartitionIndex, Record};
+use model::Record;
 use sorted::SortedSet;
 use wire::cursor::Cursor;
 
@@ -16,9 +15,6 @@ use super::Scheduler;
 use super::entry::TopicEndOffsets;
 use super::log::StoredMessage;
 use super::placement::partition_of;
-
-/// The time that a leader has to return records that it is known to have.
-const READ_WAIT: Duration = Duration::from_secs(1);
 
 impl Scheduler {
     /// Returns the current ends of the partitions that the messages will go to.
@@ -64,69 +60,9 @@ impl Scheduler {
             });
             delivered.extend(same.map(|stored| stored.position()));
         };
-        // The topic may have changed its mode or partition count since.
-        let links = self.topics.chain(topic).links().to_vec();
-        let first = links.iter().position(|link| link.id == since.topic);
-        for link in links.iter().skip(first.unwrap_or(0)) {
-            let from = match link.id == since.topic {
-                true => since.offsets.as_slice(),
-                false => &[],
-            };
-            self.read_to_end(link, from, &mut note).await?;
-        }
+        let since = Cursor::new(since.topic, since.offsets.iter().copied());
+        self.read.replay(topic, &since, &mut note).await?;
         let is_delivered = |stored: &mut StoredMessage| delivered.contains(&stored.position());
         Ok(messages.extract_if(.., is_delivered).collect())
-    }
-
-    /// Passes the records of one link to `note`: those after `from`, or all if `from` is empty. In a gossip topic, reads
-    /// the origin logs as far as this node has them.
-    async fn read_to_end(
-        &self,
-        link: &Arc<Topic>,
-        from: &[(PartitionIndex, Offset)],
-        note: &mut impl FnMut(&Record),
-    ) -> Result<(), FetchError> {
-        let partitions: Vec<PartitionIndex> = match link.places_keys() && !from.is_empty() {
-            true => from.iter().map(|(index, _)| *index).collect(),
-            false => link.indexes().collect(),
-        };
-        // A message that waits behind an open transaction is published too.
-        let ends = self.read.high_watermarks(link, &partitions).await?;
-        let mut cursor = Cursor::new(link.id, from.iter().copied());
-        loop {
-            let unread = ends.iter();
-            let unread =
-                unread.filter(|(index, end)| cursor.position(*index).unwrap_or_default() < *end);
-            let unread: Vec<PartitionIndex> = unread.map(|(index, _)| *index).collect();
-            if unread.is_empty() {
-                return Ok(());
-            }
-            let positions = ReadPositions::Start {
-                start: ReadStart::Cursor(cursor.clone()),
-                partitions: Some(unread),
-            };
-            let request = ReadRequest {
-                is_repeated: true,
-                mode: ReadMode::Passive,
-                isolation: Isolation::Uncommitted,
-                ..ReadRequest::new(link.name.clone(), positions, READ_WAIT)
-            };
-            let polled = self.read.poll(request).await?;
-            polled.records.iter().for_each(|it| note(&it.record));
-            if polled.cursor.topic() != link.id {
-                return Ok(());
-            }
-            let before = cursor.clone();
-            let reached = polled.cursor.positions().iter();
-            for (index, offset) in reached.filter(|(_, at)| !broker_api::is_unresolved(*at)) {
-                cursor.set(*index, *offset);
-            }
-            if cursor == before {
-                return match link.needs_leaders() {
-                    true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
-                    false => Ok(()),
-                };
-            }
-        }
     }
 }

@@ -19,7 +19,7 @@ use super::replicas::ReplicaOpenError;
 /// A revision that no catalog reaches. Set at shutdown to release all waiters.
 const NEVER_AGAIN: u64 = u64::MAX;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct AppliedCatalog {
     /// Locked while replicas are created or dropped.
     pub inventory: tokio::sync::Mutex<StoreInventory>,
@@ -98,9 +98,7 @@ impl AppliedCatalog {
     pub(crate) fn new(inventory: StoreInventory) -> Self {
         Self {
             inventory: tokio::sync::Mutex::new(inventory),
-            done: RevisionCounter::default(),
-            followed: FollowedTopicChanges::default(),
-            failures: Mutex::default(),
+            ..Self::default()
         }
     }
 
@@ -128,14 +126,12 @@ impl AppliedCatalog {
 
     /// Fails if any stored partition was unreadable at startup.
     pub fn check(&self) -> Result<(), OpenError> {
-        let failures = self.failures.lock();
-        let mut unreadable = failures.values().filter_map(|failure| match failure {
-            ReplicaOpenError::Unreadable(why) => Some(why.clone()),
-            ReplicaOpenError::Topic(_) => None,
-        });
-        unreadable.next().map_or(Ok(()), |why| {
-            Err(OpenError::Corrupt(Corruption::Unreadable(why)))
-        })
+        for failure in self.failures.lock().values() {
+            if let ReplicaOpenError::Unreadable(why) = failure {
+                return Err(OpenError::Corrupt(Corruption::Unreadable(why.clone())));
+            }
+        }
+        Ok(())
     }
 
     pub fn is_complete(&self) -> bool {

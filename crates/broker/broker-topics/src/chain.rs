@@ -3,13 +3,18 @@
 //! Partition *n* of a chain is partition *n* of each link, oldest first. A successor continues the offsets of its
 //! predecessors, so a partition and an offset identify a link.
 
+mod commits;
+
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, Outage};
+use broker_partitions::replica::Replica;
 use broker_partitions::topic::Topic;
 use catalog::{Catalog, SuccessorLink};
+use links::{CatalogLinks as _, ChainLinks, TopicLinks as _};
 use model::{Mode, Offset, PartitionId, PartitionIndex, TopicId};
 
+pub use self::commits::ChainCommits;
 use super::Topics;
 
 #[derive(Debug)]
@@ -62,8 +67,40 @@ impl Chain {
         self.links().first().unwrap_or(&self.current).id
     }
 
-    pub fn links(&self) -> &[Arc<Topic>] {
-        &self.links
+    /// Returns true if the topic stores records under this id.
+    pub fn contains(&self, id: TopicId) -> bool {
+        self.links.iter().any(|link| link.id == id)
+    }
+
+    /// Returns the ids of all its logs.
+    pub fn log_ids(&self) -> Vec<PartitionId> {
+        let mut ids = Vec::new();
+        for link in &self.links {
+            let indexes = (0..self.partitions_in(link)).map(PartitionIndex);
+            ids.extend(indexes.map(|index| link.partition_id(index)));
+        }
+        ids
+    }
+
+    /// Returns the ids of one partition's logs, oldest first. Empty if there is no such partition.
+    pub fn log_ids_of(&self, index: PartitionIndex) -> Vec<PartitionId> {
+        self.links_with(index)
+            .map(|(_, link)| link.partition_id(index))
+            .collect()
+    }
+
+    /// Returns this node's replicas of all its logs.
+    pub fn replicas(&self) -> impl Iterator<Item = Arc<Replica>> {
+        self.links.iter().flat_map(|link| link.replicas())
+    }
+
+    /// Returns the offsets that a cursor in the current link implies for the partitions that it omits.
+    pub fn implied_positions(&self) -> impl Iterator<Item = (PartitionIndex, Offset)> {
+        let indexes = (0..self.partitions()).map(PartitionIndex);
+        indexes.filter(|_| self.links.len() > 1).map(|index| {
+            let first = self.first_offsets(index).pop().flatten();
+            (index, first.unwrap_or_default())
+        })
     }
 
     pub const fn current(&self) -> &Arc<Topic> {
@@ -79,11 +116,10 @@ impl Chain {
     /// Returns the link in which a reader at `offset` continues: the first that has the partition and does not end at or
     /// before the offset. Returns the current topic if there is none, even if that lacks the partition.
     pub fn link_at(&self, partition: PartitionIndex, offset: Offset) -> &Arc<Topic> {
-        let continues = |link: &&Arc<Topic>| {
-            let end = self.succession(link).and_then(|it| it.end_of(partition));
-            partition.0 < self.partitions_in(link) && end.is_none_or(|end| offset < end)
-        };
-        self.links.iter().find(continues).unwrap_or(&self.current)
+        let continues =
+            |link: &&Arc<Topic>| self.end_of(link, partition).is_none_or(|end| offset < end);
+        let mut links = self.links_with(partition).map(|(_, link)| link);
+        links.find(continues).unwrap_or(&self.current)
     }
 
     /// Returns a partition's logs, oldest first. There is at least one. Omits those that have not started.
@@ -91,11 +127,8 @@ impl Chain {
         if !self.is_whole {
             return Err(FetchError::Unavailable(Outage::TopicNotOpen));
         }
-        let limits = self
-            .links
-            .iter()
-            .skip(1)
-            .map(|link| link.agreed().jump_offset());
+        let later = self.links.iter().skip(1);
+        let limits = later.map(|link| link.agreed().jump_offset());
         let limits = limits.chain([Offset::MAX]);
         let mut logs = Vec::new();
         for ((link, first), limit) in self.links.iter().zip(self.first_offsets(index)).zip(limits) {
@@ -103,7 +136,7 @@ impl Chain {
             let is_written = || link.known_end(index) > Some(Offset::ZERO);
             let first = first.or_else(|| is_written().then(|| link.agreed().jump_offset()));
             if let Some(first) = first.filter(|_| index.0 < self.partitions_in(link)) {
-                let end = self.succession(link).and_then(|it| it.end_of(index));
+                let end = self.end_of(link, index);
                 logs.push(ChainLog {
                     topic: Arc::clone(link),
                     index,
@@ -123,12 +156,33 @@ impl Chain {
     }
 
     /// Returns the offset at which a partition starts in each link, where that is known.
-    pub fn first_offsets(&self, index: PartitionIndex) -> Vec<Option<Offset>> {
+    fn first_offsets(&self, index: PartitionIndex) -> Vec<Option<Offset>> {
         let ids = Vec::from_iter(self.links.iter().map(|link| link.id));
         self.catalog.first_offsets(&ids, index)
     }
 
-    pub fn partitions_in(&self, link: &Topic) -> u32 {
+    /// Returns the links that have a partition, oldest first, each with its position in the chain.
+    fn links_with(
+        &self,
+        index: PartitionIndex,
+    ) -> impl DoubleEndedIterator<Item = (usize, &Arc<Topic>)> {
+        let links = self.links.iter().enumerate();
+        links.filter(move |(_, link)| index.0 < self.partitions_in(link))
+    }
+
+    fn end_of(&self, link: &Topic, index: PartitionIndex) -> Option<Offset> {
+        self.succession(link)?.end_of(index)
+    }
+}
+
+impl ChainLinks for Chain {
+    type Topic = Topic;
+
+    fn links(&self) -> &[Arc<Topic>] {
+        &self.links
+    }
+
+    fn partitions_in(&self, link: &Topic) -> u32 {
         match (self.succession(link), link.mode()) {
             (Some(succession), _) => succession.partitions,
             (None, Mode::Gossip) => self.catalog.slots(),
@@ -136,7 +190,7 @@ impl Chain {
         }
     }
 
-    pub fn succession(&self, link: &Topic) -> Option<&Arc<SuccessorLink>> {
+    fn succession(&self, link: &Topic) -> Option<&Arc<SuccessorLink>> {
         self.catalog.succession(link.id)
     }
 }

@@ -169,9 +169,8 @@ impl Topics {
         }
         if let Some(error) = failure.or_else(|| self.applied.failure(id)) {
             // Roll back, so that a failed creation leaves no topic.
-            let taken_back = self
-                .agree(&name, Command::DeleteTopic { id }, Permit::Node)
-                .await;
+            let delete = Command::DeleteTopic { id };
+            let taken_back = self.agree(&name, delete, Permit::Node).await;
             tracing::warn!(topic = %name, %error, removed = taken_back.is_ok(), "could not create topic");
             return Err(error);
         }
@@ -253,10 +252,9 @@ impl Topics {
         min: u16,
         permit: Permit<'_>,
     ) -> Result<CommandOutcome, TopicError> {
-        let (copies, in_sync_min) = (None, Some(Some(min)));
         let changes = ReplicationChanges {
-            copies,
-            in_sync_min,
+            copies: None,
+            in_sync_min: Some(Some(min)),
         };
         let command = Command::ConfigureReplication { id, changes };
         self.agree(name, command, permit).await
@@ -381,12 +379,22 @@ pub(super) fn requesting_in_sync_min(
     min: Option<u16>,
     replication: ReplicationChanges,
 ) -> Command {
+    let property = (REQUESTED_MIN_ISR.to_owned(), min.map(|it| it.to_string()));
+    updating(id, replication, vec![property])
+}
+
+/// Returns a command that changes the replication settings, and sets or removes properties.
+pub(super) fn updating(
+    id: TopicId,
+    replication: ReplicationChanges,
+    properties: Vec<(String, Option<String>)>,
+) -> Command {
     Command::UpdateTopic(Box::new(TopicUpdate {
         id,
         settings: TopicChanges::default(),
         replication,
         is_compacted: None,
-        properties: vec![(REQUESTED_MIN_ISR.to_owned(), min.map(|it| it.to_string()))],
+        properties,
     }))
 }
 

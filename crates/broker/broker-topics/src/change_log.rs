@@ -9,6 +9,7 @@ use std::sync::Arc;
 use broker_api::environment::Cluster;
 use broker_partitions::revision::RevisionWatcher;
 use catalog::{Catalog, Topic};
+use links::prelude::*;
 use model::{Mode, NodeId, TopicId};
 use parking_lot::Mutex;
 use sorted::SortedSet;
@@ -41,10 +42,8 @@ impl ChangeLog {
         let mut changes = self.cluster.changes();
         loop {
             self.log_up_to(&Arc::clone(&changes.borrow_and_update()));
-            if !matches!(
-                stopped.unless_changed(changes.changed()).await,
-                Some(Ok(()))
-            ) {
+            let changed = stopped.unless_changed(changes.changed()).await;
+            if !matches!(changed, Some(Ok(()))) {
                 // Log the leadership transfers that the shutdown has just made.
                 return self.log_up_to(&self.cluster.catalog());
             }

@@ -25,7 +25,7 @@ use model::{Mode, NodeId, PartitionIndex, TopicId, TopicName};
 use wire::cursor::Cursor;
 
 use super::Topics;
-use super::change::refused;
+use super::change::{refused, updating};
 use super::placement::overridden;
 use super::restore::public_properties;
 
@@ -175,11 +175,7 @@ impl Topics {
             update.id = self.topic(name)?.id;
         }
         let id = update.id;
-        if update
-            .properties
-            .iter()
-            .any(|(name, _)| name == RETENTION_POLICY)
-        {
+        if update.properties.iter().any(|it| it.0 == RETENTION_POLICY) {
             self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
         }
         if update.is_compacted.is_some()
@@ -235,17 +231,11 @@ impl Topics {
         name: &str,
         value: String,
     ) -> Result<(), TopicError> {
-        let update = TopicUpdate {
-            id: topic.id,
-            settings: TopicChanges::default(),
-            replication: ReplicationChanges::default(),
-            is_compacted: None,
-            properties: vec![(name.to_owned(), Some(value))],
-        };
-        let command = Command::UpdateTopic(Box::new(update));
-        self.agree(&topic.name, command, Permit::Node)
-            .await
-            .map(drop)
+        self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
+        let properties = vec![(name.to_owned(), Some(value))];
+        let command = updating(topic.id, ReplicationChanges::default(), properties);
+        self.agree(&topic.name, command, Permit::Node).await?;
+        Ok(())
     }
 
     /// Grows a topic to `count` partitions without a successor. `count` must exceed that of every predecessor too.

@@ -1,6 +1,6 @@
 //! Saves where each partition's window of message ids starts, and rebuilds the ids from there after a restart.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use broker_api::error::PublishError;
 use broker_partitions::log_reader::{BatchVisibility, LogReader};
@@ -24,18 +24,14 @@ impl Topics {
         Box::pin(metadata.run(move |db| db.save_id_windows(&[(id, start)]))).await?;
         let before = replica.snapshot.id_window_start.lock().replace(start);
         if before.is_none() {
-            self.snapshots.with_ids.lock().push(Arc::downgrade(replica));
+            self.snapshots.with_ids.add(replica);
         }
         Ok(())
     }
 
     /// Expires old ids, and saves the windows that have moved.
     pub(super) async fn advance_id_windows(&self) {
-        let replicas: Vec<Arc<Replica>> = {
-            let mut with_ids = self.snapshots.with_ids.lock();
-            with_ids.retain(|replica| replica.strong_count() > 0);
-            with_ids.iter().filter_map(Weak::upgrade).collect()
-        };
+        let replicas = self.snapshots.with_ids.live();
         let windows = replicas.into_iter().map(|it| (it.id_window_start(), it));
         let moved: Vec<_> = windows
             .filter(|(start, it)| *it.snapshot.id_window_start.lock() != Some(*start))

@@ -38,6 +38,7 @@ use broker_partitions::revision::RevisionCounter;
 use broker_partitions::topic::{GossipTopic, Topic};
 use broker_remote::RpcClient;
 use futures_util::future::BoxFuture;
+use links::prelude::*;
 use model::{Mode, PartitionId, TopicId, TopicName};
 use parking_lot::RwLock;
 use sorted::SortedMap;
@@ -144,7 +145,7 @@ impl Topics {
     /// Returns true for a gossip topic, and for every predecessor of a topic that is now in gossip mode.
     pub fn is_or_became_gossip(&self, id: TopicId) -> bool {
         self.any_by_id(id).is_some_and(|it| {
-            !it.needs_leaders() || it.is_superseded() && self.gossip_by_name(&it.name).is_some()
+            !it.needs_leaders() || it.is_closed() && self.gossip_by_name(&it.name).is_some()
         })
     }
 
@@ -186,7 +187,7 @@ impl Topics {
         maps.by_id.insert(topic.id, Arc::clone(topic));
         maps.gossip
             .extend(topic.as_gossip().map(|it| (topic.id, it)));
-        if !topic.is_superseded() && !is_hidden {
+        if !topic.is_closed() && !is_hidden {
             maps.by_name.insert(topic.name.clone(), Arc::clone(topic));
         }
         drop(maps);

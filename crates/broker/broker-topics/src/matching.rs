@@ -8,6 +8,7 @@ use broker_api::error::{FetchError, GroupError, LimitExceeded, TopicError};
 use broker_api::{FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, IdPrefix, Origin, TopicSet};
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
+use links::prelude::*;
 use model::{Timestamp, TopicName};
 use sorted::SortedMap;
 use tokio::time::timeout;

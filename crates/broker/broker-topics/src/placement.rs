@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{InvalidSetting, LimitExceeded, TopicError};
-use broker_partitions::revision::{RevisionWatcher, every};
+use broker_partitions::revision::every;
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_REPLICATION;
 use catalog::{Catalog, Command, NodeState};
@@ -25,20 +25,16 @@ pub const CHANGES_PER_COMMAND_MAX: usize = 500;
 
 impl Topics {
     /// Keeps all partitions fully replicated and evenly spread, while this node is the controller. Runs until shutdown.
-    pub async fn balance_replicas(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn balance_replicas(self: Arc<Self>) {
         let mut ticks = every(CHECK_INTERVAL);
         let mut seen = None;
-        while stopped.unless_changed(ticks.tick()).await.is_some() {
+        loop {
+            ticks.tick().await;
             let revision = self.node.catalog().revision();
-            if seen == Some(revision)
-                || self.node.cluster.overview().controller != Some(self.node.id())
+            if seen != Some(revision)
+                && self.node.cluster.overview().controller == Some(self.node.id())
             {
-                continue;
-            }
-            tokio::select! {
-                biased;
-                () = stopped.changed() => return,
-                is_done = self.place_replicas() => seen = is_done.then_some(revision),
+                seen = self.place_replicas().await.then_some(revision);
             }
         }
     }
@@ -158,10 +154,8 @@ impl Topics {
 
     /// Returns the assigned replicas of a gossip topic, followed by the substitutes for lost ones.
     pub fn replicas_and_substitutes(&self, topic: &Topic) -> Vec<NodeId> {
-        let (mut nodes, lost) = (
-            self.assigned_replicas(topic),
-            self.node.rebuild.lost_nodes(),
-        );
+        let mut nodes = self.assigned_replicas(topic);
+        let lost = self.node.rebuild.lost_nodes();
         if nodes.iter().any(|node| lost.contains(node)) {
             let mut substitutes = self.assign_without(topic, &lost);
             substitutes.retain(|node| !nodes.contains(node));

@@ -27,6 +27,7 @@ use broker_partitions::topic::duplicates::DuplicateTracker;
 use broker_partitions::transaction_table::{self, TransactionTable};
 use broker_partitions::waiters::Waiters;
 use futures_util::future::BoxFuture;
+use links::prelude::*;
 use model::{LeaderEpoch, Offset, OriginEpoch, PartitionId, PartitionIndex, Timestamp};
 use parking_lot::Mutex;
 use seglog::{Bounds, PartitionSettings, ReadError, Store, StoreError};
@@ -64,7 +65,7 @@ pub struct ReplicaResources {
 pub enum ReplicaOpenError {
     /// A write to the store or to `hark.db` failed.
     #[error("{0}")]
-    Topic(TopicError),
+    Topic(#[from] TopicError),
     /// The stored data cannot be read.
     #[error("{0}")]
     Unreadable(String),
@@ -116,9 +117,8 @@ impl Topics {
                 inventory.id_windows.remove(&id);
                 let is_inherited = before.as_ref().is_some_and(|it| it.held.contains(&index));
                 self.open_replica(topic, id, (held, transactions), is_inherited);
-                if let Some(copy) = topic
-                    .replica(index)
-                    .filter(|_| inventory.copies.contains(&id))
+                if inventory.copies.contains(&id)
+                    && let Some(copy) = topic.replica(index)
                 {
                     copy.commit_copied();
                 }
@@ -150,10 +150,8 @@ impl Topics {
         let now = self.node.time();
         let restarted = new.iter().filter(|_| topic.needs_leaders());
         let restarted = restarted.map(|index| {
-            (
-                topic.partition_id(*index),
-                self.start_of_new(topic, *index, now),
-            )
+            let start = self.start_of_new(topic, *index, now);
+            (topic.partition_id(*index), start)
         });
         let restarted = restarted.filter(|(_, start)| *start > Offset::ZERO);
         let led = new.iter().filter_map(|index| {
@@ -253,7 +251,7 @@ impl Topics {
             unsettled: Arc::clone(&shared.unsettled),
             spent_epochs: Arc::clone(&shared.spent_epochs),
             grown: is_own.then(|| Arc::clone(&shared.grown)),
-            closed: Arc::clone(&topic.state.superseded),
+            closed: Arc::clone(&topic.state.closed),
             follows_others: topic.needs_leaders()
                 && !self.node.catalog().before(topic.id).is_empty(),
             rollback: (topic.needs_leaders() && !topic.name.is_internal())
@@ -265,14 +263,10 @@ impl Topics {
         };
         let replica = Arc::new(Replica::new(id, held, cache, context));
         if replica.snapshot.has_producers.load(Ordering::Relaxed) {
-            self.snapshots
-                .replicas
-                .lock()
-                .push(Arc::downgrade(&replica));
+            self.snapshots.replicas.add(&replica);
         }
         if replica.snapshot.id_window_start.lock().is_some() {
-            let with_ids = &self.snapshots.with_ids;
-            with_ids.lock().push(Arc::downgrade(&replica));
+            self.snapshots.with_ids.add(&replica);
         }
         if let Some(table) = transactions {
             self.track_transactions(&replica, table);
@@ -323,20 +317,15 @@ impl OpenPlan {
         let open = self.open.into_iter();
         let found = open.map(|(id, saved, id_window_start)| {
             let ids = (MessageIdTable::new(Arc::clone(&self.ids)), id_window_start);
-            let snapshot = saved
-                .is_some()
-                .then(|| metadata.transactions(id))
-                .transpose()
-                .map_err(noted)?;
+            let snapshot = match saved {
+                Some(_) => metadata.transactions(id).map_err(noted)?,
+                None => None,
+            };
             let held = find(store, id, saved, ids, self.duplicates.as_deref())?;
-            let table = snapshot
-                .flatten()
-                .map(|it| transaction_table::replay(store, (id, held.bounds), Some(it), false));
-            Ok((
-                id.index,
-                held,
-                table.transpose().map_err(|error| unreadable(id, &error))?,
-            ))
+            let replay = |it| transaction_table::replay(store, (id, held.bounds), Some(it), false);
+            let table = snapshot.map(replay).transpose();
+            let table = table.map_err(|error| unreadable(id, &error))?;
+            Ok((id.index, held, table))
         });
         found.collect()
     }
@@ -409,12 +398,6 @@ fn replay(
 
 fn unreadable(id: PartitionId, error: &ReadError) -> ReplicaOpenError {
     ReplicaOpenError::Unreadable(format!("partition {id} cannot be read: {error}"))
-}
-
-impl From<TopicError> for ReplicaOpenError {
-    fn from(error: TopicError) -> Self {
-        Self::Topic(error)
-    }
 }
 
 impl From<StoreError> for ReplicaOpenError {

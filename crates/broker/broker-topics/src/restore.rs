@@ -4,6 +4,7 @@
 //! gossip link become partitions too, because their nodes need not exist in this cluster. A topic in gossip mode then gets
 //! an empty successor in that mode.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,15 +15,15 @@ use broker_partitions::topic::Topic;
 use catalog::{
     Catalog, Command, FINAL_OFFSETS_MAX, FinalOffset, MQTT_CLAIM_PROPERTY, OWN_PROPERTY_PREFIX,
     Properties, RESTORED_PROPERTY, RESTORING_PROPERTY, ReplicationChanges, ReplicationSettings,
-    TopicChanges, TopicDefinition, TopicUpdate, VERSION_OF_DENSE_OFFSETS, VERSION_OF_MQTT,
+    TopicDefinition, VERSION_OF_DENSE_OFFSETS, VERSION_OF_MQTT,
 };
+use links::prelude::*;
 use model::{
-    Mode, NodeId, OFFSETS_PER_EPOCH, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId,
-    TopicName,
+    Mode, OFFSETS_PER_EPOCH, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId, TopicName,
 };
 
 use super::Topics;
-use super::change::refused;
+use super::change::{refused, updating};
 use super::switch::later_than_all;
 
 impl Topics {
@@ -97,15 +98,11 @@ impl Topics {
                 return failure.map_or(Ok((links, replication)), Err);
             };
             if let (Command::DefineTopic(new), true) = (&command, saved.is_signed) {
-                self.agree(
-                    name,
-                    Command::Sign {
-                        id: new.id,
-                        is_on: true,
-                    },
-                    permit,
-                )
-                .await?;
+                let sign = Command::Sign {
+                    id: new.id,
+                    is_on: true,
+                };
+                self.agree(name, sign, permit).await?;
             }
             self.agree(name, command, permit).await?;
         }
@@ -120,20 +117,13 @@ impl Topics {
             return Ok(());
         }
         let now = self.node.time().as_millis().to_string();
-        let update = TopicUpdate {
-            id,
-            settings: TopicChanges::default(),
-            replication: ReplicationChanges::default(),
-            is_compacted: None,
-            properties: vec![
-                (RESTORING_PROPERTY.into(), None),
-                (RESTORED_PROPERTY.into(), Some(now)),
-            ],
-        };
-        let command = Command::UpdateTopic(Box::new(update));
-        self.agree(&topic.name, command, Permit::Node)
-            .await
-            .map(drop)
+        let properties = vec![
+            (RESTORING_PROPERTY.into(), None),
+            (RESTORED_PROPERTY.into(), Some(now)),
+        ];
+        let command = updating(id, ReplicationChanges::default(), properties);
+        self.agree(&topic.name, command, Permit::Node).await?;
+        Ok(())
     }
 
     /// Returns the next command that completes the `links` which exist, or `None` if none is missing.
@@ -144,18 +134,18 @@ impl Topics {
         replication: ReplicationSettings,
         links: &[TopicId],
     ) -> Result<Option<Command>, TopicError> {
-        let places =
-            |id, partitions| self.places_of(catalog, (id, &saved.name), partitions, replication);
+        let places = |id: TopicId, partitions: Range<u32>| {
+            let places = catalog.preview_range(id, partitions, self.placeable(replication.copies));
+            places.map_err(|refusal| refused(refusal.into(), &saved.name))
+        };
         let (next, missing) = (self.new_topic_id(), saved.links.get(links.len()));
         let Some(current) = links.last().and_then(|id| catalog.topic_by_id(*id)) else {
             let first = missing.ok_or(TopicError::Unavailable(Outage::CatalogBehind))?;
             let places = places(next, 0..initial_partitions(first))?;
             let mut properties = Properties::from_iter(saved.properties.iter().cloned());
             properties.insert(RESTORING_PROPERTY.into(), backup.into());
-            properties.insert(
-                RESTORED_PROPERTY.into(),
-                self.node.time().as_millis().to_string(),
-            );
+            let now = self.node.time().as_millis().to_string();
+            properties.insert(RESTORED_PROPERTY.into(), now);
             return Ok(Some(Command::DefineTopic(Box::new(TopicDefinition {
                 id: next,
                 name: saved.name.clone(),
@@ -177,11 +167,9 @@ impl Topics {
         let Some(link) = saved.links.get(links.len() - 1) else {
             return Ok(None);
         };
-        let (id, first, count) = (
-            current.id,
-            current.partitions.len() as u32,
-            link.logs.len() as u32,
-        );
+        let id = current.id;
+        let first = current.partitions.len() as u32;
+        let count = link.logs.len() as u32;
         let switch = |mode, places, at| Command::SwitchMode {
             id,
             next,
@@ -216,25 +204,8 @@ impl Topics {
         })
     }
 
-    fn places_of(
-        &self,
-        catalog: &Catalog,
-        (id, name): (TopicId, &TopicName),
-        partitions: std::ops::Range<u32>,
-        replication: ReplicationSettings,
-    ) -> Result<Vec<Vec<NodeId>>, TopicError> {
-        let places = catalog.preview_range(id, partitions, self.placeable(replication.copies));
-        places.map_err(|refusal| refused(refusal.into(), name))
-    }
-
     fn fitted(&self, saved: ReplicationSettings) -> ReplicationSettings {
-        let hubs = u16::try_from(self.node.catalog().hubs().count())
-            .unwrap_or(u16::MAX)
-            .max(1);
-        let most = saved
-            .copies
-            .unwrap_or(self.node.options.default_copies)
-            .min(hubs);
+        let most = self.in_sync_max(saved.copies);
         ReplicationSettings {
             copies: saved.copies.map(|_| most),
             in_sync_min: saved.in_sync_min.map(|it| it.min(most)),
@@ -288,12 +259,8 @@ fn initial_partitions(link: &SavedChainLink) -> u32 {
 
 /// Moves the creation time of a successor forward until its offsets follow the link's, in case this cluster's clock is behind.
 fn later_than_offsets(link: &SavedChainLink, at: Timestamp) -> Timestamp {
-    let end = link
-        .logs
-        .iter()
-        .map(|log| log.end)
-        .max()
-        .unwrap_or_default();
+    let ends = link.logs.iter().map(|log| log.end);
+    let end = ends.max().unwrap_or_default();
     let lacking = end.since(OriginEpoch::after(Offset::ZERO, at).first_offset());
     at.after(Duration::from_secs(lacking.div_ceil(OFFSETS_PER_EPOCH)))
 }

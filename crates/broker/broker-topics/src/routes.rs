@@ -104,15 +104,11 @@ impl Router<'_> {
         if topic.needs_leaders() {
             return (!topic.is_local(index)).then(|| self.led(topic, index))?;
         }
-        let assigned = self
-            .sick
-            .contains(&self.me())
-            .then(|| self.topics.assigned_replicas(topic))?;
-        let route = self.origin_log(&assigned, index);
-        route
-            .leader
-            .is_some_and(|it| !self.sick.contains(&it))
-            .then_some(route)
+        if !self.sick.contains(&self.me()) {
+            return None;
+        }
+        let route = self.origin_log(&self.topics.assigned_replicas(topic), index);
+        (!self.sick.contains(&route.leader?)).then_some(route)
     }
 
     /// Returns an in-sync replica of each of these partitions that has one in a rack: this node, else the leader. If this
@@ -125,11 +121,8 @@ impl Router<'_> {
     ) -> SortedMap<PartitionIndex, NodeId> {
         let assigned = (!topic.needs_leaders()).then(|| self.topics.assigned_replicas(topic));
         let is_near = |node: &NodeId| {
-            let known = self
-                .catalog
-                .node(*node)
-                .filter(|it| it.rack.as_deref() == Some(rack));
-            known.is_some()
+            let known = self.catalog.node(*node);
+            known.is_some_and(|it| it.rack.as_deref() == Some(rack))
                 && self.has_door(*node)
                 && !self.is_fenced(*node)
                 && !self.sick.contains(node)
@@ -145,10 +138,8 @@ impl Router<'_> {
                 return Some((*index, route.leader?));
             }
             let near = route.isr.iter().copied().filter(is_near);
-            Some((
-                *index,
-                near.min_by_key(|it| (*it != self.me(), Some(*it) != route.leader))?,
-            ))
+            let best = near.min_by_key(|it| (*it != self.me(), Some(*it) != route.leader))?;
+            Some((*index, best))
         };
         indexes.iter().filter_map(nearest).collect()
     }

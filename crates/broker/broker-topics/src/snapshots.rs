@@ -27,15 +27,31 @@ const WRITE_BYTES: usize = 4 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {
     /// The replicas that idempotent producers write to.
-    pub(super) replicas: Mutex<Vec<Weak<Replica>>>,
-    pub(super) transactional: Mutex<Vec<Weak<Replica>>>,
+    pub(super) replicas: ReplicaList,
+    pub(super) transactional: ReplicaList,
     /// The replicas that have had message ids.
-    pub(super) with_ids: Mutex<Vec<Weak<Replica>>>,
+    pub(super) with_ids: ReplicaList,
     /// The bytes that a restart would have to replay.
     unsaved_bytes: AtomicU64,
     save_now: Notify,
     /// Held while snapshots are saved. Those of transactions build on each other.
     pub(super) saving: tokio::sync::Mutex<()>,
+}
+
+/// A list that does not keep its replicas open.
+#[derive(Debug, Default)]
+pub(super) struct ReplicaList(Mutex<Vec<Weak<Replica>>>);
+
+impl ReplicaList {
+    pub(super) fn add(&self, replica: &Arc<Replica>) {
+        self.0.lock().push(Arc::downgrade(replica));
+    }
+
+    pub(super) fn live(&self) -> Vec<Arc<Replica>> {
+        let mut replicas = self.0.lock();
+        replicas.retain(|replica| replica.strong_count() > 0);
+        replicas.iter().filter_map(Weak::upgrade).collect()
+    }
 }
 
 impl Topics {
@@ -89,7 +105,7 @@ impl Topics {
     /// Registers a replica for periodic producer snapshots.
     pub fn has_producers(&self, replica: &Arc<Replica>) {
         if !replica.snapshot.has_producers.swap(true, Ordering::AcqRel) {
-            self.snapshots.replicas.lock().push(Arc::downgrade(replica));
+            self.snapshots.replicas.add(replica);
         }
     }
 
@@ -103,11 +119,7 @@ impl Topics {
     async fn save_producers_if(&self, is_due: &(dyn Fn(&Replica) -> bool + Sync)) -> bool {
         let _saving = self.snapshots.saving.lock().await;
         self.snapshots.unsaved_bytes.store(0, Ordering::Relaxed);
-        let mut replicas = Vec::new();
-        self.snapshots.replicas.lock().retain(|replica| {
-            replicas.extend(replica.upgrade());
-            replica.strong_count() > 0
-        });
+        let mut replicas = self.snapshots.replicas.live();
         replicas.retain(|it| is_due(it));
         let (mut saved, mut bytes) = (self.changed_duplicates(), 0);
         let mut rest = replicas.iter();
@@ -129,10 +141,8 @@ impl Topics {
                 }
             }
             let written = self.node.metadata.run(move |db| db.save_producers(&saved));
-            if let Err(error) = written
-                .await
-                .and(self.save_transactions(transactional).await)
-            {
+            let written = written.await;
+            if let Err(error) = written.and(self.save_transactions(transactional).await) {
                 tracing::warn!(%error, "could not save the producer snapshots; the next start replays more of the logs");
                 // Mark the replicas as dirty again.
                 for replica in &replicas {

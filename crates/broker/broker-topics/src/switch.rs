@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::{InvalidSetting, Outage, PublishError, TopicError};
-use broker_api::{REQUESTED_MIN_ISR, ReadStart, TopicDescription, is_unresolved};
+use broker_api::{REQUESTED_MIN_ISR, TopicDescription, is_unresolved};
 use broker_partitions::node::until_catalog_change;
 use broker_partitions::topic::{GossipTopic, Topic};
 use catalog::{Catalog, Command, ReplicationChanges, SuccessorLink, VERSION_OF_DENSE_OFFSETS};
+use links::{CatalogLinks as _, TopicLinks};
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, Offset, OriginEpoch, PartitionIndex, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, sleep};
@@ -107,20 +108,25 @@ impl Topics {
             if let Some(min) = requested.into_iter().chain(earlier).find(fits) {
                 self.set_in_sync_min(name, id, min, Permit::Node).await?;
             }
-        } else if let (None, Some(min)) = (requested, earlier)
-            && catalog.version() >= VERSION_OF_DENSE_OFFSETS
-        {
+        } else if let (None, Some(min)) = (requested, earlier) {
             let command = requesting_in_sync_min(id, Some(min), ReplicationChanges::default());
             self.agree(name, command, Permit::Node).await?;
         }
         Ok(())
     }
 
-    pub fn succession(&self, topic: &Topic) -> Option<Arc<SuccessorLink>> {
-        if !topic.is_superseded() {
-            return None;
+    /// Returns a partition's final end offset, once it is closed.
+    pub fn final_offset(&self, topic: &Topic, index: PartitionIndex) -> Option<Offset> {
+        let closed = self.succession(topic)?;
+        match index.0 < closed.partitions {
+            true => closed.end_of(index),
+            false => Some(Offset::ZERO),
         }
-        self.node.catalog().succession(topic.id).cloned()
+    }
+
+    /// Returns true once all partitions have their final offsets.
+    pub fn is_final(&self, topic: &Topic) -> bool {
+        self.succession(topic).is_some_and(|it| it.is_complete())
     }
 
     /// Returns the offset from which a superseded gossip topic's logs hold records written after the change of mode.
@@ -149,13 +155,10 @@ impl Topics {
         }
         // A restore closes its predecessors before it fills them.
         let is_final = topic.needs_leaders() && catalog.restoring(topic.id).is_none();
-        for (index, end) in catalog
-            .succession(topic.id)
-            .iter()
-            .filter(|_| is_final)
-            .flat_map(|it| &it.ends)
-        {
-            topic.partition(*index).inspect(|it| it.close_at(*end));
+        if let Some(succession) = catalog.succession(topic.id).filter(|_| is_final) {
+            for (index, end) in &succession.ends {
+                topic.partition(*index).inspect(|it| it.close_at(*end));
+            }
         }
     }
 
@@ -201,50 +204,24 @@ impl Topics {
             }
         }
     }
+}
 
-    /// Returns the predecessor in which `start` lies, if it does not lie in `topic` itself. An offset lies in the first
-    /// predecessor that has it in one of `partitions`, or in any partition.
-    pub fn predecessor_at(
-        &self,
-        topic: &Topic,
-        start: &ReadStart,
-        partitions: Option<&[PartitionIndex]>,
-    ) -> Option<Arc<Topic>> {
-        let catalog = self.node.catalog();
-        catalog.successions().next()?;
-        let mut before = catalog.before(topic.id).into_iter();
-        let id = match start {
-            ReadStart::Cursor(cursor) => before.find(|id| *id == cursor.topic()),
-            ReadStart::Earliest => before.next(),
-            ReadStart::Time(time) => before.find(|id| {
-                let after = catalog.succession(*id);
-                after.is_some_and(|after| after.since > *time)
-            }),
-            ReadStart::Offset(at) => before.find(|id| {
-                let after = catalog.succession(*id);
-                let has_it = |(index, end): &(_, Offset)| {
-                    at < end && partitions.is_none_or(|it| it.contains(index))
-                };
-                after.is_some_and(|after| after.ends.iter().any(has_it))
-            }),
-            ReadStart::Latest => None,
-        };
-        self.by_id(id?)
+impl TopicLinks for Topics {
+    type Topic = Topic;
+
+    fn succession(&self, topic: &Topic) -> Option<Arc<SuccessorLink>> {
+        topic
+            .is_closed()
+            .then(|| self.node.catalog().succession(topic.id).cloned())?
     }
 
-    /// Returns a topic's predecessors, newest first.
-    pub fn predecessors_of(&self, topic: &Topic) -> Vec<Arc<Topic>> {
+    fn predecessors_of(&self, topic: &Topic) -> Vec<Arc<Topic>> {
         let before = self.node.catalog().before(topic.id);
         let before = before.into_iter().rev();
         before.filter_map(|id| self.by_id(id)).collect()
     }
 
-    /// Returns the successor's id if a reader at `positions` has finished a closed topic.
-    pub fn next_after(
-        &self,
-        topic: &Topic,
-        positions: &[(PartitionIndex, Offset)],
-    ) -> Option<TopicId> {
+    fn next_after(&self, topic: &Topic, positions: &[(PartitionIndex, Offset)]) -> Option<TopicId> {
         let after = self.succession(topic).filter(|after| after.is_complete())?;
         let is_at_end = |(index, at): &(PartitionIndex, Offset)| match after.end_of(*index) {
             None | Some(Offset::ZERO) => true,

@@ -25,11 +25,8 @@ impl Topics {
             self.note_producer(replica, batch).await?;
         }
         let may_begin = !replica.is_origin_log() && !replica.has_transactions();
-        if may_begin
-            && batches
-                .iter()
-                .any(|it| self.needs_transactions(replica, it))
-        {
+        let needs_table = |batch: &Batch| self.needs_transactions(replica, batch);
+        if may_begin && batches.iter().any(needs_table) {
             self.note_transactions(replica).await?;
         }
         Ok(())
@@ -69,17 +66,12 @@ impl Topics {
 
     pub(super) fn track_transactions(&self, replica: &Arc<Replica>, table: TransactionTable) {
         replica.track_transactions(table, self.node.budget.transactions.share());
-        self.snapshots
-            .transactional
-            .lock()
-            .push(Arc::downgrade(replica));
+        self.snapshots.transactional.add(replica);
     }
 
     /// Returns the local replicas that have had a transaction.
     pub fn transactional_replicas(&self) -> Vec<Arc<Replica>> {
-        let mut replicas = self.snapshots.transactional.lock();
-        replicas.retain(|replica| replica.strong_count() > 0);
-        replicas.iter().filter_map(|it| it.upgrade()).collect()
+        self.snapshots.transactional.live()
     }
 
     /// Describes a replica so that counts of records are exact from each of `offsets`, its start and its last stable offset.
@@ -103,17 +95,11 @@ impl Topics {
     /// Corrects the count of a log's records after its start has moved.
     pub async fn recount_hidden(&self, replica: &Replica) {
         let start = replica.start();
-        if replica
-            .saved_hidden()
-            .is_some_and(|(_, it)| it.from < start && it.count > 0)
-        {
+        let saved = replica.saved_hidden();
+        if saved.is_some_and(|(_, it)| it.from < start && it.count > 0) {
             let _saving = self.snapshots.saving.lock().await;
-            for (from, count) in self
-                .count_hidden(replica, vec![start])
-                .await
-                .into_iter()
-                .flatten()
-            {
+            let counted = self.count_hidden(replica, vec![start]).await;
+            for (from, count) in counted.unwrap_or_default() {
                 replica.recounted_hidden(from, count);
             }
         }

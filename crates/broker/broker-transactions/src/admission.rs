@@ -31,11 +31,8 @@ impl Transactions {
         append.acks = Acks::Usual;
         let mut admissions = 0..ADMISSIONS_MAX;
         loop {
-            match self
-                .publish
-                .append_to_chain(topic, append.clone(), true)
-                .await
-            {
+            let appended = self.publish.append_to_chain(topic, append.clone(), true);
+            match appended.await {
                 Err(PublishError::NotAdmitted { log, producer }) if admissions.next().is_some() => {
                     Box::pin(self.admit(log, producer, transaction)).await?;
                 }
@@ -49,7 +46,7 @@ impl Transactions {
         &self,
         transaction: &TransactionContext,
         participant: Participant,
-        predecessors: Vec<TopicId>,
+        earlier_ids: Vec<TopicId>,
     ) -> Result<Serial, TransactionError> {
         let enrol = EnrolRequest {
             id: transaction.id.clone(),
@@ -57,7 +54,9 @@ impl Transactions {
             participants: vec![participant],
             enrolment: match transaction.enrols {
                 true => EnrolMode::Add,
-                false => EnrolMode::Verify { predecessors },
+                false => EnrolMode::Verify {
+                    predecessors: earlier_ids,
+                },
             },
         };
         self.enrol_all(enrol).await
@@ -77,11 +76,8 @@ impl Transactions {
         producer: ProducerId,
         transaction: &TransactionContext,
     ) -> Result<(), TransactionError> {
-        if let Some(replica) = self
-            .topics
-            .by_id(log.topic)
-            .and_then(|it| it.led(log.index))
-        {
+        let topic = self.topics.by_id(log.topic);
+        if let Some(replica) = topic.and_then(|it| it.led(log.index)) {
             return self.admit_locally(&replica, producer, transaction).await;
         }
         let request = |partition| rpc::Request::Admit {
@@ -111,12 +107,12 @@ impl Transactions {
         let ticket = replica
             .begin_admission(producer)
             .ok_or(Error::OutOfMemory)?;
-        let (target, predecessors) = (
-            ParticipantTarget::Log(replica.id),
-            self.node.catalog().before(replica.id.topic),
-        );
+        let target = ParticipantTarget::Log(replica.id);
+        // The client may have added the partition under an earlier id of its topic.
+        let mut earlier_ids = self.node.catalog().ids_of(replica.id.topic);
+        earlier_ids.pop();
         let serial = self
-            .enrol(transaction, Participant { target, producer }, predecessors)
+            .enrol(transaction, Participant { target, producer }, earlier_ids)
             .await?;
         ticket.admit(AdmissionPermit {
             epoch: transaction.producer.epoch,

@@ -121,14 +121,12 @@ impl Coordinator {
             machine.last_token += 1;
             let (token, time) = (CallId(machine.last_token), self.node.time());
             machine.answers.insert(token, answer);
-            self.step(
-                &mut machine,
-                Input::Request {
-                    token,
-                    request,
-                    time,
-                },
-            );
+            let input = Input::Request {
+                token,
+                request,
+                time,
+            };
+            self.step(&mut machine, input);
         }
         Ok(receiver)
     }

@@ -17,6 +17,7 @@ use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;
 use model::{NodeId, PartitionId, ProducerId, TopicId};
 use sorted::SortedMap;
+use tasks::Backoff;
 use tasks::join_all;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -26,8 +27,7 @@ use wire::transaction::{Outcome, Serial, Transaction};
 use crate::coordinator::Coordinator;
 use crate::{TRANSACTIONS, Transactions, rpc};
 
-const RETRY_INTERVAL_MIN: Duration = Duration::from_millis(10);
-const RETRY_INTERVAL_MAX: Duration = Duration::from_millis(500);
+const RETRIES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 /// The time that a leader waits for a marker's commit. The next attempt waits for the same marker.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -80,11 +80,8 @@ impl Transactions {
                 }
             }
         }
-        join(
-            self.mark_logs(coordinator, logs, &decision),
-            join_all(groups),
-        )
-        .await;
+        let logs = self.mark_logs(coordinator, logs, &decision);
+        join(logs, join_all(groups)).await;
         match decision.outcome {
             Outcome::Commit => self.node.counts.transactions.committed.add(1),
             Outcome::Abort => self.node.counts.transactions.aborted.add(1),
@@ -98,10 +95,10 @@ impl Transactions {
         let serial = decision.serial;
         let request =
             TransactionRequest::End(Transaction { producer, serial }, group, decision.outcome);
-        let mut pause = RETRY_INTERVAL_MIN;
+        let mut backoff = RETRIES;
         while let Err(error) = self.groups.call_for_transaction(request.clone()).await {
             tracing::debug!(%error, group = %name, "could not end a transaction in a group; retrying");
-            self.back_off(&mut pause).await;
+            self.back_off(&mut backoff).await;
         }
     }
 
@@ -111,7 +108,7 @@ impl Transactions {
         mut logs: Vec<(PartitionId, ProducerId)>,
         decision: &Decision,
     ) {
-        let mut pause = RETRY_INTERVAL_MIN;
+        let mut backoff = RETRIES;
         while !logs.is_empty() {
             let catalog = self.node.catalog();
             let own = TRANSACTIONS.locate_partition(&catalog, coordinator.index);
@@ -138,7 +135,7 @@ impl Transactions {
                 logs.retain(|(id, _)| fresh.partition(*id).is_some());
             }
             if !logs.is_empty() {
-                self.back_off(&mut pause).await;
+                self.back_off(&mut backoff).await;
             }
         }
     }
@@ -203,12 +200,8 @@ impl Transactions {
         let replica = topic.led(log.partition.index)?;
         self.node.registration.check().ok()?;
         self.topics.note_transactions(&replica).await.ok()?;
-        match replica.mark(
-            &*self.node.store,
-            epoch,
-            (log.producer, markers.serial),
-            markers.outcome,
-        ) {
+        let transaction = (log.producer, markers.serial);
+        match replica.mark(&*self.node.store, epoch, transaction, markers.outcome) {
             Ok(Some(outcome)) => outcome.await.ok()?.ok().map(drop),
             Ok(None) => Some(()),
             // A closed log without batches of the transaction gets no marker, so the catalog must vouch for its leader.
@@ -224,9 +217,9 @@ impl Transactions {
         }
     }
 
-    async fn back_off(&self, pause: &mut Duration) {
-        Box::pin(until_catalog_change(&*self.node.cluster, *pause)).await;
-        *pause = RETRY_INTERVAL_MAX.min(*pause * 2);
+    async fn back_off(&self, backoff: &mut Backoff) {
+        let delay = backoff.next_delay();
+        Box::pin(until_catalog_change(&*self.node.cluster, delay)).await;
     }
 }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use broker_groups::message::staged::TransactionRequest;
 use broker_partitions::replica::Replica;
-use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::transaction_table::OpenTransaction;
 use groups::GroupName;
 use model::PartitionIndex;
@@ -30,17 +29,12 @@ enum Suspect {
 }
 
 impl Transactions {
-    pub async fn abort_orphans(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn abort_orphans(self: Arc<Self>) {
         let mut seen = SortedSet::new();
         loop {
-            let round = async {
-                self.replay_damaged().await;
-                self.resolve(&mut seen).await;
-                sleep(INTERVAL).await;
-            };
-            if stopped.unless_changed(round).await.is_none() {
-                return;
-            }
+            self.replay_damaged().await;
+            self.resolve(&mut seen).await;
+            sleep(INTERVAL).await;
         }
     }
 

@@ -103,12 +103,8 @@ impl Transactions {
 impl Pauses {
     /// Returns the time at which the last pause ends, if there is one.
     pub(crate) fn until(&self) -> Option<Instant> {
-        self.ends
-            .lock()
-            .values()
-            .copied()
-            .max()
-            .filter(|end| *end > Instant::now())
+        let last = self.ends.lock().values().copied().max();
+        last.filter(|end| *end > Instant::now())
     }
 
     pub(crate) async fn wait(&self) {

@@ -31,10 +31,8 @@ impl Transactions {
             return self.describe_locally(index, id).await;
         }
         let (coordinator, id) = (location.partition, id.clone());
-        match self
-            .request(location, rpc::Request::Describe { coordinator, id })
-            .await?
-        {
+        let request = rpc::Request::Describe { coordinator, id };
+        match self.request(location, request).await? {
             rpc::Response::Described(described) => described,
             _ => Err(failed(unexpected_response(location.node))),
         }
@@ -142,37 +140,27 @@ impl Transactions {
             return Some(self.local_unfinished());
         }
         let limit = broker_remote::CALL_TIMEOUT + self.node.cluster.failure_grace();
-        match self
-            .remote
-            .request(node, revision, rpc::Request::Unfinished, limit)
-            .await
-        {
+        let request = rpc::Request::Unfinished;
+        match self.remote.request(node, revision, request, limit).await {
             Ok(rpc::Response::Unfinished(list)) => Some(list),
             _ => None,
         }
     }
 
-    fn described(
-        &self,
-        Description {
-            id,
-            state,
-            participants,
-        }: Description,
-    ) -> TransactionDescription {
+    fn described(&self, found: Description) -> TransactionDescription {
+        let state = found.state;
         let (mut partitions, mut groups) = (Vec::new(), Vec::new());
-        for participant in participants {
+        for participant in found.participants {
             match participant.target {
-                ParticipantTarget::Log(log) => partitions.extend(
-                    self.topics
-                        .by_id(log.topic)
-                        .map(|it| (it.name.clone(), log.index)),
-                ),
+                ParticipantTarget::Log(log) => {
+                    let topic = self.topics.by_id(log.topic);
+                    partitions.extend(topic.map(|it| (it.name.clone(), log.index)));
+                }
                 ParticipantTarget::Group(name) => groups.push(name.to_string()),
             }
         }
         TransactionDescription {
-            id,
+            id: found.id,
             producer: state.producer,
             phase: state.phase,
             timeout: state.timeout,
@@ -187,14 +175,9 @@ pub(crate) fn local_producers(
     topic: &Topic,
     partitions: Vec<PartitionIndex>,
 ) -> Vec<(PartitionIndex, Vec<ActiveProducer>)> {
-    let producers = |index| {
-        topic
-            .replica(index)
-            .map(|it| it.active_producers())
-            .unwrap_or_default()
+    let of_partition = |index| {
+        let producers = topic.replica(index).map(|it| it.active_producers());
+        (index, producers.unwrap_or_default())
     };
-    partitions
-        .into_iter()
-        .map(|index| (index, producers(index)))
-        .collect()
+    partitions.into_iter().map(of_partition).collect()
 }

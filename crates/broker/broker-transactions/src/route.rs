@@ -173,16 +173,11 @@ impl Transactions {
         request: Request,
     ) -> Result<Reply, TransactionError> {
         let coordinator = location.partition;
-        match self
-            .request(
-                location,
-                rpc::Request::Coordinator {
-                    coordinator,
-                    request,
-                },
-            )
-            .await?
-        {
+        let request = rpc::Request::Coordinator {
+            coordinator,
+            request,
+        };
+        match self.request(location, request).await? {
             rpc::Response::Replied(reply) => reply,
             _ => Err(failed(unexpected_response(location.node))),
         }

@@ -1,13 +1,14 @@
-//! The messages for the coordinators of transactions, and for the leaders of their logs. Supported from version 18 on.
+//! The messages for the coordinators of transactions, and for the leaders of their logs.
 
 use std::sync::Arc;
 
 use broker_api::error::TransactionError;
 use broker_api::{ActiveProducer, TransactionContext, TransactionDescription, TransactionList};
-use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Destination, PartitionEpoch, Rejection, Reply, RpcHandler, RpcRequest};
-use model::{NodeId, PartitionIndex, ProducerId, TopicId};
+use broker_remote::{
+    Destination, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler, RpcRequest,
+};
+use model::{PartitionIndex, ProducerId, TopicId};
 use transactions::TransactionalId;
 
 use crate::markers::{MarkedLog, Markers};
@@ -38,7 +39,7 @@ pub enum Request {
         topic: TopicId,
         partitions: Vec<PartitionEpoch>,
     },
-    /// Begins or ends a pause of the receiver's commits. Supported from version 19 on.
+    /// Begins or ends a pause of the receiver's commits.
     Pause {
         id: u64,
         is_paused: bool,
@@ -107,12 +108,7 @@ impl RpcRequest for Request {
 impl RpcHandler for Transactions {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        _: NodeId,
-        request: Request,
-        _: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {
             Ok(match request {
                 Request::Coordinator {
@@ -133,10 +129,8 @@ impl RpcHandler for Transactions {
                     producer,
                     transaction,
                 } => {
-                    let replica = self
-                        .topics
-                        .led_topic(topic, &[partition])?
-                        .led(partition.index);
+                    let topic = self.topics.led_topic(topic, &[partition])?;
+                    let replica = topic.led(partition.index);
                     let replica = replica.ok_or_else(|| Rejection::not_leader(&self.node, None))?;
                     Response::Admitted(self.admit_locally(&replica, producer, &transaction).await)
                 }
@@ -146,10 +140,8 @@ impl RpcHandler for Transactions {
                 Request::Mark(markers) => Response::Marked(self.write_markers(&markers).await),
                 Request::Producers { topic, partitions } => {
                     let topic = self.topics.led_topic(topic, &partitions)?;
-                    Response::Producers(local_producers(
-                        &topic,
-                        PartitionEpoch::indexes(&partitions),
-                    ))
+                    let indexes = PartitionEpoch::indexes(&partitions);
+                    Response::Producers(local_producers(&topic, indexes))
                 }
             })
         })

@@ -107,11 +107,8 @@ impl Transactions {
             producer,
             enrols: false,
         };
-        let written = timeout(
-            REQUEST_TIMEOUT,
-            self.write(&transaction, parts, input.map(|it| (staged_by, it))),
-        )
-        .await;
+        let writes = self.write(&transaction, parts, input.map(|it| (staged_by, it)));
+        let written = timeout(REQUEST_TIMEOUT, writes).await;
         match written.unwrap_or_else(|_| Err(timed_out())) {
             Ok(receipts) => attempt.commit(receipts).await,
             Err(error) => {
@@ -169,20 +166,14 @@ impl Transactions {
         input: Option<(Transaction, TransactInput)>,
     ) -> Result<Vec<Receipt>, TransactError> {
         let stage = async {
-            match input {
-                Some((by, input)) => {
-                    self.groups
-                        .call_for_transaction(TransactionRequest::Stage(by, input))
-                        .await
-                }
-                None => Ok(()),
-            }
+            let Some((by, input)) = input else {
+                return Ok(());
+            };
+            let request = TransactionRequest::Stage(by, input);
+            self.groups.call_for_transaction(request).await
         };
-        let appends = try_join_all(
-            parts
-                .into_iter()
-                .map(|it| self.append_part(transaction, it)),
-        );
+        let append = |part| self.append_part(transaction, part);
+        let appends = try_join_all(parts.into_iter().map(append));
         let (staged, appended) = join(Box::pin(stage), appends).await;
         staged?;
         let mut receipts = Vec::from_iter(appended?.into_iter().flatten());

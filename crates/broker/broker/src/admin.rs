@@ -32,13 +32,13 @@ use broker_publish::PublishService;
 use broker_read::ReadService;
 use broker_remote::RpcClient;
 use broker_topics::Topics;
+use links::prelude::*;
 use model::{Offset, PartitionId, PartitionIndex, Timestamp, TopicName};
 use seglog::StoreError;
-use tokio::time::{Instant, sleep};
+use tokio::time::timeout;
 
 /// Maximum wait for followers to apply a record deletion. A slower follower has left the in-sync set by then.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
-const DELETE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
 pub(crate) struct Admin {
@@ -66,6 +66,8 @@ impl Admin {
         let (me, health) = (self.node.id(), self.health_check());
         let storage_id = catalog.node(me).map(|node| node.storage);
         let (started, since) = self.started;
+        let waits_for = self.node.registration.waits_for();
+        let stranded = self.node.cluster.stranded();
         NodeStatus {
             node: me,
             cluster: catalog.cluster(),
@@ -87,13 +89,8 @@ impl Admin {
                 unavailable: health.unavailable_partitions(),
             },
             groups: self.groups.count(),
-            waits_for: self
-                .node
-                .registration
-                .waits_for()
-                .map(|it| with_node_names(&it)),
-            former_upload: self.former_upload.lock().clone(),
-            other_cluster: self.node.cluster.other_cluster(),
+            waits_for: waits_for.map(|it| with_node_names(&it)),
+            stranded: stranded.or_else(|| self.former_upload.lock().clone()),
             subscriptions: self.gossip.subscribed_topics(),
             recent_reads: self.gossip.recently_read_topics(),
             unsent_messages: self.gossip.unsent_messages(),
@@ -195,13 +192,11 @@ impl Admin {
 
     /// Waits until all in-sync replicas have applied the deletion, so that a failover cannot bring the records back.
     async fn until_deleted(&self, replica: &Replica, before: Offset) -> Result<(), FetchError> {
-        let until = Instant::now() + DELETE_TIMEOUT;
-        while !replica.is_deleted_before(before) {
-            if Instant::now() >= until || self.node.is_closed() {
-                return Err(FetchError::Unavailable(Outage::DeletionNotReplicated));
-            }
-            sleep(DELETE_POLL_INTERVAL).await;
-        }
-        Ok(())
+        let is_deleted = || replica.is_deleted_before(before);
+        let ended = replica.until(|| is_deleted() || self.node.is_closed());
+        let _ = timeout(DELETE_TIMEOUT, ended).await;
+        is_deleted()
+            .then_some(())
+            .ok_or(FetchError::Unavailable(Outage::DeletionNotReplicated))
     }
 }

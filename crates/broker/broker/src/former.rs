@@ -19,6 +19,7 @@ use broker_partitions::topic::Topic;
 use broker_publish::StoredRange;
 use catalog::Catalog;
 use futures_util::FutureExt as _;
+use links::prelude::*;
 use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicName};
 use seglog::Store;
 use sorted::{Order as _, SortedMap};
@@ -102,18 +103,14 @@ impl Services {
     async fn restored_topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
         self.topics.refresh().await?;
         let catalog = self.node.catalog();
-        let is_restored = catalog
-            .topics()
-            .any(|it| catalog.restored_at(it.id).is_some())
-            && catalog
-                .topics()
-                .all(|it| catalog.restoring(it.id).is_none());
+        let ids = || catalog.topics().map(|it| it.id);
+        let is_restored = ids().any(|id| catalog.restored_at(id).is_some())
+            && ids().all(|id| catalog.restoring(id).is_none());
         match self.topics.topic(name) {
-            Err(TopicError::Unknown(_)) if is_restored => Ok(self
-                .topics
-                .find_or_create_gossip(name, Permit::Node)
-                .await?
-                .0),
+            Err(TopicError::Unknown(_)) if is_restored => {
+                let created = self.topics.find_or_create_gossip(name, Permit::Node);
+                Ok(created.await?.0)
+            }
             found => found,
         }
     }
@@ -146,10 +143,8 @@ impl Services {
             }
         }));
         ranges.retain(|it| !it.offsets.is_empty());
-        if former
-            .catalog
-            .is_compacted(topic.logs.first().map_or(target.id, |it| it.topic))
-        {
+        let id = topic.logs.first().map_or(target.id, |it| it.topic);
+        if former.catalog.is_compacted(id) {
             return Ok(self.upload_newer_values(ranges, &target).await?);
         }
         let own = former.catalog.node(former.id).map(|it| it.slot.0);
@@ -183,11 +178,8 @@ impl Services {
         target: &Topic,
     ) -> SortedMap<PartitionIndex, Offset> {
         // A mistyped cluster id lets a node rejoin the cluster that it has just left.
-        if let Some(same) = topic
-            .logs
-            .first()
-            .and_then(|it| self.topics.gossip_by_id(it.topic))
-        {
+        let first = topic.logs.first();
+        if let Some(same) = first.and_then(|it| self.topics.gossip_by_id(it.topic)) {
             let mut logs = self.gossip.logs_everywhere(&same).await;
             logs.order_by(|a, b| a.extent.end.cmp(&b.extent.end));
             return logs.iter().map(|it| (it.index, it.extent.end)).collect();

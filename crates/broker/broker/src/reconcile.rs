@@ -36,7 +36,6 @@ use sorted::SortedSet;
 use tokio::time::sleep;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-const DRAIN_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
 pub(crate) struct Reconciler {
@@ -271,8 +270,8 @@ impl Reconciler {
         let topic = known
             .clone()
             .unwrap_or_else(|| self.new_topic(agreed, inventory));
-        if agreed.name.is_predecessor() && !topic.is_superseded() {
-            topic.state.superseded.store(true, Ordering::SeqCst);
+        if agreed.name.is_predecessor() && !topic.is_closed() {
+            topic.state.closed.store(true, Ordering::SeqCst);
             self.topics.retire(&topic);
         }
         // Update the leaders before opening replicas, so that no partition accepts a batch under an old leader epoch.
@@ -407,10 +406,9 @@ impl Reconciler {
 
 /// Rejects further batches, and waits until the accepted ones are on disk or have failed.
 async fn drain(topic: &Topic) {
-    topic.state.superseded.store(true, Ordering::SeqCst);
-    while !topic.replicas().all(|log| log.is_written()) {
-        sleep(DRAIN_INTERVAL).await;
-    }
+    topic.state.closed.store(true, Ordering::SeqCst);
+    let is_written = || topic.replicas().all(|log| log.is_written());
+    topic.waiters.changes.until(is_written).await;
 }
 
 /// Returns the replicas to create. A partition of a successor gets none until its start offset is known.
@@ -420,15 +418,11 @@ fn missing_replicas(
     inventory: &StoreInventory,
     me: NodeId,
 ) -> Vec<PartitionIndex> {
-    let partitions = topic.partitions.iter();
-    let missing = partitions.filter(|partition| {
-        let is_copied = inventory
-            .copies
-            .contains(&topic.partition_id(partition.index));
-        partition.replica().is_none() && (is_copied || partition.agreed().is_held_by(me))
+    let missing = topic.partitions.iter().filter(|partition| {
+        let id = topic.partition_id(partition.index);
+        partition.replica().is_none()
+            && (inventory.copies.contains(&id) || partition.agreed().is_held_by(me))
+            && catalog.first_offset(id).is_some()
     });
-    let missing = missing.map(|partition| partition.index);
-    missing
-        .filter(|index| catalog.first_offset(topic.partition_id(*index)).is_some())
-        .collect()
+    missing.map(|partition| partition.index).collect()
 }

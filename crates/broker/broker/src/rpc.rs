@@ -11,7 +11,7 @@ use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::Reader;
 use broker_remote::handler::reserve;
 use broker_remote::message::{encode_response, has_tag, request_body};
-use broker_remote::{Destination, Rejection, RpcHandler, RpcRequest};
+use broker_remote::{Destination, Rejection, RpcCall, RpcHandler, RpcRequest};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use model::NodeId;
@@ -141,7 +141,7 @@ impl<H: RpcHandler + 'static> Route for To<H> {
             is_served_during_shutdown: request.is_served_during_shutdown(),
             covers_response: request.covers_response(),
             response: Box::pin(async move {
-                let response = handler.handle(from, request, memory).await?;
+                let response = handler.handle(RpcCall { from, memory }, request).await?;
                 let size_hint = H::Request::response_size_hint(&response);
                 Ok(encode_response(&response, size_hint))
             }),

@@ -130,15 +130,7 @@ impl Services {
             replication: replication.clone(),
             gossip: gossip.clone(),
         });
-        let groups = Groups::new(
-            node.clone(),
-            remote.clone(),
-            topics.clone(),
-            replication.clone(),
-            gossip.clone(),
-            read.clone(),
-            publish.clone(),
-        );
+        let groups = Groups::new(read.clone(), publish.clone());
         let transactions = Transactions::new(
             node.clone(),
             remote.clone(),
@@ -228,41 +220,41 @@ impl Services {
         switching: &Arc<TopicSwitcher>,
     ) -> Tasks {
         let tasks = Tasks::default();
-        tasks.spawn(self, Self::expire_regularly);
+        tasks.spawn_graceful(self, Self::expire_regularly);
         tasks.spawn(&self.remote, RpcClient::watch_suspects);
-        tasks.spawn(&ChangeLog::new(self.node.cluster.clone()), ChangeLog::run);
+        tasks.spawn_graceful(&ChangeLog::new(self.node.cluster.clone()), ChangeLog::run);
         tasks.spawn(&self.watchdog, Watchdog::watch_clocks);
-        tasks.spawn(&self.topics, Topics::save_regularly);
+        tasks.spawn_graceful(&self.topics, Topics::save_regularly);
         tasks.spawn(&self.retention, Retention::compact_regularly);
         tasks.spawn(&self.admin.trimmer, Trimmer::trim_regularly);
         tasks.spawn(self, Self::compact_predecessors_regularly);
         tasks.spawn(self, Self::copy_predecessors);
-        tasks.spawn(reconciler, Reconciler::follow_catalog);
+        tasks.spawn_graceful(reconciler, Reconciler::follow_catalog);
         tasks.spawn(&self.publish, PublishService::refill_producer_ids);
         tasks.spawn(&self.topics, Topics::balance_replicas);
-        tasks.spawn(&self.replication, Replication::follow_leaders);
-        tasks.spawn(&self.replication, Replication::watch_followers);
+        tasks.spawn_graceful(&self.replication, Replication::follow_leaders);
+        tasks.spawn_graceful(&self.replication, Replication::watch_followers);
         tasks.spawn(&self.replication, Replication::renew_epochs);
         tasks.spawn(&self.replication, Replication::rebuild_replicas);
         tasks.spawn(&self.replication, Replication::scrub_regularly);
         tasks.spawn(&self.watchdog, Watchdog::watch_disk);
-        tasks.spawn(&self.gossip, Gossip::spread_logs);
-        tasks.spawn(&self.gossip, Gossip::attach_topics);
+        tasks.spawn_graceful(&self.gossip, Gossip::spread_logs);
+        tasks.spawn_graceful(&self.gossip, Gossip::attach_topics);
         tasks.spawn(&self.gossip, Gossip::take_back_logs);
         tasks.spawn(&self.gossip, Gossip::exchange_edge_reports);
-        tasks.spawn(switching, TopicSwitcher::close_predecessors);
+        tasks.spawn_graceful(switching, TopicSwitcher::close_predecessors);
         tasks.spawn(&self.adoption, TopicAdopter::announce_topics);
         tasks.spawn(&self.adoption, TopicAdopter::resolve_topics);
-        tasks.spawn(&self.gossip, Gossip::exchange_subscriptions);
-        tasks.spawn(&self.directory, NodeDirectory::share_profiles);
+        tasks.spawn_graceful(&self.gossip, Gossip::exchange_subscriptions);
+        tasks.spawn_graceful(&self.directory, NodeDirectory::share_profiles);
         tasks.spawn(&self.directory, NodeDirectory::fetch_listeners);
         tasks.spawn(&self.gossip, Gossip::announce_key);
-        tasks.spawn(&self.groups, Groups::run_coordinators);
-        tasks.spawn(&self.groups, Groups::exchange_progress);
-        tasks.spawn(&self.transactions, Transactions::run_coordinators);
+        tasks.spawn_graceful(&self.groups, Groups::run_coordinators);
+        tasks.spawn_graceful(&self.groups, Groups::exchange_progress);
+        tasks.spawn_graceful(&self.transactions, Transactions::run_coordinators);
         tasks.spawn(&self.transactions, Transactions::abort_orphans);
-        tasks.spawn(&self.scheduler, Scheduler::run_shards);
-        tasks.spawn(&self.mqtt, Mqtt::run_coordinators);
+        tasks.spawn_graceful(&self.scheduler, Scheduler::run_shards);
+        tasks.spawn_graceful(&self.mqtt, Mqtt::run_coordinators);
         tasks.spawn(&self.mqtt, Mqtt::maintain);
         tasks.spawn(&self.admin, Admin::record_history);
         tasks.spawn(&self.backups, Backups::check_copy);
@@ -282,11 +274,8 @@ impl Services {
                 self.retention.retain().await;
             }
             self.gossip.account_for_deletions().await;
-            if stopped
-                .unless_changed(self.retention.until_next_pass(began))
-                .await
-                .is_none()
-            {
+            let next_pass = self.retention.until_next_pass(began);
+            if stopped.unless_changed(next_pass).await.is_none() {
                 return;
             }
         }

@@ -29,20 +29,12 @@ pub fn reread_transactions(bytes: &[u8]) -> Option<Bytes> {
         topic: TopicId::from_bytes([0; 16]),
         index: PartitionIndex(0),
     };
-    Some(
-        TransactionTable::decode(bytes, Offset::MAX)?
-            .snapshot(partition)
-            .state
-            .into(),
-    )
+    let table = TransactionTable::decode(bytes, Offset::MAX)?;
+    Some(table.snapshot(partition).state.into())
 }
 
 /// Decodes a record of `__transactions`, and encodes it again.
 pub fn reread_coordinator_record(bytes: &[u8]) -> Option<Bytes> {
-    Some(
-        transactions::StateRecord::decode(bytes)
-            .ok()?
-            .encode()
-            .into(),
-    )
+    let record = transactions::StateRecord::decode(bytes).ok()?;
+    Some(record.encode().into())
 }

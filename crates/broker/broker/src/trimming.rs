@@ -14,12 +14,13 @@ use broker_groups::Groups;
 use broker_partitions::node::Node;
 use broker_partitions::partition::Partition;
 use broker_partitions::replica::Replica;
-use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use broker_read::ReadService;
 use broker_topics::Topics;
+use broker_topics::chain::Chain;
 use broker_topics::retention::Retention;
 use catalog::{DELETED_AT_PROPERTY, EMPTIED_PROPERTY, RETENTION_POLICY};
+use links::prelude::*;
 use model::{Offset, PartitionIndex, Timestamp, TopicId};
 use seglog::Health;
 use sorted::SortedMap;
@@ -57,22 +58,18 @@ struct Watched {
 }
 
 impl Trimmer {
-    pub(crate) async fn trim_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub(crate) async fn trim_regularly(self: Arc<Self>) {
         let mut watched = Watched::default();
         loop {
             let began = Instant::now();
-            let Some(is_urgent) = stopped.unless_changed(self.trim(&mut watched)).await else {
-                return;
+            let interval = if self.trim(&mut watched).await {
+                URGENT_INTERVAL
+            } else {
+                INTERVAL
             };
-            let interval = if is_urgent { URGENT_INTERVAL } else { INTERVAL };
             let pause = (began.elapsed() * PAUSE_FACTOR).clamp(interval, PAUSE_MAX);
-            let paused = async {
-                sleep(URGENT_INTERVAL).await;
-                let _ = timeout(pause - URGENT_INTERVAL, self.until_edge_needs_room()).await;
-            };
-            if stopped.unless_changed(paused).await.is_none() {
-                return;
-            }
+            sleep(URGENT_INTERVAL).await;
+            let _ = timeout(pause - URGENT_INTERVAL, self.until_edge_needs_room()).await;
         }
     }
 
@@ -123,15 +120,13 @@ impl Trimmer {
     }
 
     fn emptied_cuts(&self, topic: TopicId) -> Vec<Cut> {
-        let before = SortedMap::from_iter(self.node.catalog().emptied_before(topic));
-        let replicas = self
-            .replicas_of(topic)
-            .into_iter()
-            .filter(|it| it.is_origin_log());
-        let cuts = replicas.filter_map(|it| cut(it, &before));
+        let catalog = self.node.catalog();
+        let before = SortedMap::from_iter(catalog.emptied_before(topic));
+        let logs = self.replicas_of(topic).into_iter();
+        let logs = logs.filter(|it| it.is_origin_log());
+        let cuts = logs.filter_map(|it| cut(it, &before));
         // Records above a final offset are late, and have yet to move to the successor.
         let within_link = |(replica, before): Cut| {
-            let catalog = self.node.catalog();
             let succession = catalog.succession(replica.id.topic);
             let end = succession.and_then(|it| it.end_of(replica.id.index));
             (replica, end.map_or(before, |end| end.min(before)))
@@ -171,11 +166,8 @@ impl Trimmer {
         let catalog = self.node.catalog();
         // A restore adds the groups before it reveals the topic.
         let is_due = |id: &&TopicId| {
-            catalog.restoring(**id).is_none()
-                && self
-                    .replicas_of(**id)
-                    .iter()
-                    .any(|it| it.start() < it.end())
+            let has_records = |it: &Arc<Replica>| it.start() < it.end();
+            catalog.restoring(**id).is_none() && self.replicas_of(**id).iter().any(has_records)
         };
         let due = Vec::from_iter(topics.iter().filter(is_due).copied());
         let (mut cuts, mut is_urgent) = (Vec::new(), false);
@@ -190,11 +182,8 @@ impl Trimmer {
                 };
                 let finished = SortedMap::from_iter(finished);
                 self.remove_aborted(&topic, &finished).await;
-                for (replica, before) in self
-                    .replicas_of(*id)
-                    .into_iter()
-                    .filter_map(|it| cut(it, &finished))
-                {
+                let replicas = self.replicas_of(*id).into_iter();
+                for (replica, before) in replicas.filter_map(|it| cut(it, &finished)) {
                     let is_short = is_short(&topic, &replica);
                     is_urgent |= is_short;
                     let kept = match is_short || is_disk_full {
@@ -216,10 +205,8 @@ impl Trimmer {
         topic: &Arc<Topic>,
         finished: &SortedMap<PartitionIndex, Offset>,
     ) {
-        for log in topic
-            .replicas()
-            .filter(|it| it.has_transactions() && is_short(topic, it))
-        {
+        let logs = topic.replicas().filter(|it| it.has_transactions());
+        for log in logs.filter(|it| is_short(topic, it)) {
             let from = finished.get(&log.id.index).copied().unwrap_or_default();
             let rest = from.max(log.start())..log.stable_end();
             // Until the finished records are deleted, they may be what fills the log.
@@ -247,22 +234,14 @@ impl Trimmer {
     /// Asks the leaders for their log start offsets. Followers learn them by fetching, but stop that when their disk is full.
     async fn leaders_cuts(&self) -> Vec<Cut> {
         let mut cuts = Vec::new();
-        for topic in self
-            .topics
-            .replicated()
-            .iter()
-            .filter(|it| it.needs_leaders() && !it.name.is_internal())
-        {
-            let followed = topic
-                .replicas()
-                .filter(|it| it.start() < it.end() && !it.serves());
-            let followed = Vec::from_iter(followed);
+        let mut topics = self.topics.replicated();
+        topics.retain(|it| it.needs_leaders() && !it.name.is_internal());
+        for topic in &topics {
+            let mut followed = Vec::from_iter(topic.replicas());
+            followed.retain(|it| it.start() < it.end() && !it.serves());
             let indexes = Vec::from_iter(followed.iter().map(|it| it.id.index));
-            let starts = self
-                .read
-                .located(topic, &indexes, &ReadStart::Earliest)
-                .await;
-            let starts = SortedMap::from_iter(starts.unwrap_or_default());
+            let starts = self.read.located(topic, &indexes, &ReadStart::Earliest);
+            let starts = SortedMap::from_iter(starts.await.unwrap_or_default());
             cuts.extend(followed.into_iter().filter_map(|it| cut(it, &starts)));
         }
         cuts
@@ -285,10 +264,8 @@ impl Trimmer {
 
     /// Returns this node's replicas of a topic and its predecessors.
     fn replicas_of(&self, topic: TopicId) -> Vec<Arc<Replica>> {
-        let Some(chain) = self.topics.by_id(topic).map(|it| self.topics.chain(&it)) else {
-            return Vec::new();
-        };
-        chain.links().iter().flat_map(|it| it.replicas()).collect()
+        let chain = self.topics.by_id(topic).map(|it| self.topics.chain(&it));
+        chain.iter().flat_map(Chain::replicas).collect()
     }
 }
 

@@ -64,6 +64,24 @@ impl BackupClient {
     }
 }
 
+/// Makes the first call of a backup. Without a majority, returns what the server last knew, and true.
+pub async fn describe_source(client: &Client) -> Outcome<(ClusterSummary, bool)> {
+    let failure = match describe_cluster(client, false).await {
+        Ok(cluster) => return Ok((cluster, false)),
+        Err(failure) => failure,
+    };
+    match send(
+        client,
+        to_http(&Request::DescribeLastKnown),
+        Backoff::brief(),
+    )
+    .await
+    {
+        Ok(Response::Cluster(cluster)) => Ok((cluster, true)),
+        _ => Err(failure),
+    }
+}
+
 /// Makes the first call, which fails quickly if no server answers, or if `has_secrets` and the connection is not safe.
 pub async fn describe_cluster(client: &Client, has_secrets: bool) -> Outcome<ClusterSummary> {
     let request = to_http(&Request::DescribeCluster);

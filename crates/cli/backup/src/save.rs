@@ -20,7 +20,7 @@ use archive::contents::SavedAccess;
 use archive::{
     BackupProgress, ClusterSummary, CopiedLog, CopiedTopic, Manifest, Request, Response,
 };
-use backup_records::calls::{BackupClient, describe_cluster, unexpected};
+use backup_records::calls::{BackupClient, describe_source, unexpected};
 use backup_records::directory::Directory;
 use backup_records::log::{CopyError, LogCopier};
 use backup_records::meter::Meter;
@@ -62,7 +62,7 @@ pub struct BackupArgs {
     /// Drop the topics that the cluster has deleted, and the earlier states of those whose records were deleted.
     #[arg(long, env = "HARK_BACKUP_PRUNE", value_parser = BoolishValueParser::new())]
     prune: bool,
-    /// How long to wait for a part of the cluster that does not answer, before continuing without it.
+    /// How long to wait for an unavailable partition or coordinator, before continuing without it.
     #[arg(
         long,
         env = "HARK_BACKUP_RETRY_FOR",
@@ -76,6 +76,8 @@ pub struct BackupArgs {
 struct Run {
     copier: LogCopier,
     cluster: ClusterId,
+    /// True if the cluster has no majority, so that the server may not know its latest changes.
+    is_stale: bool,
     previous: Option<Manifest>,
     /// The index of each topic in `previous`. Of several states of one topic, it is the newest.
     previous_topics: SortedMap<TopicId, usize>,
@@ -85,8 +87,8 @@ struct Run {
 }
 
 pub async fn run(args: BackupArgs, keys: Keys, mut context: Context) -> Outcome {
-    let cluster = describe_cluster(&context.client, false).await?;
-    if cluster.encrypts && keys.is_none() {
+    let cluster = describe_source(&context.client).await?;
+    if cluster.0.encrypts && keys.is_none() {
         return Err(Failure::config(
             "the cluster encrypts its records, so the backup must be encrypted too; give a key with --encryption-key-file",
         ));
@@ -96,7 +98,7 @@ pub async fn run(args: BackupArgs, keys: Keys, mut context: Context) -> Outcome 
     for _ in 1..PASSES_MAX {
         if summary.is_past_cut {
             note("hark: a topic was compacted during the run; copying the transactions since then");
-            let cluster = describe_cluster(&context.client, false).await?;
+            let cluster = describe_source(&context.client).await?;
             let copied_bytes = summary.copied_bytes;
             summary = update(&context.client, &directory, cluster, &args, false).await?;
             summary.copied_bytes += copied_bytes;
@@ -109,7 +111,7 @@ pub async fn run(args: BackupArgs, keys: Keys, mut context: Context) -> Outcome 
 async fn update(
     client: &Client,
     directory: &Directory,
-    cluster: ClusterSummary,
+    (cluster, is_stale): (ClusterSummary, bool),
     args: &BackupArgs,
     is_full: bool,
 ) -> Outcome<Summary> {
@@ -135,6 +137,7 @@ async fn update(
     let run = Run {
         copier,
         cluster: cluster.id,
+        is_stale,
         previous_topics: topics
             .filter_map(|(at, it)| Some((it.topic.id()?, at)))
             .collect(),
@@ -226,6 +229,9 @@ impl Run {
     }
 
     async fn copy(&self, cluster: ClusterSummary) -> Outcome<Manifest> {
+        if self.is_stale {
+            self.copier.report("the cluster has no majority of its voters, so the backup may lack the latest changes of topics, users and rules");
+        }
         // Sessions and groups come first, so that the records include every cursor and commit.
         let sessions = self.copy_sessions().await?;
         let (groups, cut) = self.read_groups_at_cut().await?;
@@ -246,6 +252,10 @@ impl Run {
             }
             topics.extend(copied);
         }
+        if self.is_stale {
+            unavailable.extend(self.newer_than_copied(&topics));
+            topics.retain(|it| !unavailable.contains(&it.topic.name));
+        }
         let mut queues = groups::distribute(groups, &mut topics);
         // An unavailable topic keeps the queues that fit its records.
         queues.retain(|it| groups::topic_of(it).is_none_or(|name| !unavailable.contains(name)));
@@ -263,6 +273,17 @@ impl Run {
             access,
             sessions,
         })
+    }
+
+    /// Returns the topics of which the last run has seen a later state than this one.
+    fn newer_than_copied(&self, copied: &[CopiedTopic]) -> Vec<&model::TopicName> {
+        let changed = |it: &CopiedTopic| it.topic.links.last().map(|link| link.created);
+        let copied = SortedMap::from_iter(copied.iter().map(|it| (&it.topic.name, changed(it))));
+        let earlier = self.previous.iter().flat_map(|it| &it.topics);
+        let newer = earlier.filter(|it| {
+            !it.is_deleted && changed(it) > copied.get(&it.topic.name).copied().flatten()
+        });
+        newer.map(|it| &it.topic.name).collect()
     }
 
     async fn read_access(&self) -> Outcome<SavedAccess> {

@@ -13,6 +13,7 @@ mod exec;
 mod follow;
 mod handover;
 mod heartbeat;
+mod held_back;
 mod idle;
 mod leave;
 mod member;
@@ -186,6 +187,7 @@ impl Subscription {
             stdout: self.stdout.clone(),
             until,
             is_at_end: false,
+            held_back: Default::default(),
             overrun: None,
             retry,
             unavailable: match origin {

@@ -84,7 +84,8 @@ pub fn adapt(text: &str, program: &str) -> String {
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, rest| {
         let command = rest.split([' ', '`']).next().unwrap_or_default();
-        match CLIENT_COMMANDS.contains(&command) {
+        // `hark node recover` works on a data directory.
+        match CLIENT_COMMANDS.contains(&command) && !rest.starts_with("node recover") {
             true => format!("{text}`{program} {rest}"),
             false => format!("{text}`{PROGRAM} {rest}"),
         }

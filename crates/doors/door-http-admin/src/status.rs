@@ -30,9 +30,7 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
     let status = monitor.status();
     let reason = match &status.store.health {
         Health::Failed(why) => Some(why.clone()),
-        Health::Ok | Health::Full => {
-            (status.other_cluster.map(broker::rejoin_advice_for_edge)).or(status.former_upload)
-        }
+        Health::Ok | Health::Full => status.stranded,
     };
     let options = door.options();
     let tls = door.listener().tls();

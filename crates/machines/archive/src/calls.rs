@@ -16,6 +16,8 @@ use crate::contents::{DelayedMessage, SavedAccess, SavedGroup, SavedSession, Sav
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
     DescribeCluster,
+    /// Like `DescribeCluster`, from a catalog that may be stale. It needs no majority.
+    DescribeLastKnown,
     ReadAccess,
     /// Reads a page of the groups and queues in one partition of `__groups`.
     ReadGroups {

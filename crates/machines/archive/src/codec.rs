@@ -184,6 +184,7 @@ wire::coded! { ArchiveFormat:
         16 => ReadSessions { partition, after },
         17 => PutSessions(sessions),
         18 => DescribeState { topic, is_past_open, skips_unavailable },
+        19 => DescribeLastKnown,
     }
     enum Response {
         0 => Done,

@@ -56,6 +56,7 @@ pub use deletions::{
 pub use edge::{VERSION_OF_EDGES, edge_boot_id, is_edge_boot};
 pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
 pub use guard::{AuthorizationBasis, GuardedCommand};
+pub use links::SuccessorLink;
 pub use load::ReplicaLoad;
 pub use mqtt::{MQTT_CLAIM_PROPERTY, VERSION_OF_MQTT, parse_mqtt_filter};
 pub use node::{Addresses, Node, NodeState, RaftId};
@@ -64,7 +65,6 @@ pub use properties::Properties;
 pub use provisional::ProvisionalTopic;
 pub use refusal::{ExceededLimit, Refusal};
 pub use restore::{OWN_PROPERTY_PREFIX, RESTORED_PROPERTY, RESTORING_PROPERTY, Rollback};
-pub use succession::SuccessorLink;
 pub use topic::{
     PartitionState, ReplicationChanges, ReplicationSettings, Topic, TopicChanges, TopicSettings,
 };

@@ -6,6 +6,7 @@
 
 use alloc::vec::Vec;
 
+use links::prelude::*;
 use model::{LeaderEpoch, Offset, OriginEpoch, PartitionId, PartitionIndex, TopicId};
 
 use crate::{Catalog, Topic};
@@ -50,9 +51,8 @@ impl Catalog {
     /// Returns the lowest offset that a partition can assign, or `None` while that depends on a predecessor which is still
     /// open. A known start never changes.
     pub fn first_offset(&self, partition: PartitionId) -> Option<Offset> {
-        let mut links = self.before(partition.topic);
-        links.push(partition.topic);
-        self.first_offsets(&links, partition.index).pop()?
+        self.first_offsets(&self.ids_of(partition.topic), partition.index)
+            .pop()?
     }
 
     /// Returns [`Self::first_offset`] in each link of a chain, oldest first.
@@ -81,11 +81,5 @@ impl Catalog {
             predecessor = Some(link);
         }
         firsts
-    }
-
-    /// Returns a superseded topic's successors, oldest first.
-    pub fn after(&self, topic: TopicId) -> impl Iterator<Item = TopicId> {
-        let next = |id: &TopicId| Some(self.succession(*id)?.next);
-        core::iter::successors(next(&topic), next)
     }
 }

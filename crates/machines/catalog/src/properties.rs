@@ -4,6 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 
+use links::prelude::*;
 use model::TopicId;
 use sorted::SortedMap;
 use wire::mqtt::Filter;

@@ -35,7 +35,7 @@ pub enum Refusal {
     OtherId { registered: NodeId },
     /// The data directory is a copy or a restored backup, and the original has booted since.
     #[error(
-        "the data directory of node {0} is an old copy: the node has run elsewhere since; use the newer directory, or run `hark node replace {arg}`, empty this one and start it with --id {arg}",
+        "the data directory of node {0} is an old copy: the node has run elsewhere since; a further machine needs an empty directory and an id of its own. Otherwise use the newer directory, or run `hark node replace {arg}`, empty this one and start it with --id {arg}",
         arg = .0.argument()
     )]
     OldCopy(NodeId),

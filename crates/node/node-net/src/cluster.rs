@@ -244,8 +244,8 @@ impl Cluster for NodeCluster {
         self.majority(&self.control.status()).answers
     }
 
-    fn other_cluster(&self) -> Option<model::ClusterId> {
-        self.links.other_cluster()
+    fn stranded(&self) -> Option<String> {
+        self.links.stranded()
     }
 
     fn waits_for(&self) -> Option<String> {

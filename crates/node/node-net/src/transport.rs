@@ -50,6 +50,8 @@ struct Inner {
     final_rejections: Mutex<SortedMap<NodeId, Rejection>>,
     /// The cluster that has answered at the address of a hub, since this edge node last connected to one.
     other_cluster: Mutex<Option<ClusterId>>,
+    /// Set once this edge node knows changes that its cluster has lost. It then connects to no hub.
+    lost_history: std::sync::OnceLock<ClusterId>,
     outdated: OutdatedPeers,
     missed_recovery: Once,
     /// The last connection error for each node. A call during the reconnect backoff would otherwise see only a timeout.
@@ -80,6 +82,7 @@ impl Links {
             clock,
             final_rejections: Mutex::default(),
             other_cluster: Mutex::default(),
+            lost_history: Default::default(),
             outdated: OutdatedPeers::default(),
             missed_recovery: Once::new(),
             last_errors: Mutex::default(),
@@ -144,22 +147,6 @@ impl Links {
     /// Returns the peers that keep running although this node takes their data directories for old copies.
     pub fn outdated_peers(&self) -> SortedSet<NodeId> {
         self.0.outdated.persistent()
-    }
-
-    /// Returns the cluster that has taken the place of this edge node's hubs, as after a restore.
-    pub fn other_cluster(&self) -> Option<ClusterId> {
-        let catalog = self.0.state.view();
-        let is_away = !catalog.hubs().any(|hub| self.is_connected(hub.id));
-        self.0.other_cluster.lock().filter(|_| is_away)
-    }
-
-    /// Remembers the cluster of a hub that this edge node has refused.
-    pub fn note_other_cluster(&self, rejection: &Rejection) {
-        if let Some(cluster) = rejection.other_cluster.filter(|_| self.is_edge())
-            && self.0.other_cluster.lock().replace(cluster) != Some(cluster)
-        {
-            tracing::warn!("{}", broker::rejoin_advice_for_edge(cluster));
-        }
     }
 
     /// Returns true if no other clone exists.

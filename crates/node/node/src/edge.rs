@@ -7,6 +7,7 @@ use model::{Entropy as _, NodeId, Rng};
 use node_net::transport::Links;
 use sorted::{SortedMap, SortedSet};
 use system::OsEntropy;
+use tasks::Backoff;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
@@ -66,10 +67,11 @@ fn known_hubs(join: &Join) -> SortedSet<NodeId> {
 }
 
 async fn keep_connected(links: Links, hub: NodeId) {
-    let (mut delay, mut jitter) = (RETRY_DELAY_MIN, Rng::new(OsEntropy.u64()));
+    let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
+    let mut jitter = Rng::new(OsEntropy.u64());
     // The address that worked last comes first, and stays known when the address book drops its hint.
     let (mut last_address, mut is_reported) = (None::<String>, false);
-    loop {
+    while !links.has_left_hubs() {
         let mut addresses = links.known_addresses(hub);
         addresses.retain(|address| last_address.as_ref() != Some(address));
         addresses.splice(..0, last_address.clone());
@@ -80,7 +82,7 @@ async fn keep_connected(links: Links, hub: NodeId) {
             match links.serve_callbacks(hub, &address, &on_open).await {
                 Ok(reason) => {
                     if began.elapsed() > RETRY_DELAY_MAX {
-                        delay = RETRY_DELAY_MIN;
+                        backoff.reset();
                     }
                     links.check_other_hubs().await;
                     (last_address, failure, is_reported) = (Some(address), reason, false);
@@ -93,7 +95,6 @@ async fn keep_connected(links: Links, hub: NodeId) {
             tracing::info!(reason = failure, "not connected to node {hub}; retrying");
         }
         // With jitter, so that many edge nodes do not return to a restarted hub at once.
-        sleep(delay.mul_f64(0.5 + jitter.fraction() / 2.0)).await;
-        delay = (delay * 2).min(RETRY_DELAY_MAX);
+        sleep(backoff.next_delay().mul_f64(0.5 + jitter.fraction() / 2.0)).await;
     }
 }

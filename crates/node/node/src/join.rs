@@ -301,10 +301,9 @@ impl Join {
             let each = responses
                 .iter()
                 .filter(|(_, address)| !ignored.contains(&address.to_string()));
-            // An edge node keeps serving its site when another cluster has taken the place of its hubs.
-            let is_evidence = |it| !self.links.is_edge() && configured_peers.contains(it);
-            let each = each.map(|(response, address)| (response, is_evidence(address)));
-            check_accepted(member.cluster, each)?;
+            let each =
+                each.map(|(response, address)| (response, configured_peers.contains(address)));
+            check_accepted(member.cluster, self.links.is_edge(), each)?;
             readable_with = self.record_round(member.cluster, &responses).await?;
         }
         let round = responses.into_iter();

@@ -406,7 +406,10 @@ async fn fatal_failure(control: &Control, links: &Links) -> StartError {
         let cluster = control.identity().member.map(|it| it.cluster);
         if let Some(cluster) = cluster.filter(|_| control.has_lost_history(&links.outdated_peers()))
         {
-            break StartError::LostHistory(cluster);
+            match links.is_edge() {
+                true => links.leave_hubs(cluster),
+                false => break StartError::LostHistory(cluster),
+            }
         }
         let mut rejections = links.final_rejections();
         let refusing = rejections.keys().copied().collect();

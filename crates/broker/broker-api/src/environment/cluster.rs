@@ -92,8 +92,8 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
     fn has_majority(&self) -> bool {
         self.overview().has_majority
     }
-    /// Returns the cluster that has taken the place of this edge node's hubs, as after a restore.
-    fn other_cluster(&self) -> Option<ClusterId> {
+    /// Returns the reason why this edge node cannot use its hubs after their restore, with the remedy.
+    fn stranded(&self) -> Option<String> {
         None
     }
     /// Returns the step that this boot's registration waits for, phrased to follow "waiting for …". Nothing may be

@@ -5,15 +5,15 @@ use std::sync::atomic::Ordering;
 
 use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::GossipTopic;
+use broker_remote::unexpected;
 use broker_topics::internal::PROGRESS_ID;
 use model::{NodeId, Offset, TopicId};
-use overlay::feeds::Input;
 use sorted::SortedMap;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::parents::Attach;
-use crate::rpc::{self, EdgeTopicAttachment};
+use crate::rpc::{EdgeTopicAttachment, Request, Response};
 use crate::{CHECK_INTERVAL, Gossip};
 
 const TOPICS_PER_REQUEST_MAX: usize = 64;
@@ -56,7 +56,7 @@ impl Gossip {
     pub(crate) fn choose_parent(&self, topic: &GossipTopic) {
         let is_needless = topic.id == PROGRESS_ID && !self.edges.has_groups.load(Ordering::Relaxed);
         let downloads = self.is_stored_here(topic) && !is_needless;
-        let own_log = self.node.own_slot().and_then(|own| topic.replica(own));
+        let own_log = self.own_replica(topic);
         let candidates = self.parent_candidates(topic);
         let mut parents = self.edges.parents.lock();
         let former = parents.set(topic.id, candidates, downloads);
@@ -78,11 +78,6 @@ impl Gossip {
         if has_left {
             self.stop_feed(topic, hub);
         }
-    }
-
-    fn stop_feed(&self, topic: TopicId, hub: NodeId) {
-        let peer = hub.into();
-        self.update_feeds(Input::Stop { peer, topic });
     }
 
     /// Returns the connected hubs that always store a topic. The order differs between edge nodes, to spread the load.
@@ -113,11 +108,8 @@ impl Gossip {
         let sessions = SortedMap::from_iter(
             hubs.map(|hub| (hub.id, (hub.incarnation, cluster.connection_count(hub.id)))),
         );
-        let due = self
-            .edges
-            .parents
-            .lock()
-            .take_due(self.node.now(), &sessions);
+        let now = self.node.now();
+        let due = self.edges.parents.lock().take_due(now, &sessions);
         let mut by_hub = SortedMap::<NodeId, Vec<Attach>>::new();
         for attach in due {
             by_hub.entry(attach.hub).or_default().push(attach);
@@ -135,9 +127,15 @@ impl Gossip {
             heads: downloads.then(|| topic.synced_ends()),
         });
         let revision = self.revision_of(due.iter().map(|it| it.topic));
-        let ends = rpc::attach(&self.remote, hub, revision, attachments.collect()).await;
-        let ends = ends.inspect_err(|why| tracing::debug!(%hub, %why, "could not attach topics"));
-        let mut ends = ends.unwrap_or_default().into_iter();
+        let topics = attachments.collect();
+        let mut ends = match self.call(hub, revision, Request::Attach { topics }).await {
+            Ok(Response::EndOffsets(ends)) => ends.into_iter(),
+            other => {
+                let why = unexpected(hub, other);
+                tracing::debug!(%hub, %why, "could not attach topics");
+                Vec::new().into_iter()
+            }
+        };
         for (topic, _) in open {
             match ends.next().flatten().zip(self.node.own_slot()) {
                 Some((end, own)) if self.parent_of(topic.id) == Some(hub) => {

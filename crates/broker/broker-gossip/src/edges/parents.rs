@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use model::{Incarnation, Instant, NodeId, TopicId};
 use sorted::SortedMap;
+use tasks::Backoff;
 
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
@@ -36,7 +37,7 @@ struct Choice {
     /// Selects the next parent from the candidates.
     turn: usize,
     retry_at: Option<Instant>,
-    retry_delay: Duration,
+    backoff: Option<Backoff>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -82,10 +83,12 @@ impl Parents {
             return false;
         };
         if now.since(parent.since) > RETRY_DELAY_MAX {
-            choice.retry_delay = Duration::ZERO;
+            choice.backoff = None;
         }
-        choice.retry_delay = (choice.retry_delay * 2).clamp(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
-        choice.retry_at = Some(now.after(choice.retry_delay));
+        let backoff = choice
+            .backoff
+            .get_or_insert(Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX));
+        choice.retry_at = Some(now.after(backoff.next_delay()));
         choice.turn += 1;
         true
     }

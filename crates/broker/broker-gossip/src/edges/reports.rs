@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::EdgeReport;
-use broker_partitions::revision::{RevisionWatcher, every};
+use broker_partitions::revision::every;
 use model::NodeId;
 use sorted::SortedMap;
 use tasks::join_all;
 use tokio::time::Instant;
 
-use crate::{Gossip, rpc};
+use crate::Gossip;
+use crate::rpc::{RESPONSE_TIMEOUT, Request, Response};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum interval between reports over one connection, unless the backlog is gone.
@@ -26,11 +27,11 @@ struct Sent {
 }
 
 impl Gossip {
-    pub async fn exchange_edge_reports(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn exchange_edge_reports(self: Arc<Self>) {
         match self.is_edge {
-            true => stopped.unless_changed(self.send_reports()).await,
-            false => stopped.unless_changed(self.keep_reports()).await,
-        };
+            true => self.send_reports().await,
+            false => self.keep_reports().await,
+        }
     }
 
     /// Returns what this node knows of an edge node, which may be this one.
@@ -57,46 +58,41 @@ impl Gossip {
         loop {
             ticks.tick().await;
             let unsent_messages = self.unsent_messages();
-            let hubs = self
-                .node
-                .other_hubs()
-                .into_iter()
-                .filter(|hub| self.node.is_up(*hub));
-            let reports = hubs.filter_map(|hub| {
+            let reports = self.node.live_hubs().into_iter().filter_map(|hub| {
                 let connection = self.node.cluster.connection_count(hub);
                 let last = sent.get(&hub).filter(|it| it.connection == connection);
                 let is_due = last.is_none_or(|last| {
                     last.unsent_messages != unsent_messages
                         && (unsent_messages == 0 || last.at.elapsed() >= REPORT_INTERVAL)
                 });
-                is_due.then_some(async move {
-                    rpc::report_unsent(&self.remote, hub, unsent_messages)
-                        .await
-                        .ok()?;
-                    let at = Instant::now();
-                    Some((
-                        hub,
-                        Sent {
-                            connection,
-                            unsent_messages,
-                            at,
-                        },
-                    ))
-                })
+                is_due.then(|| self.report_unsent(hub, connection, unsent_messages))
             });
             let received = join_all(reports).await;
             sent.extend(received.into_iter().flatten());
         }
     }
 
+    async fn report_unsent(
+        &self,
+        hub: NodeId,
+        connection: u64,
+        messages: u64,
+    ) -> Option<(NodeId, Sent)> {
+        let request = Request::ReportUnsent { messages };
+        let response = self.remote.request(hub, 0, request, RESPONSE_TIMEOUT).await;
+        let sent = Sent {
+            connection,
+            unsent_messages: messages,
+            at: Instant::now(),
+        };
+        matches!(response, Ok(Response::Done)).then_some((hub, sent))
+    }
+
     async fn keep_reports(&self) {
+        let metadata = &self.node.metadata;
         // The reports serve only lists, so they are not worth a failure.
-        let mut saved = self
-            .node
-            .metadata
-            .run(|db| db.edge_reports())
-            .await
-            .unwrap_or_default();
+        let saved = metadata.run(|db| db.edge_reports()).await;
+        let mut saved = saved.unwrap_or_default();
         for (edge, report) in &saved {
             self.edges.reports.lock().entry(*edge).or_insert(*report);
         }
@@ -107,12 +103,7 @@ impl Gossip {
             if reports != saved && save_at <= Instant::now() {
                 saved.clone_from(&reports);
                 save_at = Instant::now() + SAVE_INTERVAL;
-                if let Err(error) = self
-                    .node
-                    .metadata
-                    .run(move |db| db.save_edge_reports(&reports))
-                    .await
-                {
+                if let Err(error) = metadata.run(move |db| db.save_edge_reports(&reports)).await {
                     tracing::debug!(%error, "could not save the reports of edge nodes");
                 }
             }
@@ -124,10 +115,8 @@ impl Gossip {
         let (catalog, now) = (self.node.catalog(), self.node.time());
         let mut reports = self.edges.reports.lock();
         reports.retain(|edge, _| !catalog.is_removed(*edge));
-        for (edge, report) in reports
-            .iter_mut()
-            .filter(|(edge, _)| self.node.is_up(**edge))
-        {
+        let connected = reports.iter_mut().filter(|it| self.node.is_up(*it.0));
+        for (edge, report) in connected {
             report.last_seen = now.before(self.node.cluster.edge_silence(*edge));
         }
         reports.iter().map(|(edge, it)| (*edge, *it)).collect()

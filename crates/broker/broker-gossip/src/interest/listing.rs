@@ -47,7 +47,7 @@ impl Gossip {
     }
 
     fn own_subscriptions(&self) -> SortedMap<TopicName, Reason> {
-        let gossiped = self.subscribed().filter(|(it, _)| !it.is_superseded());
+        let gossiped = self.subscribed().filter(|(it, _)| !it.is_closed());
         let mut topics =
             SortedMap::from_iter(gossiped.map(|(topic, why)| (topic.name.clone(), why)));
         let own = self.directory.own();
@@ -76,7 +76,7 @@ impl Gossip {
             let entries = entries
                 .filter(|(_, why)| **why == Reason::Read || !with_profile.contains(&node.id));
             all.extend(entries.filter_map(|(id, why)| {
-                let topic = self.topics.by_id(*id).filter(|it| !it.is_superseded())?;
+                let topic = self.topics.by_id(*id).filter(|it| !it.is_closed())?;
                 Some((node.id, topic.name.clone(), *why))
             }));
         }

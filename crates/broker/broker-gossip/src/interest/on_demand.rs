@@ -91,14 +91,12 @@ impl Gossip {
         from: NodeId,
         until: Deadline,
     ) -> bool {
-        match self.is_edge {
-            // The parent pushes the records without a request.
-            true => self
-                .until_stored(topic.partition_id(index), end, until)
-                .await
-                .is_some(),
-            false => self.pull_up_to(topic, index, end, from).await,
+        if !self.is_edge {
+            return self.pull_up_to(topic, index, end, from).await;
         }
+        // The parent pushes the records without a request.
+        let log = topic.partition_id(index);
+        self.until_stored(log, end, until).await.is_some()
     }
 
     /// Queries a few nodes for the end offsets of the logs in which they are ahead of this node.

@@ -12,33 +12,21 @@ use crate::Gossip;
 impl Gossip {
     /// Returns the substitutes of a topic that have not reported that they have its records.
     pub fn lagging_substitutes(&self, topic: &GossipTopic) -> Vec<NodeId> {
-        if self.node.rebuild.lost_nodes().is_empty() {
-            return Vec::new();
-        }
-        let (catalog, assigned) = (self.node.catalog(), self.topics.assigned_replicas(topic));
-        let mut nodes = self.topics.replicas_and_substitutes(topic);
+        let catalog = self.node.catalog();
+        let mut nodes = self.unassigned_replicas(topic);
         let announced = self.interests.announced.lock();
         let has_reported =
             |node: &catalog::Node| has_subscribed(&announced, node, marker_of(topic.id));
-        nodes.retain(|id| {
-            !assigned.contains(id) && !catalog.node(*id).is_some_and(|it| has_reported(it))
-        });
+        nodes.retain(|id| !catalog.node(*id).is_some_and(|it| has_reported(it)));
         nodes
     }
 
     /// Notes how far the other replicas are in each topic for which this node has become a substitute.
     pub(super) async fn track_rebuilds(&self) {
-        let (me, mut targets) = (self.node.id(), SortedMap::new());
-        let has_lost_nodes = !self.node.rebuild.lost_nodes().is_empty();
-        for topic in self
-            .topics
-            .gossip_topics()
-            .iter()
-            .filter(|_| has_lost_nodes)
-        {
+        let mut targets = SortedMap::new();
+        for topic in self.topics.gossip_topics() {
             if !topic.name.is_internal()
-                && self.topics.replicas_and_substitutes(topic).contains(&me)
-                && !self.topics.assigned_replicas(topic).contains(&me)
+                && self.unassigned_replicas(&topic).contains(&self.node.id())
             {
                 let known = self
                     .interests
@@ -47,7 +35,7 @@ impl Gossip {
                     .get(&topic.id)
                     .cloned();
                 let ends = match known {
-                    None => self.ends_elsewhere(topic).await,
+                    None => self.ends_elsewhere(&topic).await,
                     known => known,
                 };
                 targets.extend(ends.map(|it| (topic.id, it)));
@@ -63,14 +51,21 @@ impl Gossip {
             let Some(topic) = self.topics.gossip_by_id(**id) else {
                 return false;
             };
-            let mut ends = ends.iter();
-            ends.all(|(index, end)| {
-                topic
-                    .replica(*index)
-                    .is_some_and(|it| it.synced_end() >= *end)
-            })
+            ends.iter()
+                .all(|(index, end)| topic.replica(*index).map(|it| it.synced_end()) >= Some(*end))
         });
         finished.map(|(id, _)| marker_of(*id)).collect()
+    }
+
+    /// Returns the nodes that stand in for lost replicas, whether or not they are also subscribed.
+    fn unassigned_replicas(&self, topic: &GossipTopic) -> Vec<NodeId> {
+        if self.node.rebuild.lost_nodes().is_empty() {
+            return Vec::new();
+        }
+        let assigned = self.topics.assigned_replicas(topic);
+        let mut nodes = self.topics.replicas_and_substitutes(topic);
+        nodes.retain(|id| !assigned.contains(id));
+        nodes
     }
 
     /// Returns the ends of the logs in which other replicas are ahead, unless none answers.

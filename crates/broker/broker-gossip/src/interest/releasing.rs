@@ -6,9 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_partitions::replica::Replica;
-use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::GossipTopic;
-use model::Offset;
 use overlay::spread::Input;
 use tasks::join_all;
 use tokio::time::Instant;
@@ -20,10 +18,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 impl Gossip {
     pub(super) async fn release_unwanted(&self) {
         for topic in self.topics.gossip_topics() {
-            let is_final = self
-                .topics
-                .succession(&topic)
-                .is_some_and(|it| it.is_complete());
+            let is_final = self.topics.is_final(&topic);
             if (topic.is_listed() || is_final) && !self.node.is_closed() {
                 let unwanted = self.unwanted_logs(&topic);
                 if self.is_edge && !unwanted.is_empty() {
@@ -44,7 +39,7 @@ impl Gossip {
             return Vec::new();
         }
         let is_drained = self.is_leaving_cluster() && self.interests.is_handed_off();
-        let own = self.node.own_slot().and_then(|own| topic.replica(own));
+        let own = self.own_replica(topic);
         let own = own.filter(|it| is_drained && it.is_written() && it.start() < it.synced_end());
         let logs = self.logs_of_others(topic).chain(own);
         logs.filter(|it| it.synced_end() <= self.topics.read_limit(topic, it.id.index))
@@ -94,10 +89,8 @@ impl Gossip {
         }
         if let Some(own) = own {
             // The saved end keeps the node from using these offsets again, even in isolation.
-            if !self
-                .save_progress(vec![(topic.clone(), own.id, own.synced_end())])
-                .await
-            {
+            let progress = (topic.clone(), own.id, own.synced_end());
+            if !self.save_progress(vec![progress]).await {
                 return;
             }
             self.may_lack_own_logs.store(true, Ordering::SeqCst);
@@ -114,20 +107,15 @@ impl Gossip {
     }
 
     /// Pulls this node's own logs back after a drain. Tries each once: the first publish makes another attempt.
-    pub async fn take_back_logs(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn take_back_logs(self: Arc<Self>) {
         let mut changes = self.members_changed.watcher();
-        while stopped.unless_changed(changes.changed()).await.is_some() {
+        loop {
+            changes.changed().await;
             if self.is_leaving_cluster() || !self.may_lack_own_logs.load(Ordering::SeqCst) {
                 continue;
             }
             for topic in self.topics.gossip_topics() {
-                if stopped
-                    .unless_changed(self.take_back(&topic))
-                    .await
-                    .is_none()
-                {
-                    return;
-                }
+                self.take_back(&topic).await;
             }
             self.may_lack_own_logs.store(false, Ordering::SeqCst);
             self.interests.changed.notify_one();
@@ -136,18 +124,14 @@ impl Gossip {
 
     async fn take_back(&self, topic: &GossipTopic) {
         let end = topic.gossip.own_log_progress.lock().saved_end;
-        let is_lacking = |own: &_| {
-            topic
-                .replica(*own)
-                .map_or(Offset::ZERO, |it| it.synced_end())
-                < end
+        let Some(own) = self.node.own_slot() else {
+            return;
         };
+        let local_end = topic.replica(own).map(|it| it.synced_end());
         // A predecessor takes no more records, and gossip brings its logs where they are needed.
-        let own = self
-            .node
-            .own_slot()
-            .filter(|it| !topic.is_superseded() && is_lacking(it));
-        let Some(own) = own else { return };
+        if topic.is_closed() || local_end.unwrap_or_default() >= end {
+            return;
+        }
         for node in self.active_peers(topic) {
             if self.pull_up_to(topic, own, end, node).await {
                 return;

@@ -5,12 +5,15 @@
 
 use broker_api::error::{InvalidSetting, Outage, TopicError};
 use broker_nodes::directory::NodeProfile;
+use broker_nodes::directory::rpc::PROFILE_TIMEOUT;
+use broker_remote::unexpected;
 use broker_topics::internal::SUBSCRIPTIONS_ID;
 use model::{NodeId, TopicId, TopicName};
 use sorted::SortedMap;
 
 use super::not_known_yet;
-use crate::{Gossip, rpc};
+use crate::Gossip;
+use crate::rpc::{Request, Response};
 
 impl Gossip {
     /// Subscribes a node to topics, or unsubscribes it. Returns once the change is on disk.
@@ -35,11 +38,7 @@ impl Gossip {
         }
         if self.is_edge && is_on && self.node.catalog().is_edge(node) {
             // Only a hub can deliver it.
-            let hub = self
-                .node
-                .other_hubs()
-                .into_iter()
-                .find(|hub| self.node.is_up(*hub));
+            let hub = self.node.live_hubs().into_iter().next();
             let hub = hub.ok_or(TopicError::Unavailable(Outage::Down(node)))?;
             return self.change_remotely(hub, node, topics, true).await;
         }
@@ -192,9 +191,15 @@ impl Gossip {
         topics: &[TopicName],
         is_on: bool,
     ) -> Result<(), TopicError> {
-        let answer = rpc::change_subscriptions(&self.remote, to, node, topics, is_on).await;
-        let profile = answer.map_err(TopicError::Unavailable)?;
-        let profile = profile.map_err(TopicError::TooMany)?;
+        let request = Request::ChangeSubscriptions {
+            node,
+            topics: topics.to_vec(),
+            is_on,
+        };
+        let profile = match self.remote.request(to, 0, request, PROFILE_TIMEOUT).await {
+            Ok(Response::Profile(outcome)) => outcome.map_err(TopicError::TooMany)?,
+            other => return Err(TopicError::Unavailable(unexpected(to, other))),
+        };
         // Store the returned profile, so that local listings show the change at once. A failure is harmless.
         let _ = self.directory.receive(vec![profile]).await;
         Ok(())

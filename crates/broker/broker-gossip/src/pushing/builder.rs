@@ -65,11 +65,13 @@ impl PushBuilder {
             let found = if self.left == 0 || self.oversized_left == 0 {
                 PushPart::Deferred
             } else if let Some(batches) = log.cache.tail.batches(part.from, share) {
-                pushed(part, log, batches)
+                PushPart::Batches(pushed(part, log, batches))
             } else if let Some(store) = store {
                 let from = part.from.max(log.start());
                 match store.read(log.id, from, share) {
-                    Ok(batches) if !batches.is_empty() => pushed(part, log, batches),
+                    Ok(batches) if !batches.is_empty() => {
+                        PushPart::Batches(pushed(part, log, batches))
+                    }
                     _ => PushPart::Unavailable,
                 }
             } else {
@@ -103,13 +105,13 @@ fn share_of(part: &PushedRange, left: usize) -> usize {
     }
 }
 
-fn pushed(part: &PushedRange, log: &Replica, batches: Vec<Batch>) -> PushPart {
-    PushPart::Batches(PushedBatches {
+pub(super) fn pushed(part: &PushedRange, log: &Replica, batches: Vec<Batch>) -> PushedBatches {
+    PushedBatches {
         log: part.log,
         scope: u8::try_from(part.scope).unwrap_or(u8::MAX),
         start: log.start(),
         batches,
-    })
+    }
 }
 
 #[cfg(test)]

@@ -2,11 +2,11 @@
 //!
 //! A *hold* is a commit at the start of a partition. Classic members do not see it, so they still choose where they begin.
 
-use broker_api::{ClassicError, ReadStart};
+use broker_api::ClassicError;
 use groups::consumer_protocol::TopicPartitions;
-use groups::{Commit, CommitRequest, GroupName, MemberFence, Request};
+use groups::{Commit, GroupName, MemberFence, Request};
+use model::TopicName;
 
-use super::offsets::all_partitions;
 use crate::Groups;
 use crate::commit::commit_at;
 use crate::coordinator::Coordinator;
@@ -28,7 +28,7 @@ impl Groups {
         chains.retain(|chain| {
             self.keeps_records_for_groups(chain.current())
                 && coordinator
-                    .commits(&group, Some(all_partitions(chain)))
+                    .commits(&group, Some(chain.log_ids()))
                     .is_empty()
         });
         if chains.is_empty() {
@@ -36,37 +36,20 @@ impl Groups {
         }
         // The group's leader may assign any topic, but rights were checked only for the subscribed ones.
         let members = coordinator.description(&group)?.members;
-        chains.retain(|chain| {
-            members
-                .iter()
-                .any(|it| it.topics.contains(&chain.current().name))
-        });
+        let is_subscribed = |name: &TopicName| members.iter().any(|it| it.topics.contains(name));
+        chains.retain(|chain| is_subscribed(&chain.current().name));
         let mut offsets = Vec::new();
-        for oldest in chains.iter().filter_map(|chain| chain.links().first()) {
-            let indexes = Vec::from_iter(oldest.indexes());
-            let starts = self
-                .initial_offsets(oldest, &indexes, &ReadStart::Earliest)
-                .await;
+        let hold = |start| Commit {
+            metadata: HOLD_METADATA.into(),
+            ..commit_at(start)
+        };
+        for chain in &chains {
             // After a failure, the subscription still holds the topic while the group has members.
-            offsets.extend(starts.into_iter().flatten().map(|(id, start)| {
-                let metadata = HOLD_METADATA.into();
-                (
-                    id,
-                    Commit {
-                        metadata,
-                        ..commit_at(start)
-                    },
-                )
-            }));
+            let starts = self.read.earliest_offsets(chain).await.unwrap_or_default();
+            offsets.extend(starts.into_iter().map(|(id, start)| (id, hold(start))));
         }
-        let (count, fence) = (offsets.len(), Some(fence));
-        let request = Request::Begin(CommitRequest {
-            group,
-            fence,
-            offsets,
-        });
-        let answer = coordinator.call_with_permits(request, count).await;
-        answer.ok_or_else(stopping)??;
+        let answer = coordinator.call_commit(Request::Begin, &group, Some(fence), offsets);
+        answer.await.ok_or_else(stopping)??;
         Ok(())
     }
 }

@@ -5,31 +5,28 @@ use std::collections::{HashMap, HashSet};
 use broker_api::error::{FetchError, GroupError, Outage};
 use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use broker_topics::chain::Chain;
-use groups::{
-    Commit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, MemberFence,
-    MemberSubscription, Request,
-};
-use model::{PartitionId, PartitionIndex, TopicName};
+use groups::{Commit, Error, GroupName, GroupReply, MemberFence, MemberSubscription, Request};
+use model::{Offset, PartitionId, PartitionIndex, TopicName};
 use sorted::{SortedMap, SortedSet};
 
 use super::holds::is_hold;
-use super::links::{ChainCommits, Commits, links_with, partition_for};
 use super::unexpected_answer;
 use crate::Groups;
 use crate::commit::commit_at;
-use crate::coordinator::Coordinator;
+use crate::coordinator::{Coordinator, MachineResponse};
 use crate::error::stopping;
 use crate::member::new_name;
 
+type Commits = SortedMap<PartitionId, Commit>;
 type Failures = PartitionMap<OffsetError>;
 pub(crate) type Changes = Vec<(PartitionId, Option<Commit>)>;
 
-/// A commit request, resolved to the partitions of links.
+/// A commit request, resolved to logs.
 #[derive(Default)]
 pub(super) struct CommitPlan {
     pub(super) commits: Vec<(PartitionId, Commit)>,
     deletions: Changes,
-    /// Each topic's chain, and the link that gets the commit in each of its partitions.
+    /// Each topic's chain, and the log that gets the commit in each of its partitions.
     chains: Vec<(Chain, SortedMap<PartitionIndex, PartitionId>)>,
     pub(super) failures: Failures,
 }
@@ -57,13 +54,8 @@ impl Groups {
         let positions = plan.commits.iter().map(|(id, it)| (*id, it.offset));
         let mut gossiped = self.in_gossip_topics(&positions.collect());
         let offsets = std::mem::take(&mut plan.commits);
-        let (name, count) = (group.clone(), offsets.len());
-        let request = Request::Commit(CommitRequest {
-            group: name,
-            fence,
-            offsets,
-        });
-        let refused = coordinator.refused_commits(request, count).await?;
+        let answer = coordinator.call_commit(Request::Commit, group, fence, offsets);
+        let refused = refused_commits(answer.await)?;
         gossiped.retain(|(id, _)| !refused.contains_key(id));
         self.progress.set(group, &gossiped);
         if is_reset {
@@ -109,18 +101,24 @@ impl Groups {
                 true => (0..chain.partitions()).map(PartitionIndex).collect(),
                 false => indexes.into_keys().collect(),
             };
-            let needed = match chain.links() {
-                [only] => indexes.iter().map(|it| only.partition_id(*it)).collect(),
-                // The position in one partition depends on the link in which the group began.
-                _ => all_partitions(&chain),
-            };
-            let mut commits = coordinator.commits_with_metadata(group, needed)?;
+            let mut commits =
+                coordinator.commits_with_metadata(group, chain.logs_to_fetch(&indexes))?;
             commits.retain(|_, it| !is_hold(it));
-            let commits = ChainCommits::new(&chain, &commits);
+            let stored = offsets_of(&commits);
+            let positions = chain.with_commits(&stored);
             for index in indexes {
-                if let Some(offset) = commits.offset(index) {
-                    offsets.insert(&name, index, offset);
-                }
+                let found = positions.position(index);
+                let offset = found.map(|(_, offset)| offset);
+                let Some(offset) = offset.or_else(|| positions.start_of_added(index)) else {
+                    continue;
+                };
+                let commit = found.and_then(|(id, _)| commits.get(&id));
+                let committed = CommittedOffset {
+                    offset,
+                    leader_epoch: commit.and_then(|it| it.leader_epoch),
+                    metadata: commit.map(|it| it.metadata.clone()).unwrap_or_default(),
+                };
+                offsets.insert(&name, index, committed);
             }
         }
         Ok(offsets)
@@ -142,17 +140,21 @@ impl Groups {
             return Err(Error::GroupNotEmpty.into());
         }
         let subscribed = described.members.iter().flat_map(|it| &it.topics);
-        let subscribed: HashSet<&TopicName> = subscribed.collect();
+        let catalog = self.node.catalog();
+        let public_name = |name: &TopicName| {
+            catalog
+                .topic(name)
+                .map_or_else(|| name.clone(), |it| catalog.public_name(it))
+        };
+        let subscribed: HashSet<TopicName> = subscribed.map(public_name).collect();
         let (mut changes, mut failures) = (Changes::new(), Failures::default());
         for (name, indexes) in &partitions.0 {
             let chain = self.chain_named(name);
-            let mut links = chain.iter().flat_map(Chain::links);
-            let is_subscribed = links.any(|link| subscribed.contains(&link.agreed().name));
             for index in indexes.keys().copied() {
                 let deletions = deletions(chain.as_ref(), index);
                 if deletions.is_empty() {
                     failures.insert(name, index, OffsetError::UnknownPartition);
-                } else if is_subscribed {
+                } else if subscribed.contains(name) {
                     failures.insert(name, index, OffsetError::Subscribed);
                 } else {
                     changes.extend(deletions);
@@ -172,7 +174,7 @@ impl Groups {
             let (chain, mut committed) = (self.chain_named(&name), SortedMap::new());
             for (index, offset) in offsets {
                 let at = offset.as_ref().map(|it| it.offset).unwrap_or_default();
-                let id = chain.as_ref().and_then(|it| partition_for(it, index, at));
+                let id = chain.as_ref().and_then(|it| it.log_to_commit(index, at));
                 match (id, offset) {
                     (None, _) => {
                         let unknown = OffsetError::UnknownPartition;
@@ -264,7 +266,7 @@ impl CommitPlan {
         }
     }
 
-    /// Returns the requested deletions, and the changes that the stored commits imply in other links.
+    /// Returns the requested deletions, and the changes that the stored commits imply in other logs.
     fn further_changes(
         &mut self,
         coordinator: &Coordinator,
@@ -272,10 +274,7 @@ impl CommitPlan {
     ) -> Result<Changes, ClassicError> {
         let mut changes = Changes::new();
         for (chain, committed) in &self.chains {
-            if chain.links().len() > 1 && !committed.is_empty() {
-                let commits = coordinator.commits_with_metadata(group, all_partitions(chain))?;
-                changes.extend(ChainCommits::new(chain, &commits).implied_by(committed));
-            }
+            changes.extend(coordinator.implied_commits(group, chain, committed, &[])?);
         }
         changes.append(&mut self.deletions);
         Ok(changes)
@@ -283,37 +282,32 @@ impl CommitPlan {
 }
 
 impl Coordinator {
-    /// Submits a request that stores `count` offsets. Returns the partitions that were refused.
-    pub(super) async fn refused_commits(
+    /// Returns the changes that commits in the logs `committed` imply in the chain's other logs. Those in `staged` are not stored yet.
+    pub(super) fn implied_commits(
         &self,
-        request: Request,
-        count: usize,
-    ) -> Result<HashMap<PartitionId, Error>, ClassicError> {
-        let answer = self.call_with_permits(request, count).await;
-        let GroupReply::Committed(results) = answer.ok_or_else(stopping)?? else {
-            return Err(unexpected_answer());
-        };
-        let refused = |(id, result): (_, Result<(), Error>)| Some((id, result.err()?));
-        Ok(results.into_iter().filter_map(refused).collect())
+        group: &GroupName,
+        chain: &Chain,
+        committed: &SortedMap<PartitionIndex, PartitionId>,
+        staged: &[(PartitionId, Commit)],
+    ) -> Result<Changes, ClassicError> {
+        let mut offsets = offsets_of(&self.commits_with_metadata(group, chain.logs_to_fetch(&[]))?);
+        offsets.extend(staged.iter().map(|(id, it)| (*id, it.offset)));
+        let implied = chain
+            .with_commits(&offsets)
+            .implied_by(committed)
+            .into_iter();
+        Ok(implied.map(|(id, at)| (id, at.map(commit_at))).collect())
     }
 
     /// Returns a group's commits in these partitions. A gossiped offset that is higher replaces the commit and its metadata.
-    pub(super) fn commits_with_metadata(
+    fn commits_with_metadata(
         &self,
         group: &GroupName,
         partitions: Vec<PartitionId>,
     ) -> Result<Commits, ClassicError> {
         let mut gossiped = SortedMap::new();
         self.progress.merge(group, Some(&partitions), &mut gossiped);
-        let fetch = FetchCommits {
-            group: group.clone(),
-            partitions: Some(partitions),
-        };
-        let GroupReply::Commits(stored) = self.ask_now(Request::FetchCommits(fetch))? else {
-            return Err(unexpected_answer());
-        };
-        let mut commits =
-            SortedMap::from_iter(stored.into_iter().filter_map(|(id, it)| Some((id, it?))));
+        let mut commits = SortedMap::from_iter(self.stored_commits(group, Some(partitions))?);
         for (id, offset) in gossiped {
             if commits.get(&id).is_none_or(|known| known.offset < offset) {
                 commits.insert(id, commit_at(offset));
@@ -323,19 +317,23 @@ impl Coordinator {
     }
 }
 
-pub(super) fn all_partitions(chain: &Chain) -> Vec<PartitionId> {
-    let mut all = Vec::new();
-    for link in chain.links() {
-        let indexes = (0..chain.partitions_in(link)).map(PartitionIndex);
-        all.extend(indexes.map(|index| link.partition_id(index)));
-    }
-    all
+/// Returns the partitions whose commits the state machine has refused.
+pub(super) fn refused_commits(
+    answer: Option<MachineResponse>,
+) -> Result<HashMap<PartitionId, Error>, ClassicError> {
+    let GroupReply::Committed(results) = answer.ok_or_else(stopping)?? else {
+        return Err(unexpected_answer());
+    };
+    let refused = |(id, result): (_, Result<(), Error>)| Some((id, result.err()?));
+    Ok(results.into_iter().filter_map(refused).collect())
 }
 
-/// Returns the deletion of a partition's commit in each link. Empty if there is no such partition.
+fn offsets_of(commits: &Commits) -> SortedMap<PartitionId, Offset> {
+    commits.iter().map(|(id, it)| (*id, it.offset)).collect()
+}
+
+/// Returns the deletion of the commit in each log of a partition. Empty if there is no such partition.
 fn deletions(chain: Option<&Chain>, index: PartitionIndex) -> Changes {
-    let links = chain.into_iter().flat_map(|it| links_with(it, index));
-    links
-        .map(|(_, link)| (link.partition_id(index), None))
-        .collect()
+    let logs = chain.into_iter().flat_map(|it| it.log_ids_of(index));
+    logs.map(|id| (id, None)).collect()
 }

@@ -103,14 +103,8 @@ impl Coordinator {
             return Some(SortedSet::new());
         };
         let reader = member.as_str().parse().ok()?;
-        let mut pending = self
-            .machine
-            .lock()
-            .coordinator
-            .pending_partitions(group, member);
+        let mut pending = self.with_machine(|it| it.pending_partitions(group, member));
         pending.retain(|(_, links)| self.hand_over(group, links, &reader));
-        Some(SortedSet::from_iter(
-            pending.into_iter().map(|(partition, _)| partition),
-        ))
+        Some(pending.into_iter().map(|(id, _)| id).collect())
     }
 }

@@ -5,8 +5,7 @@ use groups::{Commit, CommitRequest, GroupName, MemberFence, Request, Transaction
 use model::PartitionId;
 use sorted::{SortedMap, SortedSet};
 
-use super::links::ChainCommits;
-use super::offsets::{Changes, all_partitions};
+use super::offsets::{Changes, refused_commits};
 use crate::Groups;
 use crate::coordinator::Coordinator;
 use crate::member::new_name;
@@ -23,16 +22,9 @@ impl Groups {
         self.refresh_unless_known(&offsets).await?;
         let mut plan = self.plan_commit(offsets);
         let offsets = std::mem::take(&mut plan.commits);
-        let count = offsets.len();
-        let request = Request::Stage(
-            transaction,
-            CommitRequest {
-                group,
-                fence,
-                offsets,
-            },
-        );
-        plan.note_refused(&coordinator.refused_commits(request, count).await?);
+        let stage = move |request: CommitRequest| Request::Stage(transaction, request);
+        let answer = coordinator.call_commit(stage, &group, fence, offsets);
+        plan.note_refused(&refused_commits(answer.await)?);
         Ok(plan.failures)
     }
 
@@ -51,7 +43,7 @@ impl Groups {
         unstable
     }
 
-    /// Returns the changes that these commits imply in the other links of their chains.
+    /// Returns the changes that these commits imply in the other logs of their topics.
     pub(crate) fn implied_by_staged(
         &self,
         coordinator: &Coordinator,
@@ -64,16 +56,10 @@ impl Groups {
         let names = SortedSet::from_iter(topics.map(|it| it.name.clone()));
         let chains = names.iter().filter_map(|name| self.chain_named(name));
         let mut changes = Changes::new();
-        for chain in chains.filter(|it| it.links().len() > 1) {
-            let mut commits = coordinator.commits_with_metadata(group, all_partitions(&chain))?;
-            let mut committed = SortedMap::new();
-            for (id, commit) in staged {
-                if chain.links().iter().any(|link| link.id == id.topic) {
-                    commits.insert(*id, commit.clone());
-                    committed.insert(id.index, *id);
-                }
-            }
-            changes.extend(ChainCommits::new(&chain, &commits).implied_by(&committed));
+        for chain in chains {
+            let own = staged.iter().filter(|(id, _)| chain.contains(id.topic));
+            let committed = SortedMap::from_iter(own.map(|(id, _)| (id.index, *id)));
+            changes.extend(coordinator.implied_commits(group, &chain, &committed, staged)?);
         }
         Ok(changes)
     }

@@ -53,10 +53,9 @@ impl Progress {
             self.ranges.lock().remove(&name);
         }
         let mut queues = self.queues.lock();
-        self.bytes.fetch_add(
-            usize::from(!queues.contains_key(&name)) * name_bytes(&name),
-            Relaxed,
-        );
+        if !queues.contains_key(&name) {
+            self.bytes.fetch_add(name_bytes(&name), Relaxed);
+        }
         let known = queues.entry(name).or_default();
         *known = shared.max(std::mem::take(known));
         Some(())

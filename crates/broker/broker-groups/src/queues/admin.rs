@@ -66,10 +66,12 @@ impl QueueService {
             }
         };
         let host = self.add_queue(coordinator, group, settings, None).await?;
-        let topic = take.topic.clone();
-        host.call(Request::Bind { topic, start }).await?;
-        host.update(|state| host.exchange_marks(state));
+        host.bind(take.topic.clone(), start).await?;
         Ok(host)
+    }
+
+    pub(super) async fn require_version(&self, version: u8) -> Result<(), FetchError> {
+        Ok(self.remote.require_version(version).await?)
     }
 
     pub(super) async fn resolve(
@@ -77,7 +79,9 @@ impl QueueService {
         topic: &TopicName,
         start: ReadStart,
     ) -> Result<Cursor, FetchError> {
-        self.read.resolve(topic, start, ReadMode::Subscribing).await
+        self.read
+            .resolve(topic, start, ReadMode::Subscribing, None)
+            .await
     }
 
     /// Checks that a fallback coordinator may create a queue, although the regular one may have a group of that name.
@@ -141,8 +145,7 @@ impl QueueService {
             return Err(QueueError::NotQueue.into());
         }
         if !queues.is_fallback() {
-            let known = self.remote.require_version(VERSION_OF_QUEUES).await;
-            known.map_err(FetchError::from)?;
+            self.require_version(VERSION_OF_QUEUES).await?;
         }
         // Checked again under the lock that creates consumer groups, so that no name gets both kinds.
         let machine = coordinator.machine.lock();
@@ -174,13 +177,7 @@ impl QueueService {
         if reset.partition.is_some() {
             return Err(QueueError::PartitionReset.into());
         }
-        if host
-            .state
-            .lock()
-            .queue
-            .topic()
-            .is_some_and(|it| it != topic)
-        {
+        if host.topic().is_some_and(|it| it != *topic) {
             return Err(QueueError::WrongTopic.into());
         }
         let found = self.topics.find_topic(topic).await;
@@ -210,7 +207,7 @@ impl QueueService {
 
     /// Gives up all messages that are not leased and have not failed, and continues at the end of the topic.
     pub(super) async fn purge(&self, host: &QueueHost) -> Result<GroupDescription, GroupError> {
-        let topic = host.state.lock().queue.topic().cloned();
+        let topic = host.topic();
         if topic.is_some() {
             let end = self.end_of(topic.as_ref()).await?;
             host.call(Request::Purge(end)).await?;
@@ -281,16 +278,7 @@ impl QueueHost {
         let mut positions = SortedMap::from_iter(known.copied());
         let topics = &self.services.topics;
         if let Some(topic) = topics.by_id(cursor.topic()) {
-            let chain = topics.chain(&topic);
-            for index in (0..chain.partitions())
-                .map(PartitionIndex)
-                .filter(|_| chain.links().len() > 1)
-            {
-                let first = chain
-                    .first_offsets(index)
-                    .pop()
-                    .flatten()
-                    .unwrap_or_default();
+            for (index, first) in topics.chain(&topic).implied_positions() {
                 let position = positions.entry(index).or_default();
                 *position = first.max(*position);
             }

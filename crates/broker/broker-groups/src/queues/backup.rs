@@ -1,7 +1,7 @@
 //! Saves a queue for a backup, and restores it.
 
-use broker_api::error::{FetchError, GroupError};
-use broker_remote::version::VERSION_OF_PARKING;
+use broker_api::error::GroupError;
+use broker_remote::version::{VERSION_OF_PARKING, VERSION_OF_SHARE_GROUPS};
 use groups::GroupName;
 use queue::{CallId, Input, Queue, Request, SavedQueue};
 use sorted::SortedMap;
@@ -28,13 +28,8 @@ impl QueueService {
         let start = Cursor::new(id, marks.map(|(log, at)| (log.index, at)));
         let (now, request) = (self.node.now(), Request::Bind { topic, start });
         let mut queue = Queue::new(now, 0, settings);
-        queue.handle(
-            now,
-            Input::Request {
-                token: CallId(0),
-                request,
-            },
-        );
+        let token = CallId(0);
+        queue.handle(now, Input::Request { token, request });
         Some(queue.save())
     }
 
@@ -45,11 +40,10 @@ impl QueueService {
         saved: Box<SavedQueue>,
     ) -> Result<(), GroupError> {
         if saved.has_newer_state() {
-            let known = self.remote.require_version(VERSION_OF_PARKING).await;
-            known.map_err(FetchError::from)?;
+            self.require_version(VERSION_OF_PARKING).await?;
         }
         if saved.has_share_state() {
-            self.require_share_groups().await?;
+            self.require_version(VERSION_OF_SHARE_GROUPS).await?;
         }
         let host = self
             .add_queue(coordinator, name, saved.settings.clone(), None)

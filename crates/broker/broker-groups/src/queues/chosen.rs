@@ -1,7 +1,7 @@
 //! Redrives or discards the messages that an operator has chosen by partition and offset.
 
 use broker_api::Disposal;
-use broker_api::error::{FetchError, GroupError, QueueError};
+use broker_api::error::{GroupError, QueueError};
 use broker_remote::version::VERSION_OF_PARKING;
 use model::limits::TAKE_RECORDS_MAX;
 use model::{Offset, PartitionIndex};
@@ -63,33 +63,22 @@ impl QueueHost {
         open: Vec<MessageNumber>,
         copies: Vec<Message>,
     ) -> Result<u64, GroupError> {
-        let has_copies = !copies.is_empty();
-        if has_copies {
-            let known = self
-                .services
-                .remote
-                .require_version(VERSION_OF_PARKING)
-                .await;
-            known.map_err(FetchError::from)?;
+        if !copies.is_empty() {
+            self.services.require_version(VERSION_OF_PARKING).await?;
             self.pass_chosen_copies().await?;
         }
-        Ok(count_of(
-            &self
-                .call(Request::Dispose {
-                    disposal,
-                    open,
-                    copies,
-                })
-                .await?,
-        ))
+        let request = Request::Dispose {
+            disposal,
+            open,
+            copies,
+        };
+        Ok(count_of(&self.call(request).await?))
     }
 
     /// Moves the cursor in the failed topic up to the oldest copy that is left, so that the queue can forget the others.
     async fn pass_chosen_copies(&self) -> Result<(), GroupError> {
-        let (mut cursor, mut max) = (
-            self.state.lock().queue.failed_cursor().clone(),
-            TAKE_RECORDS_MAX,
-        );
+        let mut cursor = self.state.lock().queue.failed_cursor().clone();
+        let mut max = TAKE_RECORDS_MAX;
         let until = Instant::now() + SEARCH_TIME_MAX;
         while Instant::now() < until
             && let Some((found, false)) = self.read_copies(&cursor, max).await?
@@ -110,42 +99,24 @@ impl QueueHost {
 
     /// Removes the positions of open messages from `wanted`, and returns their numbers.
     async fn find_open(&self, wanted: &mut Positions) -> Vec<MessageNumber> {
-        let topics = &self.services.topics;
-        let name = self.state.lock().queue.topic().cloned();
-        let Some(chain) = name
-            .and_then(|it| topics.by_name(&it))
-            .map(|it| topics.chain(&it))
-        else {
+        let Some(chain) = self.chain() else {
             return Vec::new();
         };
         let mut numbers = Vec::new();
         wanted.retain(|(index, offset)| {
             let (queue, before) = (&self.state.lock().queue, numbers.len());
-            numbers.extend(
-                chain
-                    .links()
-                    .iter()
-                    .flat_map(|link| queue.numbers_at(link.partition_id(*index), *offset)),
-            );
+            let logs = chain.log_ids_of(*index).into_iter();
+            numbers.extend(logs.flat_map(|log| queue.numbers_at(log, *offset)));
             numbers.len() == before
         });
         // Only its record has the original position of a copy that was redriven before.
-        let is_copy = |it: &Message| {
-            chain
-                .links()
-                .iter()
-                .all(|link| link.id != it.partition.topic)
-        };
+        let is_copy = |it: &Message| !chain.contains(it.partition.topic);
         let mut first = MessageNumber::default();
         while !wanted.is_empty() {
             let page = {
                 let queue = &self.state.lock().queue;
-                first_page(
-                    queue
-                        .messages(first, None)
-                        .filter(|it| is_copy(&it.message)),
-                    TAKE_RECORDS_MAX,
-                )
+                let open = queue.messages(first, None);
+                first_page(open.filter(|it| is_copy(&it.message)), TAKE_RECORDS_MAX)
             };
             let Some(last) = page.last() else { break };
             first = MessageNumber(last.lease.number.0 + 1);

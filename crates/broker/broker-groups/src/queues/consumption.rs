@@ -44,10 +44,8 @@ impl QueueHost {
         let queue = &self.state.lock().queue;
         let chain_of =
             |name: Option<&TopicName>| chains.get(&self.services.topics.by_name(name?)?.id);
-        let (own, failed) = (
-            chain_of(queue.topic()),
-            chain_of(queue.settings().failed_topic.as_ref()),
-        );
+        let own = chain_of(queue.topic());
+        let failed = chain_of(queue.settings().failed_topic.as_ref());
         if let Some(chain) = own {
             let consumption = found.entry(chain.current().id).or_default();
             consumption.add_reader(self.finished_in(queue, chain, queue.cursor()));
@@ -58,7 +56,7 @@ impl QueueHost {
             let has_open_copies = queue
                 .done_before()
                 .keys()
-                .any(|it| has_link(chain, it.topic));
+                .any(|it| chain.contains(it.topic));
             // A queue without failed messages does not move its cursor there, and must not hold back other readers.
             if has_open_copies || queue.counts().failed + queue.totals().in_failed_topic > 0 {
                 consumption.add_reader(self.finished_in(queue, chain, queue.failed_cursor()));
@@ -73,22 +71,18 @@ impl QueueHost {
         chain: &Chain,
         cursor: &Cursor,
     ) -> SortedMap<PartitionIndex, Offset> {
-        if !has_link(chain, cursor.topic()) {
+        if !chain.contains(cursor.topic()) {
             return SortedMap::new();
         }
         let mut positions = self.resolved_positions(cursor);
         for (id, first) in queue.done_before() {
             if let Some(at) = positions
                 .get_mut(&id.index)
-                .filter(|_| has_link(chain, id.topic) && !is_unresolved(first))
+                .filter(|_| chain.contains(id.topic) && !is_unresolved(first))
             {
                 *at = first.min(*at);
             }
         }
         positions
     }
-}
-
-fn has_link(chain: &Chain, topic: TopicId) -> bool {
-    chain.links().iter().any(|link| link.id == topic)
 }

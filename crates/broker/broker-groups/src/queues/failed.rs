@@ -107,15 +107,10 @@ impl QueueHost {
             .records
             .retain(|it| copy::is_of(self.name.as_str(), &own, &it.record));
         let (state, topic) = (self.state.lock(), polled.cursor.topic());
-        polled.records.retain(|it| {
-            !state.queue.is_chosen(
-                PartitionId {
-                    topic,
-                    index: it.partition,
-                },
-                it.offset,
-            )
-        });
+        let log = |index| PartitionId { topic, index };
+        polled
+            .records
+            .retain(|it| !state.queue.is_chosen(log(it.partition), it.offset));
         Ok(Some((polled, is_at_end)))
     }
 

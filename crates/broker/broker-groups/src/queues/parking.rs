@@ -7,12 +7,10 @@ use std::time::Duration;
 
 use broker_api::error::FetchError;
 use broker_remote::version::VERSION_OF_PARKING;
-use model::Offset;
 use model::limits::TAKE_RECORDS_MAX;
 use queue::{Input, MessageNumber, ParkedRange, ParkingPolicy};
 use tasks::join_all;
 use tokio::time::sleep;
-use wire::Cursor;
 
 use super::QueueHost;
 use super::host::HostState;
@@ -32,22 +30,17 @@ impl QueueHost {
         let is_needed = open >= room
             && state.queue.counts().blocked >= blocked_min
             && state.queue.most_blocked() >= blocked_min;
+        let topic = state.queue.cursor().topic();
         is_needed.then(|| ParkingPolicy {
             blocked_min,
-            is_ordered_by_partition: self
-                .services
-                .topics
-                .gossip_by_id(state.queue.cursor().topic())
-                .is_some(),
+            is_ordered_by_partition: self.services.topics.gossip_by_id(topic).is_some(),
         })
     }
 
     /// Returns true if the queue may store parked ranges. The first use raises the cluster's version.
     pub(super) async fn may_park(&self) -> bool {
-        let (catalog, remote) = (self.services.node.catalog(), &self.services.remote);
         self.log.is_discarding()
-            || catalog.version() >= VERSION_OF_PARKING
-            || Box::pin(remote.require_version(VERSION_OF_PARKING))
+            || Box::pin(self.services.require_version(VERSION_OF_PARKING))
                 .await
                 .is_ok()
     }
@@ -72,13 +65,10 @@ impl QueueHost {
         let due = Vec::from_iter(self.state.lock().queue.due_ranges());
         let mut has_advanced = false;
         for ranges in due.chunks(READS_AT_ONCE) {
-            for outcome in join_all(
-                ranges
-                    .iter()
-                    .map(|(number, range)| self.unpark(*number, *range)),
-            )
-            .await
-            {
+            let reads = ranges
+                .iter()
+                .map(|(number, range)| self.unpark(*number, *range));
+            for outcome in join_all(reads).await {
                 has_advanced |= outcome.unwrap_or_else(|error| {
                     tracing::debug!(queue = %self.name, %error, "a queue could not read its parked messages; retrying");
                     false
@@ -95,17 +85,9 @@ impl QueueHost {
         let Some(name) = self.name_of(id.topic).await? else {
             return Ok(false);
         };
-        let cursor = Cursor::new(id.topic, [(id.index, from)]);
         let count = range.to.since(from).min(TAKE_RECORDS_MAX as u64) as usize;
-        let mut polled = self
-            .poll(&name, &cursor, Some(vec![id.index]), count, Duration::ZERO)
-            .await?;
-        let mut end = polled.cursor.position(id.index).unwrap_or(from);
-        if polled.cursor.topic() != id.topic {
-            // The read has left a finished predecessor, so no record of the partition is left.
-            (end, polled.records) = (Offset::MAX, Vec::new());
-        }
-        end = end.min(range.to);
+        let (polled, next) = self.poll_partition(&name, id, from, count).await?;
+        let mut end = next.min(range.to);
         let found = polled.records.iter().map(|it| (message(id.topic, it), it));
         let found = found.filter(|(it, _)| it.key == Some(range.key) && it.offset < end);
         let (mut found, may_cache) = (Vec::from_iter(found), self.may_cache());
@@ -116,14 +98,12 @@ impl QueueHost {
                 .map_or(end, |(first_left, _)| first_left.offset);
             found.truncate(room);
             let messages = found.iter().map(|(it, _)| *it).collect();
-            self.handle(
-                state,
-                Input::Unparked {
-                    range: number,
-                    offsets: from..end,
-                    messages,
-                },
-            );
+            let unparked = Input::Unparked {
+                range: number,
+                offsets: from..end,
+                messages,
+            };
+            self.handle(state, unparked);
             self.skip_shared_ranges(state);
             for (message, delivered) in found.iter().filter(|(_, it)| may_cache(&it.record)) {
                 for number in state.queue.numbers_at(id, message.offset) {

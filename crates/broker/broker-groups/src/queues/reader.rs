@@ -192,17 +192,17 @@ impl QueueHost {
 
     /// Returns the number of records to read. Without workers a queue opens only one, which shows the backlog's age.
     fn wanted(&self, state: &HostState, is_catching_up: bool) -> usize {
-        let wanted = match (
-            state.queue.wanted(is_catching_up),
-            self.unreserved_room(state),
-        ) {
-            (0, _) => 0,
-            (wanted, 0) => wanted.min(
-                self.crowding(state)
-                    .map_or_else(|| state.room(), |it| it.room),
-            ),
-            (wanted, room) => wanted.min(room),
+        let wanted = state.queue.wanted(is_catching_up);
+        if wanted == 0 {
+            return 0;
+        }
+        let room = match self.unreserved_room(state) {
+            0 => self
+                .crowding(state)
+                .map_or_else(|| state.room(), |it| it.room),
+            room => room,
         };
+        let wanted = wanted.min(room);
         // A single read must not fill the queue with one key before its messages can be parked.
         let wanted = wanted.min(state.room().div_ceil(2).max(READ_RECORDS_MIN));
         match is_catching_up || state.reader.has_workers(self.services.node.now()) {
@@ -221,11 +221,8 @@ impl QueueHost {
         {
             return Vec::new();
         }
-        let count = self
-            .services
-            .topics
-            .by_id(id)
-            .map_or(0, |it| it.partition_count());
+        let topic = self.services.topics.by_id(id);
+        let count = topic.map_or(0, |it| it.partition_count());
         starved.into_iter().filter(|it| it.0 < count).collect()
     }
 

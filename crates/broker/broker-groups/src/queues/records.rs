@@ -61,29 +61,45 @@ impl QueueHost {
             ..ReadRequest::new(topic.clone(), positions, wait)
         };
         let polled = Box::pin(self.services.read.poll(request)).await;
-        match (
-            polled,
-            self.services.node.catalog().succession(cursor.topic()),
-        ) {
-            // The read has finished these partitions, and the successor has fewer.
-            (Err(FetchError::Partition { .. }), Some(after)) if is_partial => Ok(PollResponse {
-                records: Vec::new(),
-                gaps: Vec::new(),
-                unavailable: Vec::new(),
-                cursor: Cursor::new(after.next, []),
-            }),
-            (polled, _) => polled,
+        match polled {
+            // The read has finished these partitions, and the topic has fewer now.
+            Err(FetchError::Partition { .. })
+                if is_partial
+                    && let Some(cursor) = self.services.read.advance(cursor.topic(), &[]) =>
+            {
+                Ok(PollResponse {
+                    cursor,
+                    ..PollResponse::before_topic()
+                })
+            }
+            polled => polled,
         }
+    }
+
+    /// Reads one log without waiting. Also returns the offset up to which the read has come.
+    pub(super) async fn poll_partition(
+        &self,
+        name: &TopicName,
+        id: PartitionId,
+        from: Offset,
+        count: usize,
+    ) -> Result<(PollResponse, Offset), FetchError> {
+        let cursor = Cursor::new(id.topic, [(id.index, from)]);
+        let read = self.poll(name, &cursor, Some(vec![id.index]), count, Duration::ZERO);
+        let polled = read.await?;
+        if polled.cursor.topic() != id.topic {
+            // The read has left a finished predecessor, so no record of the partition is left.
+            return Ok((PollResponse::before_topic(), Offset::MAX));
+        }
+        let next = polled.cursor.position(id.index).unwrap_or(from);
+        Ok((polled, next))
     }
 
     /// Returns true if partitions were added in place. They have taken over some keys, whose older records lie in other
     /// partitions.
     pub(super) fn has_grown(&self, topic: TopicId) -> bool {
-        self.services
-            .node
-            .catalog()
-            .initial_partitions(topic)
-            .is_some()
+        let catalog = self.services.node.catalog();
+        catalog.initial_partitions(topic).is_some()
     }
 
     /// Returns the record of each message, in order. A redriven copy is returned as its original.
@@ -92,14 +108,10 @@ impl QueueHost {
         let permits = bytes
             .saturating_sub(SMALL_LOOKUP_BYTES)
             .min(LOOKUP_BYTES_MAX / 2);
+        let lookups = &self.services.lookups;
         let _memory = match permits {
             0 => None,
-            permits => self
-                .services
-                .lookups
-                .acquire_many(permits as u32)
-                .await
-                .ok(),
+            permits => lookups.acquire_many(permits as u32).await.ok(),
         };
         let mut wanted = SortedMap::<PartitionId, SortedMap<Offset, Lookup>>::new();
         for message in messages {
@@ -146,16 +158,8 @@ impl QueueHost {
                 .range(first..first.saturating_add(TAKE_RECORDS_MAX as u64))
                 .next_back();
             let count = near.map_or(0, |(last, _)| last.since(first)) as usize + 1;
-            let cursor = Cursor::new(id.topic, [(id.index, first)]);
-            let mut polled = self
-                .poll(&name, &cursor, Some(vec![id.index]), count, Duration::ZERO)
-                .await?;
-            if polled.cursor.topic() == id.topic {
-                next = polled.cursor.position(id.index).unwrap_or(first);
-            } else {
-                // The read has left a finished predecessor, so no record of the partition is left.
-                (next, polled.records, polled.gaps) = (Offset::MAX, Vec::new(), Vec::new());
-            }
+            let (polled, end) = self.poll_partition(&name, id, first, count).await?;
+            next = end;
             if next <= first {
                 break;
             }

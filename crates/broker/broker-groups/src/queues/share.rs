@@ -11,7 +11,7 @@ mod sessions;
 
 use std::sync::Arc;
 
-use broker_api::error::{FetchError, GroupError, QueueError};
+use broker_api::error::{GroupError, QueueError};
 use broker_api::{ReadStart, ShareGroupConfigChange, ShareSettings, ShareStart};
 use broker_remote::version::VERSION_OF_SHARE_GROUPS;
 use groups::GroupName;
@@ -78,7 +78,7 @@ impl QueueService {
         }
         // A refused change must not create the group.
         self.check_failed_topic(change.queues.failed_topic.clone().flatten().as_ref())?;
-        self.require_share_groups().await?;
+        self.require_version(VERSION_OF_SHARE_GROUPS).await?;
         let main = self.main_queue(coordinator, group).await?;
         let _lock = main.group_lock.lock().await;
         let hosts = coordinator.queues.of_group(&main);
@@ -104,7 +104,7 @@ impl QueueService {
         if main.state.lock().queue.sharing().is_some() {
             return Ok(());
         }
-        self.require_share_groups().await?;
+        self.require_version(VERSION_OF_SHARE_GROUPS).await?;
         let _lock = main.group_lock.lock().await;
         let sharing = main.share_settings().sharing;
         main.call(Request::Share(sharing)).await.map(drop)
@@ -130,10 +130,6 @@ impl QueueService {
         Ok(())
     }
 
-    pub(super) async fn require_share_groups(&self) -> Result<(), FetchError> {
-        Ok(self.remote.require_version(VERSION_OF_SHARE_GROUPS).await?)
-    }
-
     /// Returns the queue that has a share group's name, and creates it if necessary.
     async fn main_queue(
         &self,
@@ -148,7 +144,7 @@ impl QueueService {
         let Some((id, (topic, settings))) =
             shared.and_then(|it| Some((self.topics.gossip_by_name(&it.0)?.id, it)))
         else {
-            self.require_share_groups().await?;
+            self.require_version(VERSION_OF_SHARE_GROUPS).await?;
             let ShareSettings { queue, sharing } = ShareSettings::default();
             return self
                 .add_queue(coordinator, group, queue, Some(sharing))
@@ -191,7 +187,7 @@ impl QueueService {
         main: &QueueHost,
         topic: &TopicName,
     ) -> Result<Arc<QueueHost>, GroupError> {
-        self.require_share_groups().await?;
+        self.require_version(VERSION_OF_SHARE_GROUPS).await?;
         let ShareSettings { queue, sharing } = main.share_settings();
         // The main queue's own failed topic is not inherited: the user who chose it may lack the right to read this topic.
         let settings = Settings {
@@ -249,7 +245,7 @@ impl QueueHost {
         }
     }
 
-    fn topic(&self) -> Option<TopicName> {
+    pub(super) fn topic(&self) -> Option<TopicName> {
         self.state.lock().queue.topic().cloned()
     }
 
@@ -257,7 +253,7 @@ impl QueueHost {
         self.state.lock().queue.sharing()?.owner.clone()
     }
 
-    async fn bind(&self, topic: TopicName, start: Cursor) -> Result<(), GroupError> {
+    pub(super) async fn bind(&self, topic: TopicName, start: Cursor) -> Result<(), GroupError> {
         self.call(Request::Bind { topic, start }).await?;
         self.update(|state| self.exchange_marks(state));
         Ok(())

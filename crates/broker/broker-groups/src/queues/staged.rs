@@ -18,19 +18,12 @@ impl QueueHost {
             return Err(QueueError::TooManyLeases.into());
         }
         let leases: Result<Vec<Lease>, _> = leases.iter().map(|it| it.parse()).collect();
-        match self
-            .call(Request::Stage(
-                transaction,
-                leases.map_err(GroupError::Lease)?,
-            ))
-            .await?
-        {
-            QueueReply::Answered(results) => results
-                .into_iter()
-                .collect::<Result<(), _>>()
-                .map_err(GroupError::Lease),
-            _ => Err(crate::error::stopping()),
-        }
+        let request = Request::Stage(transaction, leases.map_err(GroupError::Lease)?);
+        let QueueReply::Answered(results) = self.call(request).await? else {
+            return Err(crate::error::stopping());
+        };
+        let staged: Result<(), _> = results.into_iter().collect();
+        staged.map_err(GroupError::Lease)
     }
 
     pub(crate) async fn end_transaction(

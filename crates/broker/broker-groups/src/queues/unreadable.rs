@@ -19,10 +19,8 @@ impl QueueHost {
             let first = state.unreadable.get(&message.partition);
             if first.is_none_or(|first| message.offset < first.offset) {
                 state.unreadable.insert(message.partition, message);
-                self.handle(
-                    state,
-                    Input::Unreadable(message.partition, Some(message.offset)),
-                );
+                let input = Input::Unreadable(message.partition, Some(message.offset));
+                self.handle(state, input);
                 self.signals.became_unreadable.notify_one();
             }
         }
@@ -40,10 +38,8 @@ impl QueueHost {
     }
 
     async fn probe(&self, message: Message) {
-        if !matches!(
-            self.look_up(&[message]).await.first(),
-            Some(Lookup::Unavailable)
-        ) {
+        let found = self.look_up(&[message]).await;
+        if !matches!(found.first(), Some(Lookup::Unavailable)) {
             self.update(|state| {
                 state.unreadable.remove(&message.partition);
                 self.handle(state, Input::Unreadable(message.partition, None));

@@ -4,12 +4,12 @@
 use broker_api::error::{MqttError, Outage};
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::BoxFuture;
-use mqtt::coordinator::{Reply, Request};
+use mqtt::coordinator::Reply;
 use mqtt::{ClientId, ConnectionId};
 
 use super::{REQUEST_TIMEOUT, SessionCopy, check_length, missing};
 use crate::registry::Eviction;
-use crate::route::partition_of;
+use crate::route::{deletion, partition_of};
 use crate::{Mqtt, rpc};
 
 /// A client may resume its session between the lookup and the deletion.
@@ -64,11 +64,7 @@ impl Mqtt {
             self.evict_own(id, Eviction::Deleted).await;
             return Ok(is_confirmed);
         }
-        let request = rpc::Request::Evict {
-            boot: id.owner.boot,
-            number: id.number,
-            is_deleted: true,
-        };
+        let request = rpc::Request::evict(id, true);
         let asked = self.remote.request(node, 0, request, REQUEST_TIMEOUT);
         let has_responded = asked.await.is_ok();
         let is_involved = copy.session.header.is_online() || self.works_alone();
@@ -78,18 +74,13 @@ impl Mqtt {
     /// Deletes a connection's session from the local log and from the cluster. Returns false if only the former has succeeded;
     /// the mirror then retries the latter.
     async fn delete_stored(&self, client: &ClientId, id: ConnectionId) -> Result<bool, Outage> {
-        let request = Request::Delete {
-            client: client.clone(),
-            connection: Some(id),
-        };
-        let local = self
-            .call_if_exists(LOCAL_PARTITION, request.clone())
-            .await?;
-        let was_local = local != Reply::Missing;
+        let local = self.call_if_exists(LOCAL_PARTITION, deletion(client, id));
+        let was_local = local.await? != Reply::Missing;
         if was_local {
             self.mirror.mark(client, Some(id));
         }
-        match self.call_if_exists(partition_of(client), request).await {
+        let index = partition_of(client);
+        match self.call_if_exists(index, deletion(client, id)).await {
             Ok(_) => Ok(true),
             Err(_) if was_local => Ok(false),
             Err(why) => Err(why),

@@ -4,7 +4,7 @@ use broker_api::error::MqttError;
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::BoxFuture;
 use model::{PartitionIndex, TopicName};
-use mqtt::coordinator::{COORDINATORS, Reply, Request, SessionSummary};
+use mqtt::coordinator::{Reply, Request, SessionSummary};
 use mqtt::limits::{LIST_BYTES_MAX, LIST_MAX};
 use mqtt::{ByteString, Filter, MergedPage, RetainedPage, RetainedSummary};
 use tasks::join_all;
@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{REQUEST_TIMEOUT, check_length};
 use crate::rights::Rights;
+use crate::route::all_logs;
 use crate::{Mqtt, MqttCaller};
 
 const CONCURRENT_TOPICS_MAX: usize = 16;
@@ -58,14 +59,10 @@ impl Mqtt {
             check_length(&prefix)?;
             check_length(after.as_deref().unwrap_or_default())?;
             let request = Request::List { prefix, after, max };
-            let mut indexes = Vec::from_iter((0..COORDINATORS).map(PartitionIndex));
-            indexes.push(LOCAL_PARTITION);
-            let mut calls = Vec::new();
-            for index in &indexes {
-                calls.push(self.call_if_exists(*index, request.clone()));
-            }
-            let (replies, mut unavailable) = (join_all(calls).await, Vec::new());
-            for (index, reply) in indexes.into_iter().zip(replies) {
+            let calls = all_logs().map(|index| self.call_if_exists(index, request.clone()));
+            let replies = join_all(calls).await;
+            let mut unavailable = Vec::new();
+            for (index, reply) in all_logs().zip(replies) {
                 let is_local = index == LOCAL_PARTITION;
                 match reply {
                     Ok(Reply::Sessions { sessions, has_more }) => {

@@ -51,11 +51,8 @@ impl MqttConnection {
     /// Holds the other topics back until the session has the default topic's present messages.
     pub(super) fn hold_claims(&mut self) {
         let (sources, default) = (&self.sources, &self.sources.routes.default);
-        let local = self
-            .service()
-            .topics
-            .by_name(default)
-            .map(|it| local_end(&it));
+        let topic = self.service().topics.by_name(default);
+        let local = topic.map(|it| local_end(&it));
         let at_connect = sources.online_since.iter().find(|it| it.0 == *default);
         let feed = sources.feed_of(default);
         let live = feed.and_then(|(feed, _)| feed.fanout.lock().live().cloned());
@@ -67,19 +64,15 @@ impl MqttConnection {
     /// Releases what has waited for the backlog. Returns true if anything has.
     pub(super) fn check_backlog(&mut self) -> bool {
         let sources = &self.sources;
-        let frees_claims = sources
-            .backlog
-            .before_claims
-            .as_ref()
-            .is_some_and(|it| self.has_passed(&sources.routes.default, it));
+        let before_claims = sources.backlog.before_claims.as_ref();
+        let frees_claims =
+            before_claims.is_some_and(|it| self.has_passed(&sources.routes.default, it));
         let frees_retained = sources.backlog.last_delivery.is_some_and(|last| {
             let is_stalled =
                 self.session.wanted() > 0 && self.service().node.now().since(last) >= STALL_TIMEOUT;
+            let mut ends = sources.online_since.iter();
             is_stalled && self.session.has_replays()
-                || sources
-                    .online_since
-                    .iter()
-                    .all(|(topic, end)| self.has_passed(topic, end))
+                || ends.all(|(topic, end)| self.has_passed(topic, end))
         });
         if frees_claims {
             self.sources.backlog.before_claims = None;
@@ -104,14 +97,10 @@ impl MqttConnection {
     fn has_passed(&self, topic: &TopicName, end: &Cursor) -> bool {
         let feed = self.sources.feed_of(topic);
         let cursor = feed.and_then(|(feed, id)| feed.fanout.lock().cursor(id));
+        let read = &self.service().read;
         cursor.is_none_or(|it| match it.topic() == end.topic() {
             true => has_reached(&it, end),
-            false => !self
-                .service()
-                .node
-                .catalog()
-                .before(end.topic())
-                .contains(&it.topic()),
+            false => !read.ids_ahead_of(it.topic()).contains(&end.topic()),
         })
     }
 }

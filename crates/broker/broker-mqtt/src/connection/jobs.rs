@@ -9,12 +9,13 @@ use model::TopicName;
 use mqtt::coordinator::{Reply, Request};
 use mqtt::session::{Input, Output};
 use mqtt::{
-    ByteString, Filter, PacketId, Position, Refusal, RefusalReason, RetainedReplay, SessionUpdate,
-    SharedMessage, SharedSubscription, StartCursors,
+    ByteString, Filter, PacketId, Position, Refusal, RefusalReason, SessionUpdate, SharedMessage,
+    SharedSubscription, StartCursors,
 };
 use wire::Cursor;
 
 use super::MqttConnection;
+use super::membership::too_many;
 use super::sources::attached_size;
 use crate::registry::{Eviction, Handle};
 use crate::rights::Rights;
@@ -36,19 +37,13 @@ struct Room {
 impl Jobs {
     /// Returns the result of a job that has ended.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Result<Option<Input>, Refusal> {
-        let ended =
-            self.0
-                .iter_mut()
-                .enumerate()
-                .find_map(|(index, job)| match job.as_mut().poll(cx) {
-                    Poll::Ready(result) => Some((index, result)),
-                    Poll::Pending => None,
-                });
-        let Some((index, result)) = ended else {
-            return Ok(None);
-        };
-        drop(self.0.swap_remove(index));
-        result.map(Some)
+        for (index, job) in self.0.iter_mut().enumerate() {
+            if let Poll::Ready(result) = job.as_mut().poll(cx) {
+                drop(self.0.swap_remove(index));
+                return result.map(Some);
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -74,10 +69,8 @@ impl MqttConnection {
                     shares: self.memberships.room(),
                 };
                 Box::pin(async move {
-                    service
-                        .locate(&publisher.rights, &filters, room)
-                        .await
-                        .map(Input::Located)
+                    let located = service.locate(&publisher.rights, &filters, room).await;
+                    located.map(Input::Located)
                 })
             }
             Output::Reread(open) => {
@@ -147,15 +140,10 @@ impl Mqtt {
         rights.check_subscription(&routes, filter)?;
         let share = SharedSubscription::of(filter).ok().flatten();
         let names = share.as_ref().map_or(filter, |it| &it.filter);
-        let topics = Vec::from_iter(
-            routes
-                .topics_of(names)
-                .filter(|it| share.is_none() || rights.may_subscribe(it, names)),
-        );
-        room.bytes = room
-            .bytes
-            .checked_sub(topics.len() * attached_size(filter))
-            .ok_or_else(memory_exhausted)?;
+        let mut topics = Vec::from_iter(routes.topics_of(names));
+        topics.retain(|it| share.is_none() || rights.may_subscribe(it, names));
+        let bytes = topics.len() * attached_size(filter);
+        room.bytes = room.bytes.checked_sub(bytes).ok_or_else(memory_exhausted)?;
         let mut starts = StartCursors::new();
         for name in topics {
             if known.iter().all(|it| it.0 != *name) {
@@ -165,10 +153,7 @@ impl Mqtt {
             starts.push((name.clone(), self.shared_end(name, known).await?));
         }
         if share.is_some() {
-            room.shares = room
-                .shares
-                .checked_sub(1)
-                .ok_or_else(super::membership::too_many)?;
+            room.shares = room.shares.checked_sub(1).ok_or_else(too_many)?;
             Box::pin(self.open_share(filter, &starts)).await?;
         }
         Ok(starts)
@@ -204,20 +189,6 @@ impl Mqtt {
             .iter()
             .map_while(|(id, at)| Some((*id, found.get(at)?.clone().filter(may_read))));
         Ok(Input::Reread(entries.collect()))
-    }
-
-    async fn replay(
-        &self,
-        rights: &Rights,
-        replay: RetainedReplay,
-        max: usize,
-    ) -> Result<Input, Refusal> {
-        let (entries, after) = self.read_retained(rights, &replay, max).await?;
-        Ok(Input::Retained {
-            replay,
-            entries,
-            after,
-        })
     }
 
     async fn save(&self, handle: &Handle, update: SessionUpdate) -> Result<Input, Refusal> {

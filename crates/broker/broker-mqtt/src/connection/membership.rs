@@ -99,26 +99,17 @@ impl Memberships {
 
     /// Sends the last acknowledgements, and gives all other messages back.
     pub(super) async fn release(&mut self, service: &Arc<Mqtt>) {
-        let acknowledged = answer(
-            service,
-            std::mem::take(&mut self.acknowledged),
-            &Verdict::Ack,
-        );
-        let held = answer(
-            service,
-            std::mem::take(&mut self.held).into_values().collect(),
-            &GIVE_BACK,
-        );
-        let _ = timeout(
-            RELEASE_TIMEOUT,
-            join_all(
-                self.answering
-                    .take()
-                    .into_iter()
-                    .chain([acknowledged, held]),
-            ),
-        )
-        .await;
+        let acknowledged = self.acknowledge(service);
+        let held = std::mem::take(&mut self.held).into_values().collect();
+        let given_back = answer(service, held, &GIVE_BACK);
+        let in_flight = self.answering.take().into_iter();
+        let answers = join_all(in_flight.chain([acknowledged, given_back]));
+        let _ = timeout(RELEASE_TIMEOUT, answers).await;
+    }
+
+    fn acknowledge(&mut self, service: &Arc<Mqtt>) -> BoxFuture<'static, ()> {
+        let leases = std::mem::take(&mut self.acknowledged);
+        answer(service, leases, &Verdict::Ack)
     }
 
     fn poll_answers(&mut self, service: &Arc<Mqtt>, cx: &mut Context<'_>) -> bool {
@@ -132,17 +123,10 @@ impl Memberships {
             let now = service.node.now();
             self.answering = Some(if self.next_extension.take_if(|at| *at <= now).is_some() {
                 self.next_extension = (!self.held.is_empty()).then(|| now.after(EXTEND_INTERVAL));
-                answer(
-                    service,
-                    self.held.values().cloned().collect(),
-                    &Verdict::Extend { lease: None },
-                )
+                let held = self.held.values().cloned().collect();
+                answer(service, held, &Verdict::Extend { lease: None })
             } else if !self.acknowledged.is_empty() {
-                answer(
-                    service,
-                    std::mem::take(&mut self.acknowledged),
-                    &Verdict::Ack,
-                )
+                self.acknowledge(service)
             } else {
                 break;
             });
@@ -203,22 +187,17 @@ impl MqttConnection {
             self.feed(Input::DeliverShared(delivery, lease));
             has_progressed = true;
         }
-        has_progressed
-            | self
-                .memberships
-                .poll_answers(&self.registration.service, cx)
+        let service = &self.registration.service;
+        has_progressed | self.memberships.poll_answers(service, cx)
     }
 
     fn poll_takes(&mut self, cx: &mut Context<'_>) -> bool {
         let (service, all) = (&self.registration.service, &mut self.memberships);
-        let max = if all.ready.is_empty() {
-            self.session.wanted().min(TAKE_RECORDS)
-        } else {
-            0
-        };
+        let max = self.session.wanted().min(TAKE_RECORDS);
+        let may_take = all.ready.is_empty() && max > 0;
         let (mut has_progressed, time) = (false, service.node.time());
         for member in &mut all.members {
-            if member.taking.is_none() && max > 0 {
+            if member.taking.is_none() && may_take {
                 member.taking = Some(member.take(service, &self.registration.handle.client, max));
             }
             let Some(Poll::Ready(records)) = member.taking.as_mut().map(|it| it.as_mut().poll(cx))
@@ -228,11 +207,8 @@ impl MqttConnection {
             (member.taking, has_progressed) = (None, true);
             for record in records {
                 // Only the position of a message that may be resent needs its topic.
-                let entry = SharedMessage::of(
-                    Cursor::awaiting().topic(),
-                    &record.delivered,
-                    &service.meter,
-                );
+                let link = Cursor::awaiting().topic();
+                let entry = SharedMessage::of(link, &record.delivered, &service.meter);
                 let lease = (Arc::clone(&member.queue), record.lease.to_string());
                 all.next_extension
                     .get_or_insert_with(|| service.node.now().after(EXTEND_INTERVAL));
@@ -241,10 +217,8 @@ impl MqttConnection {
                     continue;
                 };
                 all.last_lease += 1;
-                let (grant, id) = (
-                    DeliveryOptions::of(&entry.message, &member.subscription.options),
-                    LeaseId(all.last_lease),
-                );
+                let grant = DeliveryOptions::of(&entry.message, &member.subscription.options);
+                let id = LeaseId(all.last_lease);
                 all.held.insert(id, lease);
                 all.ready.push_back((Delivery { entry, grant }, id));
             }

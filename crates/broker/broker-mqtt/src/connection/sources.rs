@@ -62,8 +62,8 @@ impl Sources {
     }
 
     /// Returns true if the claims have changed.
-    pub(super) fn update_routes(&mut self, service: &Mqtt) -> bool {
-        let routes = service.routes();
+    pub(super) fn update_routes(&mut self) -> bool {
+        let routes = self.service.routes();
         let has_changed = routes != self.routes;
         self.routes = routes;
         has_changed
@@ -217,13 +217,8 @@ impl MqttConnection {
             deliveries.retain(|it| {
                 !it.entry.is_expired(time) && rights.may_read(topic, &it.entry.message.name)
             });
-            let size = (
-                deliveries.len(),
-                deliveries
-                    .iter()
-                    .map(|it| it.entry.message.payload.len())
-                    .sum(),
-            );
+            let sizes = deliveries.iter().map(|it| it.entry.message.payload.len());
+            let size = (deliveries.len(), sizes.sum());
             let service = self.service();
             service
                 .read
@@ -259,18 +254,13 @@ impl MqttConnection {
         let sources = &self.sources;
         let cursor = self.session.cursor(&topic).cloned();
         let cursor = cursor.unwrap_or_else(|| start_of(subscription, &topic));
-        let online_since = sources
-            .online_since
-            .iter()
-            .find(|it| it.0 == topic)
-            .map(|it| Arc::clone(&it.1));
+        let at_connect = sources.online_since.iter().find(|it| it.0 == topic);
+        let end = at_connect.map(|it| Arc::clone(&it.1));
         let source = (topic.clone(), sources.routes.claim_of(&topic).cloned());
-        let joined = self.service().join_feed(
-            source,
-            self.handle().client.clone(),
-            cursor.clone(),
-            online_since,
-        );
+        let client = self.handle().client.clone();
+        let joined = self
+            .service()
+            .join_feed(source, client, cursor.clone(), end);
         self.feed(Input::Advanced(topic, Some(cursor)));
         self.sources.feeds.push(joined);
     }

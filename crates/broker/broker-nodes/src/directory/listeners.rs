@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_partitions::revision::RevisionWatcher;
+use broker_remote::unexpected;
 use futures_util::{StreamExt as _, stream};
 use model::{Incarnation, NodeId};
 use parking_lot::Mutex;
@@ -15,7 +15,8 @@ use sorted::SortedMap;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::{NodeDirectory, rpc};
+use super::NodeDirectory;
+use super::rpc::{Request, Response};
 
 /// Interval between checks for restarted nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -49,19 +50,16 @@ impl NodeDirectory {
         SortedMap::from_iter(others.chain(own))
     }
 
-    pub async fn fetch_listeners(self: Arc<Self>, mut stopped: RevisionWatcher) {
-        let fetching = async {
-            let has_ports = |own: &Option<Addresses>| own.as_ref().is_some_and(|it| !it.is_empty());
-            // The sender lives as long as `self`.
-            drop(self.listeners.own.subscribe().wait_for(has_ports).await);
-            loop {
-                let fetch = |(node, incarnation)| self.fetch_listeners_of(node, incarnation);
-                let due = stream::iter(self.nodes_with_unknown_listeners());
-                due.for_each_concurrent(CONCURRENT_CALLS, fetch).await;
-                sleep(CHECK_INTERVAL).await;
-            }
-        };
-        stopped.unless_changed(fetching).await;
+    pub async fn fetch_listeners(self: Arc<Self>) {
+        let has_ports = |own: &Option<Addresses>| own.as_ref().is_some_and(|it| !it.is_empty());
+        // The sender lives as long as `self`.
+        drop(self.listeners.own.subscribe().wait_for(has_ports).await);
+        loop {
+            let fetch = |(node, incarnation)| self.fetch_listeners_of(node, incarnation);
+            let due = stream::iter(self.nodes_with_unknown_listeners());
+            due.for_each_concurrent(CONCURRENT_CALLS, fetch).await;
+            sleep(CHECK_INTERVAL).await;
+        }
     }
 
     fn nodes_with_unknown_listeners(&self) -> Vec<(NodeId, Incarnation)> {
@@ -75,12 +73,13 @@ impl NodeDirectory {
     }
 
     async fn fetch_listeners_of(&self, node: NodeId, incarnation: Incarnation) {
-        match rpc::listeners(&self.remote, node).await {
-            Ok(addresses) => {
+        match self.call(node, Request::Listeners).await {
+            Ok(Response::Listeners(addresses)) => {
                 let mut others = self.listeners.others.lock();
                 others.insert(node, (incarnation, addresses));
             }
-            Err(reason) => {
+            other => {
+                let reason = unexpected(node, other);
                 tracing::debug!(%node, reason = reason.to_string(), "cannot fetch a node's advertised addresses");
             }
         }

@@ -3,10 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::error::Outage;
-use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Rejection, Reply, RpcClient, RpcHandler, RpcRequest, unexpected};
+use broker_remote::{Rejection, Reply, RpcCall, RpcError, RpcHandler, RpcRequest};
 use model::NodeId;
 
 use super::{NodeDirectory, NodeProfile};
@@ -44,12 +42,8 @@ impl RpcRequest for Request {
 impl RpcHandler for NodeDirectory {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        from: NodeId,
-        request: Request,
-        _: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
+        let from = call.from;
         Box::pin(async move {
             match request {
                 Request::Profiles { profiles } => {
@@ -66,26 +60,8 @@ impl RpcHandler for NodeDirectory {
     }
 }
 
-pub(super) async fn send_profiles(
-    remote: &RpcClient,
-    node: NodeId,
-    profiles: Vec<NodeProfile>,
-) -> Result<(), Outage> {
-    let request = Request::Profiles { profiles };
-    match remote.request(node, 0, request, PROFILE_TIMEOUT).await {
-        Ok(Response::Done) => Ok(()),
-        other => Err(unexpected(node, other)),
-    }
-}
-
-/// Returns the advertised address of each extra client port of a node.
-pub(super) async fn listeners(
-    remote: &RpcClient,
-    node: NodeId,
-) -> Result<Vec<Option<String>>, Outage> {
-    let request = Request::Listeners;
-    match remote.request(node, 0, request, PROFILE_TIMEOUT).await {
-        Ok(Response::Listeners(addresses)) => Ok(addresses),
-        other => Err(unexpected(node, other)),
+impl NodeDirectory {
+    pub(super) async fn call(&self, to: NodeId, request: Request) -> Result<Response, RpcError> {
+        self.remote.request(to, 0, request, PROFILE_TIMEOUT).await
     }
 }

@@ -9,17 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_partitions::revision::RevisionWatcher;
+use broker_remote::unexpected;
 use model::{Incarnation, Instant, NodeId};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::{NodeDirectory, NodeProfile, rpc};
+use super::rpc::{Request, Response};
+use super::{NodeDirectory, NodeProfile};
 
 /// Interval between checks for restarted nodes, and between retries of failed calls.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The longest time that a slow node can delay a change of subscriptions.
 const SHARE_TIMEOUT: Duration = Duration::from_millis(300);
-const SHARE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 const RELAY_SUCCESSORS: usize = 2;
 const CONCURRENT_CALLS: usize = 16;
 /// A message is full once its profiles have this many entries.
@@ -51,7 +52,10 @@ impl NodeDirectory {
             while calls.try_join_next().is_some() {}
             for delivery in self.due_deliveries(CONCURRENT_CALLS.saturating_sub(calls.len())) {
                 let directory = Arc::clone(&self);
-                calls.spawn(async move { directory.deliver(delivery).await });
+                calls.spawn(async move {
+                    directory.deliver(delivery).await;
+                    directory.deliveries.advance();
+                });
             }
             tokio::select! {
                 biased;
@@ -74,13 +78,9 @@ impl NodeDirectory {
                     peer.is_responsive && peer.acknowledged.get(&me).copied().unwrap_or(0) < version
                 })
         };
-        let shared = async {
-            while self.node.other_hubs().into_iter().any(is_awaited) {
-                sleep(SHARE_POLL_INTERVAL).await;
-            }
-        };
+        let is_shared = || !self.node.other_hubs().into_iter().any(is_awaited);
         // The profile is on disk, and is delivered later if this times out.
-        let _ = timeout(SHARE_TIMEOUT, shared).await;
+        let _ = timeout(SHARE_TIMEOUT, self.deliveries.until(is_shared)).await;
     }
 
     pub(crate) fn note_sender(&self, node: NodeId) {
@@ -136,21 +136,23 @@ impl NodeDirectory {
 
     async fn deliver(&self, delivery: Delivery) {
         let profiles = delivery.profiles.iter().map(|it| NodeProfile::clone(it));
-        let sent = rpc::send_profiles(&self.remote, delivery.to, profiles.collect()).await;
+        let profiles = profiles.collect();
+        let sent = self.call(delivery.to, Request::Profiles { profiles }).await;
         let (now, mut peers) = (self.node.now(), self.peers.lock());
         let peer = peers.get_mut(&delivery.to);
         let Some(peer) = peer.filter(|peer| peer.incarnation == delivery.incarnation) else {
             return;
         };
         peer.is_call_running = false;
-        peer.is_responsive = sent.is_ok();
+        peer.is_responsive = matches!(sent, Ok(Response::Done));
         match sent {
-            Ok(()) => {
+            Ok(Response::Done) => {
                 let versions = delivery.profiles.iter().map(|it| (it.node, it.version));
                 peer.acknowledged.extend(versions);
                 self.changed.notify_one();
             }
-            Err(reason) => {
+            other => {
+                let reason = unexpected(delivery.to, other);
                 tracing::debug!(node = %delivery.to, reason = reason.to_string(), "node profiles were not delivered");
                 peer.retry_at = Some(now.after(CHECK_INTERVAL));
             }

@@ -6,7 +6,6 @@ mod votes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_partitions::revision::RevisionWatcher;
 use model::{Instant, NodeId, Timestamp};
 use parking_lot::Mutex;
 use sorted::{Order as _, SortedMap};
@@ -87,22 +86,14 @@ impl ClockSkewMonitor {
 }
 
 impl Watchdog {
-    pub async fn watch_clocks(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn watch_clocks(self: Arc<Self>) {
         loop {
-            let compared = async {
-                let have_all_answered = self.compare_clocks().await;
-                // Limit the fast retries, because a node may never respond.
-                let is_new = self.node.now() < Instant::ZERO.after(STARTUP_PERIOD);
-                let pause = match is_new && !have_all_answered {
-                    true => STARTUP_INTERVAL,
-                    false => COMPARE_INTERVAL,
-                };
-                sleep(pause).await;
-            };
-            tokio::select! {
-                biased;
-                () = stopped.changed() => return,
-                () = compared => {}
+            let have_all_answered = self.compare_clocks().await;
+            // Limit the fast retries, because a node may never respond.
+            let is_new = self.node.now() < Instant::ZERO.after(STARTUP_PERIOD);
+            match is_new && !have_all_answered {
+                true => sleep(STARTUP_INTERVAL).await,
+                false => sleep(COMPARE_INTERVAL).await,
             }
         }
     }

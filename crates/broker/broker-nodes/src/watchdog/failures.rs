@@ -13,6 +13,7 @@ use std::time::Duration;
 use catalog::Command;
 use futures_util::future::join;
 use model::{Incarnation, NodeId, PartitionId};
+use tasks::Backoff;
 use tasks::join_all;
 use tokio::time::{sleep, timeout};
 
@@ -40,10 +41,8 @@ impl Watchdog {
     /// Checks a suspected node, and has it fenced if it has failed.
     pub async fn check_alive(self: &Arc<Self>, node: NodeId) {
         // A failure on an edge node's link says nothing about either end.
-        let Some(incarnation) = self
-            .unfenced(node)
-            .filter(|_| !self.node.is_edge_link(node))
-        else {
+        let is_edge_link = self.node.is_edge_link(node);
+        let Some(incarnation) = self.unfenced(node).filter(|_| !is_edge_link) else {
             return;
         };
         let has_grace = !self.node.cluster.failure_grace().is_zero();
@@ -153,10 +152,9 @@ impl Watchdog {
     }
 
     async fn until_exited(&self, node: NodeId) {
-        let mut pause = EXIT_CHECK_DELAY;
+        let mut backoff = Backoff::new(EXIT_CHECK_DELAY, Duration::MAX);
         while !self.node.cluster.has_ended(node).await {
-            sleep(pause).await;
-            pause *= 2;
+            sleep(backoff.next_delay()).await;
         }
     }
 

@@ -4,16 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::NodeHealth;
-use broker_api::error::Outage;
-use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{CALL_TIMEOUT, Reply, RpcClient, RpcHandler, RpcRequest, unexpected};
+use broker_remote::{CALL_TIMEOUT, Reply, RpcCall, RpcClient, RpcHandler, RpcRequest};
 use model::{Incarnation, NodeId, Timestamp};
 
 use super::Watchdog;
 
 /// A node that takes longer is skipped.
-const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
 /// A slower response would be too imprecise to use.
 pub const TIME_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -51,12 +49,8 @@ impl RpcRequest for Request {
 impl RpcHandler for Watchdog {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        from: NodeId,
-        request: Request,
-        _: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
+        let from = call.from;
         Box::pin(async move {
             Ok(match request {
                 Request::NodeExited { node, incarnation } => {
@@ -74,20 +68,6 @@ pub async fn time(remote: &RpcClient, node: NodeId) -> Option<Timestamp> {
     match remote.request(node, 0, Request::Time, TIME_TIMEOUT).await {
         Ok(Response::Time(time)) => Some(time),
         _ => None,
-    }
-}
-
-/// Exchanges health with a node. Returns `None` if its release does not support the request.
-pub(super) async fn exchange_health(
-    remote: &RpcClient,
-    node: NodeId,
-    health: NodeHealth,
-) -> Result<Option<NodeHealth>, Outage> {
-    let request = Request::Health(health);
-    match remote.request(node, 0, request, HEALTH_TIMEOUT).await {
-        Ok(Response::Health(health)) => Ok(Some(health)),
-        Err(error) if error.is_refusal() => Ok(None),
-        other => Err(unexpected(node, other)),
     }
 }
 

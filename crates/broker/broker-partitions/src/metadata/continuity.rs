@@ -73,14 +73,11 @@ impl MetadataDb {
         }
         let query = "SELECT outdated_ms, outdated_epoch, unconfirmed_ms, unconfirmed_epoch, machine FROM continuity";
         let mut rows: Vec<_> = self.select(query, [], |row| {
-            let (outdated, unconfirmed) = (suspect_boot(row, 0)?, suspect_boot(row, 2)?);
-            Ok((
-                Continuity {
-                    outdated,
-                    unconfirmed,
-                },
-                row.get(4)?,
-            ))
+            let continuity = Continuity {
+                outdated: suspect_boot(row, 0)?,
+                unconfirmed: suspect_boot(row, 2)?,
+            };
+            Ok((continuity, row.get(4)?))
         })?;
         Ok(rows.pop())
     }

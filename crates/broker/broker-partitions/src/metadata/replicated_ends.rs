@@ -22,4 +22,18 @@ impl MetadataDb {
     pub fn save_replicated_ends(&self, ends: &[(PartitionId, Offset)]) -> rusqlite::Result<()> {
         self.save_offsets("replicated_ends", "end_offset", ends)
     }
+
+    pub fn discarded(&self) -> rusqlite::Result<u64> {
+        let counts: Vec<i64> =
+            self.select("SELECT messages FROM discarded", [], |row| row.get(0))?;
+        Ok(counts.first().map_or(0, |it| it.cast_unsigned()))
+    }
+
+    pub fn save_discarded(&self, messages: u64) -> rusqlite::Result<()> {
+        if self.discarded()? == messages {
+            return Ok(());
+        }
+        let query = "INSERT OR REPLACE INTO discarded VALUES (1, ?1)";
+        self.execute(query, [messages.cast_signed()])
+    }
 }

@@ -105,6 +105,9 @@ CREATE TABLE IF NOT EXISTS replicated_ends (
 INSERT OR IGNORE INTO replicated_ends SELECT topic, partition, NULL FROM held;
 ";
 
+const DISCARDED_TABLE: &str =
+    "CREATE TABLE discarded (one INTEGER PRIMARY KEY, messages INTEGER NOT NULL) STRICT;";
+
 /// Optional like the above. They stay empty until the cluster's version rules out a rollback.
 const TRANSACTION_TABLES: &str = "
 CREATE TABLE transactions (
@@ -185,6 +188,7 @@ fn add_optional_tables(database: &mut StateDb) -> rusqlite::Result<()> {
         (lacks("transactions")?, TRANSACTION_TABLES),
         (lacks("hidden")?, HIDDEN_TABLE),
         (lacks("copies")?, COPIES_TABLE),
+        (lacks("discarded")?, DISCARDED_TABLE),
     ];
     let missing = String::from_iter(missing.into_iter().filter(|it| it.0).map(|it| it.1));
     if !missing.is_empty() {

@@ -49,16 +49,12 @@ impl MetadataDb {
     ) -> rusqlite::Result<Vec<(Offset, u64)>> {
         let lowest = offsets.iter().copied().min().unwrap_or(up_to);
         let mut counts = Vec::from_iter(offsets.into_iter().map(|at| (at, 0)));
-        visit_blocks(
-            self.database.lock().connection(),
-            id,
-            lowest..up_to,
-            |block| {
-                counts
-                    .iter_mut()
-                    .for_each(|(at, count)| *count += block.count_from(*at));
-            },
-        )?;
+        let database = self.database.lock();
+        visit_blocks(database.connection(), id, lowest..up_to, |block| {
+            for (at, count) in &mut counts {
+                *count += block.count_from(*at);
+            }
+        })?;
         Ok(counts)
     }
 
@@ -109,19 +105,10 @@ fn save_blocks(database: &Connection, saved: &SavedTransactions) -> rusqlite::Re
     for it in joined.iter().chain(&saved.blocks) {
         let (formed_at, first, end) =
             (it.formed_at.to_wire(), it.first.to_wire(), it.end.to_wire());
-        let row = params![
-            topic,
-            index,
-            formed_at,
-            first,
-            end,
-            it.count.cast_signed(),
-            it.runs
-        ];
-        database.execute(
-            "INSERT OR REPLACE INTO hidden VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)",
-            row,
-        )?;
+        let count = it.count.cast_signed();
+        let row = params![topic, index, formed_at, first, end, count, it.runs];
+        let insert = "INSERT OR REPLACE INTO hidden VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)";
+        database.execute(insert, row)?;
     }
     Ok(())
 }

@@ -61,11 +61,8 @@ impl Replica {
             if id.is_some() && !log.ids.has_room() {
                 return Err(PublishError::TooManyIds);
             }
-            if batch
-                .header()
-                .producer
-                .is_some_and(|it| !log.producers.admit(it))
-            {
+            let producer = batch.header().producer;
+            if producer.is_some_and(|it| !log.producers.admit(it)) {
                 return Err(PublishError::TooManyProducers);
             }
             self.skip_rolled_back(&mut log, store)?;
@@ -91,8 +88,7 @@ impl Replica {
         (epoch, at): (LeaderEpoch, Option<Offset>),
         budget: impl Send + 'static,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
+        let mut log = self.lock_log();
         self.check_leads_in(&log, epoch)?;
         if at.is_some_and(|at| at != log.next) {
             return Err(deposed());
@@ -128,12 +124,8 @@ impl Replica {
         budget: impl Send + 'static,
     ) -> Appending {
         let offsets = batch.header().last_offset.since(batch.header().base_offset) + 1;
-        let next = log.next.checked_add(offsets);
-        let Some(next) = next else {
-            return Err(AppendError::Stopped(
-                "the partition is out of offsets".to_owned(),
-            ));
-        };
+        let exhausted = || AppendError::Stopped("the partition is out of offsets".to_owned());
+        let next = log.next.checked_add(offsets).ok_or_else(exhausted)?;
         let batch = match self.origin.signer.get() {
             Some(signer) => signer.sign(self.id, batch),
             None => batch,
@@ -174,13 +166,11 @@ impl Replica {
 
     /// A marker may use the headroom: its transaction would otherwise keep retention from freeing space.
     pub(super) fn admit(&self, batch: &Batch) -> Result<Option<Admission>, AppendError> {
-        let headroom = self
-            .context
-            .headroom
-            .as_ref()
-            .filter(|_| Marker::read(batch).is_none());
-        headroom
-            .map(|it| it.admit(batch.bytes().len() as u64))
-            .transpose()
+        match &self.context.headroom {
+            Some(headroom) if Marker::read(batch).is_none() => {
+                headroom.admit(batch.bytes().len() as u64).map(Some)
+            }
+            _ => Ok(None),
+        }
     }
 }

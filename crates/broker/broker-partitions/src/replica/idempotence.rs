@@ -44,8 +44,7 @@ impl Replica {
     /// Returns the encoded producer table up to the high watermark, and that offset. Uncommitted batches may still be
     /// lost, so they are left out. Returns `None` while the high watermark is unknown.
     pub fn saved_producers(&self) -> Option<(Vec<u8>, Offset)> {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
+        let log = self.lock_log();
         let end = self.end();
         if end == self.start() && end < self.synced_end() {
             return None;

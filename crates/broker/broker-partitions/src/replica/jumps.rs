@@ -33,9 +33,7 @@ impl RollbackTime {
 impl Replica {
     /// Returns one past the last offset that the log has assigned.
     pub fn next_offset(&self) -> Offset {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
-        log.next
+        self.lock_log().next
     }
 
     /// Appends a batch of a backup at its own offsets, which must continue the log. Also works in a superseded topic.
@@ -45,8 +43,7 @@ impl Replica {
         batch: Batch,
         budget: impl Send + 'static,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
+        let mut log = self.lock_log();
         let (base, jump) = (batch.header().base_offset, EpochStart::read(&batch));
         let continues = jump.map_or(base, |it| it.previous_end) == log.next;
         self.check_leads(&log)?;
@@ -123,13 +120,11 @@ pub fn fill_hole(mut end: Offset, to: Offset) -> Result<Vec<Batch>, PublishError
         batches.push(epoch_start(end, Timestamp::default())?.placed_at(marker, LeaderEpoch(0)));
         end = marker.saturating_add(1);
     }
-    batches.extend(
-        CompactedRange {
-            offsets: end..to,
-            epoch: LeaderEpoch(0),
-        }
-        .to_batch(),
-    );
+    let gap = CompactedRange {
+        offsets: end..to,
+        epoch: LeaderEpoch(0),
+    };
+    batches.extend(gap.to_batch());
     Ok(batches)
 }
 

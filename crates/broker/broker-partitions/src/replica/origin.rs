@@ -53,8 +53,7 @@ impl Replica {
         elsewhere: Offset,
         now: Timestamp,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
+        let mut log = self.lock_log();
         // Batches recovered from other nodes may still be in flight to the disk, and precede the jump.
         let previous_end = log.next;
         let first = OriginEpoch::after(previous_end.max(elsewhere), now).first_offset();
@@ -84,8 +83,7 @@ impl Replica {
         start: Offset,
         batches: Vec<Batch>,
     ) -> Result<Option<WriteCompletion>, StoreError> {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
+        let mut log = self.lock_log();
         let at = self.restart_offset(start, &batches);
         if let Some(at) = at.filter(|_| log.next == self.synced_end()) {
             self.set_end(&mut log, store, at)?;
@@ -111,7 +109,7 @@ impl Replica {
         store: &dyn Store,
         batches: Vec<Batch>,
     ) -> Option<WriteCompletion> {
-        let attempt = self.apply_losses(log);
+        self.apply_losses(log);
         let mut last = None;
         for batch in batches {
             let size = batch.bytes().len() as u64;
@@ -120,13 +118,10 @@ impl Replica {
                 continue;
             }
             self.context.counts.bytes_copied.add(size);
-            let copied = self
-                .continues(&batch, log.next)
-                .then(|| self.store_replicated(log, store, batch, attempt));
-            match copied.flatten() {
-                Some(copied) => last = Some(copied),
-                None => break,
-            }
+            let Some(copied) = self.store_replicated(log, store, batch) else {
+                break;
+            };
+            last = Some(copied);
         }
         last
     }

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use broker_api::error::{Outage, PublishError};
 use broker_api::{Acks, NodeSet, Receipt};
 use model::{Instant, LeaderEpoch, NodeId, Offset, Timestamp};
+use parking_lot::MutexGuard;
 use seglog::AppendError;
 use sorted::SortedMap;
 use tokio::sync::oneshot;
@@ -106,6 +107,7 @@ impl Replica {
                 };
                 let retries = outcomes.lose(attempt, base);
                 drop(outcomes);
+                self.context.waiters.changes.advance();
                 for reply in retries.into_iter().chain([reply]) {
                     let _ = reply.send(Err(error.clone()));
                 }
@@ -187,6 +189,7 @@ impl Replica {
             Err(error) => {
                 tracing::debug!(partition = %self.id, %error, "could not write a replicated batch");
                 drop(self.outcomes.lock().lose(attempt, header.base_offset));
+                self.context.waiters.changes.advance();
             }
         }
     }
@@ -222,6 +225,7 @@ impl Replica {
         self.extent.end.fetch_max(committed.get(), Ordering::SeqCst);
         let serves = outcomes.replica.serves() && !self.role.resigns.load(Ordering::Acquire);
         self.role.serves.store(serves, Ordering::Release);
+        self.context.waiters.changes.advance();
         let done = outcomes.waiting.partition_point(|it| it.end <= committed);
         let mut due = Vec::with_capacity(done);
         for waiting in outcomes.waiting.drain(..done) {
@@ -286,7 +290,7 @@ impl Replica {
         })
     }
 
-    fn update_outcomes<T>(&self, change: impl FnOnce(&mut Outcomes) -> T) -> T {
+    pub(super) fn update_outcomes<T>(&self, change: impl FnOnce(&mut Outcomes) -> T) -> T {
         let mut outcomes = self.outcomes.lock();
         let before = self.end();
         let result = change(&mut outcomes);
@@ -330,6 +334,13 @@ impl Replica {
             retries.or_default().push(reply);
         }
         Some(receiver)
+    }
+
+    /// Locks the log state, after rolling it back over failed writes.
+    pub(super) fn lock_log(&self) -> MutexGuard<'_, Log> {
+        let mut log = self.log.lock();
+        self.apply_losses(&mut log);
+        log
     }
 
     /// Rolls the log state back over failed writes. Returns the current attempt.

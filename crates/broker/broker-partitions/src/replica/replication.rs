@@ -31,30 +31,31 @@ impl Replica {
         if log.leads || self.leader_epoch() != epoch {
             return None;
         }
-        let attempt = self.apply_losses(&mut log);
+        self.apply_losses(&mut log);
         let mut last = None;
         for batch in batches {
             let (header, id) = (batch.header(), Fingerprint::of(&batch));
-            let copied = self
-                .continues(&batch, log.next)
-                .then(|| self.store_replicated(&mut log, store, batch, attempt));
-            match copied.flatten() {
-                Some(copied) => last = Some(copied),
-                None => break,
-            }
+            let Some(copied) = self.store_replicated(&mut log, store, batch) else {
+                break;
+            };
+            last = Some(copied);
             id.inspect(|id| log.ids.record(*id, &header));
         }
         last
     }
 
-    /// Passes a batch from another node to the store. Returns `None` if the store rejects it.
+    /// Passes a batch from another node to the store. Returns `None` if it does not continue the log, or
+    /// the store rejects it.
     pub(super) fn store_replicated(
         self: &Arc<Self>,
         log: &mut Log,
         store: &dyn Store,
         batch: Batch,
-        attempt: u64,
     ) -> Option<WriteCompletion> {
+        if !self.continues(&batch, log.next) {
+            return None;
+        }
+        let attempt = log.attempt;
         let (header, admission) = (batch.header(), self.admit(&batch).ok()?);
         let (reply, receiver) = oneshot::channel();
         let this = Arc::clone(self);
@@ -87,19 +88,12 @@ impl Replica {
     /// Advances the high watermark to that of the leader of `epoch`. Call it only if the log matches the leader's:
     /// otherwise it could commit records that only a deposed leader wrote.
     pub fn heard_committed(&self, epoch: LeaderEpoch, committed: Offset) {
-        let mut outcomes = self.outcomes.lock();
-        if self.leader_epoch() != epoch {
-            return;
-        }
-        let before = self.end();
-        outcomes.replica.advance_committed(committed);
-        let due = self.commit(&mut outcomes);
-        drop(outcomes);
-        due.send();
-        if self.end() > before {
-            // Some clients read from followers.
-            self.context.waiters.notify(self.id.index);
-        }
+        // This also wakes the readers, because some clients read from followers.
+        self.update_outcomes(|outcomes| {
+            if self.leader_epoch() == epoch {
+                outcomes.replica.advance_committed(committed);
+            }
+        });
     }
 
     /// Commits the durable part of a log that is copied from a leader which has committed all of it.
@@ -118,8 +112,7 @@ impl Replica {
     }
 
     pub fn is_written(&self) -> bool {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
+        let log = self.lock_log();
         log.next == self.synced_end()
     }
 
@@ -197,12 +190,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Truncates an origin log at `end`, after the later records were republished elsewhere.
-    pub fn take_back(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
-        self.end_at(store, end)
-    }
-
-    fn end_at(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
+    /// Sets the log's end, even below committed records. Does nothing on the leader of a partition in leader mode.
+    pub fn end_at(&self, store: &dyn Store, end: Offset) -> Result<(), StoreError> {
         let mut log = self.log.lock();
         if log.leads && !self.is_origin_log() {
             return Ok(());
@@ -242,16 +231,14 @@ impl Replica {
         extent.synced_end.store(end, Ordering::SeqCst);
         extent.end.fetch_min(end, Ordering::SeqCst);
         drop(outcomes);
+        self.context.waiters.changes.advance();
         let followed = self.truncate_transactions(store, bounds);
         followed.map_err(|error| StoreError::Damaged(error.to_string()))
     }
 
     pub fn lacks_producers(&self, up_to: Offset, catches_up: bool) -> bool {
-        self.log
-            .lock()
-            .producers
-            .table()
-            .is_lacking(up_to, catches_up)
+        let log = self.log.lock();
+        log.producers.table().is_lacking(up_to, catches_up)
     }
 
     /// Installs the leader's producer table. With `None`, keeps the local table and treats it as complete up to
@@ -265,8 +252,7 @@ impl Replica {
     }
 
     pub fn producers_for_follower(&self) -> (Vec<u8>, Offset) {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
+        let log = self.lock_log();
         (log.producers.table().encode(Offset::MAX), log.next)
     }
 
@@ -324,11 +310,8 @@ impl Replica {
     }
 
     pub fn silent_followers(&self, now: Instant, since: Duration) -> Vec<NodeId> {
-        if self.is_replicated() {
-            self.query(|machine| machine.silent(now, since))
-        } else {
-            Vec::new()
-        }
+        let silent = || self.query(|machine| machine.silent(now, since));
+        self.is_replicated().then(silent).unwrap_or_default()
     }
 
     pub fn can_commit_with(&self, isr_size: usize) -> bool {

@@ -134,12 +134,9 @@ impl Replica {
     /// [`BLOCK_RUNS`](crate::transaction_table::BLOCK_RUNS) may be merged into one of the right length.
     pub fn offsets_without_messages(&self) -> Vec<(Offset, Offset)> {
         let mut ranges = self.origin.skipped.ranges();
-        self.with_transactions(|State { table, .. }| {
-            ranges.extend(
-                table
-                    .hidden
-                    .ranges(&[(self.start(), table.hidden.saved.count)]),
-            );
+        self.with_transactions(|it| {
+            let hidden = &it.table.hidden;
+            ranges.extend(hidden.ranges(&[(self.start(), hidden.saved.count)]));
         });
         ranges
     }

@@ -16,16 +16,16 @@ use model::{LeaderEpoch, Offset};
 use parking_lot::Mutex;
 use replica::LogEnd;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::timeout;
 use wire::Batch;
 
 use super::Replica;
 use super::outcome::Outcomes;
+use crate::revision::RevisionCounter;
 
 /// The first usable epoch of a replica from an earlier boot, until the catalog is known to be current.
 const UNKNOWN: u32 = u32::MAX;
-const EPOCH_CHECK_INTERVAL: Duration = Duration::from_millis(2);
-const EPOCH_CHECKS_MAX: u32 = 1_500;
+const EPOCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The batches that the leader has passed to its store, and that are not durable yet.
 #[derive(Debug, Default)]
@@ -42,6 +42,8 @@ pub struct SpentEpochs {
     pub added: Notify,
     /// True while the catalog does not begin new epochs, so that publishers need not wait for them.
     pub is_stalled: AtomicBool,
+    /// Counts the attempts to begin them.
+    pub attempts: RevisionCounter,
 }
 
 impl SpentEpochs {
@@ -85,12 +87,16 @@ impl Replica {
 
     /// Waits briefly while the catalog begins a new leader epoch in place of a spent one.
     pub async fn until_epoch_is_usable(&self) {
-        let is_stalled = &self.context.spent_epochs.is_stalled;
-        for _ in 0..EPOCH_CHECKS_MAX {
-            if !self.is_spent(self.leader_epoch()) || is_stalled.load(Ordering::Relaxed) {
-                return;
-            }
-            Box::pin(sleep(EPOCH_CHECK_INTERVAL)).await;
+        let spent = &self.context.spent_epochs;
+        let is_over =
+            || !self.is_spent(self.leader_epoch()) || spent.is_stalled.load(Ordering::Relaxed);
+        if !is_over() {
+            let usable = self
+                .context
+                .waiters
+                .changes
+                .until_with(&spent.attempts, is_over);
+            let _ = Box::pin(timeout(EPOCH_TIMEOUT, usable)).await;
         }
     }
 
@@ -110,6 +116,7 @@ impl Replica {
         };
         let (usable, order) = (&self.role.first_usable_epoch, Ordering::SeqCst);
         let _known = usable.compare_exchange(UNKNOWN, first, order, order);
+        self.context.waiters.changes.advance();
     }
 
     /// Makes an accepted batch available to followers before it is synced. Does nothing if its write has finished or failed.

@@ -167,19 +167,17 @@ impl DuplicateTracker {
 
     /// Returns the place of the same batch in another log.
     pub fn duplicate_of(&self, spot: Spot) -> Option<Spot> {
-        self.known.lock().pairs.get(&spot).copied()
+        self.has_pairs()
+            .then(|| self.known.lock().pairs.get(&spot).copied())?
     }
 
     pub fn has_duplicate(&self, spot: Spot) -> bool {
-        self.has_pairs() && self.known.lock().pairs.contains_key(&spot)
+        self.duplicate_of(spot).is_some()
     }
 
     /// Returns true if a reader at `positions` has already read the same batch in another log.
     pub fn is_passed(&self, spot: Spot, positions: &[Spot]) -> bool {
-        if !self.has_pairs() {
-            return false;
-        }
-        let Some((log, at)) = self.known.lock().pairs.get(&spot).copied() else {
+        let Some((log, at)) = self.duplicate_of(spot) else {
             return false;
         };
         let position = positions.iter().find(|(index, _)| *index == log);
@@ -188,10 +186,7 @@ impl DuplicateTracker {
 
     /// Returns true if the same batch is also in a log with a lower index. Groups read only that copy.
     pub fn is_second(&self, spot: Spot) -> bool {
-        self.has_pairs() && {
-            let known = self.known.lock();
-            known.pairs.get(&spot).is_some_and(|(log, _)| *log < spot.0)
-        }
+        self.duplicate_of(spot).is_some_and(|(log, _)| log < spot.0)
     }
 
     /// Replays the batches appended to a log since the table was saved.

@@ -57,11 +57,9 @@ impl HiddenOffsets {
         let surplus = (runs.len() / BLOCK_RUNS).saturating_sub(1) * BLOCK_RUNS;
         if surplus > 0 {
             let older = Vec::from_iter(runs.drain(..surplus));
-            self.unsaved.extend(
-                older
-                    .chunks(BLOCK_RUNS)
-                    .map(|it| HiddenRunBlock::new(formed_at, it)),
-            );
+            for runs in older.chunks(BLOCK_RUNS) {
+                self.unsaved.push(HiddenRunBlock::new(formed_at, runs));
+            }
             runs.shrink_to(2 * BLOCK_RUNS);
         }
     }
@@ -69,15 +67,9 @@ impl HiddenOffsets {
     /// Gives up the positions of the oldest runs, if a replay of a long log has formed too many blocks.
     pub(super) fn limit_unsaved(&mut self) {
         if self.unsaved.len() > REPLAYED_BLOCKS_MAX {
-            let newer = self.unsaved.split_off(REPLAYED_BLOCKS_MAX / 2);
-            let older = std::mem::take(&mut self.unsaved);
-            self.unsaved.extend(
-                older
-                    .into_iter()
-                    .reduce(HiddenRunBlock::joined)
-                    .into_iter()
-                    .chain(newer),
-            );
+            let older = self.unsaved.drain(..REPLAYED_BLOCKS_MAX / 2);
+            let joined = older.reduce(HiddenRunBlock::joined);
+            self.unsaved.splice(..0, joined);
         }
     }
 
@@ -97,12 +89,8 @@ impl HiddenOffsets {
         let (mut end, mut later) = (ends.fold(self.saved.end, Offset::max), 0);
         let mut ranges = self.recent.0.clone();
         for &(from, saved) in saved.iter().rev() {
-            let count = saved
-                + self
-                    .unsaved
-                    .iter()
-                    .map(|it| it.count_from(from))
-                    .sum::<u64>();
+            let unsaved: u64 = self.unsaved.iter().map(|it| it.count_from(from)).sum();
+            let count = saved + unsaved;
             if count > later && from < end {
                 ranges.push(run_before(end, (count - later).min(end.since(from))));
             }

@@ -91,17 +91,15 @@ impl TransactionTable {
 
     /// Bounds the memory of a replay.
     fn settle_oldest(&mut self) {
-        let marker = self
-            .first_uncommitted_marker()
-            .filter(|_| self.ending.len() > UNSETTLED_MAX);
-        let gap = self
-            .gaps
-            .front()
-            .filter(|_| self.gaps.len() > UNSETTLED_MAX);
-        if let Some(end) = marker
-            .map(|at| at.saturating_add(1))
-            .or_else(|| Some(gap?.1))
-        {
+        let end = if self.ending.len() > UNSETTLED_MAX {
+            self.first_uncommitted_marker()
+                .map(|at| at.saturating_add(1))
+        } else if self.gaps.len() > UNSETTLED_MAX {
+            self.gaps.front().map(|(_, end)| *end)
+        } else {
+            None
+        };
+        if let Some(end) = end {
             self.settle(end);
             self.hidden.limit_unsaved();
         }
@@ -109,23 +107,13 @@ impl TransactionTable {
 
     /// Aborts the batches that a marker ends although its transaction began later. Their own marker is unreadable.
     fn abort_unknown(&mut self, marker: Marker) {
-        if let Some(mut open) = self
-            .open
-            .get(&marker.producer)
-            .filter(|it| it.first < marker.first)
-            .cloned()
-        {
+        let open = self.open.get(&marker.producer);
+        if let Some(mut open) = open.filter(|it| it.first < marker.first).cloned() {
             open.batches.truncate(marker.first);
             let last = Offset::new(marker.first.get() - 1).unwrap_or_default();
             tracing::error!(from = %open.first, to = %last, "the marker of a transaction is damaged, so its records are withheld");
-            self.abort(
-                Marker {
-                    first: open.first,
-                    ..marker
-                },
-                last,
-                &open.batches,
-            );
+            let first = open.first;
+            self.abort(Marker { first, ..marker }, last, &open.batches);
         }
     }
 }
@@ -144,12 +132,8 @@ pub fn replay(
     let mut table = snapshot.unwrap_or_else(|| TransactionTable::empty_until(bounds.start));
     table.forget_before(bounds.start);
     let mut uncertain = SortedSet::new();
-    for batch in LogReader::new(
-        store,
-        id,
-        table.settled..bounds.end,
-        BatchVisibility::Stored,
-    ) {
+    let offsets = table.settled..bounds.end;
+    for batch in LogReader::new(store, id, offsets, BatchVisibility::Stored) {
         match batch {
             Ok(batch) => {
                 if let Some(marker) =

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use broker_api::error::TopicError;
 use broker_partitions::metadata::provisional::AdoptionStage;
-use broker_partitions::revision::RevisionWatcher;
 use catalog::ProvisionalTopic;
 use model::{NodeId, TopicId, TopicName};
 use tasks::join_all;
@@ -17,17 +16,14 @@ type Announcements = HashSet<(NodeId, TopicId)>;
 
 impl TopicAdopter {
     /// Announces each provisional topic once to each hub, until shutdown.
-    pub async fn announce_topics(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn announce_topics(self: Arc<Self>) {
         let mut changes = self.node.provisional.changes();
         let mut announced = Announcements::new();
-        let work = async {
-            loop {
-                self.until_provisional(&mut changes).await;
-                self.announce_round(&mut announced).await;
-                changes.unless_changed(sleep(RETRY_INTERVAL)).await;
-            }
-        };
-        stopped.unless_changed(work).await;
+        loop {
+            self.until_provisional(&mut changes).await;
+            self.announce_round(&mut announced).await;
+            changes.unless_changed(sleep(RETRY_INTERVAL)).await;
+        }
     }
 
     /// Opens an announced topic unless its name is taken, and returns its stage on this node.
@@ -48,8 +44,7 @@ impl TopicAdopter {
         let mut topics: Vec<_> = entries.map(|entry| entry.topic).collect();
         topics.retain(|topic| self.topics.is_provisional(topic.id));
         announced.retain(|(_, id)| self.node.provisional.contains(*id));
-        let others = self.node.other_hubs().into_iter();
-        let up = others.filter(|id| self.node.is_up(*id));
+        let up = self.node.live_hubs().into_iter();
         let answered = join_all(up.map(|node| self.announce_to(node, &topics, announced))).await;
         announced.extend(answered.into_iter().flatten());
     }

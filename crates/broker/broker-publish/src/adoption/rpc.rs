@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_partitions::metadata::provisional::AdoptionStage;
-use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Rejection, Reply, RpcClient, RpcError, RpcHandler, RpcRequest};
+use broker_remote::{Rejection, Reply, RpcCall, RpcClient, RpcError, RpcHandler, RpcRequest};
 use catalog::ProvisionalTopic;
 use model::{NodeId, TopicId, TopicName};
 
@@ -41,12 +40,7 @@ impl RpcRequest for Request {
 impl RpcHandler for TopicAdopter {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        _: NodeId,
-        request: Request,
-        _: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {
             let Request::AnnounceTopic { topic, name } = request;
             let stage = self.on_announcement(topic, &name).await;

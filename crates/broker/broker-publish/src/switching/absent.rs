@@ -10,6 +10,7 @@ use broker_partitions::replica::skipped::end_before_late;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
 use catalog::{Command, FinalOffset};
+use links::prelude::*;
 use model::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
 
 use super::{PROPOSE_TIMEOUT, TopicSwitcher};
@@ -80,12 +81,8 @@ impl TopicSwitcher {
         mut open: Vec<PartitionIndex>,
         waited: Duration,
     ) {
-        open.retain(|index| {
-            is_overdue(
-                topic.partition(*index).is_some_and(|it| it.has_leader()),
-                waited,
-            )
-        });
+        let has_leader = |index| topic.partition(index).is_some_and(|it| it.has_leader());
+        open.retain(|index| is_overdue(has_leader(*index), waited));
         for id in self.node.catalog().after(topic.id) {
             let catalog = self.node.catalog();
             let is_waiting = |index: &PartitionIndex| {
@@ -104,12 +101,8 @@ impl TopicSwitcher {
                 topic: id,
                 partitions,
             };
-            if self
-                .node
-                .propose_within(PROPOSE_TIMEOUT, command)
-                .await
-                .is_ok()
-            {
+            let proposed = self.node.propose_within(PROPOSE_TIMEOUT, command).await;
+            if proposed.is_ok() {
                 tracing::warn!(
                     topic = %topic.name, partitions = %numbers.join(","),
                     "offsets jump at the change of mode or partitions, because no leader has reported where the earlier messages end"

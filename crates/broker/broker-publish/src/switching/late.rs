@@ -12,6 +12,7 @@ use broker_partitions::replica::skipped::first_late_jump;
 use broker_partitions::topic::GossipTopic;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_topics::log_extent::LogExtent;
+use links::prelude::*;
 use model::Offset;
 use overlay::spread::Input;
 use sorted::SortedSet;
@@ -26,18 +27,13 @@ impl TopicSwitcher {
         topic: &GossipTopic,
         log: &Arc<Replica>,
     ) -> Result<(), WaitingFor> {
-        let jump = first_late_jump(
-            &log.origin.skipped.ranges(),
-            self.topics.read_limit(topic, log.id.index),
-        );
-        match jump.filter(|_| !self.node.catalog().is_continued(topic.id)) {
-            Some(jump) => retry_later(
-                topic,
-                self.move_after(topic, log, jump.start, jump.end.get())
-                    .await,
-            ),
-            None => Ok(()),
-        }
+        let limit = self.topics.read_limit(topic, log.id.index);
+        let jump = first_late_jump(&log.origin.skipped.ranges(), limit);
+        let Some(jump) = jump.filter(|_| !self.node.catalog().is_continued(topic.id)) else {
+            return Ok(());
+        };
+        let moved = self.move_after(topic, log, jump.start, jump.end.get());
+        retry_later(topic, moved.await)
     }
 
     /// Removes the records after the final offset from all local logs.
@@ -89,13 +85,11 @@ impl TopicSwitcher {
         };
         // Replicas of a removed node may differ in length, and then in their last batch. They must not share a producer id.
         let seed = log.synced_end().get();
-        retry_later(
-            topic,
-            match must_republish {
-                true => self.move_after(topic, log, end, seed).await,
-                false => self.take_back(topic, log, end).await,
-            },
-        )
+        let settled = match must_republish {
+            true => self.move_after(topic, log, end, seed).await,
+            false => self.take_back(topic, log, end).await,
+        };
+        retry_later(topic, settled)
     }
 
     async fn move_after(
@@ -113,13 +107,8 @@ impl TopicSwitcher {
                 true => Box::pin(self.publish.find_retried(topic, log.id, offsets.clone())).await?,
                 false => SortedSet::new(),
             };
-            let count = Box::pin(self.publish.republish(
-                self.publish.stored_range(log.id, offsets),
-                &retried,
-                seed,
-                &next,
-            ))
-            .await?;
+            let range = self.publish.stored_range(log.id, offsets);
+            let count = Box::pin(self.publish.republish(range, &retried, seed, &next)).await?;
             tracing::info!(
                 topic = %topic.name, messages = count,
                 "republished messages that were accepted without knowing of the change of mode"
@@ -137,7 +126,7 @@ impl TopicSwitcher {
         let taking = Arc::clone(log);
         let taken = self
             .node
-            .try_on_disk(move |store| taking.take_back(store, end));
+            .try_on_disk(move |store| taking.end_at(store, end));
         taken.await.map_err(PublishError::store_failed)?;
         self.gossip.feed_machine(Input::Forget(topic.id));
         self.gossip.register_topic(topic);

@@ -13,6 +13,7 @@ use broker_api::{
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::topic::Topic;
 use futures_util::FutureExt as _;
+use links::prelude::*;
 use model::{Offset, PartitionIndex, StartAt, TopicId};
 use sorted::SortedMap;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -100,7 +101,7 @@ impl ReadService {
         let (mut page, mut generations) = (Page::new(request), Vec::new());
         for (topic, before) in unfinished(chain, &request.cursor).into_iter().rev() {
             let survey = self.subscribe_and_survey(request, topic).await;
-            let generation = self.advance(&mut page, topic, survey, before).await?;
+            let generation = self.advance_page(&mut page, topic, survey, before).await?;
             if topic.id == current.id || !self.is_finished(request, topic, &generation) {
                 generations.push(generation);
             }
@@ -110,7 +111,7 @@ impl ReadService {
     }
 
     /// Adds the newest records of one generation to the page, and returns its new end offsets.
-    async fn advance(
+    async fn advance_page(
         &self,
         page: &mut Page<'_>,
         topic: &Arc<Topic>,

@@ -173,7 +173,7 @@ impl ReadService {
                     page.scanned += passed.unwrap_or(0);
                     merge.shrink_to(request.max_bytes.bytes());
                 }
-                Err(error @ FetchError::UnknownTopic(_)) if !topic.is_superseded() => {
+                Err(error @ FetchError::UnknownTopic(_)) if !topic.is_closed() => {
                     return Err(error);
                 }
                 Err(error) => {

@@ -9,7 +9,8 @@ use std::time::Duration;
 use broker_api::error::Outage;
 use broker_api::{UNRESOLVED_END, UNRESOLVED_START};
 use broker_partitions::topic::Topic;
-use broker_partitions::waiters::MultiWaiter;
+use broker_partitions::waiters::Waiter;
+use links::prelude::*;
 use model::limits::PEER_FETCH_WAIT_MAX;
 use model::{NodeId, Offset, PartitionIndex, TopicId};
 use sorted::{SortedMap, SortedSet};
@@ -108,7 +109,7 @@ impl ReadService {
                 break;
             }
             let Some(registered) = &waiter else {
-                waiter = Some(MultiWaiter::new(lanes.iter().map(|it| &it.topic.waiters)));
+                waiter = Some(Waiter::in_topics(lanes.iter().map(|it| &it.topic.waiters)));
                 continue;
             };
             tokio::select! {
@@ -143,7 +144,7 @@ impl ReadService {
             ready.map(|(cursor, _)| cursor.topic()).collect()
         };
         if !wait.is_zero() {
-            let waiter = MultiWaiter::new(topics.iter().flatten().map(|it| &it.waiters));
+            let waiter = Waiter::in_topics(topics.iter().flatten().map(|it| &it.waiters));
             let waiting = async {
                 while ready().is_empty() && !self.node.is_closed() {
                     waiter.notified().await;

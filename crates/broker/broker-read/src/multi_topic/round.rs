@@ -9,6 +9,7 @@ use broker_partitions::topic::Topic;
 use model::limits::POLL_RECORDS_MAX;
 use model::{PartitionIndex, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
+use tasks::Backoff;
 use tokio::time::Instant;
 
 use super::TopicPositions;
@@ -31,7 +32,7 @@ pub struct ReadRound {
     due: Vec<usize>,
     /// The limits and the totals, as records and bytes.
     limits: (usize, usize),
-    pub size: (usize, usize),
+    size: (usize, usize),
     /// The number of topics in `found` whose records have been copied.
     detached: usize,
     ends: Instant,
@@ -43,7 +44,7 @@ pub struct TopicBackoff {
     paused: SortedSet<TopicId>,
     /// The partitions that looked ready, but could not be read.
     pub outages: UnavailablePartitions,
-    pause: Duration,
+    backoff: Option<Backoff>,
     until: Option<Instant>,
 }
 
@@ -99,21 +100,16 @@ impl ReadRound {
 
     /// Moves the records and gaps of `polled` into the response. Returns false if there are none.
     pub fn take(&mut self, name: &TopicName, polled: &mut PollResponse) -> bool {
-        if polled.records.is_empty() && polled.gaps.is_empty() {
+        let Some(taken) = TopicRecords::take(name, polled) else {
             return false;
-        }
-        self.size.0 += polled.records.len();
-        self.size.1 += polled
+        };
+        self.size.0 += taken.records.len();
+        self.size.1 += taken
             .records
             .iter()
             .map(|it| it.record.size())
             .sum::<usize>();
-        self.found.push(TopicRecords {
-            name: name.clone(),
-            id: polled.cursor.topic(),
-            records: std::mem::take(&mut polled.records),
-            gaps: std::mem::take(&mut polled.gaps),
-        });
+        self.found.push(taken);
         true
     }
 }
@@ -122,8 +118,10 @@ impl TopicBackoff {
     pub fn pause(&mut self, topic: TopicId) {
         self.paused.insert(topic);
         if self.until.is_none() {
-            self.pause = (2 * self.pause).clamp(PAUSE_MIN, PAUSE_MAX);
-            self.until = Some(Instant::now() + self.pause);
+            let backoff = self
+                .backoff
+                .get_or_insert(Backoff::new(PAUSE_MIN, PAUSE_MAX));
+            self.until = Some(Instant::now() + backoff.next_delay());
         }
     }
 

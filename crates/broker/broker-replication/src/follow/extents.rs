@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use broker_partitions::replica::Replica;
-use broker_remote::PartitionEpoch;
-use model::{Offset, PartitionId};
+use model::Offset;
 use replica::LogEnd;
 use seglog::{ReadError, StoreError};
 use sorted::SortedSet;
@@ -78,15 +77,12 @@ pub(super) fn listed(
     replicas: &[FollowerReplica],
     extents: &[(usize, FollowerLog)],
 ) -> Vec<FollowedReplica> {
-    let following = |(copy, (_, extent)): (&FollowerReplica, &(usize, FollowerLog))| {
-        let PartitionId { topic, index } = copy.replica.id;
-        let epoch = copy.epoch;
-        FollowedReplica {
-            topic,
-            partition: PartitionEpoch { index, epoch },
+    let following =
+        |(copy, (_, extent)): (&FollowerReplica, &(usize, FollowerLog))| FollowedReplica {
+            topic: copy.replica.id.topic,
+            partition: copy.partition(),
             extent: *extent,
-        }
-    };
+        };
     replicas.iter().zip(extents).map(following).collect()
 }
 

@@ -86,11 +86,8 @@ impl Replication {
         loop {
             let changes = self.topics.applied.followed.watcher();
             let topics = self.topics_to_follow(None);
-            let mut known = SortedMap::from_iter(
-                topics
-                    .iter()
-                    .map(|it| (it.id, self.replicas_from(it, source))),
-            );
+            let of_topic = |it: &Arc<Topic>| (it.id, self.replicas_from(it, source));
+            let mut known = SortedMap::from_iter(topics.iter().map(of_topic));
             drop(topics);
             known.retain(|_, replicas| !replicas.is_empty());
             if known.is_empty() {

@@ -18,15 +18,11 @@ impl Replication {
         parts: &[ReplicaUpdate],
         backlogs: &mut SortedMap<u32, Offset>,
     ) {
-        let copies = || {
-            parts
-                .iter()
-                .filter(|it| it.bytes() > 0)
-                .filter_map(|it| replicas.get(it.place as usize))
+        let fills_substitute = |part: &ReplicaUpdate| {
+            let copy = replicas.get(part.place as usize);
+            part.bytes() > 0 && copy.is_some_and(|it| self.is_substitute(it.replica.id))
         };
-        while self.node.rebuild.room() == RebuildSpace::None
-            && copies().any(|it| self.is_substitute(it.replica.id))
-        {
+        while self.node.rebuild.room() == RebuildSpace::None && parts.iter().any(fills_substitute) {
             sleep(FULL_RETRY_INTERVAL).await;
         }
         let paced = parts.iter().filter(|part| {

@@ -1,64 +1,66 @@
-//! Fetches the leader's producer table, which a follower cannot rebuild from a log with deleted or compacted records.
-
-use std::sync::Arc;
+//! Fetches the leader's state of producers and message ids, which a follower cannot rebuild from a log with deleted or
+//! compacted records.
 
 use broker_partitions::metadata::SavedProducers;
-use broker_partitions::replica::Replica;
 use broker_partitions::replica::producers::ProducerTable;
-use model::{LeaderEpoch, NodeId, Offset};
-use wire::Batch;
+use broker_remote::version::VERSION_OF_QUEUES;
+use broker_remote::{CALL_TIMEOUT, unexpected};
+use model::{NodeId, Offset};
 
-use crate::{Replication, rpc};
+use super::FollowerReplica;
+use crate::Replication;
+use crate::rpc::{Request, Response};
 
 impl Replication {
-    /// Fetches the producer table if `batches` may not be enough to rebuild it.
-    pub(super) async fn learn_before_replicating(
-        &self,
-        (leader, epoch): (NodeId, LeaderEpoch),
-        replica: &Arc<Replica>,
-        batches: &[Batch],
-        catches_up: bool,
-    ) -> Result<(), String> {
-        let Some(last) = batches.last() else {
-            return Ok(());
-        };
-        let up_to = last.next_offset();
-        if replica.lacks_producers(up_to, catches_up) {
-            let at = replica.end();
-            let from_leader = self.fetch_producers(leader, epoch, replica, at).await?;
-            replica.learn_producers(from_leader, up_to);
-        }
-        Ok(())
-    }
-
     /// Fetches the leader's table, and saves it as the snapshot for offset `at`. Returns `None` if the leader refuses
     /// the request.
     pub(super) async fn fetch_producers(
         &self,
         leader: NodeId,
-        epoch: LeaderEpoch,
-        replica: &Arc<Replica>,
+        copy: &FollowerReplica,
         at: Offset,
     ) -> Result<Option<ProducerTable>, String> {
-        let from_leader = rpc::producers(&self.remote, leader, replica.id, epoch).await?;
-        let Some((table, up_to)) = from_leader else {
-            return Ok(None);
+        let (topic, partition) = (copy.replica.id.topic, copy.partition());
+        let request = Request::Producers { topic, partition };
+        let (table, up_to) = match self.remote.request(leader, 0, request, CALL_TIMEOUT).await {
+            Ok(Response::Producers { table, up_to }) => (table, up_to),
+            Err(error) if error.is_refusal() => return Ok(None),
+            other => return Err(unexpected(leader, other).to_string()),
         };
         let read =
             ProducerTable::decode(&table).ok_or("the leader sent an invalid producer table")?;
         if !read.is_empty() {
             let saved = SavedProducers {
-                partition: replica.id,
+                partition: copy.replica.id,
                 up_to: at,
                 table: table.to_vec(),
             };
-            let saved = self
-                .node
-                .metadata
-                .run(move |db| db.save_producers(&[saved]));
-            saved.await.map_err(|error| format!("{error:?}"))?;
-            self.topics.has_producers(replica);
+            let metadata = &self.node.metadata;
+            let saved = metadata.run(move |db| db.save_producers(&[saved])).await;
+            saved.map_err(|error| format!("{error:?}"))?;
+            self.topics.has_producers(&copy.replica);
         }
         Ok(Some(read.complete_before(up_to)))
+    }
+
+    /// Prepares a follower for batches with message ids. One that `catches_up` asks where the leader's window starts.
+    /// It would otherwise take every old id in the log for a recent one.
+    pub(super) async fn prepare_for_ids(
+        &self,
+        leader: NodeId,
+        copy: &FollowerReplica,
+        catches_up: bool,
+    ) -> Result<(), String> {
+        let noted = self.topics.note_ids(&copy.replica).await;
+        noted.map_err(|error| error.to_string())?;
+        if catches_up && self.node.cluster.catalog().version() >= VERSION_OF_QUEUES {
+            let (topic, partition) = (copy.replica.id.topic, copy.partition());
+            let request = Request::IdWindow { topic, partition };
+            match self.remote.request(leader, 0, request, CALL_TIMEOUT).await {
+                Ok(Response::IdWindow(start)) => copy.replica.skip_ids_before(start),
+                other => return Err(unexpected(leader, other).to_string()),
+            }
+        }
+        Ok(())
     }
 }

@@ -27,11 +27,9 @@ impl InterimLeaders {
         let mut in_sync: Vec<&Node> = in_sync
             .filter_map(|id| node(id).map(|node| &**node))
             .collect();
-        if let Some(preferred) = in_sync
-            .iter()
-            .find(|node| Some(node.id) == agreed.preferred_leader())
-        {
-            return Some(preferred.id);
+        let preferred = agreed.preferred_leader();
+        if in_sync.iter().any(|node| Some(node.id) == preferred) {
+            return preferred;
         }
         // A draining node leads only if no active node can.
         if in_sync.iter().any(|node| node.state == NodeState::Active) {

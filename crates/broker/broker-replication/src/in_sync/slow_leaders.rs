@@ -6,12 +6,13 @@
 use std::time::Duration;
 
 use broker_topics::placement::CHANGES_PER_COMMAND_MAX;
-use catalog::{Catalog, Command, PartitionChange};
+use catalog::{Catalog, PartitionChange};
 use model::{Instant, Mode, NodeId, PartitionId, PartitionIndex};
 use sorted::SortedSet;
 
+use super::change;
 use super::interim_leaders::InterimLeaders;
-use crate::{PROPOSAL_TIMEOUT, Replication};
+use crate::Replication;
 
 /// The interval between checks. A node must be slow in two of them, so it has this long to give up its leaderships
 /// voluntarily.
@@ -38,15 +39,11 @@ impl Replication {
             checked: now,
             nodes,
         };
-        if overdue.is_empty() || self.node.cluster.overview().controller != Some(self.node.id()) {
+        if overdue.is_empty() || !self.node.is_controller() {
             return;
         }
         let changes = transfers(&self.node.catalog(), &overdue);
-        if changes.is_empty() {
-            return;
-        }
-        let command = Command::ChangePartitions { changes };
-        if let Err(error) = self.node.propose_within(PROPOSAL_TIMEOUT, command).await {
+        if let Err(error) = self.propose_changes(changes).await {
             tracing::debug!(%error, "could not replace a leader with a slow disk");
         }
     }
@@ -66,18 +63,8 @@ fn transfers(catalog: &Catalog, slow: &SortedSet<NodeId>) -> Vec<PartitionChange
                     interim_leaders.leader(catalog, partition, state, &|it| slow.contains(&it))
                 && changes.len() < CHANGES_PER_COMMAND_MAX
             {
-                changes.push(PartitionChange {
-                    partition,
-                    expected_epoch: state.epoch,
-                    replicas: state.replicas.clone(),
-                    isr: state
-                        .isr
-                        .iter()
-                        .copied()
-                        .filter(|it| *it != leader)
-                        .collect(),
-                    leader: Some(next),
-                });
+                let isr = state.isr.iter().copied().filter(|it| *it != leader);
+                changes.push(change(partition, state, isr.collect(), Some(next)));
             }
         }
     }

@@ -28,16 +28,9 @@ impl Replication {
         at: Offset,
     ) -> Result<(), String> {
         let id = log.id;
-        let parts = self
-            .node
-            .try_on_disk(move |store| store.finished(id))
-            .await?;
-        let part = parts.into_iter().find(|part| part.offsets.contains(&at));
-        let part = part
-            .ok_or(
-                "the other replicas have compacted it, and this one still appends to its segment",
-            )?
-            .offsets;
+        let is_open =
+            "the other replicas have compacted it, and this one still appends to its segment";
+        let part = self.finished_part(id, at).await?.ok_or(is_open)?;
         let retained = log.start().clamp(part.start, part.end)..part.end;
         let searched = retained.clone();
         let holes = self
@@ -57,6 +50,17 @@ impl Replication {
             replaced
         };
         self.node.try_on_disk(rewrite).await
+    }
+
+    /// Returns the offsets of the finished part of a log that contains `at`.
+    pub(crate) async fn finished_part(
+        &self,
+        id: PartitionId,
+        at: Offset,
+    ) -> Result<Option<Range<Offset>>, String> {
+        let parts = self.node.try_on_disk(move |store| store.finished(id));
+        let mut parts = parts.await?.into_iter().map(|part| part.offsets);
+        Ok(parts.find(|offsets| offsets.contains(&at)))
     }
 
     /// Collects batches that cover exactly `hole`. They may come from several replicas.
@@ -148,17 +152,10 @@ fn patched(
             offsets: covered..header.base_offset,
             epoch: header.leader_epoch,
         };
-        let deleted =
-            (covered < header.base_offset.min(retained.start)).then(|| deleted.to_batch());
+        let has_gap = covered < header.base_offset.min(retained.start);
+        let gap = has_gap.then(|| deleted.to_batch()).flatten();
         covered = next;
-        Some(
-            deleted
-                .flatten()
-                .into_iter()
-                .chain(batches)
-                .map(Ok)
-                .collect(),
-        )
+        Some(gap.into_iter().chain(batches).map(Ok).collect())
     });
     runs.flatten()
 }

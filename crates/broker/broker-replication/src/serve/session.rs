@@ -41,6 +41,13 @@ pub(super) struct FetchSession {
     pub(super) copies: tokio::sync::Mutex<SessionReplicas>,
 }
 
+impl Sessions {
+    fn get(&self, node: NodeId, session: FetchSessionId) -> Option<&Arc<FetchSession>> {
+        let (known, _) = self.latest.get(&(node, session.lane))?;
+        (known.number == session.number).then_some(known)
+    }
+}
+
 impl Followers {
     /// Returns the session of a request. Starts a new one if the request lists its replicas.
     pub(super) fn session(
@@ -51,8 +58,7 @@ impl Followers {
         now: Instant,
     ) -> Option<Arc<FetchSession>> {
         let mut sessions = self.0.lock();
-        let known = sessions.latest.get(&(node, session.lane));
-        if let Some((known, _)) = known.filter(|(known, _)| known.number == session.number) {
+        if let Some(known) = sessions.get(node, session) {
             return Some(Arc::clone(known));
         }
         if copies.is_empty() {
@@ -72,10 +78,8 @@ impl Followers {
             }),
             signal,
         });
-        if let Some((replaced, _)) = sessions
-            .latest
-            .insert((node, session.lane), (Arc::clone(&follower), None))
-        {
+        let latest = (Arc::clone(&follower), None);
+        if let Some((replaced, _)) = sessions.latest.insert((node, session.lane), latest) {
             replaced.signal.close();
             sessions.has_replaced = true;
         }
@@ -91,8 +95,7 @@ impl Followers {
         replicas: Vec<FollowedReplica>,
     ) -> bool {
         let sessions = self.0.lock();
-        let known = sessions.latest.get(&(node, session.lane));
-        let Some((known, _)) = known.filter(|(known, _)| known.number == session.number) else {
+        let Some(known) = sessions.get(node, session) else {
             return false;
         };
         let (count, unseen) = &mut *known.added.lock();
@@ -215,11 +218,7 @@ impl SessionReplicas {
             let Some(entry) = self.all.get_mut(*place).filter(|it| it.fits) else {
                 return false;
             };
-            if entry
-                .replica
-                .as_ref()
-                .is_some_and(|it| it.end() > entry.last_sent.1)
-            {
+            if entry.replica.as_ref().map(|it| it.end()) > Some(entry.last_sent.1) {
                 parts.extend(entry.part(*place, FollowerAction::Batches(Vec::new())));
             }
             entry.last_sent.1 < entry.asked.extent.end

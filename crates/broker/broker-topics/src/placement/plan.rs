@@ -56,17 +56,9 @@ pub(super) fn next_changes(catalog: &Catalog, default_copies: usize) -> Vec<Part
             .collect();
         let moves = plan(&present, copies, &members).into_iter();
         let mut moves: HashMap<_, _> = moves.map(|it| (it.partition, it.replicas)).collect();
-        let mut moving = partitions
-            .iter()
-            .filter(|(_, state)| {
-                state
-                    .replicas
-                    .iter()
-                    .filter(|id| is_up(catalog, **id))
-                    .count()
-                    > copies
-            })
-            .count();
+        let live =
+            |it: &PartitionState| it.replicas.iter().filter(|id| is_up(catalog, **id)).count();
+        let mut moving = partitions.iter().filter(|it| live(it.1) > copies).count();
         for (id, state) in partitions {
             let Some(target) = moves.remove(&id) else {
                 continue;

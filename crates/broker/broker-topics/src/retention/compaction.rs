@@ -19,8 +19,8 @@ use broker_api::{
     COMPACTION_DEADLINE, COMPACTION_LAG, DIRTY_RATIO, TOMBSTONE_RETENTION, duration_property,
 };
 use broker_partitions::replica::Replica;
-use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
+use links::prelude::*;
 use model::{Offset, PartitionId};
 use seglog::{FinishedPart, Health, Store, StoreError};
 use tokio::time::Instant;
@@ -45,7 +45,7 @@ struct CompactionState {
 }
 
 impl Retention {
-    pub async fn compact_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub async fn compact_regularly(self: Arc<Self>) {
         let (mut state, mut repairs) = (HashMap::<_, CompactionState>::new(), 0);
         loop {
             let began = Instant::now();
@@ -53,13 +53,8 @@ impl Retention {
             if std::mem::replace(&mut repairs, self.node.counts.repairs.get()) != repairs {
                 state.values_mut().for_each(|it| it.clean = Offset::ZERO);
             }
-            let pass = async {
-                self.compact_all(&mut state).await;
-                self.until_next_pass(began).await;
-            };
-            if stopped.unless_changed(pass).await.is_none() {
-                return;
-            }
+            self.compact_all(&mut state).await;
+            self.until_next_pass(began).await;
         }
     }
 

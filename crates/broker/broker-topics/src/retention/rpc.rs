@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_nodes::watchdog::rpc::TIME_TIMEOUT;
-use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Reply, RpcClient, RpcError, RpcHandler, RpcRequest};
+use broker_remote::{Reply, RpcCall, RpcClient, RpcError, RpcHandler, RpcRequest};
 use model::{NodeId, Offset, PartitionId};
 
 use super::Retention;
@@ -40,12 +39,7 @@ impl RpcRequest for Request {
 impl RpcHandler for Retention {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        _: NodeId,
-        request: Request,
-        _: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {
             let Request::Ages { logs } = request;
             Ok(Response::Ages(self.ages_for_peer(&logs)))

@@ -76,10 +76,8 @@ pub(super) fn digest(request: &TransactRequest) -> [u8; 16] {
     };
     add(Some(&(request.messages.len() as u64).to_be_bytes()));
     for message in &request.messages {
-        let (record, partition) = (
-            &message.record,
-            message.partition.map(|it| it.0.to_be_bytes()),
-        );
+        let record = &message.record;
+        let partition = message.partition.map(|it| it.0.to_be_bytes());
         add(Some(message.topic.as_str().as_bytes()));
         add(partition.as_ref().map(|it| &it[..]));
         add(record.key.as_deref());

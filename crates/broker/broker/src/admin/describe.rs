@@ -12,6 +12,7 @@ use broker_partitions::topic::{GossipTopic, Topic};
 use broker_remote::Destination;
 use catalog::{Catalog, PartitionState};
 use futures_util::{StreamExt, stream};
+use links::prelude::*;
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
 use sorted::SortedSet;
 use tasks::Concurrently as _;
@@ -54,12 +55,9 @@ impl Admin {
 
     /// Adds the offset ranges of remote partitions to a local description, unless their leaders are slow to respond.
     pub(crate) async fn with_offsets(&self, mut described: TopicDescription) -> TopicDescription {
+        let limit = self.remote.report_timeout();
         if let Some(topic) = self.topics.by_id(described.id)
-            && let Ok(partitions) = timeout(
-                self.remote.report_timeout(),
-                self.describe_partitions(&topic),
-            )
-            .await
+            && let Ok(partitions) = timeout(limit, self.describe_partitions(&topic)).await
         {
             described.partitions = partitions;
         }
@@ -138,9 +136,11 @@ impl Admin {
         let described = logs.into_iter().map(|log| {
             let leader = origin_of(&catalog, log.index);
             let replicas = nodes.iter().copied();
-            // An edge node that is away is no missing replica.
+            // A drained node gives up its log, and an edge node that is away is no missing replica.
+            let writer = leader.and_then(|id| catalog.node(id));
+            let writer = writer.filter(|it| it.state == catalog::NodeState::Active);
             let replicas = replicas
-                .chain(leader)
+                .chain(writer.map(|it| it.id))
                 .filter(|id| !catalog.is_edge(*id) || self.node.is_up(*id));
             let replicas: SortedSet<NodeId> = replicas.collect();
             let isr = replicas.iter().copied().filter(|id| self.node.is_up(*id));

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use broker_api::error::{FetchError, TopicError};
 use broker_api::{EmptyTopicOutcome, ReadStart};
 use broker_partitions::topic::Topic;
-use broker_remote::version::VERSION_OF_CONSUMPTION;
 use broker_topics::chain::Chain;
 use catalog::{DELETED_AT_PROPERTY, EMPTIED_PROPERTY, emptied_text};
+use links::prelude::*;
 use model::{Mode, Offset, PartitionIndex, TopicName};
 use sorted::SortedMap;
 use tasks::join_all;
@@ -31,12 +31,8 @@ impl Admin {
                 self.count_led(link, &ends, &mut emptied).await;
                 led.extend(ends.into_iter().map(|end| (link, end)));
             } else {
-                emptied.deleted += self
-                    .describe_partitions(link)
-                    .await
-                    .iter()
-                    .filter_map(|it| it.records())
-                    .sum::<u64>();
+                let described = self.describe_partitions(link).await;
+                emptied.deleted += described.iter().filter_map(|it| it.records()).sum::<u64>();
                 raise(&mut logs, self.origin_ends(&chain, link).await);
             }
         }
@@ -69,13 +65,10 @@ impl Admin {
 
     /// Records the time of a deletion in the catalog. The records are gone either way, so a failure is only logged.
     pub(super) async fn note_deletion(&self, topic: &Topic) {
-        let noted = async {
-            self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
-            let now = self.node.time().as_millis().to_string();
-            self.topics
-                .set_own_property(topic, DELETED_AT_PROPERTY, now)
-                .await
-        };
+        let now = self.node.time().as_millis().to_string();
+        let noted = self
+            .topics
+            .set_own_property(topic, DELETED_AT_PROPERTY, now);
         if self.node.can_propose()
             && let Err(error) = noted.await
         {
@@ -119,33 +112,19 @@ impl Admin {
         link: &Arc<Topic>,
     ) -> SortedMap<PartitionIndex, Offset> {
         let mut ends = SortedMap::from_iter(link.replicas().map(|it| (it.id.index, it.end())));
-        let others = self
-            .node
-            .others()
-            .into_iter()
-            .filter(|it| self.node.is_up(*it));
-        let asked = others.map(|node| {
-            rpc::replicas(
-                &self.remote,
-                node,
-                (link.id, Mode::Gossip),
-                self.remote.request_timeout(node),
-            )
+        let mut others = self.node.others();
+        others.retain(|it| self.node.is_up(*it));
+        let asked = others.into_iter().map(|node| {
+            let limit = self.remote.request_timeout(node);
+            rpc::replicas(&self.remote, node, (link.id, Mode::Gossip), limit)
         });
         for (logs, _) in join_all(asked).await.into_iter().flatten() {
-            raise(
-                &mut ends,
-                logs.into_iter().map(|it| (it.index, it.extent.end)),
-            );
+            raise(&mut ends, logs.iter().map(|it| (it.index, it.extent.end)));
         }
         // Late messages above the final offset move to the successor, where the same offsets name other records.
         if let Some(succession) = chain.succession(link) {
-            ends.retain(|index, end| {
-                succession
-                    .end_of(*index)
-                    .inspect(|last| *end = *last)
-                    .is_some()
-            });
+            let last = |(index, _): (PartitionIndex, _)| Some((index, succession.end_of(index)?));
+            return ends.into_iter().filter_map(last).collect();
         }
         ends
     }
@@ -156,7 +135,6 @@ impl Admin {
         topic: &Topic,
         starts: SortedMap<PartitionIndex, Offset>,
     ) -> Result<(), TopicError> {
-        self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
         self.topics
             .set_own_property(topic, EMPTIED_PROPERTY, emptied_text(&starts))
             .await

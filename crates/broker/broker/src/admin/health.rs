@@ -40,8 +40,7 @@ impl Admin {
 
 impl HealthCheck<'_> {
     pub(super) fn of(&self, topic: TopicId) -> TopicHealth {
-        let ids = self.catalog.before(topic).into_iter().chain([topic]);
-        let health = ids.filter_map(|id| self.catalog.topic_by_id(id)).map(|it| {
+        let health = self.links_of(topic).map(|it| {
             if self.unavailable_in(it).next().is_some() {
                 TopicHealth::Unavailable
             } else if self.under_replicated_in(it).next().is_some()
@@ -71,11 +70,7 @@ impl HealthCheck<'_> {
 
     /// Counts a topic's partitions, including those that only a predecessor has.
     pub(super) fn partitions_of(&self, topic: &Topic) -> usize {
-        let earlier = self
-            .catalog
-            .before(topic.id)
-            .into_iter()
-            .filter_map(|id| self.catalog.topic_by_id(id));
+        let earlier = self.links_of(topic.id).filter(|it| it.id != topic.id);
         let earlier = earlier.map(|it| it.partitions.len()).max().unwrap_or(0);
         earlier
             + topic
@@ -91,14 +86,14 @@ impl HealthCheck<'_> {
             .topics()
             .filter(|topic| !topic.name.is_internal());
         let count = |topic: &Arc<catalog::Topic>| {
-            let earlier = self
-                .catalog
-                .before(topic.id)
-                .into_iter()
-                .filter_map(|id| self.catalog.topic_by_id(id));
-            SortedSet::from_iter(earlier.chain([topic]).flat_map(|it| find(it))).len()
+            SortedSet::from_iter(self.links_of(topic.id).flat_map(|it| find(it))).len()
         };
         current.map(count).sum()
+    }
+
+    fn links_of(&self, topic: TopicId) -> impl Iterator<Item = &Arc<catalog::Topic>> {
+        let ids = self.catalog.ids_of(topic).into_iter();
+        ids.filter_map(|id| self.catalog.topic_by_id(id))
     }
 
     /// Returns true if this is a gossip topic with an assigned replica that is down, and has no substitute that has caught up.

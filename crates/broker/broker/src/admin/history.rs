@@ -10,14 +10,13 @@ use broker_api::{
     Counters, GroupDescription, HISTORY_STEP, HISTORY_STEPS, MetricSample, MetricScope,
     MetricValues, Traffic,
 };
-use broker_partitions::revision::RevisionWatcher;
 use model::{NodeId, Timestamp, TopicName};
 use parking_lot::Mutex;
 use sorted::SortedMap;
-use tasks::join_all;
 use tokio::time::{sleep, timeout};
 
-use super::{Admin, rpc};
+use super::Admin;
+use super::rpc::{Request, Response};
 
 const LENGTH: Duration = HISTORY_STEP.saturating_mul(HISTORY_STEPS as u32);
 const STEP_MS: i64 = HISTORY_STEP.as_millis() as i64;
@@ -39,25 +38,14 @@ struct State {
 
 impl History {
     pub(super) fn of(&self, subject: &MetricScope) -> Vec<MetricSample> {
-        self.0
-            .lock()
-            .series
-            .get(subject)
-            .into_iter()
-            .flatten()
-            .copied()
-            .collect()
+        let series = &self.0.lock().series;
+        series.get(subject).into_iter().flatten().copied().collect()
     }
 
     pub(super) fn topics_at(&self, time: Timestamp) -> Vec<(TopicName, MetricSample)> {
         let state = self.0.lock();
-        state
-            .latest
-            .iter()
-            .flatten()
-            .filter(|(_, it)| it.time == time)
-            .cloned()
-            .collect()
+        let samples = state.latest.iter().flatten();
+        samples.filter(|(_, it)| it.time == time).cloned().collect()
     }
 
     fn add(&self, time: Timestamp, samples: impl IntoIterator<Item = (MetricScope, MetricValues)>) {
@@ -90,36 +78,19 @@ impl History {
 }
 
 impl Admin {
-    pub(crate) async fn record_history(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub(crate) async fn record_history(self: Arc<Self>) {
         let mut before = Counters::default();
         loop {
             let now = self.node.time().as_millis();
             let wait = Duration::from_millis((STEP_MS - now.rem_euclid(STEP_MS)).unsigned_abs());
             // A clock that stands still must not make this loop spin.
-            if stopped
-                .unless_changed(sleep(wait.max(HISTORY_STEP / 5)))
-                .await
-                .is_none()
-            {
-                return;
-            }
+            sleep(wait.max(HISTORY_STEP / 5)).await;
             let time = step_before(self.node.time().after(HISTORY_STEP / 10));
             self.sample_traffic(time, &mut before);
             if time.as_millis() % (STEP_MS * STEPS_PER_GROUP_SAMPLE) == 0 {
-                let groups = timeout(
-                    HISTORY_STEP / 2,
-                    self.groups.first_groups_of_this_node(GROUP_BYTES_MAX),
-                );
-                let Some(groups) = stopped.unless_changed(groups).await else {
-                    return;
-                };
-                let groups = groups.unwrap_or_default();
-                self.history.add(
-                    time,
-                    groups
-                        .iter()
-                        .map(|it| (MetricScope::Group(it.name.clone()), progress_of(it))),
-                );
+                let groups = self.groups.groups_of_this_node(GROUP_BYTES_MAX);
+                let groups = timeout(HISTORY_STEP / 2, groups).await.unwrap_or_default();
+                self.history.add(time, groups.iter().map(progress_of));
             }
         }
     }
@@ -131,38 +102,32 @@ impl Admin {
 
     /// Returns the samples of every hub that responds, oldest first.
     pub(crate) async fn history_of(&self, subject: &MetricScope) -> Vec<(NodeId, MetricSample)> {
-        let others = self.node.other_hubs().into_iter();
-        let asked = others.map(async |node| {
-            (
-                node,
-                rpc::history(&self.remote, node, subject.clone()).await,
-            )
-        });
-        let all = join_all(asked)
-            .await
-            .into_iter()
-            .chain([(self.node.id(), self.history.of(subject))]);
-        all.flat_map(|(node, samples)| samples.into_iter().map(move |it| (node, it)))
-            .collect()
+        let mut all = Vec::new();
+        for (node, response) in self.ask_hubs(Request::History(subject.clone())).await {
+            if let Ok(Response::History(samples)) = response {
+                all.extend(samples.into_iter().map(|it| (node, it)));
+            }
+        }
+        let own = self.history.of(subject).into_iter();
+        all.extend(own.map(|it| (self.node.id(), it)));
+        all
     }
 
     /// Returns every hub's samples of all topics in one step.
     pub(crate) async fn topic_samples(&self, time: Timestamp) -> Vec<(TopicName, MetricSample)> {
-        let others = self.node.other_hubs().into_iter();
-        let all = join_all(others.map(|node| rpc::topic_samples(&self.remote, node, time))).await;
-        all.into_iter()
-            .flatten()
-            .chain(self.history.topics_at(time))
-            .collect()
+        let mut all = Vec::new();
+        for (_, response) in self.ask_hubs(Request::TopicSamples(time)).await {
+            if let Ok(Response::TopicSamples(samples)) = response {
+                all.extend(samples);
+            }
+        }
+        all.extend(self.history.topics_at(time));
+        all
     }
 
     fn sample_traffic(&self, time: Timestamp, before: &mut Counters) {
-        let (now, disk) = (
-            self.node.counters(),
-            self.watchdog
-                .health_of(self.node.id())
-                .and_then(|it| it.disk),
-        );
+        let now = self.node.counters();
+        let health = self.watchdog.health_of(self.node.id());
         let since = |now: Traffic, before: Traffic| Traffic {
             records: now.records - before.records,
             bytes: now.bytes - before.bytes,
@@ -170,31 +135,23 @@ impl Admin {
         let of_node = MetricValues::Traffic {
             published: since(now.published, before.published),
             delivered: since(now.delivered, before.delivered),
-            disk_used: disk.map(|it| {
+            disk_used: health.and_then(|it| it.disk).map(|it| {
                 (it.used_bytes / (it.used_bytes.saturating_add(it.free_bytes) / 1000).max(1)) as u16
             }),
         };
         *before = now;
-        let topics = self.node.counts.take_active_topics().into_iter().map(
-            |(name, [published, delivered])| {
-                let figures = MetricValues::Traffic {
-                    published,
-                    delivered,
-                    disk_used: None,
-                };
-                (name, MetricSample { time, figures })
-            },
-        );
-        let topics = Vec::from_iter(topics);
-        let of_topics = topics
-            .iter()
-            .map(|(name, it)| (MetricScope::Topic(name.clone()), it.figures));
-        self.history.add(
-            time,
-            [(MetricScope::Cluster, of_node)]
-                .into_iter()
-                .chain(of_topics),
-        );
+        let mut samples = vec![(MetricScope::Cluster, of_node)];
+        let mut topics = Vec::new();
+        for (name, [published, delivered]) in self.node.counts.take_active_topics() {
+            let figures = MetricValues::Traffic {
+                published,
+                delivered,
+                disk_used: None,
+            };
+            samples.push((MetricScope::Topic(name.clone()), figures));
+            topics.push((name, MetricSample { time, figures }));
+        }
+        self.history.add(time, samples);
         let latest = &mut self.history.0.lock().latest;
         latest.truncate(1);
         latest.push_front(topics);
@@ -207,17 +164,16 @@ fn step_before(time: Timestamp) -> Timestamp {
     ))
 }
 
-fn progress_of(group: &GroupDescription) -> MetricValues {
+fn progress_of(group: &GroupDescription) -> (MetricScope, MetricValues) {
     let totals = group.queue.as_ref().map(|it| it.totals).unwrap_or_default();
     let lag = match group.queue {
         Some(_) => group.backlog(),
         None => group.lag(),
     };
-    MetricValues::Progress {
-        lag,
-        acked: totals.acked,
-        failed: totals.failed,
-    }
+    let acked = totals.acked;
+    let failed = totals.failed;
+    let figures = MetricValues::Progress { lag, acked, failed };
+    (MetricScope::Group(group.name.clone()), figures)
 }
 
 #[cfg(test)]

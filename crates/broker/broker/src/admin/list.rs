@@ -34,11 +34,7 @@ impl Admin {
         let mut page = filter.names.page(topics, |topic| topic.name.as_str());
         let topics = stream::iter(std::mem::take(&mut page.entries));
         let described = topics.map(|topic| self.detailed(topic, &health));
-        page.with_entries(
-            described
-                .run_in_order(CONCURRENT_TOPICS_MAX)
-                .collect()
-                .await,
-        )
+        let described = described.run_in_order(CONCURRENT_TOPICS_MAX);
+        page.with_entries(described.collect().await)
     }
 }

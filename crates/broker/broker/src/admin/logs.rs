@@ -6,6 +6,7 @@ use broker_api::ReplicaSizes;
 use broker_api::error::{FetchError, TrimError};
 use broker_partitions::topic::Topic;
 use broker_topics::chain::Chain;
+use links::prelude::*;
 use model::{Offset, PartitionIndex, TopicName};
 use sorted::SortedMap;
 use tasks::join_all;
@@ -21,11 +22,8 @@ impl Admin {
         name: &TopicName,
         partitions: &[(PartitionIndex, Option<Offset>)],
     ) -> Result<Vec<Result<Offset, FetchError>>, TrimError> {
-        let topic = self
-            .topics
-            .find_topic(name)
-            .await
-            .map_err(FetchError::from)?;
+        let found = self.topics.find_topic(name).await;
+        let topic = found.map_err(FetchError::from)?;
         if !topic.needs_leaders() {
             return Err(TrimError::Gossip);
         }
@@ -110,13 +108,7 @@ impl Admin {
         let mut topics = Vec::new();
         for topic in self.topics.all().iter().filter(|it| is_visible(&it.name)) {
             let mut sizes = SortedMap::new();
-            for replica in self
-                .topics
-                .chain(topic)
-                .links()
-                .iter()
-                .flat_map(|it| it.replicas())
-            {
+            for replica in self.topics.chain(topic).replicas() {
                 *sizes.entry(replica.id.index).or_insert(0) += replica.bytes();
             }
             if !sizes.is_empty() {

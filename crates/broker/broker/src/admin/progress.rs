@@ -51,10 +51,8 @@ impl Admin {
         let found = timeout(self.remote.report_timeout(), self.topics.find_topic(name)).await;
         let topic = found.map_err(|_| TopicError::Unavailable(Outage::ClusterTimeout))??;
         let time = self.node.time();
-        let (replicas, switch) = (
-            self.survey(&topic),
-            self.switch_progress(&topic, is_visible),
-        );
+        let replicas = self.survey(&topic);
+        let switch = self.switch_progress(&topic, is_visible);
         let ((layout, survey), switch) = tokio::join!(replicas, switch);
         let (logs, nodes) = survey.measure(&layout, topic.mode());
         Ok(TopicProgress {

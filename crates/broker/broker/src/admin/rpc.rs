@@ -3,21 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::error::{FetchError, Outage};
+use broker_api::error::FetchError;
 use broker_api::{ClientConnection, Lag, MetricSample, MetricScope, NodeStats, PartitionExtent};
-use broker_partitions::node::budget::ResponseMemory;
 use broker_read::rpc::DESCRIBE_TIMEOUT;
 use broker_remote::codec::RpcFormat;
 use broker_remote::{
-    Destination, PartitionEpoch, Rejection, Reply, RpcClient, RpcHandler, RpcRequest, unexpected,
+    Destination, PartitionEpoch, Rejection, Reply, RpcCall, RpcClient, RpcError, RpcHandler,
+    RpcRequest,
 };
 use broker_topics::log_extent::LogExtent;
 use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
+use tasks::join_all;
 use tokio::time::timeout;
 
 use super::Admin;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Request {
     DeleteRecords {
         topic: TopicId,
@@ -33,7 +34,6 @@ pub(crate) enum Request {
     Replicas {
         topic: TopicId,
     },
-    /// Supported from version 17 on, like the following ones.
     History(MetricScope),
     TopicSamples(Timestamp),
     Connections,
@@ -116,12 +116,7 @@ impl RpcRequest for Request {
 impl RpcHandler for Admin {
     type Request = Request;
 
-    fn handle<'a>(
-        self: &'a Arc<Self>,
-        _: NodeId,
-        request: Request,
-        _: &'a mut ResponseMemory,
-    ) -> Reply<'a, Request> {
+    fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {
             Ok(match request {
                 Request::DeleteRecords {
@@ -156,6 +151,20 @@ impl RpcHandler for Admin {
     }
 }
 
+impl Admin {
+    /// Returns the response of each other hub. Edge nodes are not asked, because an open console would keep their links busy.
+    pub(super) async fn ask_hubs(
+        &self,
+        request: Request,
+    ) -> Vec<(NodeId, Result<Response, RpcError>)> {
+        let hubs = self.node.other_hubs();
+        let limit = self.remote.report_timeout();
+        let ask = |node: NodeId| self.remote.request_report(node, request.clone(), limit);
+        let responses = join_all(hubs.iter().copied().map(ask)).await;
+        hubs.into_iter().zip(responses).collect()
+    }
+}
+
 pub(super) async fn delete_records(
     remote: &RpcClient,
     of: PartitionId,
@@ -176,14 +185,9 @@ pub(super) async fn delete_records(
 
 /// A node that does not respond still trims its replicas a moment later, in the background.
 pub(super) async fn trim_emptied(remote: &RpcClient, node: NodeId, revision: u64, topic: TopicId) {
-    let _ = remote
-        .request(
-            node,
-            revision,
-            Request::TrimEmptied { topic },
-            DESCRIBE_TIMEOUT,
-        )
-        .await;
+    let request = Request::TrimEmptied { topic };
+    let trimmed = remote.request(node, revision, request, DESCRIBE_TIMEOUT);
+    let _ = trimmed.await;
 }
 
 /// Returns the lags of the followers of those partitions whose leaders respond.
@@ -200,53 +204,6 @@ pub(super) async fn lags(
     let results = remote.request_leaders(topic, partitions, Some(DESCRIBE_TIMEOUT), request, read);
     let lags = results.await.into_iter().filter_map(|(_, it)| it.ok());
     lags.flatten().collect()
-}
-
-pub(super) async fn stats(remote: &RpcClient, node: NodeId) -> Result<NodeStats, Outage> {
-    match remote
-        .request_report(node, Request::Stats, remote.report_timeout())
-        .await
-    {
-        Ok(Response::Stats(stats)) if stats.id == node => Ok(*stats),
-        other => Err(unexpected(node, other)),
-    }
-}
-
-pub(super) async fn history(
-    remote: &RpcClient,
-    node: NodeId,
-    subject: MetricScope,
-) -> Vec<MetricSample> {
-    match report(remote, node, Request::History(subject)).await {
-        Some(Response::History(samples)) => samples,
-        _ => Vec::new(),
-    }
-}
-
-pub(super) async fn topic_samples(
-    remote: &RpcClient,
-    node: NodeId,
-    time: Timestamp,
-) -> Vec<(TopicName, MetricSample)> {
-    match report(remote, node, Request::TopicSamples(time)).await {
-        Some(Response::TopicSamples(samples)) => samples,
-        _ => Vec::new(),
-    }
-}
-
-pub(super) async fn connections(remote: &RpcClient, node: NodeId) -> Vec<ClientConnection> {
-    match report(remote, node, Request::Connections).await {
-        Some(Response::Connections(connections)) => connections,
-        _ => Vec::new(),
-    }
-}
-
-/// Returns `None` if the node is slow.
-async fn report(remote: &RpcClient, node: NodeId, request: Request) -> Option<Response> {
-    remote
-        .request_report(node, request, remote.report_timeout())
-        .await
-        .ok()
 }
 
 /// Returns a node's replicas of a topic, or `None` if it does not respond within `limit`.

@@ -2,11 +2,12 @@
 
 use broker_api::environment::{ClusterOverview, Liveness, NodeOverview};
 use broker_api::{ClientConnection, ClusterStats, NodeStats, PeerLinkStats};
+use broker_remote::unexpected;
 use model::NodeId;
 use sorted::Order as _;
-use tasks::join_all;
 
 use super::Admin;
+use super::rpc::{Request, Response};
 
 /// A larger cluster reports only some links, so that the response does not grow with the square of its size.
 const FULLY_LINKED_NODES_MAX: usize = 32;
@@ -14,15 +15,16 @@ const CONNECTIONS_PER_NODE_MAX: usize = 1_000;
 
 impl Admin {
     pub(crate) async fn cluster_stats(&self) -> ClusterStats {
-        // Edge nodes are not asked, because an open console would keep their links busy.
-        let others = self.node.other_hubs().into_iter();
-        let asked = others.map(async |node| (node, super::rpc::stats(&self.remote, node).await));
+        let responses = self.ask_hubs(Request::Stats).await;
         let mut stats = ClusterStats::default();
         stats.nodes.push(self.local_stats());
-        for (node, response) in join_all(asked).await {
+        for (node, response) in responses {
             match response {
-                Ok(of_node) => stats.nodes.push(of_node),
-                Err(why) => stats.unavailable.push((node, why.to_string())),
+                Ok(Response::Stats(of_node)) if of_node.id == node => stats.nodes.push(*of_node),
+                other => {
+                    let why = unexpected(node, other).to_string();
+                    stats.unavailable.push((node, why));
+                }
             }
         }
         stats.nodes.order_by(|a, b| a.id.cmp(&b.id));
@@ -31,12 +33,13 @@ impl Admin {
 
     /// Returns the busiest connections of this node, and of each hub that responds.
     pub(crate) async fn cluster_connections(&self) -> Vec<(NodeId, Vec<ClientConnection>)> {
-        let others = self.node.other_hubs().into_iter();
-        let asked =
-            others.map(async |node| (node, super::rpc::connections(&self.remote, node).await));
-        let mut all = join_all(asked).await;
-        all.push((self.node.id(), self.local_connections()));
-        all
+        let responses = self.ask_hubs(Request::Connections).await.into_iter();
+        let others = responses.map(|(node, response)| match response {
+            Ok(Response::Connections(connections)) => (node, connections),
+            _ => (node, Vec::new()),
+        });
+        let own = (self.node.id(), self.local_connections());
+        others.chain([own]).collect()
     }
 
     pub(crate) fn local_connections(&self) -> Vec<ClientConnection> {

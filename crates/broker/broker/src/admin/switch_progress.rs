@@ -10,6 +10,7 @@ use broker_partitions::topic::Topic;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_topics::chain::Chain;
 use catalog::{Catalog, SuccessorLink};
+use links::prelude::*;
 use model::{Mode, NodeId, TopicName};
 use sorted::SortedSet;
 use tasks::join_all;
@@ -33,10 +34,8 @@ impl Admin {
         let states = catalog
             .nodes()
             .map(|node| self.switch_state(node.id, &closing));
-        let list = timeout(
-            self.remote.report_timeout(),
-            Box::pin(self.groups_reading(&topic.name)),
-        );
+        let list = Box::pin(self.groups_reading(&topic.name));
+        let list = timeout(self.remote.report_timeout(), list);
         let (nodes, list) = tokio::join!(join_all(states), list);
         let chain = self.topics.chain(topic);
         let groups = list.iter().flat_map(|list| &list.groups);
@@ -66,7 +65,7 @@ impl Admin {
         };
         let mut index = self.groups.index(&filter).await;
         let names = index.names();
-        let groups = self.groups.describe_indexed(&mut index, &names).await;
+        let groups = self.groups.describe(&mut index, &names, |_| true).await;
         let silent = index.silent;
         GroupList { groups, silent }
     }
@@ -115,7 +114,7 @@ fn earlier_records(chain: &Chain, group: &GroupDescription) -> Option<u64> {
         .filter(|it| it.topic == chain.current().name);
     let remaining = |position: &GroupCommit| {
         let logs = chain.logs(position.partition).ok()?;
-        let earlier = logs.iter().filter(|log| log.topic.is_superseded());
+        let earlier = logs.iter().filter(|log| log.topic.is_closed());
         let unread = earlier.map(|log| log.stop().since(position.offset.max(log.first)));
         match unread.sum() {
             0 => Some(0),

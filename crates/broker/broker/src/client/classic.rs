@@ -120,26 +120,44 @@ impl Client {
         &self,
         group: GroupName,
         fence: Option<MemberFence>,
-        mut offsets: PartitionMap<Option<CommittedOffset>>,
+        offsets: PartitionMap<Option<CommittedOffset>>,
     ) -> ClassicCall<'_, PartitionMap<OffsetError>> {
-        Box::pin(async move {
-            let mut failures = self.remove_denied(Read, &mut offsets, || OffsetError::Denied);
-            let member = fence.as_ref().map(|fence| fence.member.clone());
-            let topics = offsets.0.len();
-            let request = ClassicRequest::Commit {
+        Box::pin(self.store_offsets(group, fence, None, offsets))
+    }
+
+    /// Commits offsets, or stages them in a transaction.
+    pub(super) async fn store_offsets(
+        &self,
+        group: GroupName,
+        fence: Option<MemberFence>,
+        transaction: Option<groups::Transaction>,
+        mut offsets: PartitionMap<Option<CommittedOffset>>,
+    ) -> Result<PartitionMap<OffsetError>, ClassicError> {
+        let mut failures = self.remove_denied(Read, &mut offsets, || OffsetError::Denied);
+        let member = fence.as_ref().map(|fence| fence.member.clone());
+        let topics = offsets.0.len();
+        let is_commit = transaction.is_none();
+        let request = match transaction {
+            None => ClassicRequest::Commit {
                 group: group.clone(),
                 fence,
                 offsets,
-            };
-            let ClassicResponse::Failures(failed) = self.call_as_member(request).await? else {
-                return Err(unexpected_answer());
-            };
-            if failed.0.len() < topics {
-                self.note_member(&group, member.as_ref(), true);
-            }
-            failures.0.extend(failed.0);
-            Ok(failures)
-        })
+            },
+            Some(transaction) => ClassicRequest::Stage {
+                group: group.clone(),
+                fence,
+                transaction,
+                offsets,
+            },
+        };
+        let ClassicResponse::Failures(failed) = self.call_as_member(request).await? else {
+            return Err(unexpected_answer());
+        };
+        if failed.0.len() < topics {
+            self.note_member(&group, member.as_ref(), is_commit);
+        }
+        failures.0.extend(failed.0);
+        Ok(failures)
     }
 
     /// Returns the offsets at which a group continues in these partitions, or in all that the caller may see. Omits
@@ -165,19 +183,11 @@ impl Client {
                 ClassicResponse::StableOffsets { offsets, unstable } => (offsets, unstable),
                 _ => return Err(unexpected_answer()),
             };
-            for (topic, offsets) in found
-                .0
-                .into_iter()
-                .filter(|it| self.may(Describe, Topic(&it.0)))
-            {
+            for (topic, offsets) in found.0.into_iter().filter(|it| self.may_describe(&it.0)) {
                 let offsets = offsets.into_iter().map(|(index, it)| (index, Ok(it)));
                 all.0.insert(topic, SortedMap::from_iter(offsets));
             }
-            for (topic, indexes) in unstable
-                .0
-                .iter()
-                .filter(|it| self.may(Describe, Topic(it.0)))
-            {
+            for (topic, indexes) in unstable.0.iter().filter(|it| self.may_describe(it.0)) {
                 let is_asked = |index: &_| {
                     asked
                         .as_ref()
@@ -275,10 +285,8 @@ impl Client {
     fn hide_topics(&self, member: &mut MemberDescription) {
         if let Some(mut subscription) = decode_subscription(&member.metadata) {
             let mut named = subscription.topics.iter().chain(subscription.owned.keys());
-            if !named.all(|name| self.may(Describe, Topic(name))) {
-                subscription
-                    .topics
-                    .retain(|name| self.may(Describe, Topic(name)));
+            if !named.all(|name| self.may_describe(name)) {
+                subscription.topics.retain(|name| self.may_describe(name));
                 member.metadata = encode_subscription(&subscription.topics);
             }
         } else {
@@ -286,12 +294,9 @@ impl Client {
         }
         if let Assignment::Opaque(bytes) = &mut member.assignment {
             match decode_assignment(bytes) {
-                Some(partitions)
-                    if partitions
-                        .keys()
-                        .all(|name| self.may(Describe, Topic(name))) => {}
+                Some(partitions) if partitions.keys().all(|name| self.may_describe(name)) => {}
                 Some(mut partitions) => {
-                    partitions.retain(|name, _| self.may(Describe, Topic(name)));
+                    partitions.retain(|name, _| self.may_describe(name));
                     *bytes = encode_assignment(&partitions);
                 }
                 None => bytes.clear(),

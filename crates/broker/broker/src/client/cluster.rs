@@ -124,7 +124,7 @@ impl Monitor {
     }
 
     pub fn local_groups(&self) -> BoxFuture<'_, Vec<GroupDescription>> {
-        Box::pin(self.0.groups.groups_of_this_node())
+        Box::pin(self.0.groups.groups_of_this_node(usize::MAX))
     }
 
     /// Describes the same groups as [`Self::local_groups`], without calling other nodes for end offsets.

@@ -117,6 +117,6 @@ impl<'a> Client {
     /// Measures this node's replicas of the topics that the caller may describe.
     pub fn replica_sizes(&self) -> Result<ReplicaSizes, AccessDenied> {
         let admin = &self.authorize(Describe, Cluster)?.admin;
-        Ok(admin.replica_sizes(|name| self.may(Describe, Topic(name))))
+        Ok(admin.replica_sizes(|name| self.may_describe(name)))
     }
 }

@@ -16,8 +16,10 @@ use broker_api::{
     Assignment, GroupDescription, GroupList, GroupMember, LoginMode, LoginOptions,
     TopicDescription, TopicSet, TopicSubscribers, UserDescription,
 };
+use broker_partitions::topic::Topic;
 use futures_util::future::BoxFuture;
 use login::{AclEntry, EVERYBODY, LoginProof, ScramExchange, ScramMechanism, ScramStart};
+use model::TopicName;
 use wire::cursor::Cursor;
 
 pub use self::facts::{NotReadyCause, Readiness};
@@ -62,6 +64,10 @@ impl Client {
         self.check(operation, resource).is_ok()
     }
 
+    pub(super) fn may_describe(&self, topic: &TopicName) -> bool {
+        self.may(Operation::Describe, Resource::Topic(topic))
+    }
+
     pub(super) fn authorize(
         &self,
         operation: Operation,
@@ -91,6 +97,18 @@ impl Client {
             names.try_for_each(|name| self.check(Operation::Read, Resource::Topic(name)))?;
         }
         Ok(&self.services)
+    }
+
+    /// Authorizes a member of a group that reads these topics.
+    pub(super) fn authorize_member<'t>(
+        &self,
+        group: &str,
+        topics: impl IntoIterator<Item = &'t TopicName>,
+    ) -> Result<&Arc<Services>, AccessDenied> {
+        for topic in topics {
+            self.check(Operation::Read, Resource::Topic(topic))?;
+        }
+        self.authorize(Operation::Read, Resource::Group(group))
     }
 
     /// Authorizes a caller with a valid login. The operation must check or filter each resource.
@@ -175,14 +193,10 @@ impl Client {
         if self.has_all_rights()? || cursor.positions().is_empty() {
             return Ok(());
         }
-        self.services
-            .topics
-            .refresh_if_unknown(cursor.topic())
-            .await?;
+        let id = cursor.topic();
+        self.services.topics.refresh_if_unknown(id).await?;
         let catalog = self.services.node.catalog();
-        let name = catalog
-            .topic_by_id(cursor.topic())
-            .map(|it| catalog.public_name(it));
+        let name = catalog.topic_by_id(id).map(|it| catalog.public_name(it));
         let Some(name) = name else { return Ok(()) };
         let topic = Resource::Topic(&name);
         let checked = self.check(Operation::Read, topic);
@@ -202,8 +216,7 @@ impl Client {
         group.commits = self.visible(group.commits, |it| Resource::Topic(&it.topic));
         group.uncommitted = self.visible(group.uncommitted, |it| Resource::Topic(&it.topic));
         if let Some(queue) = &mut group.queue {
-            let is_hidden =
-                |name: &mut model::TopicName| !self.may(Operation::Describe, Resource::Topic(name));
+            let is_hidden = |name: &mut TopicName| !self.may_describe(name);
             if queue.topic.take_if(is_hidden).is_some() {
                 (queue.blocker, queue.copy_error) = (None, None);
             }
@@ -215,6 +228,10 @@ impl Client {
             *partitions = self.visible(std::mem::take(partitions), |it| Resource::Topic(&it.0));
         }
         group
+    }
+
+    fn visible_topics(&self) -> Vec<Arc<Topic>> {
+        self.visible(self.services.topics.all(), |it| Resource::Topic(&it.name))
     }
 
     fn visible<T>(&self, mut all: Vec<T>, resource: fn(&T) -> Resource<'_>) -> Vec<T> {
@@ -299,10 +316,9 @@ impl Client {
 
     /// Returns the user topics in the local catalog, sorted by name.
     pub fn topics(&self) -> Vec<TopicDescription> {
-        let topics = self.visible(self.services.topics.all(), |it| Resource::Topic(&it.name));
+        let topics = self.visible_topics().into_iter();
         topics
-            .iter()
-            .map(|it| self.services.topics.described(it))
+            .map(|it| self.services.topics.described(&it))
             .collect()
     }
 
@@ -311,8 +327,8 @@ impl Client {
         self.services.topics.applied.revision()
     }
 
-    pub fn topic_names(&self) -> Vec<model::TopicName> {
-        let topics = self.visible(self.services.topics.all(), |it| Resource::Topic(&it.name));
+    pub fn topic_names(&self) -> Vec<TopicName> {
+        let topics = self.visible_topics();
         topics.iter().map(|it| it.name.clone()).collect()
     }
 

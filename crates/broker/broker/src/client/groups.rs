@@ -16,9 +16,7 @@ type GroupCall<'a, T> = Call<'a, T, GroupError>;
 
 impl Client {
     pub fn group_subscribe(&self, subscribe: GroupJoinRequest) -> GroupCall<'_, Assignment> {
-        let mut topics = subscribe.topics.iter();
-        let readable = topics.try_for_each(|topic| self.check(Read, Topic(topic)));
-        let granted = readable.and_then(|()| self.authorize(Read, Group(&subscribe.group)));
+        let granted = self.authorize_member(&subscribe.group, &subscribe.topics);
         let request = GroupRequest::Subscribe(subscribe);
         call(granted, |services| async {
             Ok(self.visible_assignment(services.groups.call_group(request).await?.assigned()?))
@@ -50,20 +48,15 @@ impl Client {
     ) -> GroupCall<'_, GroupPollResponse> {
         poll.wait = self.caller().limit(poll.wait);
         let (topic, group) = (poll.topic.clone(), poll.group.clone());
-        let granted = move || {
-            self.check(Read, Topic(&topic))?;
-            self.authorize(Read, Group(&group))
-        };
+        let granted = move || self.authorize_member(&group, [&topic]);
         let address = self.caller().address;
         let read = call(granted(), |services| async move {
             // The cursor to commit may belong to a different topic than the one being polled.
             if let Some(done) = &poll.done {
                 Box::pin(self.check_cursor(done)).await?;
             }
-            let mut polled = services
-                .groups
-                .poll_for_client(address, poll, options)
-                .await?;
+            let polled = services.groups.poll_for_client(address, poll, options);
+            let mut polled = polled.await?;
             polled.assignment = self.visible_assignment(polled.assignment);
             Ok(polled)
         });
@@ -100,11 +93,9 @@ impl Client {
 
     #[inline]
     pub fn reset_group_with(&self, reset: GroupReset) -> GroupCall<'_, GroupDescription> {
-        let (visible, name) = (
-            self.check(Describe, Topic(&reset.topic)),
-            reset.group.clone(),
-        );
-        let request = GroupRequest::reset(reset);
+        let visible = self.check(Describe, Topic(&reset.topic));
+        let name = reset.group.clone();
+        let request = GroupRequest::ResetWith(Box::new(reset));
         call(visible, |()| async move {
             let services = self.authorize_confirmed(Alter, Group(&name)).await?;
             Ok(self.visible_group(services.groups.describe_in_full(request).await?))

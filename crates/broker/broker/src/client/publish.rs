@@ -29,17 +29,9 @@ impl<'a> Client {
         let (topic, count) = (publish.topic.clone(), publish.records.len());
         let granted = self.authorize(Write, Topic(&topic));
         call(granted, |services| async move {
-            let copies = FailedCopies::among(&publish.records);
-            self.check_failed_copies(&topic, &copies).await?;
-            check_timestamps(
-                services,
-                &topic,
-                publish.records.iter().filter_map(|it| it.timestamp),
-            )?;
-            let receipts = services
-                .publish
-                .publish(publish, acks, self.creation_permit(&topic))
-                .await?;
+            self.check_records(services, &publish).await?;
+            let permit = self.creation_permit(&topic);
+            let receipts = services.publish.publish(publish, acks, permit).await?;
             self.record_publish(services, &topic, None, count as u64);
             Ok(receipts)
         })
@@ -54,17 +46,9 @@ impl<'a> Client {
         let topic = publish.topic.clone();
         let granted = self.authorize(Write, Topic(&topic));
         call(granted, |services| async move {
-            let copies = FailedCopies::among(&publish.records);
-            self.check_failed_copies(&topic, &copies).await?;
-            check_timestamps(
-                services,
-                &topic,
-                publish.records.iter().filter_map(|it| it.timestamp),
-            )?;
-            let published = services
-                .publish
-                .publish_each(publish, acks, self.creation_permit(&topic))
-                .await?;
+            self.check_records(services, &publish).await?;
+            let permit = self.creation_permit(&topic);
+            let published = services.publish.publish_each(publish, acks, permit).await?;
             let count = published.receipts.iter().flatten().count();
             self.record_publish(services, &topic, None, count as u64);
             Ok(published)
@@ -85,16 +69,10 @@ impl<'a> Client {
         let (count, producer) = (batch.header().record_count, batch.header().producer);
         call(self.authorize(Write, Topic(topic)), |services| async move {
             check_batch_timestamps(services, topic, &batch).await?;
+            let permit = self.creation_permit(topic);
             let receipt = services
                 .publish
-                .append(
-                    topic,
-                    expected,
-                    partition,
-                    batch,
-                    acks,
-                    self.creation_permit(topic),
-                )
+                .append(topic, expected, partition, batch, acks, permit)
                 .await?;
             self.record_publish(services, topic, producer.map(|it| it.id), count.into());
             Ok(receipt)
@@ -138,6 +116,17 @@ impl<'a> Client {
         })
     }
 
+    async fn check_records(
+        &self,
+        services: &Services,
+        publish: &Publish,
+    ) -> Result<(), PublishError> {
+        let copies = FailedCopies::among(&publish.records);
+        self.check_failed_copies(&publish.topic, &copies).await?;
+        let timestamps = publish.records.iter().filter_map(|it| it.timestamp);
+        check_timestamps(services, &publish.topic, timestamps)
+    }
+
     pub(super) fn creation_permit(&'a self, topic: &'a TopicName) -> Permit<'a> {
         self.permit(Right::ToCreateByPublishing(topic))
     }
@@ -150,15 +139,13 @@ impl<'a> Client {
         producer: Option<ProducerId>,
         count: u64,
     ) {
-        if count > 0 {
-            let client = || {
-                self.caller()
-                    .address
-                    .map(broker_partitions::address::describe)
-            };
-            tracing::debug!(%topic, messages = count, client = client().map(tracing::field::display), "published");
+        if count == 0 {
+            return;
         }
-        if let Some(address) = self.caller().address.filter(|_| count > 0) {
+        let address = self.caller().address;
+        let client = || address.map(broker_partitions::address::describe);
+        tracing::debug!(%topic, messages = count, client = client().map(tracing::field::display), "published");
+        if let Some(address) = address {
             let source = PublishSource {
                 // An IPv4 client of an IPv6 socket is shown with its IPv4 address.
                 client: address.ip().to_canonical(),

@@ -23,10 +23,7 @@ impl Client {
     pub fn take(&self, mut take: LeaseRequest) -> QueueCall<'_, LeaseResponse> {
         take.wait = self.caller().limit(take.wait);
         let (topic, group) = (take.topic.clone(), take.group.clone());
-        let granted = move || {
-            self.check(Read, Topic(&topic))?;
-            self.authorize(Read, Group(&group))
-        };
+        let granted = move || self.authorize_member(&group, [&topic]);
         let taken = call(granted(), |services| services.queues.take(take));
         Box::pin(self.while_allowed(taken, move || granted().map(drop)))
     }
@@ -180,7 +177,7 @@ impl Client {
     /// Checks the right to read a topic that the caller did not name, without revealing a hidden name.
     fn check_queue_topic(&self, topic: Option<&TopicName>) -> Result<(), GroupError> {
         match topic {
-            Some(topic) if !self.may(Read, Topic(topic)) && !self.may(Describe, Topic(topic)) => {
+            Some(topic) if !self.may(Read, Topic(topic)) && !self.may_describe(topic) => {
                 Err(FetchError::Denied(PermissionError::QueueTopic).into())
             }
             Some(topic) => Ok(self.check(Read, Topic(topic))?),

@@ -75,10 +75,8 @@ impl<'a> Client {
 
     /// Returns true if the cursor's topic has a record in two logs. Readers at different positions then get different copies.
     pub fn has_duplicates(&self, name: &TopicName, cursor: &Cursor) -> Result<bool, AccessDenied> {
-        let topic = self
-            .authorize(Read, Topic(name))?
-            .topics
-            .by_id(cursor.topic());
+        let services = self.authorize(Read, Topic(name))?;
+        let topic = services.topics.by_id(cursor.topic());
         Ok(topic.is_some_and(|it| it.duplicates().is_some_and(|it| it.has_pairs())))
     }
 
@@ -118,10 +116,8 @@ impl<'a> Client {
 
     /// Returns true if this node can serve the topic's records without first subscribing to it.
     pub fn can_read_passively(&self, topic: &TopicName) -> Result<bool, FetchError> {
-        Ok(self
-            .authorize(Read, Topic(topic))?
-            .gossip
-            .can_read_passively(topic))
+        let services = self.authorize(Read, Topic(topic))?;
+        Ok(services.gossip.can_read_passively(topic))
     }
 
     /// Fails if the topic does not exist and a publish would not create it.
@@ -148,7 +144,7 @@ impl<'a> Client {
         call(granted, |services| {
             services
                 .read
-                .resolve_for(topic, start.clone(), self.caller().read_mode, prefer)
+                .resolve(topic, start.clone(), self.caller().read_mode, prefer)
         })
     }
 }

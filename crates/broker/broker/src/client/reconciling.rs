@@ -63,10 +63,8 @@ impl Client {
     pub fn rematch(&self, mut rematch: PatternUpdate) -> ReconcilingCall<'_, bool> {
         self.keep_readable(&mut rematch.matches.topics);
         Box::pin(async {
-            match self
-                .call_as_member(ClassicRequest::Rematch(rematch))
-                .await?
-            {
+            let request = ClassicRequest::Rematch(rematch);
+            match self.call_as_member(request).await? {
                 ClassicResponse::Rematched { is_changed } => Ok(is_changed),
                 _ => Err(unexpected_answer()),
             }
@@ -85,12 +83,12 @@ impl Client {
             };
             let is_visible = |it: &PartitionId| {
                 let topic = services.topics.by_id(it.topic);
-                topic.is_some_and(|it| self.may(Describe, Topic(&it.name)))
+                topic.is_some_and(|it| self.may_describe(&it.name))
             };
             for member in &mut group.members {
                 member
                     .names
-                    .retain(|it| !it.is_internal() && self.may(Describe, Topic(it)));
+                    .retain(|it| !it.is_internal() && self.may_describe(it));
                 for partitions in [&mut member.assigned, &mut member.target] {
                     *partitions = partitions.iter().copied().filter(is_visible).collect();
                 }
@@ -137,11 +135,8 @@ impl Client {
 }
 
 async fn require_version(services: &Services) -> Result<(), GroupError> {
-    let required = services
-        .remote
-        .require_version(VERSION_OF_RECONCILING)
-        .await;
-    Ok(required.map_err(FetchError::from)?)
+    let required = services.remote.require_version(VERSION_OF_RECONCILING);
+    Ok(required.await.map_err(FetchError::from)?)
 }
 
 async fn change_timings(
@@ -149,11 +144,8 @@ async fn change_timings(
     group: GroupName,
     changes: Vec<(TimingSetting, Option<Duration>)>,
 ) -> Result<Vec<(TimingSetting, Duration)>, ClassicError> {
-    match services
-        .groups
-        .call_classic(ClassicRequest::Timings(group, changes))
-        .await?
-    {
+    let request = ClassicRequest::Timings(group, changes);
+    match services.groups.call_classic(request).await? {
         ClassicResponse::Timings(timings) => Ok(timings),
         _ => Err(unexpected_answer()),
     }

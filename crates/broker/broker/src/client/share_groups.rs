@@ -24,12 +24,7 @@ impl Client {
         group: &str,
         beat: ShareHeartbeat,
     ) -> ShareCall<'_, Result<ShareAssignment, ShareMemberError>> {
-        let granted = self.authorize(Read, Group(group)).and_then(|services| {
-            let mut topics = beat.topics.iter().flatten();
-            topics
-                .try_for_each(|it| self.check(Read, Topic(it)))
-                .map(|()| services)
-        });
+        let granted = self.authorize_member(group, beat.topics.iter().flatten());
         let group = group.to_owned();
         call(granted, |services| async {
             let request = ShareRequest::Heartbeat { group, beat };
@@ -39,9 +34,7 @@ impl Client {
             };
             // The subscription may be older than a rule, or another user's.
             if let Ok(assigned) = &mut assigned {
-                assigned
-                    .topics
-                    .retain(|it| self.may(Describe, Topic(&it.name)));
+                assigned.topics.retain(|it| self.may_describe(&it.name));
             }
             Ok(assigned)
         })
@@ -51,11 +44,8 @@ impl Client {
         let granted = self.authorize(Read, Group(group));
         let (group, member) = (group.to_owned(), member.to_owned());
         call(granted, |services| async {
-            match services
-                .groups
-                .call_share(ShareRequest::Leave { group, member })
-                .await
-            {
+            let request = ShareRequest::Leave { group, member };
+            match services.groups.call_share(request).await {
                 Ok(_) | Err(GroupError::Unknown { .. }) => Ok(()),
                 Err(error) => Err(error),
             }
@@ -80,24 +70,15 @@ impl Client {
         fetch.wait = self.caller().limit(fetch.wait);
         let topics = Vec::from_iter(fetch.topics.iter().map(|it| it.name.clone()));
         let group = fetch.group.clone();
-        let granted = move || {
-            topics
-                .iter()
-                .try_for_each(|it| self.check(Read, Topic(it)))?;
-            self.authorize(Read, Group(&group))
-        };
+        let granted = move || self.authorize_member(&group, &topics);
         let fetched = call(granted(), |services| services.groups.share_fetch(fetch));
         Box::pin(self.while_allowed(fetched, move || granted().map(drop)))
     }
 
     /// Returns an empty share of the node's memory for groups, in which a door accounts for a member's session.
     pub fn share_session_memory(&self, group: &str) -> Result<memory::PoolShare, AccessDenied> {
-        Ok(self
-            .authorize(Read, Group(group))?
-            .node
-            .budget
-            .groups
-            .share())
+        let services = self.authorize(Read, Group(group))?;
+        Ok(services.node.budget.groups.share())
     }
 
     /// Returns the share groups that this node coordinates.
@@ -120,7 +101,7 @@ impl Client {
                 return Err(wrong_response());
             };
             for member in &mut group.members {
-                member.topics.retain(|it| self.may(Describe, Topic(it)));
+                member.topics.retain(|it| self.may_describe(it));
                 member
                     .assignment
                     .retain(|it| member.topics.contains(&it.name));
@@ -138,7 +119,7 @@ impl Client {
             else {
                 return Err(wrong_response());
             };
-            topics.retain(|it| self.may(Describe, Topic(&it.name)));
+            topics.retain(|it| self.may_describe(&it.name));
             Ok(topics)
         })
     }
@@ -169,11 +150,8 @@ impl Client {
         let group = group.to_owned();
         call(self.check(Read, Topic(&topic)), |()| async {
             let services = self.authorize_confirmed(Delete, Group(&group)).await?;
-            match services
-                .groups
-                .call_share(ShareRequest::Forget { group, topic })
-                .await?
-            {
+            let request = ShareRequest::Forget { group, topic };
+            match services.groups.call_share(request).await? {
                 ShareResponse::Forgotten(was_known) => Ok(was_known),
                 _ => Err(wrong_response()),
             }
@@ -183,16 +161,11 @@ impl Client {
     /// Returns the settings of a share group, or the defaults if there is none of this name.
     #[inline]
     pub fn share_settings(&self, group: &str) -> ShareCall<'_, ShareSettings> {
-        let (granted, group) = (
-            self.authorize(DescribeConfigs, Group(group)),
-            group.to_owned(),
-        );
+        let granted = self.authorize(DescribeConfigs, Group(group));
+        let group = group.to_owned();
         call(granted, |services| async {
-            let mut settings = match services
-                .groups
-                .call_share(ShareRequest::Settings { group })
-                .await
-            {
+            let request = ShareRequest::Settings { group };
+            let mut settings = match services.groups.call_share(request).await {
                 Ok(ShareResponse::Settings(settings)) => settings,
                 Ok(_) => return Err(wrong_response()),
                 Err(GroupError::Unknown { .. } | GroupError::Queue(_)) => ShareSettings::default(),
@@ -202,7 +175,7 @@ impl Client {
                 &mut settings.queue.failed_topic,
                 &mut settings.sharing.failed_topic,
             ] {
-                name.take_if(|it| !self.may(Describe, Topic(it)));
+                name.take_if(|it| !self.may_describe(it));
             }
             Ok(settings)
         })

@@ -145,14 +145,12 @@ impl<'a> Client {
         name: &'a TopicName,
         changes: Reconfiguration,
     ) -> Call<'a, Vec<DeletionReason>, TopicError> {
-        call(
-            self.authorize(Describe, Topic(name)),
-            |services| async move {
-                services.check_changes(name, &changes).await?;
-                let topic = services.admin.topic_detailed(name).await?;
-                Ok(topic.deletions(&changes, &services.node.options.topic_defaults))
-            },
-        )
+        let granted = self.authorize(Describe, Topic(name));
+        call(granted, |services| async move {
+            services.check_changes(name, &changes).await?;
+            let topic = services.admin.topic_detailed(name).await?;
+            Ok(topic.deletions(&changes, &services.node.options.topic_defaults))
+        })
     }
 
     /// Deletes all records of a topic. Its settings, offsets and groups stay.

@@ -24,10 +24,8 @@ impl Client {
             check_contents(&request)?;
             let mut by_topic = SortedMap::<_, Vec<Record>>::new();
             for message in &request.messages {
-                by_topic
-                    .entry(message.topic.clone())
-                    .or_default()
-                    .push(message.record.clone());
+                let records = by_topic.entry(message.topic.clone()).or_default();
+                records.push(message.record.clone());
             }
             for (name, records) in &by_topic {
                 self.check(Write, Topic(name))?;
@@ -49,11 +47,8 @@ impl Client {
                 Ok::<_, TransactError>(topics)
             };
             let topics = topics.await;
-            let counts = Vec::from_iter(
-                by_topic
-                    .into_iter()
-                    .map(|(name, it)| (name, it.len() as u64)),
-            );
+            let counts = by_topic.into_iter();
+            let counts = Vec::from_iter(counts.map(|(name, it)| (name, it.len() as u64)));
             let transacted = Box::pin(services.transactions.transact(id, request, topics)).await?;
             for (name, count) in counts.iter().filter(|_| !transacted.is_repeat) {
                 self.record_publish(services, name, None, *count);
@@ -64,11 +59,8 @@ impl Client {
 
     fn check_input(&self, input: &TransactInput) -> Result<(), GroupError> {
         self.check(Read, Group(input.group()))?;
-        input
-            .group()
-            .parse::<GroupName>()
-            .map_err(|_| GroupError::InvalidName)?;
-        Ok(())
+        let name = input.group().parse::<GroupName>();
+        name.map(drop).map_err(|_| GroupError::InvalidName)
     }
 }
 

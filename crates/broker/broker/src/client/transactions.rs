@@ -8,8 +8,6 @@ use broker_api::{
     OffsetError, PartitionMap, PartitionSet, TransactionContext, TransactionDescription,
     TransactionList,
 };
-use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
-use broker_groups::unexpected_answer;
 use broker_publish::chain::participant;
 use broker_topics::lookup::TopicLookup;
 use futures_util::future::BoxFuture;
@@ -95,39 +93,34 @@ impl Client {
         producer: Producer,
         partitions: PartitionSet,
     ) -> TransactionCall<'_, AddedPartitions> {
-        call(
-            self.authorize(Write, resource(&id)),
-            |services| async move {
-                let (mut participants, mut refused, mut lookup) =
-                    (Vec::new(), PartitionMap::default(), TopicLookup::default());
-                for (name, indexes) in &partitions.0 {
-                    let writer = self.writer(name, &mut lookup).await;
-                    for index in indexes.keys().copied() {
-                        let writer = writer.as_ref().map_err(|it| it.clone().into());
-                        match writer.and_then(|it| it.check(index, 0).map(|()| it.current())) {
-                            Ok(topic) => {
-                                participants.extend(participant(topic, index, producer.id));
-                            }
-                            Err(error) => refused.insert(name, index, error),
+        let granted = self.authorize(Write, resource(&id));
+        call(granted, |services| async move {
+            let (mut participants, mut refused, mut lookup) =
+                (Vec::new(), PartitionMap::default(), TopicLookup::default());
+            for (name, indexes) in &partitions.0 {
+                let writer = self.writer(name, &mut lookup).await;
+                for index in indexes.keys().copied() {
+                    let writer = writer.as_ref().map_err(|it| it.clone().into());
+                    match writer.and_then(|it| it.check(index, 0).map(|()| it.current())) {
+                        Ok(topic) => {
+                            participants.extend(participant(topic, index, producer.id));
                         }
+                        Err(error) => refused.insert(name, index, error),
                     }
                 }
-                if !refused.0.is_empty() {
-                    return Ok(AddedPartitions::Refused(refused));
-                }
-                let enrol = EnrolRequest {
-                    id,
-                    producer,
-                    participants,
-                    enrolment: EnrolMode::Add,
-                };
-                services
-                    .transactions
-                    .enrol_all(enrol)
-                    .await
-                    .map(AddedPartitions::All)
-            },
-        )
+            }
+            if !refused.0.is_empty() {
+                return Ok(AddedPartitions::Refused(refused));
+            }
+            let enrol = EnrolRequest {
+                id,
+                producer,
+                participants,
+                enrolment: EnrolMode::Add,
+            };
+            let serial = services.transactions.enrol_all(enrol).await?;
+            Ok(AddedPartitions::All(serial))
+        })
     }
 
     /// Adds a group to a transaction, or checks that the transaction has it. The caller checks the right to read the group
@@ -140,10 +133,8 @@ impl Client {
         let granted = self
             .authorize(Read, Group(group.as_str()))
             .and_then(|_| self.authorize(Write, resource(&transaction.id)));
-        let (target, producer) = (
-            ParticipantTarget::Group(group.as_str().into()),
-            transaction.producer.id,
-        );
+        let target = ParticipantTarget::Group(group.as_str().into());
+        let producer = transaction.producer.id;
         call(granted, |services| {
             services
                 .transactions
@@ -156,34 +147,13 @@ impl Client {
         &'a self,
         transaction: &'a TransactionContext,
         (group, fence): (GroupName, Option<MemberFence>),
-        mut offsets: PartitionMap<Option<CommittedOffset>>,
+        offsets: PartitionMap<Option<CommittedOffset>>,
     ) -> TransactionCall<'a, Result<PartitionMap<OffsetError>, ClassicError>> {
         Box::pin(async move {
-            let (serial, producer) = (
-                self.enrol_group(transaction, &group).await?,
-                transaction.producer.id,
-            );
-            let mut failures = self.remove_denied(Read, &mut offsets, || OffsetError::Denied);
-            let transaction = groups::Transaction { producer, serial };
-            let (member, topics) = (fence.as_ref().map(|it| it.member.clone()), offsets.0.len());
-            let staged = self
-                .call_as_member(ClassicRequest::Stage {
-                    group: group.clone(),
-                    fence,
-                    transaction,
-                    offsets,
-                })
-                .await;
-            Ok(staged.and_then(|response| match response {
-                ClassicResponse::Failures(failed) => {
-                    if failed.0.len() < topics {
-                        self.note_member(&group, member.as_ref(), false);
-                    }
-                    failures.0.extend(failed.0);
-                    Ok(failures)
-                }
-                _ => Err(unexpected_answer()),
-            }))
+            let serial = self.enrol_group(transaction, &group).await?;
+            let producer = transaction.producer.id;
+            let transaction = Some(groups::Transaction { producer, serial });
+            Ok(self.store_offsets(group, fence, transaction, offsets).await)
         })
     }
 
@@ -193,13 +163,11 @@ impl Client {
         &'a self,
         id: &'a TransactionalId,
     ) -> TransactionCall<'a, Option<TransactionDescription>> {
-        call(
-            self.authorize(Describe, resource(id)),
-            |services| async move {
-                let found = services.transactions.describe(id).await?;
-                Ok(found.map(|it| self.visible_transaction(it)))
-            },
-        )
+        let granted = self.authorize(Describe, resource(id));
+        call(granted, |services| async move {
+            let found = services.transactions.describe(id).await?;
+            Ok(found.map(|it| self.visible_transaction(it)))
+        })
     }
 
     /// Returns the recent producers of each partition of a topic.
@@ -227,13 +195,9 @@ impl Client {
     pub fn transactions(&self) -> TransactionCall<'_, TransactionList> {
         call(self.authorize_login(), |services| async move {
             let mut list = services.transactions.unfinished().await;
-            list.transactions
-                .retain(|it| self.may(Describe, resource(&it.id)));
-            list.transactions = list
-                .transactions
-                .into_iter()
-                .map(|it| self.visible_transaction(it))
-                .collect();
+            let all = list.transactions.into_iter();
+            let visible = all.filter(|it| self.may(Describe, resource(&it.id)));
+            list.transactions = visible.map(|it| self.visible_transaction(it)).collect();
             Ok(list)
         })
     }
@@ -259,43 +223,30 @@ impl Client {
 
     /// Adds a finding to each report whose next record waits for a transaction.
     pub(in crate::client) async fn diagnose_transactions(&self, reports: &mut [GroupReport]) {
-        let Some(services) = self.authorize_login().ok().filter(|_| {
-            reports
-                .iter()
-                .flat_map(|it| it.group.lagging())
-                .any(|it| it.is_held)
-        }) else {
+        let is_held = |report: &GroupReport| report.group.lagging().any(|it| it.is_held);
+        let is_any_held = reports.iter().any(is_held);
+        let Some(services) = self.authorize_login().ok().filter(|_| is_any_held) else {
             return;
         };
         let (list, now) = (services.transactions.unfinished().await, self.now());
         let mut holders = SortedMap::new();
-        for transaction in list
-            .transactions
-            .iter()
-            .filter(|it| it.age(now) >= REPORTED_AGE_MIN)
-            .rev()
-        {
-            holders.extend(
-                transaction
-                    .partitions
-                    .iter()
-                    .map(|(topic, index)| ((topic, *index), transaction)),
-            );
+        let newest_first = list.transactions.iter().rev();
+        for transaction in newest_first.filter(|it| it.age(now) >= REPORTED_AGE_MIN) {
+            for (topic, index) in &transaction.partitions {
+                holders.insert((topic, *index), transaction);
+            }
         }
         for report in reports {
             let holder = |it: &GroupCommit| {
-                Some((
-                    it.topic.clone(),
-                    it.partition,
-                    *holders.get(&(&it.topic, it.partition))?,
-                ))
+                let transaction = *holders.get(&(&it.topic, it.partition))?;
+                Some((it.topic.clone(), it.partition, transaction))
             };
-            let Some((topic, index, transaction)) = report
+            let found = report
                 .group
                 .lagging()
                 .filter(|it| it.is_held)
-                .find_map(holder)
-            else {
+                .find_map(holder);
+            let Some((topic, index, transaction)) = found else {
                 continue;
             };
             let name = match self.may(Describe, resource(&transaction.id)) {
@@ -323,17 +274,15 @@ impl Client {
         request: Request,
     ) -> BoxFuture<'_, Result<Producer, TransactionError>> {
         let id = request.id().map_or("", TransactionalId::as_str);
-        call(
-            self.authorize(Write, Resource::TransactionalId(id)),
-            |services| async move {
-                match services.transactions.call(request).await? {
-                    Reply::Producer(producer) => Ok(producer),
-                    _ => Err(TransactionError::CoordinatorUnavailable(
-                        Outage::UnexpectedOutcome,
-                    )),
-                }
-            },
-        )
+        let granted = self.authorize(Write, Resource::TransactionalId(id));
+        call(granted, |services| async move {
+            match services.transactions.call(request).await? {
+                Reply::Producer(producer) => Ok(producer),
+                _ => Err(TransactionError::CoordinatorUnavailable(
+                    Outage::UnexpectedOutcome,
+                )),
+            }
+        })
     }
 
     fn visible_transaction(
@@ -342,7 +291,7 @@ impl Client {
     ) -> TransactionDescription {
         transaction
             .partitions
-            .retain(|(topic, _)| self.may(Describe, Topic(topic)));
+            .retain(|(topic, _)| self.may_describe(topic));
         transaction
             .groups
             .retain(|group| self.may(Describe, Group(group)));

@@ -6,6 +6,7 @@ use broker_publish::chain::ChainAppend;
 use broker_topics::chain::Chain;
 use broker_topics::lookup::TopicLookup;
 use futures_util::future::BoxFuture;
+use links::prelude::*;
 use model::{Offset, PartitionIndex, TopicId, TopicName};
 
 use super::Operation::Write;
@@ -122,11 +123,8 @@ impl TopicWriter<'_> {
         Box::pin(async move {
             let (topic, header) = (self.chain.current(), append.batch.header());
             self.check(append.partition, header.size)?;
-            let receipt = self
-                .services
-                .publish
-                .append_to_chain(topic, append, false)
-                .await?;
+            let appended = self.services.publish.append_to_chain(topic, append, false);
+            let receipt = appended.await?;
             let (producer, count) = (header.producer.map(|it| it.id), header.record_count.into());
             self.client
                 .record_publish(self.services, &topic.name, producer, count);
@@ -144,11 +142,8 @@ impl TopicWriter<'_> {
             self.client.check(Write, resource(&transaction.id))?;
             let (topic, header) = (self.chain.current(), append.batch.header());
             self.check(append.partition, header.size)?;
-            let receipt = self
-                .services
-                .transactions
-                .append(topic, append, transaction)
-                .await?;
+            let transactions = &self.services.transactions;
+            let receipt = transactions.append(topic, append, transaction).await?;
             let (producer, count) = (Some(transaction.producer.id), header.record_count.into());
             self.client
                 .record_publish(self.services, &topic.name, producer, count);

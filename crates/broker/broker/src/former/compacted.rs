@@ -75,20 +75,12 @@ impl Services {
             let mut request = ReadRequest::new(target.name.clone(), start.into(), wait);
             request.is_repeated = true;
             let polled = self.read.poll(request).await.map_err(failed)?;
-            polled
-                .records
-                .iter()
-                .for_each(|it| newest.remove_if_older(&it.record));
+            let records = || polled.records.iter().map(|it| &it.record);
+            records().for_each(|it| newest.remove_if_older(it));
             // A steady publisher must not keep the read going.
-            if polled
-                .records
-                .iter()
-                .all(|it| it.record.timestamp > Some(began))
-            {
-                let is_past_backup = self
-                    .topics
-                    .by_id(polled.cursor.topic())
-                    .is_some_and(|it| !it.is_superseded());
+            if records().all(|it| it.timestamp > Some(began)) {
+                let link = self.topics.by_id(polled.cursor.topic());
+                let is_past_backup = link.is_some_and(|it| !it.is_closed());
                 if is_past_backup {
                     return Ok(ReadStart::Cursor(polled.cursor));
                 }
@@ -113,12 +105,10 @@ impl NewestRecords {
     }
 
     fn remove_if_older(&mut self, than: &Record) {
-        let is_older = |key: &_| {
-            self.versions
-                .get(key)
-                .is_some_and(|it| Some(it.timestamp) <= than.timestamp)
-        };
-        if let Some(key) = self.key_of(than).filter(is_older) {
+        if let Some(key) = self.key_of(than)
+            && let Some(known) = self.versions.get(&key)
+            && Some(known.timestamp) <= than.timestamp
+        {
             self.versions.remove(&key);
         }
     }

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::{COMPACTION_LAG, ReadMode, ReadRequest, ReadStart, duration_property};
-use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use broker_topics::retention::{COMPACTED_SEGMENT_AGE, SuccessorKeys, segment_age};
 use catalog::Catalog;
+use links::prelude::*;
 use model::{Delivered, PartitionId, TopicId};
 use tokio::time::Instant;
 use wire::cursor::Cursor;
@@ -28,20 +28,12 @@ struct Progress {
 }
 
 impl Services {
-    pub(crate) async fn compact_predecessors_regularly(
-        self: Arc<Self>,
-        mut stopped: RevisionWatcher,
-    ) {
+    pub(crate) async fn compact_predecessors_regularly(self: Arc<Self>) {
         let mut progress = HashMap::new();
         loop {
-            let pass = async {
-                let began = Instant::now();
-                self.compact_predecessors(&mut progress).await;
-                self.retention.until_next_pass(began).await;
-            };
-            if stopped.unless_changed(pass).await.is_none() {
-                return;
-            }
+            let began = Instant::now();
+            self.compact_predecessors(&mut progress).await;
+            self.retention.until_next_pass(began).await;
         }
     }
 
@@ -91,11 +83,8 @@ impl Services {
         let (mut keys, mut next) = (SuccessorKeys::default(), cursor.clone());
         let (mut has_more, began) = (true, self.node.time());
         while has_more {
-            let mut request = ReadRequest::new(
-                link.name.clone(),
-                ReadStart::Cursor(next.clone()).into(),
-                READ_WAIT,
-            );
+            let start = ReadStart::Cursor(next.clone());
+            let mut request = ReadRequest::new(link.name.clone(), start.into(), READ_WAIT);
             request.is_repeated = true;
             if self.node.cluster.is_edge() {
                 request.mode = ReadMode::Passive;
@@ -103,13 +92,13 @@ impl Services {
             let polled = self.read.poll(request).await.map_err(|it| it.to_string())?;
             let is_old =
                 |it: &Delivered| too_new.is_none_or(|time| it.record.timestamp <= Some(time));
-            let superseding = polled
-                .records
-                .iter()
-                .filter(|it| is_old(it) && follows(&catalog, link.id, it));
-            superseding
-                .filter_map(|it| it.record.key.as_ref())
-                .for_each(|key| keys.insert(key));
+            for it in polled.records.iter().filter(|it| is_old(it)) {
+                if let Some(key) = &it.record.key
+                    && follows(&catalog, link.id, it)
+                {
+                    keys.insert(key);
+                }
+            }
             let is_aged = polled.records.iter().all(is_old);
             // A steady publisher must not keep the pass going.
             let is_present = |it: &Delivered| it.record.timestamp > Some(began);
@@ -131,13 +120,8 @@ impl Services {
 
 /// Returns true if a record was written after a link. A read whose topic was absent for a moment starts again at the first link.
 fn follows(catalog: &Catalog, link: TopicId, record: &Delivered) -> bool {
-    let partition = |topic| PartitionId {
-        topic,
-        index: record.partition,
-    };
-    let first = catalog
-        .after(link)
-        .next()
-        .and_then(|next| catalog.first_offset(partition(next)));
+    let index = record.partition;
+    let next = catalog.after(link).next();
+    let first = next.and_then(|topic| catalog.first_offset(PartitionId { topic, index }));
     first.is_some_and(|first| record.offset >= first)
 }

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use broker_api::error::TopicError;
 use broker_partitions::replica::Replica;
-use broker_partitions::revision::RevisionWatcher;
 use broker_partitions::topic::Topic;
 use catalog::SuccessorLink;
 use futures_util::{StreamExt as _, stream};
+use links::prelude::*;
 use model::{NodeId, PartitionId, PartitionIndex};
 use tasks::Concurrently as _;
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use crate::services::Services;
 
@@ -28,22 +28,15 @@ struct PartialCopy {
 }
 
 impl Services {
-    pub(crate) async fn copy_predecessors(self: Arc<Self>, mut stopped: RevisionWatcher) {
+    pub(crate) async fn copy_predecessors(self: Arc<Self>) {
         let mut changes = self.gossip.members_changed.watcher();
         loop {
-            let pass = async {
-                changes.mark_seen();
-                let (partial, is_settled) = self.plan_copies().await;
-                let is_complete = partial.is_empty();
-                if !self.pull_once(partial).await {
-                    match is_settled && is_complete {
-                        true => changes.changed().await,
-                        false => drop(timeout(RETRY_INTERVAL, changes.changed()).await),
-                    }
-                }
-            };
-            if stopped.unless_changed(pass).await.is_none() {
-                return;
+            changes.mark_seen();
+            let (partial, is_settled) = self.plan_copies().await;
+            if is_settled && partial.is_empty() {
+                changes.changed().await;
+            } else if !self.pull_once(partial).await {
+                changes.unless_changed(sleep(RETRY_INTERVAL)).await;
             }
         }
     }

@@ -53,12 +53,8 @@ impl Reconciler {
         }
         self.import_groups().await?;
         if is_all_imported {
-            let noted = self
-                .node
-                .metadata
-                .run(move |db| db.set_cluster(cluster))
-                .await;
-            noted.map_err(failed)?;
+            let noted = self.node.metadata.run(move |db| db.set_cluster(cluster));
+            noted.await.map_err(failed)?;
         }
         Ok(())
     }

@@ -53,10 +53,8 @@ impl Trimmer {
             self.delete(cuts).await;
             self.retention.retain().await;
             let headroom = Arc::clone(&self.node.headroom);
-            let _ = self
-                .node
-                .on_disk(move |store| headroom.measure(store))
-                .await;
+            let measured = self.node.on_disk(move |store| headroom.measure(store));
+            let _ = measured.await;
         }
     }
 
@@ -72,24 +70,17 @@ impl Trimmer {
     async fn oldest_confirmed(&self, log: &Arc<Replica>, wanted_bytes: u64) -> (Offset, u64) {
         let (id, confirmed) = (log.id, self.gossip.confirmed_end(log));
         let parts = self.node.try_on_disk(move |store| store.finished(id)).await;
+        let parts = parts.unwrap_or_default();
         let mut bytes = 0;
-        for part in parts
-            .iter()
-            .flatten()
-            .take_while(|it| it.offsets.end <= confirmed)
-        {
+        for part in parts.iter().take_while(|it| it.offsets.end <= confirmed) {
             bytes += part.bytes;
             if bytes >= wanted_bytes {
                 return (part.offsets.end, bytes);
             }
         }
-        (
-            confirmed,
-            if confirmed == log.end() {
-                log.bytes()
-            } else {
-                bytes
-            },
-        )
+        match confirmed == log.end() {
+            true => (confirmed, log.bytes()),
+            false => (confirmed, bytes),
+        }
     }
 }

@@ -12,6 +12,7 @@ use broker::environment::{CallError, Clock, Cluster, OsEntropy, ProposeError};
 use broker::{Broker, BrokerOptions};
 use bytes::Bytes;
 use catalog::{Addresses, Catalog, Command, CommandOutcome, PeerIdentity, Registration};
+use links::prelude::*;
 use model::limits::PRODUCER_IDS_PER_BLOCK;
 use model::{
     BootId, ClusterId, ErrorCode, Incarnation, Instant, NodeId, Site, StorageId, Timestamp,

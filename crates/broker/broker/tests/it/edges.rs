@@ -190,6 +190,11 @@ async fn delayed_messages_are_delivered_after_a_start_without_the_link_or_counte
     it.set_away(EDGE, false);
     let discarded = || it.node(EDGE).monitor().status().discarded_messages;
     eventually("the loss is counted", || discarded() == 3).await;
+
+    it.node(EDGE).close().await;
+    let stopped = it.hub.crash(it.nodes.remove(3));
+    let restarted = it.hub.restart(stopped, options()).await;
+    assert_eq!(restarted.monitor().status().discarded_messages, 3);
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,6 +20,7 @@ use wire::cursor::Cursor;
 use super::SubscribeArgs;
 use super::combined::{is_unsupported, selection_of};
 use super::denied::{Bookmark, left_out};
+use super::held_back::HeldBack;
 use super::missing_topic::MissingTopic;
 use super::retry::Retry;
 use super::stdout::{StdoutWriter, is_reader_gone};
@@ -52,6 +53,7 @@ pub(super) struct TopicReader {
     pub stdout: StdoutWriter,
     pub until: Option<EndsByTopic>,
     pub is_at_end: bool,
+    pub held_back: HeldBack,
     /// The time at which a member with several topics received a record beyond the end, until it has reacted.
     pub overrun: Option<Instant>,
     pub retry: Retry,
@@ -164,6 +166,9 @@ impl TopicReader {
             if answer.generation.is_none() {
                 ends.drop_beyond(&self.topic, &mut answer.records);
                 self.is_at_end = ends.is_reached(&topics);
+                if !self.is_at_end && answer.unavailable.is_empty() {
+                    self.held_back.update(&answer.cursor);
+                }
             } else if ends.is_any_beyond(&self.topic, &answer.records) {
                 self.overrun.get_or_insert_with(Instant::now);
             }

@@ -9,9 +9,7 @@ use crate::PeerTimings;
 
 #[derive(Debug)]
 pub(super) struct Backoff {
-    min: Duration,
-    max: Duration,
-    failures: u32,
+    delays: tasks::Backoff,
     next: Instant,
     jitter: Rng,
 }
@@ -19,9 +17,7 @@ pub(super) struct Backoff {
 impl Backoff {
     pub(super) fn new(timings: &PeerTimings, jitter: Rng) -> Self {
         Self {
-            min: timings.backoff_min,
-            max: timings.backoff_max,
-            failures: 0,
+            delays: tasks::Backoff::new(timings.backoff_min, timings.backoff_max),
             next: Instant::now(),
             jitter,
         }
@@ -32,13 +28,11 @@ impl Backoff {
     }
 
     pub(super) fn failed(&mut self) {
-        let wait = self.min.saturating_mul(1 << self.failures.min(16));
-        self.failures = self.failures.saturating_add(1);
-        self.next = Instant::now() + jittered(&mut self.jitter, wait.min(self.max));
+        self.next = Instant::now() + jittered(&mut self.jitter, self.delays.next_delay());
     }
 
     pub(super) fn succeeded(&mut self) {
-        self.failures = 0;
+        self.delays.reset();
         self.next = Instant::now();
     }
 }

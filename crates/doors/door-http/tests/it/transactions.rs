@@ -138,21 +138,25 @@ async fn a_group_that_commits_only_messages_passes_the_last_marker_of_a_predeces
     node.post_ok("/admin/topics/out/mode", json!({"mode": "gossip"}))
         .await;
     node.publish("out", "after").await;
-    let mut received = Vec::new();
-    for _ in 0..5 {
-        let polled = node
-            .get_ok("/poll?topic=out&group=g&consumer=c&max=1&timeout_ms=2000")
-            .await;
-        if let [message] = messages(&polled)[..] {
-            received.push(message.to_owned());
-            node.post_ok(
-                "/commit",
-                json!({"group": "g", "consumer": "c", "cursor": polled["cursor"]}),
-            )
-            .await;
+    for (group, topics) in [("one", "out"), ("several", "out*")] {
+        let mut received = Vec::new();
+        for _ in 0..5 {
+            let polled = node
+                .get_ok(&format!(
+                    "/poll?topic={topics}&group={group}&consumer=c&max=1&timeout_ms=2000"
+                ))
+                .await;
+            if let [message] = messages(&polled)[..] {
+                received.push(message.to_owned());
+                node.post_ok(
+                    "/commit",
+                    json!({"group": group, "consumer": "c", "cursor": polled["cursor"]}),
+                )
+                .await;
+            }
         }
+        assert_eq!(received, ["before", "after"], "{topics}");
     }
-    assert_eq!(received, ["before", "after"]);
 }
 
 #[tokio::test(start_paused = true)]

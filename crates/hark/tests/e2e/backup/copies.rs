@@ -140,12 +140,21 @@ async fn a_site_that_missed_a_restore_stops_no_hub_and_rejoins_with_its_messages
     while_stopped(&mut hubs.nodes, true).await;
     let status = hubs.nodes[0].status().await.unwrap();
     let rejoin = format!("node recover --rejoin {}", status.cluster.cluster.unwrap());
-    let check = |(code, said): (i32, String)| {
-        assert!(code == 5 && said.contains(&rejoin), "{code}: {said}");
+    let works_alone = async |site: &mut Node, number: usize| {
+        site.start().unwrap();
+        until("the site names the command", async || {
+            site.get("/status")
+                .await
+                .is_ok_and(|it| it.to_string().contains(&rejoin))
+        })
+        .await;
+        let body = json!({"topic": "sales", "message": format!("m{number}")});
+        site.post("/publish", Some(body)).await.unwrap();
+        site.stop().await.unwrap();
     };
 
     // Two sites take the hubs for outdated copies. After another restart they look newer, and the third site asks them.
-    check(sites[2].refused().await.unwrap());
+    works_alone(&mut sites[2], 3).await;
     sites[0].start().unwrap();
     until("a hub names the site", async || {
         hubs.nodes
@@ -159,7 +168,7 @@ async fn a_site_that_missed_a_restore_stops_no_hub_and_rejoins_with_its_messages
         hub.stop().await.unwrap();
         hub.up().await.unwrap();
     }
-    check(sites[1].refused().await.unwrap());
+    works_alone(&mut sites[1], 4).await;
 
     for site in &mut sites {
         let words = format!("{rejoin} --yes --data {}", site.data.display());
@@ -168,7 +177,51 @@ async fn a_site_that_missed_a_restore_stops_no_hub_and_rejoins_with_its_messages
         assert!(site.get("/admin/topics/lost").await.is_err());
     }
     assert_eq!(
-        messages(&records(&hubs.nodes[0], "sales", 3).await),
-        numbered(0..3)
+        messages(&records(&hubs.nodes[0], "sales", 5).await),
+        numbered(0..5)
     );
+}
+
+#[tokio::test]
+async fn an_edge_node_that_missed_a_recovery_serves_its_site_until_it_rejoins() {
+    let mut hubs = Cluster::form(3).await;
+    let mut site = node(&hubs.path("site"));
+    site.join(3, &hubs.peers());
+    site.options(["--edge"]);
+    run(&hubs.servers(), "topic create sales --mode gossip").ok();
+    site.up().await.unwrap();
+    site.stop().await.unwrap();
+    for hub in &mut hubs.nodes {
+        hub.stop().await.unwrap();
+    }
+    let hub = &mut hubs.nodes[0];
+    run(
+        "unused",
+        &format!("node recover --yes --data {}", hub.data.display()),
+    )
+    .ok();
+    hub.up().await.unwrap();
+    let rejoin = format!(
+        "node recover --rejoin {}",
+        hub.status().await.unwrap().cluster.cluster.unwrap()
+    );
+
+    site.start().unwrap();
+    until("the site names the command", async || {
+        site.get("/status")
+            .await
+            .is_ok_and(|it| it.to_string().contains(&rejoin))
+    })
+    .await;
+    site.post("/publish", Some(json!({"topic": "sales", "message": "m0"})))
+        .await
+        .unwrap();
+    site.stop().await.unwrap();
+    run(
+        "unused",
+        &format!("{rejoin} --yes --data {}", site.data.display()),
+    )
+    .ok();
+    site.up().await.unwrap();
+    assert_eq!(messages(&records(hub, "sales", 1).await), numbered(0..1));
 }

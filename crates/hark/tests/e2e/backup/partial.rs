@@ -100,3 +100,28 @@ async fn an_unavailable_partition_keeps_its_earlier_records_and_stops_no_other()
         numbered(0..3)
     );
 }
+
+#[tokio::test]
+async fn a_node_without_a_majority_saves_what_it_has() {
+    let mut source = Cluster::form(3).await;
+    let (server, dir) = (source.nodes[0].url(), source.path("backup"));
+    run(&server, "topic create sales --mode gossip").ok();
+    run(&server, "topic create orders --partitions 3").ok();
+    publish(&source.nodes[0], "orders", 0..3).await;
+    summary(&source.nodes[0], "backup", &dir, "");
+    source.nodes[1..].iter_mut().for_each(|it| it.kill());
+    publish(&source.nodes[0], "sales", 0..5).await;
+    run(&server, &format!("backup {} --retry-for 1s", dir.display()))
+        .fails(9, "no majority of its voters");
+
+    let (_temp, target) = single(&[]).await;
+    summary(&target, "restore", &dir, "");
+    assert_eq!(
+        messages(&records(&target, "sales", 5).await),
+        numbered(0..5)
+    );
+    assert_eq!(
+        messages(&records(&target, "orders", 3).await),
+        numbered(0..3)
+    );
+}

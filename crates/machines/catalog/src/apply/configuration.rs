@@ -4,6 +4,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use links::prelude::*;
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, NodeId, TopicId};
 
@@ -84,7 +85,7 @@ impl Catalog {
         }
         self.put_replication(id, replication);
         self.properties.put(id, properties);
-        for id in self.before(id).into_iter().chain([id]) {
+        for id in self.ids_of(id) {
             set_membership(&mut self.compacted, id, is_compacted);
         }
         Ok(self.put_settings(&topic, settings))

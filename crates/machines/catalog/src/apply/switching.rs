@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::iter::once;
 
+use links::prelude::*;
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 
 use super::topics::{NewTopic, Placement};

@@ -7,6 +7,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use links::prelude::*;
 use model::limits::{
     PARTITIONS_PER_CLUSTER_MAX, PARTITIONS_PER_NODE_MAX, PARTITIONS_PER_TOPIC_MAX, REPLICAS_MAX,
     TOPICS_EVER_MAX, TOPICS_MAX,
@@ -172,7 +173,7 @@ impl Catalog {
             return Ok(CommandOutcome::Topic(topic));
         }
         self.check_compaction(id, is_on)?;
-        for id in self.before(id).into_iter().chain([id]) {
+        for id in self.ids_of(id) {
             set_membership(&mut self.compacted, id, is_on);
         }
         let topic = Topic {

@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::{IntoIter, Vec};
 
+use links::prelude::*;
 use model::TopicId;
 use model::limits::REPLICAS_MAX;
 use sorted::SortedSet;

@@ -171,7 +171,7 @@ fn a_refused_registration_names_the_cause_and_the_next_step() {
             |catalog| drop(applied(catalog, &register(again(2, 202, &[102])))),
             again(2, 203, &[102]),
             expect![
-                "the data directory of node 1 is an old copy: the node has run elsewhere since; use the newer directory, or run `hark node replace 1`, empty this one and start it with --id 1"
+                "the data directory of node 1 is an old copy: the node has run elsewhere since; a further machine needs an empty directory and an id of its own. Otherwise use the newer directory, or run `hark node replace 1`, empty this one and start it with --id 1"
             ],
         ),
         // A start that came late, after the next one.
@@ -179,7 +179,7 @@ fn a_refused_registration_names_the_cause_and_the_next_step() {
             |catalog| drop(applied(catalog, &register(again(2, 203, &[102, 202])))),
             again(2, 202, &[102]),
             expect![
-                "the data directory of node 1 is an old copy: the node has run elsewhere since; use the newer directory, or run `hark node replace 1`, empty this one and start it with --id 1"
+                "the data directory of node 1 is an old copy: the node has run elsewhere since; a further machine needs an empty directory and an id of its own. Otherwise use the newer directory, or run `hark node replace 1`, empty this one and start it with --id 1"
             ],
         ),
         // A directory that knows nothing of its starts.
@@ -187,7 +187,7 @@ fn a_refused_registration_names_the_cause_and_the_next_step() {
             |_| {},
             again(2, 202, &[]),
             expect![
-                "the data directory of node 1 is an old copy: the node has run elsewhere since; use the newer directory, or run `hark node replace 1`, empty this one and start it with --id 1"
+                "the data directory of node 1 is an old copy: the node has run elsewhere since; a further machine needs an empty directory and an id of its own. Otherwise use the newer directory, or run `hark node replace 1`, empty this one and start it with --id 1"
             ],
         ),
         // A directory that was given up.

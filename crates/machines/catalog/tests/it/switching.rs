@@ -1,6 +1,7 @@
 //! Mode switches and repartitioning.
 
 use catalog::{Catalog, Command, CommandOutcome, FinalOffset, Refusal, Topic, TopicChanges};
+use links::prelude::*;
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp};
 
 use crate::clusters::{applied, applied_as_noop, cluster, create, partition, refused, topic_id};

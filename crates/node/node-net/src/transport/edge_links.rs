@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use model::ClusterId;
 use model::{Clock as _, Instant, NodeId, Timestamp};
+use peer::Rejection;
 use peer::{CallError, SentFlag, Service};
 use tasks::join_all;
 
@@ -75,6 +77,43 @@ impl Links {
         })
     }
 
+    /// Returns the reason why this edge node cannot use its hubs after their restore, with the remedy.
+    pub fn stranded(&self) -> Option<String> {
+        let is_away = !self
+            .0
+            .state
+            .view()
+            .hubs()
+            .any(|hub| self.is_connected(hub.id));
+        let other = self.0.other_cluster.lock().filter(|_| is_away);
+        let lost = self.0.lost_history.get().copied();
+        lost.map(lost_history_advice)
+            .or_else(|| other.map(other_cluster_advice))
+    }
+
+    /// Remembers the cluster of a hub that this edge node has refused.
+    pub fn note_other_cluster(&self, rejection: &Rejection) {
+        if let Some(cluster) = rejection.other_cluster.filter(|_| self.is_edge())
+            && self.0.other_cluster.lock().replace(cluster) != Some(cluster)
+        {
+            tracing::warn!("{}", other_cluster_advice(cluster));
+        }
+    }
+
+    /// Makes this edge node work alone until it has rejoined, because its hubs have gone back to an earlier state.
+    pub fn leave_hubs(&self, cluster: ClusterId) {
+        if self.0.lost_history.set(cluster).is_ok() {
+            tracing::warn!("{}", lost_history_advice(cluster));
+        }
+        self.catalog()
+            .hubs()
+            .for_each(|hub| self.0.peers.close_callback(hub.id));
+    }
+
+    pub fn has_left_hubs(&self) -> bool {
+        self.0.lost_history.get().is_some()
+    }
+
     /// Closes the connections to the hubs that ignore a ping. When one connection ends, the uplink is probably down.
     pub async fn check_other_hubs(&self) {
         let check = async |hub: NodeId| {
@@ -125,4 +164,18 @@ impl Links {
         }
         response
     }
+}
+
+fn other_cluster_advice(cluster: ClusterId) -> String {
+    format!(
+        "the hubs now belong to cluster {cluster}, so this edge node works alone and sends nothing; if they were restored or \
+         recovered, stop it, run `hark node recover --rejoin {cluster} --data DIR --yes`, and start it"
+    )
+}
+
+fn lost_history_advice(cluster: ClusterId) -> String {
+    format!(
+        "the hubs were restored while this edge node was away, so it works alone and sends nothing; stop it, run \
+         `hark node recover --rejoin {cluster} --data DIR --yes`, and start it. It keeps its messages"
+    )
 }

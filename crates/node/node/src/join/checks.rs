@@ -48,9 +48,11 @@ impl Duplicate {
 /// has removed or replaced it, or the configured peers belong to another cluster.
 ///
 /// Each result comes with a flag that is true for a configured peer. Only those count as evidence of another cluster,
-/// because an unrelated node may have taken over a member's old address.
+/// because an unrelated node may have taken over a member's old address. An edge node keeps serving its site when another
+/// cluster has taken the place of its hubs.
 pub(super) fn check_accepted<'a>(
     mine: ClusterId,
+    is_edge: bool,
     responses: impl Iterator<Item = (&'a Result<ProbeResponse, ProbeError>, bool)>,
 ) -> Result {
     let (mut other_cluster, mut own, mut missed) = (false, false, None);
@@ -71,13 +73,12 @@ pub(super) fn check_accepted<'a>(
             _ => {}
         }
     }
-    if let Some(rejection) = missed.filter(|_| !own) {
-        return Err(StartError::Rejected(rejection.clone()));
+    match missed {
+        _ if own || is_edge => Ok(()),
+        Some(rejection) => Err(StartError::Rejected(rejection.clone())),
+        None if other_cluster => Err(StartError::PeersOfOtherCluster(mine)),
+        None => Ok(()),
     }
-    if other_cluster && !own {
-        return Err(StartError::PeersOfOtherCluster(mine));
-    }
-    Ok(())
 }
 
 /// Returns the addresses of the nodes that call this node's directory outdated, but may have missed a restore.
@@ -213,7 +214,7 @@ mod tests {
         ];
         for (responses, expected) in cases {
             let configured_peers = responses.iter().map(|response| (response, true));
-            let checked = check_accepted(ClusterId::from_bytes([7; 16]), configured_peers);
+            let checked = check_accepted(ClusterId::from_bytes([7; 16]), false, configured_peers);
             match expected {
                 None => assert!(checked.is_ok(), "{responses:?}"),
                 Some(words) => {
@@ -233,7 +234,7 @@ mod tests {
         let mine = ClusterId::from_bytes([7; 16]);
         let check = |code| {
             let response = rejected(code, Side::Them);
-            check_accepted(mine, [(&response, false)].into_iter())
+            check_accepted(mine, false, [(&response, false)].into_iter())
         };
         assert!(check(RejectionCode::OtherCluster).is_ok());
         assert!(check(RejectionCode::Removed).is_err());

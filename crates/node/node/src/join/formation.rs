@@ -18,13 +18,13 @@ use std::time::Duration;
 use model::limits::PEERS_SOUGHT_MAX;
 use model::{ClusterId, Instant};
 use sorted::{SortedMap, SortedSet};
+use tasks::Backoff;
 
 use super::messages::{Candidate, ProbeRequest, ProbeResponse, Stage};
 use crate::PeerAddress;
 
-/// The first delay between probes of a peer. It doubles up to [`BACKOFF_MAX`].
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The delays between probes of a peer.
+const PROBES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 impl Candidate {
     fn comes_before(&self, other: &Self) -> bool {
@@ -107,15 +107,13 @@ struct Peer {
     knows: Vec<PeerAddress>,
     /// The time of the next probe. `None` while a probe is in flight, or if the address is this node's own.
     next_probe_at: Option<Instant>,
-    backoff: Duration,
+    backoff: Backoff,
 }
 
 impl Peer {
     /// Returns the time of the next request, and doubles the delay for the one after it.
     fn back_off(&mut self, now: Instant) -> Instant {
-        let next = now.after(self.backoff);
-        self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
-        next
+        now.after(self.backoff.next_delay())
     }
 }
 
@@ -314,7 +312,7 @@ impl Formation {
             return;
         };
         peer.probed_us = Some(who);
-        peer.backoff = BACKOFF_MIN;
+        peer.backoff.reset();
         if peer.next_probe_at.is_some() {
             peer.next_probe_at = Some(self.now);
         }
@@ -335,7 +333,7 @@ impl Formation {
             probed_us: None,
             knows: Vec::new(),
             next_probe_at: (!is_me).then_some(self.now),
-            backoff: BACKOFF_MIN,
+            backoff: PROBES,
         };
         self.peers.insert(address, peer);
     }

@@ -57,24 +57,15 @@ impl QueueService {
         let hosts = coordinator
             .queues
             .of_topics(&main, topics.iter().map(|it| &it.name));
-        if topics
-            .iter()
-            .any(|it| self.topics.gossip_by_name(&it.name).is_some())
-        {
+        let is_gossip = |it: &ShareFetchTopic| self.topics.gossip_by_name(&it.name).is_some();
+        if topics.iter().any(is_gossip) {
             Box::pin(self.exchange.pull_from_returned_nodes()).await;
         }
+        let first = hosts.iter().flatten().next().unwrap_or(&main);
+        let lease = first.state.lock().queue.settings().lease;
         let mut fetched = ShareFetchOutcome {
             topics: vec![None; topics.len()],
-            lease: hosts
-                .iter()
-                .flatten()
-                .next()
-                .unwrap_or(&main)
-                .state
-                .lock()
-                .queue
-                .settings()
-                .lease,
+            lease,
         };
         // A fenced node may still reach the coordinator. Releasing its leases again and again would use up their attempts.
         let gateway = gateway.filter(|it| !is_gone(&self.node.catalog(), *it));
@@ -86,12 +77,7 @@ impl QueueService {
             Some(self.part(place, host.as_deref()?, topic, &fetch, (id, gateway)))
         });
         let mut parts = Vec::from_iter(parts);
-        let allows_renewal = main
-            .state
-            .lock()
-            .queue
-            .sharing()
-            .is_none_or(|it| it.allows_renewal);
+        let allows_renewal = (main.state.lock().queue.sharing()).is_none_or(|it| it.allows_renewal);
         let mut refused = Vec::from_iter(parts.iter_mut().map(|it| match allows_renewal {
             true => SortedSet::new(),
             false => it.remove_renewals(),
@@ -127,9 +113,8 @@ impl QueueService {
         let takes = fetch.max_records > 0 && !topic.partitions.is_empty();
         let current = self.topics.by_name(&topic.name).filter(|_| takes);
         let take = current.map(|current| {
-            let chain = self.topics.chain(&current);
             let selection = PartitionSelection {
-                links: chain.links().iter().map(|it| it.id).collect(),
+                links: self.node.catalog().ids_of(current.id).into_iter().collect(),
                 partitions: topic.partitions,
                 max_bytes: fetch.max_bytes,
             };
@@ -142,7 +127,7 @@ impl QueueService {
                 selection: Some(Arc::new(selection)),
                 gateway,
             };
-            (take, chain)
+            (take, self.topics.chain(&current))
         });
         Part {
             place,
@@ -290,14 +275,11 @@ impl Part<'_> {
             if index.0 >= count && self.host.lacks_partition(*index) {
                 *index = PartitionIndex(index.0 % count);
             }
-            let is_selected = selection.partitions.contains(index);
-            misrouted.extend((!is_selected).then_some((
-                it.lease,
-                PartitionId {
-                    topic,
-                    index: *index,
-                },
-            )));
+            let index = *index;
+            let is_selected = selection.partitions.contains(&index);
+            if !is_selected {
+                misrouted.push((it.lease, PartitionId { topic, index }));
+            }
             is_selected
         });
         if !misrouted.is_empty() {

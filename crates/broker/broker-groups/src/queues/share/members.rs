@@ -41,11 +41,7 @@ impl QueueService {
     ) -> Result<Result<ShareAssignment, ShareMemberError>, GroupError> {
         let id = Arc::clone(&beat.identity.id);
         new_name::<InstanceId>(&id)?;
-        if beat
-            .topics
-            .iter()
-            .any(|it| it.len() > GROUP_TOPICS_PER_MEMBER_MAX)
-        {
+        if beat.topics.iter().flatten().count() > GROUP_TOPICS_PER_MEMBER_MAX {
             return Err(GroupError::Limit(LimitExceeded::MemberTopics));
         }
         if beat.epoch > 0 && coordinator.queues.get(&name(group)?).is_none() {
@@ -54,12 +50,8 @@ impl QueueService {
         let main = self.main_queue(coordinator, group).await?;
         self.adopt(&main).await?;
         // A topic that only seems to be missing would later be read from its start.
-        if beat
-            .topics
-            .iter()
-            .flatten()
-            .any(|it| self.topics.by_name(it).is_none())
-        {
+        let is_missing = |name: &TopicName| self.topics.by_name(name).is_none();
+        if beat.topics.iter().flatten().any(is_missing) {
             let refreshed = self.topics.refresh().await;
             refreshed.map_err(broker_api::error::FetchError::from)?;
         }

@@ -43,17 +43,14 @@ impl ClockVotes {
     /// Records a reading of the local clock. Returns how many milliseconds it has jumped since the last reading.
     pub(crate) fn record_local(&mut self, wall: Timestamp, now: Instant) -> i64 {
         let began = wall.as_millis().saturating_sub(millis(now));
-        let before = self.own.unwrap_or(LocalReading {
+        let own = self.own.get_or_insert(LocalReading {
             now: began,
             earliest: began,
             latest: began,
         });
-        self.own = Some(LocalReading {
-            now: began,
-            earliest: before.earliest.min(began),
-            latest: before.latest.max(began),
-        });
-        began.saturating_sub(before.now)
+        own.earliest = own.earliest.min(began);
+        own.latest = own.latest.max(began);
+        began.saturating_sub(std::mem::replace(&mut own.now, began))
     }
 
     /// Records another node's time, from a request that was sent at `asked` and answered at `now`.

@@ -68,14 +68,8 @@ impl Replica {
         };
         let known = self.with_transactions(|state| {
             let open = state.table.open.get(&producer.id).map(|it| it.epoch);
-            (
-                open,
-                state
-                    .admissions
-                    .permits(self.leader_epoch())
-                    .get(&producer.id)
-                    .copied(),
-            )
+            let permits = state.admissions.permits(self.leader_epoch());
+            (open, permits.get(&producer.id).copied())
         });
         match (header.is_transactional, known.unwrap_or_default()) {
             (_, (Some(epoch), _)) if producer.epoch < epoch => Err(PublishError::Fenced),

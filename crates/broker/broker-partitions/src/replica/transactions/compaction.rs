@@ -46,10 +46,8 @@ impl Replica {
 
     /// Returns the offset before which records may have replaced older ones, or `None` if the log has had no transaction.
     pub fn superseding_end(&self) -> Option<Offset> {
-        Some(
-            self.with_transactions(|it| it.superseding_end)?
-                .min(self.stable_end()),
-        )
+        let end = self.with_transactions(|it| it.superseding_end)?;
+        Some(end.min(self.stable_end()))
     }
 
     /// Forgets the aborted ranges before `end`. The caller has removed their batches under [`Self::lock_rewrites`].
@@ -62,8 +60,12 @@ impl Replica {
             sleep(PIN_CHECK_INTERVAL).await;
         }
         self.with_transactions(|it| it.table.compacted_until(end));
-        self.snapshot
-            .unsaved_bytes
-            .fetch_add(u64::from(u32::MAX), Ordering::Relaxed);
+        self.request_snapshot();
+    }
+
+    /// Makes the next periodic snapshot due, however little was appended.
+    pub(super) fn request_snapshot(&self) {
+        let unsaved = &self.snapshot.unsaved_bytes;
+        unsaved.fetch_add(u64::from(u32::MAX), Ordering::Relaxed);
     }
 }

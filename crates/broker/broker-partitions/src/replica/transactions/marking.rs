@@ -40,8 +40,7 @@ impl Replica {
         (producer, serial): (ProducerId, Serial),
         outcome: Outcome,
     ) -> Marking {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
+        let mut log = self.lock_log();
         self.check_leads_in(&log, epoch)?;
         let found = self.with_transactions(|it| it.find(producer, serial, epoch));
         let first = match found.ok_or_else(deposed)? {
@@ -62,18 +61,13 @@ impl Replica {
     /// Aborts a transaction that its coordinator does not know, unless it has changed since the question. A further batch
     /// may belong to the producer's next transaction.
     pub fn abort_orphan(self: &Arc<Self>, store: &dyn Store, orphan: OpenTransaction) -> Marking {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
+        let mut log = self.lock_log();
         self.check_leads(&log)?;
         if !self.open_transactions().contains(&orphan) {
             return Ok(None);
         }
-        self.append_marker(
-            &mut log,
-            store,
-            (orphan.producer, Some(orphan.first)),
-            Outcome::Abort,
-        )
+        let transaction = (orphan.producer, Some(orphan.first));
+        self.append_marker(&mut log, store, transaction, Outcome::Abort)
     }
 
     /// Returns the end that a closed log will have after the markers of its open transactions, once it is drained.

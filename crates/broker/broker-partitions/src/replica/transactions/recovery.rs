@@ -35,11 +35,8 @@ impl Replica {
     /// Records how many hidden offsets that snapshot has from the log's new start on.
     pub fn recounted_hidden(&self, from: Offset, count: u64) {
         self.with_transactions(|it| {
-            it.table.hidden.saved = SavedHiddenCount {
-                from,
-                count,
-                ..it.table.hidden.saved
-            }
+            it.table.hidden.saved.from = from;
+            it.table.hidden.saved.count = count;
         });
     }
 
@@ -55,15 +52,10 @@ impl Replica {
         snapshot: Option<TransactionTable>,
         is_beyond_repair: bool,
     ) -> Result<(), ReadError> {
-        let mut log = self.log.lock();
-        self.apply_losses(&mut log);
+        let log = self.lock_log();
         if log.next == self.synced_end() {
-            let table = replay(
-                store,
-                (self.id, store.bounds(self.id)?),
-                snapshot,
-                is_beyond_repair,
-            )?;
+            let bounds = store.bounds(self.id)?;
+            let table = replay(store, (self.id, bounds), snapshot, is_beyond_repair)?;
             self.with_transactions(|it| it.table = table);
             self.context.waiters.notify(self.id.index);
         }
@@ -82,9 +74,7 @@ impl Replica {
             let table = replay(store, (self.id, bounds), None, false)?;
             self.with_transactions(|it| it.table = table);
             // The saved snapshot describes another log.
-            self.snapshot
-                .unsaved_bytes
-                .fetch_add(u64::from(u32::MAX), std::sync::atomic::Ordering::Relaxed);
+            self.request_snapshot();
         }
         self.roll_back_transactions(bounds.end);
         Ok(())

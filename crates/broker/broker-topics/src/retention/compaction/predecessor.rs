@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use broker_partitions::topic::Topic;
+use links::prelude::*;
 use model::Offset;
 use seglog::Health;
 
@@ -34,10 +35,8 @@ impl Retention {
             if log.start() < end {
                 // A restart rebuilds the recent message ids from their records.
                 let parts = self.finished_parts(&log, log.oldest_id().unwrap_or(Offset::MAX));
-                if !parts
-                    .await
-                    .is_ok_and(|it| it.last().is_some_and(|last| last.offsets.end >= end))
-                {
+                let parts = parts.await.unwrap_or_default();
+                if parts.last().is_none_or(|last| last.offsets.end < end) {
                     return false;
                 }
                 has_records = true;

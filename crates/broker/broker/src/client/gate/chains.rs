@@ -32,12 +32,10 @@ impl Client {
             // The caller may have lost a right during the wait.
             let mut rest = parts.iter_mut();
             for ((_, positions), chain) in request.topics.iter().zip(&chains) {
-                let checked = chain
-                    .as_ref()
-                    .ok()
-                    .map(|it| self.check(Read, Topic(&it.current().name)));
+                let check = |it: &Arc<Chain>| self.check(Read, Topic(&it.current().name));
+                let checked = chain.as_ref().map(check);
                 for part in rest.by_ref().take(positions.len()) {
-                    if let Some(Err(denied)) = &checked {
+                    if let Ok(Err(denied)) = &checked {
                         *part = Err(denied.clone().into());
                     }
                 }
@@ -58,11 +56,9 @@ impl Client {
             let chains = self.find_chains(Describe, keys.iter().collect()).await;
             let mut all = Vec::new();
             for (chain, queries) in chains.into_iter().zip(queries) {
-                all.extend(
-                    queries
-                        .into_iter()
-                        .map(|(index, query)| (chain.clone(), index, query)),
-                );
+                for (index, query) in queries {
+                    all.push((chain.clone(), index, query));
+                }
             }
             let read = &self.services.read;
             read.find_offsets(all, self.caller.read_mode, isolation)
@@ -83,11 +79,8 @@ impl Client {
         let (router, count) = (self.services.topics.router(), chain.partitions());
         let others = partitions.iter().filter(|index| index.0 < count);
         let route = |index: &PartitionIndex| {
-            Some((
-                chain.id(),
-                *index,
-                router.elsewhere(chain.current(), *index)?,
-            ))
+            let route = router.elsewhere(chain.current(), *index)?;
+            Some((chain.id(), *index, route))
         };
         others.filter_map(route).collect()
     }
@@ -101,10 +94,8 @@ impl Client {
     ) -> Option<(TopicId, SortedMap<PartitionIndex, NodeId>)> {
         let chain = self.local_chain(Read, key).ok()?;
         let router = self.services.topics.router();
-        Some((
-            chain.id(),
-            router.in_rack(chain.current(), partitions, rack),
-        ))
+        let nodes = router.in_rack(chain.current(), partitions, rack);
+        Some((chain.id(), nodes))
     }
 
     /// Returns those of the partitions that may have a leader that this node cannot learn of, because it is cut off from

@@ -38,7 +38,7 @@ impl Client {
         &'a self,
         filter: &'a TopicFilter,
     ) -> BoxFuture<'a, ListPage<TopicDescription>> {
-        let is_visible = |name: &TopicName| self.may(Describe, Topic(name));
+        let is_visible = |name: &TopicName| self.may_describe(name);
         Box::pin(self.services.admin.topic_page(filter, is_visible))
     }
 
@@ -46,12 +46,8 @@ impl Client {
     #[inline]
     pub fn topic_samples(&self) -> Call<'_, Vec<(TopicName, MetricSample)>, AccessDenied> {
         Box::pin(async {
-            self.has_all_rights()?;
-            let samples = self
-                .services
-                .admin
-                .topic_samples(self.services.admin.last_step())
-                .await;
+            let admin = &self.authorize_login()?.admin;
+            let samples = admin.topic_samples(admin.last_step()).await;
             Ok(self.visible(samples, |(name, _)| Topic(name)))
         })
     }
@@ -78,14 +74,14 @@ impl Client {
         Box::pin(async {
             let groups = &self.services.groups;
             let mut index = match &filter.topic {
-                Some(topic) if !self.may(Describe, Topic(topic)) => GroupIndex::default(),
+                Some(topic) if !self.may_describe(topic) => GroupIndex::default(),
                 _ => groups.index(filter).await,
             };
             let mut names = index.names();
             names.retain(|name| self.may(Describe, Group(name)));
             let mut page = if filter.by_lag || filter.only_failed {
                 let matches = |it: &GroupDescription| !filter.only_failed || has_failed(it);
-                let all = groups.describe_matching(&mut index, &names, matches).await;
+                let all = groups.describe(&mut index, &names, matches).await;
                 let all = self.visible_reports(all);
                 match filter.by_lag {
                     true => most_lagging(all, filter.names.max),
@@ -93,7 +89,7 @@ impl Client {
                 }
             } else {
                 let page = filter.names.page(names, String::as_str);
-                let described = groups.describe_indexed(&mut index, &page.entries).await;
+                let described = groups.describe(&mut index, &page.entries, |_| true).await;
                 page.with_entries(self.visible_reports(described))
             };
             let is_short = |max: usize| max <= LIST_DIAGNOSED_GROUPS_MAX;

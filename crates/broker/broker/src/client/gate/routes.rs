@@ -26,7 +26,7 @@ impl Client {
 
     /// Routes all topics that the caller may describe, sorted by name.
     pub fn routes(&self) -> Vec<TopicRoute> {
-        let topics = self.visible(self.services.topics.all(), |it| Topic(&it.name));
+        let topics = self.visible_topics();
         let router = self.services.topics.router();
         topics.iter().map(|it| router.topic(it)).collect()
     }
@@ -34,10 +34,8 @@ impl Client {
     /// Lists the moving replicas of all topics that the caller may describe, sorted by name.
     pub fn replica_moves(&self) -> Result<Vec<(TopicName, Vec<ReplicaMove>)>, AccessDenied> {
         let topics = &self.authorize(Describe, Cluster)?.topics;
-        let (visible, router) = (
-            self.visible(topics.all(), |it| Topic(&it.name)),
-            topics.router(),
-        );
+        let visible = self.visible_topics();
+        let router = topics.router();
         let moves = visible.iter().map(|it| (it.name.clone(), router.moves(it)));
         Ok(moves.filter(|(_, moves)| !moves.is_empty()).collect())
     }

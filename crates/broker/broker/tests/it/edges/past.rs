@@ -1,6 +1,7 @@
 //! A node that stores a gossip topic serves all of it by itself, whatever changes the topic has been through.
 
 use broker::{BrokerOptions, NewTopic, ReadStart};
+use links::prelude::*;
 use model::{Mode, NodeId, TopicName};
 use seglog::Store as _;
 use test_broker::options;
@@ -123,4 +124,22 @@ async fn a_hub_keeps_its_copies_only_while_it_stores_the_topic() {
     (0..4).for_each(|id| hub.cut(NodeId(id), false));
     subscribe(other, &name, false).await;
     assert_eq!(stored_logs(other, &hub, &name), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_on_an_edge_node_passes_logs_whose_records_are_all_deleted() {
+    for mode in [Mode::Leader, Mode::Gossip] {
+        let it = Sites::new().await;
+        let hub = &it.nodes[0];
+        let changes = [Mode::Leader, mode];
+        let (name, _) = with_past(hub, topic_in_mode("t", Mode::Gossip, None), &changes).await;
+        hub.empty_topic(&name).await.unwrap();
+        hub.send_texts(&name, &["new"]).await;
+        sleep(SETTLE).await;
+        assert_eq!(
+            texts(&it.node(OTHER_EDGE).read_all(&name).await),
+            ["new"],
+            "{mode:?}"
+        );
+    }
 }

@@ -1,0 +1,214 @@
+//! Finds the logs that a member reads under each of its names, and joins the group for them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use broker_api::ReadStart;
+use broker_api::error::{FetchError, GroupError};
+use broker_partitions::topic::Topic;
+use model::{Timestamp, TopicName};
+use sorted::SortedSet;
+use tokio::time::Instant;
+use wire::cursor::Cursor;
+
+use super::plan::Plan;
+use super::{MemberPoll, Several};
+use crate::Groups;
+
+pub(super) enum Joined {
+    Member(Plan),
+    /// The member must join, but its topics were matched before this catalog revision.
+    Outdated(u64),
+    /// The rebalance outlasts the poll, and continues in the background.
+    Pending,
+    /// The topics or the group changed during the attempt.
+    Changed,
+}
+
+/// The logs that the member reads under one name.
+pub(super) struct Source {
+    pub(super) topic: Arc<Topic>,
+    /// The start in partitions without a commit.
+    pub(super) start: ReadStart,
+    /// The end of the records that the member is still processing.
+    pub(super) after: Option<Cursor>,
+}
+
+impl Groups {
+    /// Joins the group if necessary. Unless the poll `is_current`, a join for several topics first requires the latest matches.
+    pub(super) async fn join_and_plan(
+        &self,
+        poll: &MemberPoll<'_>,
+        is_current: bool,
+    ) -> Result<Joined, GroupError> {
+        let (coordinator, slot) = (poll.coordinator, &poll.slot);
+        let current = || {
+            poll.names
+                .iter()
+                .filter_map(|name| self.topics.by_name(name))
+        };
+        let topics = Vec::from_iter(current());
+        if let ([name], [], None) = (poll.names, &*topics, poll.several) {
+            // The name is also free for a moment while the topic changes its mode or partitions.
+            self.topics
+                .find_topic(name)
+                .await
+                .map_err(FetchError::from)?;
+            return Ok(Joined::Changed);
+        }
+        let sources = self.sources(poll, &topics).await?;
+        let names = || self.subscription(poll, &sources);
+        let known = slot.membership();
+        let alive =
+            match known.filter(|it| it.session_timeout == poll.session && it.topics == names()) {
+                Some(known) => coordinator.heartbeat(slot, &known).await?,
+                None => None,
+            };
+        let revision = self.node.catalog().revision();
+        let is_outdated = poll
+            .several
+            .is_some_and(|it| !is_current && revision > it.request.revision);
+        let membership = match alive {
+            Some(membership) => membership,
+            // A repeated request would make a consumer that has left a new member.
+            None if is_outdated && !slot.has_left() => return Ok(Joined::Outdated(revision)),
+            None => match coordinator
+                .join_before(slot, &names, poll.session, poll.deadline)
+                .await?
+            {
+                Some(membership) => membership,
+                None => return Ok(Joined::Pending),
+            },
+        };
+        if !current().map(|it| it.id).eq(topics.iter().map(|it| it.id)) {
+            return Ok(Joined::Changed);
+        }
+        match self.plan(poll, membership, sources).await {
+            Err(GroupError::Rebalanced) if Instant::now() < poll.deadline => Ok(Joined::Changed),
+            Err(GroupError::Rebalanced) => Ok(Joined::Pending),
+            planned => planned.map(Joined::Member),
+        }
+    }
+
+    /// Finds the logs to read under each name, and releases the records that the member no longer processes.
+    async fn sources(
+        &self,
+        poll: &MemberPoll<'_>,
+        topics: &[Arc<Topic>],
+    ) -> Result<Vec<Source>, FetchError> {
+        let mut after = HashMap::new();
+        for cursor in poll.after {
+            if poll.options.never_commits && poll.several.is_none() {
+                self.topics.refresh_if_unknown(cursor.topic()).await?;
+            }
+            after.extend(
+                self.topics
+                    .by_id(cursor.topic())
+                    .map(|it| (it.name.clone(), cursor)),
+            );
+        }
+        let (slot, newest) = (&poll.slot, self.newest_begun(poll, topics));
+        let mut sources = Vec::with_capacity(topics.len());
+        for current in topics {
+            let after = after.remove(&current.name);
+            let start = self.start_in(poll, current, newest);
+            let (topic, start) = match self
+                .topic_of_member(poll, &current.name, after, start)
+                .await
+            {
+                // The topic has just been deleted.
+                Err(_) if poll.several.is_some() => continue,
+                found => found?,
+            };
+            let after = after.filter(|it| it.topic() == topic.id);
+            poll.coordinator
+                .with_deliveries(slot, |it, _| it.give_up(&slot.consumer, topic.id, after));
+            sources.push(Source {
+                topic,
+                start,
+                after: after.cloned(),
+            });
+        }
+        Ok(sources)
+    }
+
+    /// Returns the logs that the group has reached under this name, and its start there. A member that never commits follows
+    /// its own cursor instead, because the group's commits will not move.
+    pub(super) async fn topic_of_member(
+        &self,
+        poll: &MemberPoll<'_>,
+        name: &TopicName,
+        after: Option<&Cursor>,
+        start: ReadStart,
+    ) -> Result<(Arc<Topic>, ReadStart), FetchError> {
+        let commits = |logs| poll.coordinator.commits(&poll.slot.group, Some(logs));
+        let (topic, start) = self.read.resume(name, start, &commits).await?;
+        let own = after.filter(|it| poll.options.never_commits && it.topic() != topic.id);
+        Ok(match own.and_then(|it| self.topics.by_id(it.topic())) {
+            Some(own) => (own, ReadStart::Earliest),
+            None => (topic, start),
+        })
+    }
+
+    /// Returns the start in a topic's partitions without a commit. A topic is read from its first record if it appeared
+    /// after the member subscribed, or after the `newest` topic in which the group has begun.
+    fn start_in(
+        &self,
+        poll: &MemberPoll<'_>,
+        topic: &Arc<Topic>,
+        newest: Option<Timestamp>,
+    ) -> ReadStart {
+        let is_new = |Several { request, origin }| {
+            let is_newer = |newest| {
+                !request.set.names().contains(&topic.name)
+                    && self.topics.first_created(topic) > newest
+            };
+            !self.topics.existed_at(topic, origin) || newest.is_some_and(is_newer)
+        };
+        match poll.start {
+            ReadStart::Earliest => ReadStart::Earliest,
+            _ if poll
+                .several
+                .map_or_else(|| poll.slot.subscribed_early(&topic.name), is_new) =>
+            {
+                ReadStart::Earliest
+            }
+            start => start.clone(),
+        }
+    }
+
+    /// Returns the creation time of the newest matching topic in which the group has commits. A poll commits initial offsets in
+    /// all its topics, so a newer one has appeared since, even if the group had no members then.
+    fn newest_begun(&self, poll: &MemberPoll<'_>, topics: &[Arc<Topic>]) -> Option<Timestamp> {
+        let several = poll
+            .several
+            .filter(|_| *poll.start != ReadStart::Earliest)?;
+        let catalog = self.node.catalog();
+        let commits = poll.coordinator.commits(&poll.slot.group, None);
+        let begun = SortedSet::from_iter(commits.into_keys().map(|id| catalog.newest(id.topic)));
+        let matched = topics
+            .iter()
+            .filter(|it| !several.request.set.names().contains(&it.name));
+        let begun = matched.filter(|it| begun.contains(&catalog.newest(it.id)));
+        begun.map(|it| self.topics.first_created(it)).max()
+    }
+
+    /// Returns the member's subscription. It keeps the topics that the consumer reads with other polls.
+    fn subscription(&self, poll: &MemberPoll<'_>, sources: &[Source]) -> SortedSet<TopicName> {
+        // Closed logs have a name of their own.
+        let mut names =
+            SortedSet::from_iter(sources.iter().map(|it| it.topic.agreed().name.clone()));
+        let Some(Several { request, .. }) = poll.several else {
+            return poll.slot.topics_with(names);
+        };
+        names.extend(poll.names.iter().cloned());
+        let catalog = self.node.catalog();
+        let is_other = |name: &TopicName| match catalog.topic(name) {
+            Some(topic) => !request.set.matches(&catalog.public_name(topic)),
+            None => !name.is_predecessor() && !request.set.matches(name),
+        };
+        let mut all = poll.slot.topics_with(names.clone());
+        all.retain(|name| names.contains(name) || is_other(name));
+        all
+    }
+}

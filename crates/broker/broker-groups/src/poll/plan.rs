@@ -1,0 +1,279 @@
+//! Finds a member's partitions in each of its topics, and the offsets at which it reads them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, GroupError, Outage};
+use broker_api::{ReadStart, is_unresolved};
+use broker_partitions::topic::Topic;
+use broker_read::multi_topic::{TopicPositions, UnavailablePartitions, in_topic};
+use groups::{DeliveryAllowance, DeliveryRequest, Request};
+use model::{Offset, PartitionId, PartitionIndex};
+use sorted::SortedMap;
+use tasks::join_all;
+use tokio::time::timeout;
+use wire::cursor::Cursor;
+
+use super::MemberPoll;
+use super::join::Source;
+use crate::Groups;
+use crate::slot::Membership;
+
+/// The time for which a slow leader of one topic may hold up the others.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A member's topics under one assignment. `lanes` has the positions in `topics`, in the same order.
+pub(super) struct Plan {
+    pub(super) membership: Arc<Membership>,
+    pub(super) topics: Vec<MemberTopic>,
+    pub(super) lanes: Vec<TopicPositions>,
+    /// The partitions whose start is unknown.
+    pub(super) outages: UnavailablePartitions,
+}
+
+/// The member's share of one topic.
+pub(super) struct MemberTopic {
+    pub(super) source: Source,
+    pub(super) assigned: Vec<PartitionId>,
+    pub(super) grant: DeliveryAllowance,
+    /// The member's position while it may not read. Its lane is then empty.
+    pub(super) paused: Option<Cursor>,
+    /// The offsets at which the read begins, if the logs are closed.
+    pub(super) closed_from: Option<Vec<(PartitionIndex, Offset)>>,
+}
+
+impl Groups {
+    pub(super) async fn plan(
+        &self,
+        poll: &MemberPoll<'_>,
+        membership: Arc<Membership>,
+        mut sources: Vec<Source>,
+    ) -> Result<Plan, GroupError> {
+        let mut outages = self
+            .commit_initial_offsets(poll, &membership, &mut sources)
+            .await?;
+        let mut topics = Vec::with_capacity(sources.len());
+        let mut lanes = Vec::with_capacity(sources.len());
+        for source in sources {
+            let topic = Arc::clone(&source.topic);
+            let assigned = assigned_in(&membership, &topic);
+            if assigned.is_empty()
+                && source.after.is_none()
+                && !topic.is_closed()
+                && poll.several.is_some()
+            {
+                continue;
+            }
+            let grant = poll
+                .coordinator
+                .claim(&poll.slot, &poll.claim(&source, &assigned));
+            // Fetch the commits after claiming the partitions, so that they include the previous owner's last one.
+            let (positions, may_read) = match self
+                .member_positions(poll, &source, &grant.partitions)
+                .await
+            {
+                Ok(positions) => {
+                    let granted = grant.partitions.iter().map(|id| id.index);
+                    let unstarted = granted
+                        .filter(|index| positions.binary_search_by_key(index, |it| it.0).is_err());
+                    outages.add(&topic, unstarted, &Outage::NoLeader);
+                    (positions, grant.max_records > 0)
+                }
+                Err(error) if poll.several.is_none() => return Err(error.into()),
+                Err(error) => {
+                    outages.add(&topic, assigned.iter().map(|id| id.index), &error.into());
+                    // Keep the member's position, so that it gets no record twice.
+                    (
+                        source
+                            .after
+                            .iter()
+                            .flat_map(Cursor::positions)
+                            .copied()
+                            .collect(),
+                        false,
+                    )
+                }
+            };
+            let mut lane = TopicPositions::new(topic, positions);
+            let paused = (!may_read).then(|| lane.cursor());
+            lane.positions.retain(|_| may_read);
+            let closed_from = lane.topic.is_closed().then(|| lane.positions.clone());
+            topics.push(MemberTopic {
+                source,
+                assigned,
+                grant,
+                paused,
+                closed_from,
+            });
+            lanes.push(lane);
+        }
+        Ok(Plan {
+            membership,
+            topics,
+            lanes,
+            outages,
+        })
+    }
+
+    /// Commits the start of all topics in one write, so that "latest" means the same for every member and every later poll.
+    /// Removes the topics whose start is unknown from `sources`, and returns their partitions.
+    async fn commit_initial_offsets(
+        &self,
+        poll: &MemberPoll<'_>,
+        membership: &Membership,
+        sources: &mut Vec<Source>,
+    ) -> Result<UnavailablePartitions, GroupError> {
+        let mut outages = UnavailablePartitions::default();
+        let unstarted = |source: &Source| self.unstarted(poll, membership, source);
+        if sources.iter().all(|it| unstarted(it).is_empty()) {
+            return Ok(outages);
+        }
+        let _lock = poll.slot.beginning.lock().await;
+        let due = sources.iter().map(|it| (it, unstarted(it)));
+        let due = Vec::from_iter(due.filter(|(_, partitions)| !partitions.is_empty()));
+        let limit = poll.several.map_or(Duration::MAX, |_| RESOLVE_TIMEOUT);
+        let located = due.iter().map(|(it, partitions)| {
+            timeout(
+                limit,
+                self.read.initial_offsets(&it.topic, partitions, &it.start),
+            )
+        });
+        let (mut positions, mut unknown) = (Vec::new(), Vec::new());
+        for (located, (Source { topic, .. }, partitions)) in
+            join_all(located).await.into_iter().zip(&due)
+        {
+            match (
+                located.unwrap_or(Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout))),
+                poll.several,
+            ) {
+                (Ok(found), _) => positions.extend(found),
+                (Err(error), None) => return Err(error.into()),
+                (Err(error @ FetchError::OutOfRange { .. }), Some(it))
+                    if it.request.origin.is_none() =>
+                {
+                    return Err(in_topic(topic, error));
+                }
+                (Err(error), _) => {
+                    outages.add(topic, partitions.iter().copied(), &error.into());
+                    unknown
+                        .extend((partitions.len() == topic.indexes().count()).then_some(topic.id));
+                }
+            }
+        }
+        sources.retain(|source| !unknown.contains(&source.topic.id));
+        self.commit_and_gossip(
+            Request::Begin,
+            poll.coordinator,
+            &poll.slot,
+            membership,
+            positions,
+        )
+        .await?;
+        Ok(outages)
+    }
+
+    /// Returns the partitions of a topic that need an initial offset.
+    fn unstarted(
+        &self,
+        poll: &MemberPoll<'_>,
+        membership: &Membership,
+        source: &Source,
+    ) -> Vec<PartitionIndex> {
+        let topic = &source.topic;
+        // A new topic among several starts at its first record, but needs commits if the others do; see `newest_begun`.
+        let start = poll.several.map_or(&source.start, |_| poll.start);
+        if poll.options.never_commits
+            || *start == ReadStart::Earliest && !self.keeps_records_for_groups(topic)
+        {
+            return Vec::new();
+        }
+        let commits = |logs| poll.coordinator.commits(&poll.slot.group, Some(logs));
+        let mut assigned = assigned_in(membership, topic);
+        let known = commits(assigned.clone());
+        if known.is_empty()
+            && commits(topic.indexes().map(|it| topic.partition_id(it)).collect()).is_empty()
+        {
+            return topic.indexes().collect();
+        }
+        // The leaders of these were unreachable when the group started. Logs that are newer than the group are read whole.
+        assigned.retain(|id| {
+            !known.contains_key(id)
+                && !topic.gains_partitions()
+                && !self.topics.is_added(topic, id.index)
+        });
+        assigned.iter().map(|id| id.index).collect()
+    }
+
+    /// Returns the group's commits in the granted partitions, or the positions of `after` where those are further.
+    /// A partition without either starts at the earliest record, if the poll says so or it is newer than the group.
+    async fn member_positions(
+        &self,
+        poll: &MemberPoll<'_>,
+        Source {
+            topic,
+            start,
+            after,
+        }: &Source,
+        granted: &[PartitionId],
+    ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
+        let commits = poll
+            .coordinator
+            .commits(&poll.slot.group, Some(granted.to_vec()));
+        let mut positions =
+            SortedMap::from_iter(commits.into_iter().map(|(id, at)| (id.index, at)));
+        for id in granted {
+            if let Some(at) = after.as_ref().and_then(|after| after.position(id.index))
+                && !is_unresolved(at)
+            {
+                let next = positions.entry(id.index).or_insert(at);
+                *next = at.max(*next);
+            }
+        }
+        let unknown = granted
+            .iter()
+            .map(|id| id.index)
+            .filter(|it| !positions.contains_key(it));
+        let is_first_read = poll.options.never_commits && after.is_none();
+        let is_new = |index: &PartitionIndex| {
+            topic.gains_partitions() || self.topics.is_added(topic, *index)
+        };
+        let (new, others): (Vec<_>, Vec<_>) = unknown.partition(|it| !is_first_read && is_new(it));
+        positions.extend(
+            self.read
+                .positions(topic, &new, &ReadStart::Earliest)
+                .await?,
+        );
+        // Otherwise they wait until their leaders respond, and their initial offsets can be committed.
+        if poll.options.never_commits || *start == ReadStart::Earliest {
+            positions.extend(self.read.positions(topic, &others, start).await?);
+        }
+        Ok(positions.into_iter().collect())
+    }
+}
+
+impl MemberPoll<'_> {
+    pub(super) fn claim<'a>(
+        &'a self,
+        source: &'a Source,
+        assigned: &'a [PartitionId],
+    ) -> DeliveryRequest<'a> {
+        DeliveryRequest {
+            consumer: &self.slot.consumer,
+            topic: source.topic.id,
+            assigned,
+            after: source.after.as_ref(),
+            max_records: self.max_records,
+            max_uncommitted: self.options.max_uncommitted,
+            requested_session: self.requested_session,
+            session: self.session,
+        }
+    }
+}
+
+fn assigned_in(membership: &Membership, topic: &Topic) -> Vec<PartitionId> {
+    let first = membership
+        .partitions
+        .partition_point(|id| id.topic < topic.id);
+    let from_first = membership.partitions.iter().skip(first).copied();
+    from_first.take_while(|id| id.topic == topic.id).collect()
+}

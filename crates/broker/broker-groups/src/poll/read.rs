@@ -1,0 +1,290 @@
+//! Reads a member's topics while sending its heartbeats, and records what it is given.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, GroupError};
+use broker_api::{PollResponse, ReadAllowance, ReadOrder, TopicRecords};
+use broker_partitions::node::budget::ResponseMemory;
+use broker_read::multi_topic::{ReadRound, TopicBackoff, TopicPositions, UnavailablePartitions};
+use broker_read::{ActiveRead, Decoder, ReadPurpose, Scan};
+use model::limits::FETCH_BYTES_MAX;
+use model::{Delivered, Offset, PartitionId};
+use tokio::time::{Instant, timeout};
+use wire::cursor::Cursor;
+
+use super::plan::{MemberTopic, Plan};
+use super::{MemberPoll, heartbeat_interval};
+use crate::Groups;
+use crate::commit::positions_of;
+use crate::handover::MemberBatch;
+use crate::message::multi_topic::TopicsPage;
+use crate::slot::Membership;
+
+/// The longest wait in closed logs. The group continues after them as soon as the other members finish.
+const CLOSED_WAIT_MAX: Duration = Duration::from_millis(500);
+/// The longest wait while the start of a partition is unknown. The next poll asks its leader again.
+const UNSTARTED_WAIT_MAX: Duration = Duration::from_secs(2);
+const RECORD_OVERHEAD_BYTES: usize = 64;
+
+type Found = (Vec<TopicRecords>, UnavailablePartitions);
+
+impl Groups {
+    /// Waits for records. Returns them, and whether a cursor has left the logs that were read. Returns `None` if the member's
+    /// readable partitions have changed or it must rejoin.
+    pub(super) async fn read_as_member(
+        &self,
+        poll: &MemberPoll<'_>,
+        mut plan: Plan,
+        may_wait: bool,
+        memory: &mut ResponseMemory,
+    ) -> Result<Option<(TopicsPage, bool)>, GroupError> {
+        let wait_max = match () {
+            () if !may_wait => Some(Duration::ZERO),
+            () if plan.lanes.iter().any(|it| it.topic.is_closed()) => Some(CLOSED_WAIT_MAX),
+            () => (!plan.outages.is_empty()).then_some(UNSTARTED_WAIT_MAX),
+        };
+        let until = wait_max.map_or(poll.deadline, |it| poll.deadline.min(Instant::now() + it));
+        let read = async {
+            let (None, [lane], [topic]) = (poll.several, &mut *plan.lanes, &*plan.topics) else {
+                let found = self.read_ready(poll, &mut plan.lanes, &plan.topics, until, memory);
+                return Ok(Box::pin(found).await);
+            };
+            // One topic waits in its read, which saves a round trip to its leaders.
+            let limits = (topic.grant.max_records, ReadAllowance::default());
+            let mut polled = self.read_lane(poll, lane, limits, until, memory).await?;
+            let mut outages = UnavailablePartitions::default();
+            outages.extend(&lane.topic.name, polled.unavailable.drain(..));
+            let taken = TopicRecords::take(&lane.topic.name, &mut polled);
+            Ok::<Found, FetchError>((Vec::from_iter(taken), outages))
+        };
+        let found = tokio::select! {
+            biased;
+            found = read => found?,
+            changed = poll.until_changed(&plan.membership, &plan.topics) => return changed.map(|()| None),
+        };
+        // Another request of the same consumer may have learned of a newer assignment.
+        if may_wait
+            && found.0.is_empty()
+            && poll.slot.membership().as_ref() != Some(&plan.membership)
+        {
+            return Ok(None);
+        }
+        let records = found.0.iter().flat_map(|it| &it.records);
+        let sizes = records.map(|it| it.record.size() + RECORD_OVERHEAD_BYTES);
+        memory.shrink_to(sizes.sum());
+        Box::pin(self.deliver(poll, plan, found)).await
+    }
+
+    /// Waits until some topics have records, and reads those.
+    async fn read_ready(
+        &self,
+        poll: &MemberPoll<'_>,
+        lanes: &mut [TopicPositions],
+        topics: &[MemberTopic],
+        until: Instant,
+        memory: &mut ResponseMemory,
+    ) -> Found {
+        // A limit on uncommitted records applies to each topic, and pacing to the whole response.
+        let paced = topics.iter().map(|it| it.grant.max_records);
+        let paced = paced.filter(|_| poll.options.max_uncommitted.is_none());
+        let limits = (
+            paced.fold(poll.max_records.max(1), usize::min),
+            FETCH_BYTES_MAX,
+        );
+        let prefer = poll.options.prefer;
+        let mut backoff = TopicBackoff::default();
+        loop {
+            let found = self
+                .read
+                .until_ready(lanes, prefer, &mut backoff, until, pending())
+                .await;
+            let mut round = ReadRound::new(lanes, &found.ready, limits);
+            let limit = heartbeat_interval(poll.session);
+            let may_read = !found.ready.is_empty()
+                && timeout(limit, memory.take(&self.node.budget, FETCH_BYTES_MAX))
+                    .await
+                    .is_ok();
+            while let Some((at, max_records, max_bytes)) = round.next_share().filter(|_| may_read)
+                && let Some((lane, topic)) = lanes.get_mut(at).zip(topics.get(at))
+            {
+                let before = lane.positions.clone();
+                let limits = (max_records.min(topic.grant.max_records), max_bytes);
+                let reserved = &mut ResponseMemory::default();
+                match Box::pin(self.read_lane(poll, lane, limits, Instant::now(), reserved)).await {
+                    Ok(mut polled) => {
+                        backoff
+                            .outages
+                            .extend(&lane.topic.name, polled.unavailable.drain(..));
+                        if !round.take(&lane.topic.name, &mut polled) && lane.positions == before {
+                            backoff.pause(lane.topic.id);
+                        }
+                    }
+                    Err(error) => backoff.fail(lane, error),
+                }
+            }
+            if !round.found.is_empty() || Instant::now() >= until || self.node.is_closed() {
+                return (round.found, found.outages.merged(backoff.outages));
+            }
+            memory.release();
+        }
+    }
+
+    /// Reads one topic, and advances its lane.
+    async fn read_lane(
+        &self,
+        poll: &MemberPoll<'_>,
+        lane: &mut TopicPositions,
+        (max_records, max_bytes): (usize, ReadAllowance),
+        until: Instant,
+        memory: &mut ResponseMemory,
+    ) -> Result<PollResponse, FetchError> {
+        let output = Decoder::new(max_records, ReadOrder::Partition);
+        let scan = Scan::new(
+            Arc::clone(&lane.topic),
+            lane.positions.clone(),
+            ReadPurpose::Group,
+            max_bytes,
+            output,
+        );
+        let mut read = ActiveRead::new(scan, until);
+        let is_forwarded = match poll.options.prefer {
+            Some(node) => Box::pin(self.read.read_at(node, &mut read)).await?,
+            None => false,
+        };
+        if !is_forwarded {
+            read = self.read.wait_for_records(read, memory).await?;
+        }
+        Box::pin(self.drop_committed_records(poll.coordinator, &poll.slot.group, &mut read.scan))
+            .await;
+        if !is_forwarded {
+            self.read
+                .count_delivery(Some(&lane.topic), read.scan.output.size());
+        }
+        lane.positions.clone_from(&read.scan.positions);
+        Ok(read.into_polled(None))
+    }
+
+    /// Records that the member holds the records that were found. Returns `None` if another member has claimed them since.
+    async fn deliver(
+        &self,
+        poll: &MemberPoll<'_>,
+        plan: Plan,
+        (found, outages): Found,
+    ) -> Result<Option<(TopicsPage, bool)>, GroupError> {
+        let will_commit = !poll.auto_commit && !poll.options.never_commits;
+        let mut page = TopicsPage {
+            unavailable: outages.merged(plan.outages).into_list(),
+            assignment: self.assignment(&plan.membership),
+            ..TopicsPage::default()
+        };
+        let count = found.iter().map(|it| it.records.len()).sum();
+        let mut commits = Vec::new();
+        let mut has_advanced = false;
+        for (lane, topic) in plan.lanes.iter().zip(&plan.topics) {
+            let own = found.iter().find(|it| it.id == lane.topic.id);
+            let records: &[Delivered] = own.map_or(&[], |it| &it.records);
+            let mut cursor = topic.paused.clone().unwrap_or_else(|| lane.cursor());
+            let batch = MemberBatch {
+                records,
+                count,
+                will_commit,
+                ends_with_any_commit: poll.several.is_some(),
+            };
+            let granted = (&poll.claim(&topic.source, &topic.assigned), &topic.grant);
+            if !poll
+                .coordinator
+                .deliver(&poll.slot, granted, &mut cursor, &batch)
+            {
+                return Ok(None);
+            }
+            if poll.auto_commit {
+                commits.extend(positions_of(&lane.topic, &cursor));
+            } else if will_commit && records.is_empty() {
+                commits.extend(self.passed_without_messages(poll, topic, &cursor).await);
+            }
+            let position =
+                |id: &PartitionId| (id.index, cursor.position(id.index).unwrap_or_default());
+            let positions = || Vec::from_iter(topic.assigned.iter().map(position));
+            if poll.options.never_commits
+                && own.is_none()
+                && let Some(next) = self.read.advance(lane.topic.id, &positions())
+            {
+                (cursor, has_advanced) = (next, true);
+            } else if lane.topic.is_closed() {
+                // The assigned partitions are those that follow the closed logs.
+                page.assignment
+                    .partitions
+                    .retain(|(name, _)| *name != lane.topic.name);
+            }
+            page.cursors.push((lane.topic.name.clone(), cursor));
+        }
+        // If the commit fails, the records are not returned; the partitions' new owner reads them instead.
+        self.commit_positions(poll.coordinator, &poll.slot, &plan.membership, commits)
+            .await?;
+        page.topics = found;
+        Ok(Some((page, has_advanced)))
+    }
+
+    /// Returns the positions of an empty response before which no message remains after the group's commits. A member need
+    /// not commit an empty response, but the group leaves closed logs only once its commits are at their end.
+    async fn passed_without_messages(
+        &self,
+        poll: &MemberPoll<'_>,
+        topic: &MemberTopic,
+        cursor: &Cursor,
+    ) -> Vec<(PartitionId, Offset)> {
+        let (Some(from), granted) = (&topic.closed_from, &topic.grant.partitions) else {
+            return Vec::new();
+        };
+        let commits = poll
+            .coordinator
+            .commits(&poll.slot.group, Some(granted.clone()));
+        let mut passed = Vec::new();
+        for (id, to) in positions_of(&topic.source.topic, cursor) {
+            let commit = commits.get(&id).copied();
+            // A member that reads ahead may have begun after messages that it has not finished.
+            let has_read_all = commit.map_or_else(
+                || topic.source.after.is_none(),
+                |at| from.contains(&(id.index, at)),
+            );
+            if commit < Some(to)
+                && granted.contains(&id)
+                && (has_read_all
+                    || self.continues(&topic.source.topic, id, commit, to).await == Ok(true))
+            {
+                passed.push((id, to));
+            }
+        }
+        passed
+    }
+}
+
+impl MemberPoll<'_> {
+    /// Sends heartbeats until the member's assignment or its readable partitions change.
+    async fn until_changed(
+        &self,
+        membership: &Arc<Membership>,
+        topics: &[MemberTopic],
+    ) -> Result<(), GroupError> {
+        let (coordinator, slot) = (self.coordinator, &self.slot);
+        // Records are withheld until a previous owner, or the member itself, commits.
+        let is_withheld = |it: &MemberTopic| {
+            it.grant.partitions.len() < it.assigned.len() || it.grant.max_records == 0
+        };
+        let is_released = |it: &MemberTopic| {
+            is_withheld(it)
+                && coordinator.claim(slot, &self.claim(&it.source, &it.assigned)) != it.grant
+        };
+        loop {
+            // Created before the heartbeat, so that no rebalance is missed.
+            let changed = slot.changed.notified();
+            let current = Box::pin(coordinator.heartbeat(slot, membership)).await?;
+            if current.as_ref() != Some(membership) || topics.iter().any(is_released) {
+                return Ok(());
+            }
+            let _ = timeout(heartbeat_interval(self.session), changed).await;
+        }
+    }
+}

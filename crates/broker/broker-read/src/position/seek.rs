@@ -1,0 +1,94 @@
+//! Moves a queue to one offset in each partition, whichever links those lie in.
+
+use broker_api::ReadStart;
+use broker_api::error::FetchError;
+use broker_topics::chain::{Chain, ChainLog};
+use links::prelude::*;
+use model::{Offset, PartitionIndex};
+use queue::SeekRequest;
+use sorted::{SortedMap, SortedSet};
+use wire::Cursor;
+
+use crate::ReadService;
+
+/// The offsets that a reader can have in a topic now.
+#[derive(Debug)]
+pub struct ChainBounds<'a> {
+    chain: &'a Chain,
+    /// Oldest link first.
+    logs: Vec<BoundedLog>,
+}
+
+#[derive(Debug)]
+struct BoundedLog {
+    log: ChainLog,
+    start: Offset,
+    end: Offset,
+}
+
+impl ReadService {
+    /// Fails unless all leaders respond.
+    pub async fn bounds<'a>(&self, chain: &'a Chain) -> Result<ChainBounds<'a>, FetchError> {
+        let mut logs = SortedMap::new();
+        for index in (0..chain.partitions()).map(PartitionIndex) {
+            match chain.logs(index) {
+                Ok(found) => logs.extend(found.into_iter().map(|it| (it.id(), it))),
+                Err(FetchError::Partition { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let mut all = Vec::new();
+        for link in chain.links() {
+            let indexes = Vec::from_iter(link.indexes());
+            let starts = self
+                .all_positions(link, &indexes, &ReadStart::Earliest)
+                .await?;
+            let ends = self
+                .all_positions(link, &indexes, &ReadStart::Latest)
+                .await?;
+            let ends = SortedMap::from_iter(ends);
+            all.extend(starts.into_iter().filter_map(|(index, start)| {
+                let log = logs.remove(&link.partition_id(index))?;
+                let end = (*ends.get(&index)?).min(log.stop()).max(start);
+                Some(BoundedLog { log, start, end })
+            }));
+        }
+        Ok(ChainBounds { chain, logs: all })
+    }
+}
+
+impl ChainBounds<'_> {
+    /// Puts the cursor into the oldest link that has a record at or after a target. A partition whose target lies in a later
+    /// link gets a floor there. One without a target is read from its start.
+    pub fn plan_seek(
+        &self,
+        targets: &SortedMap<PartitionIndex, Offset>,
+        moved: &SortedSet<PartitionIndex>,
+    ) -> SeekRequest {
+        let Self { chain, logs } = self;
+        let target = |it: &BoundedLog| targets.get(&it.log.index).copied().unwrap_or_default();
+        // A partition that stays keeps a position before the start, so that the queue still counts the loss.
+        let position =
+            |it: &BoundedLog| match moved.contains(&it.log.index) || target(it) <= it.log.first {
+                true => target(it).clamp(it.start, it.end),
+                false => target(it).min(it.log.stop()),
+            };
+        let first = logs
+            .iter()
+            .position(|it| position(it) < it.end || it.log.end.is_none());
+        let link = first
+            .and_then(|at| logs.get(at))
+            .map_or(chain.current().id, |it| it.log.topic.id);
+        let own = logs.iter().filter(|it| it.log.topic.id == link);
+        let later = logs.iter().skip(first.unwrap_or(logs.len()));
+        let later = later.filter(|it| it.log.topic.id != link && position(it) > it.start);
+        SeekRequest {
+            moved: moved
+                .iter()
+                .flat_map(|index| chain.log_ids_of(*index))
+                .collect(),
+            cursor: Cursor::new(link, own.map(|it| (it.log.index, position(it)))),
+            floors: later.map(|it| (it.log.id(), position(it))).collect(),
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Reads all records that a topic has stored since a cursor, also those of open transactions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::error::{FetchError, Outage};
+use broker_api::{Isolation, ReadMode, ReadPositions, ReadRequest, ReadStart};
+use broker_partitions::topic::Topic;
+use links::prelude::*;
+use model::{Offset, PartitionIndex, Record};
+use wire::Cursor;
+
+use crate::ReadService;
+
+/// The time that a leader has to return records that it is known to have.
+const READ_WAIT: Duration = Duration::from_secs(1);
+
+impl ReadService {
+    /// Passes the records to `note`. Until the topic's next change, it reads only the partitions that `since` names.
+    pub async fn replay(
+        &self,
+        topic: &Arc<Topic>,
+        since: &Cursor,
+        note: &mut (dyn FnMut(&Record) + Send),
+    ) -> Result<(), FetchError> {
+        let chain = self.topics.chain(topic);
+        let first = chain
+            .links()
+            .iter()
+            .position(|link| link.id == since.topic());
+        for link in chain.links().iter().skip(first.unwrap_or(0)) {
+            let from = if link.id == since.topic() {
+                since.positions()
+            } else {
+                &[]
+            };
+            self.read_to_end(link, from, note).await?;
+        }
+        Ok(())
+    }
+
+    /// Passes the records of one link to `note`: those after `from`, or all if `from` is empty. In a gossip topic, reads
+    /// the origin logs as far as this node has them.
+    async fn read_to_end(
+        &self,
+        link: &Arc<Topic>,
+        from: &[(PartitionIndex, Offset)],
+        note: &mut (dyn FnMut(&Record) + Send),
+    ) -> Result<(), FetchError> {
+        let partitions: Vec<PartitionIndex> = match link.places_keys() && !from.is_empty() {
+            true => from.iter().map(|(index, _)| *index).collect(),
+            false => link.indexes().collect(),
+        };
+        // A message that waits behind an open transaction is published too.
+        let ends = self.high_watermarks(link, &partitions).await?;
+        let mut cursor = Cursor::new(link.id, from.iter().copied());
+        loop {
+            let unread = ends.iter();
+            let unread =
+                unread.filter(|(index, end)| cursor.position(*index).unwrap_or_default() < *end);
+            let unread: Vec<PartitionIndex> = unread.map(|(index, _)| *index).collect();
+            if unread.is_empty() {
+                return Ok(());
+            }
+            let positions = ReadPositions::Start {
+                start: ReadStart::Cursor(cursor.clone()),
+                partitions: Some(unread),
+            };
+            let request = ReadRequest {
+                is_repeated: true,
+                mode: ReadMode::Passive,
+                isolation: Isolation::Uncommitted,
+                ..ReadRequest::new(link.name.clone(), positions, READ_WAIT)
+            };
+            let polled = self.poll(request).await?;
+            polled.records.iter().for_each(|it| note(&it.record));
+            if polled.cursor.topic() != link.id {
+                return Ok(());
+            }
+            let before = cursor.clone();
+            let reached = polled.cursor.positions().iter();
+            for (index, offset) in reached.filter(|(_, at)| !broker_api::is_unresolved(*at)) {
+                cursor.set(*index, *offset);
+            }
+            if cursor == before {
+                return match link.needs_leaders() {
+                    true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
+                    false => Ok(()),
+                };
+            }
+        }
+    }
+}

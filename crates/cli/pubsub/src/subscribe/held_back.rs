@@ -1,0 +1,50 @@
+//! Explains why `--until end` waits although no partition is unavailable.
+
+use std::time::Duration;
+
+use terminal::output::note;
+use tokio::time::Instant;
+
+const NOTICE_DELAY: Duration = Duration::from_secs(5);
+
+/// The cursor at which a reader stands, and since when. The time is `None` once that was reported.
+#[derive(Debug, Default)]
+pub(super) struct HeldBack(Option<(String, Option<Instant>)>);
+
+impl HeldBack {
+    /// Records the cursor of a response that has not reached the end.
+    pub(super) fn update(&mut self, cursor: &str) {
+        if self.is_due(cursor) {
+            note(
+                "hark: waiting for the last messages, which an open transaction may hold back; see `hark transaction list`",
+            );
+        }
+    }
+
+    fn is_due(&mut self, cursor: &str) -> bool {
+        match &mut self.0 {
+            Some((known, since)) if known == cursor => {
+                since.take_if(|it| it.elapsed() >= NOTICE_DELAY).is_some()
+            }
+            other => {
+                *other = Some((cursor.to_owned(), Some(Instant::now())));
+                false
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cursor_that_stands_still_is_reported_once() {
+        let (mut held, mut reports) = (HeldBack::default(), Vec::new());
+        for cursor in ["a", "b", "b", "b", "c"] {
+            reports.push(held.is_due(cursor));
+            tokio::time::sleep(NOTICE_DELAY).await;
+        }
+        assert_eq!(reports, [false, false, true, false, false]);
+    }
+}
