@@ -31,6 +31,6 @@ pub use cursor::{Cursor, CursorError};
 pub use epoch::EpochStart;
 pub use gap::CompactedRange;
 pub use murmur2::{murmur2, partition_for_key};
-pub use selector::TopicSelector;
+pub use selector::{DURABLE_SUBSCRIPTIONS, TopicSelector};
 pub use spread::RoundRobinPartitioner;
 pub use version::RecordVersion;

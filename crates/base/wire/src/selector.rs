@@ -6,7 +6,10 @@ use alloc::string::{String, ToString as _};
 use core::fmt;
 use core::str::FromStr;
 
-use model::TopicName;
+use model::{TopicId, TopicName};
+
+/// The topic id of the commits that store a group's durable subscriptions. No topic has it.
+pub const DURABLE_SUBSCRIPTIONS: TopicId = TopicId::from_bytes(*b"hark-durable-sub");
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicSelector {

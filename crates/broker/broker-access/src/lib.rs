@@ -68,6 +68,13 @@ impl AccessControl {
         self.check_in(&self.node.catalog(), options, principal, right)
     }
 
+    /// Returns whether the rules let a user, or [`login::ANONYMOUS`], read a topic. Needs no login.
+    pub fn rules_allow_reading(&self, user: &str, topic: &model::TopicName) -> bool {
+        let user = Some(user).filter(|it| *it != login::ANONYMOUS);
+        let rules = self.rules(&self.node.catalog());
+        rules.allow(user, Operation::Read, Resource::Topic(topic))
+    }
+
     fn check_in(
         &self,
         catalog: &Arc<Catalog>,

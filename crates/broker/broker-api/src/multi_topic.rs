@@ -188,6 +188,18 @@ impl TopicSet {
         &self.patterns
     }
 
+    pub fn excluded(&self) -> &[TopicSelector] {
+        &self.excluded
+    }
+
+    /// Returns the set of the patterns and their exclusions, if there are any.
+    pub fn only_patterns(&self) -> Option<Self> {
+        (!self.patterns.is_empty()).then(|| Self {
+            names: Arc::default(),
+            ..self.clone()
+        })
+    }
+
     pub fn matches(&self, name: &TopicName) -> bool {
         self.names.contains(name)
             || self.patterns.iter().any(|it| it.matches(name.as_str())) && !self.excludes(name)

@@ -20,7 +20,7 @@ use model::{Timestamp, TopicName};
 use wire::cursor::Cursor;
 
 use self::classic::{ClassicRequest, ClassicResponse};
-use self::multi_topic::{TopicsCommit, TopicsPollRequest, TopicsPollResponse};
+use self::multi_topic::{Patterns, TopicsCommit, TopicsPollRequest, TopicsPollResponse};
 use self::queues::{QueueRequest, QueueResponse};
 use self::share::{ShareRequest, ShareResponse};
 use self::staged::TransactionRequest;
@@ -74,6 +74,9 @@ pub enum GroupRequest {
     ResetWith(Box<GroupReset>),
     /// Supported from version 19 on.
     Share(Box<ShareRequest>),
+    /// A subscription to these patterns too. Supported from version 21 on, like the next.
+    SubscribeToPatterns(GroupJoinRequest, Box<Patterns>),
+    PollPatterns(Box<TopicsPollRequest>, Box<Patterns>),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -106,10 +109,12 @@ impl GroupRequest {
     pub fn group(&self) -> &str {
         match self {
             Self::ResetWith(reset) => &reset.group,
-            Self::Subscribe(subscribe) => &subscribe.group,
+            Self::Subscribe(subscribe) | Self::SubscribeToPatterns(subscribe, _) => {
+                &subscribe.group
+            }
             Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => &poll.group,
             Self::Commit(commit) => &commit.group,
-            Self::PollTopics(poll) => &poll.group,
+            Self::PollTopics(poll) | Self::PollPatterns(poll, _) => &poll.group,
             Self::CommitTopics(commit) => &commit.group,
             Self::Classic(request) => request.group().as_str(),
             Self::Queue(request) => request.group(),
@@ -134,7 +139,7 @@ impl GroupRequest {
             // A member's commit implies that the group exists.
             Self::Commit(commit) => commit.consumer.is_none(),
             Self::CommitTopics(commit) => commit.consumer.is_none(),
-            Self::PollTopics(_) => true,
+            Self::PollTopics(_) | Self::PollPatterns(..) | Self::SubscribeToPatterns(..) => true,
             _ => false,
         }
     }
@@ -176,7 +181,9 @@ impl GroupRequest {
             Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => {
                 poll.wait = poll.wait.saturating_sub(waited);
             }
-            Self::PollTopics(poll) => poll.wait = poll.wait.saturating_sub(waited),
+            Self::PollTopics(poll) | Self::PollPatterns(poll, _) => {
+                poll.wait = poll.wait.saturating_sub(waited)
+            }
             Self::Share(request) => request.prepare_retry(waited),
             Self::Queue(request) => {
                 if let QueueRequest::Take(take, id) = &mut **request {
@@ -194,9 +201,11 @@ impl GroupRequest {
             Self::Poll(poll) | Self::PollAfter(poll, _) | Self::PollWith(poll, _) => {
                 poll.wait.min(POLL_TIMEOUT_MAX)
             }
-            Self::PollTopics(poll) => poll.wait.min(POLL_TIMEOUT_MAX),
+            Self::PollTopics(poll) | Self::PollPatterns(poll, _) => poll.wait.min(POLL_TIMEOUT_MAX),
             // The other members have this long to rejoin.
-            Self::Subscribe(subscribe) => subscribe.session_timeout.min(SESSION_TIMEOUT_MAX),
+            Self::Subscribe(subscribe) | Self::SubscribeToPatterns(subscribe, _) => {
+                subscribe.session_timeout.min(SESSION_TIMEOUT_MAX)
+            }
             Self::Classic(request) => request.wait(),
             Self::Share(request) => request.wait(),
             Self::Queue(request) if let QueueRequest::Take(take, _) = &**request => {
@@ -267,6 +276,8 @@ wire::coded! { RpcFormat:
         160 => ResetWith(reset),
         180 => Transaction(request),
         200 => Share(request),
+        210 => SubscribeToPatterns(subscribe, patterns),
+        211 => PollPatterns(poll, patterns),
     }
     enum GroupResponse {
         1 => Done,

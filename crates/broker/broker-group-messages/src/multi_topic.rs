@@ -33,6 +33,15 @@ pub struct TopicsPollRequest {
     pub session_timeout: Duration,
 }
 
+/// The patterns that a group subscribes to durably.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Patterns {
+    /// Has no names.
+    pub set: TopicSet,
+    /// The user whose rights limit the patterns. `None` for a client with all rights.
+    pub reader: Option<String>,
+}
+
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicsCommit {
     pub group: String,
@@ -65,6 +74,7 @@ wire::coded! { RpcFormat:
         group, consumer, set, names, revision, is_repeated, origin, done, after, start, options, max_records, wait,
         session_timeout,
     }
+    struct Patterns { set, reader }
     struct TopicsCommit { group, consumer, cursors }
     enum TopicsPollResponse { 0 => Outdated(revision), 1 => Read(read) }
     struct TopicsPage { topics, cursors, unavailable, assignment, origin, revision }

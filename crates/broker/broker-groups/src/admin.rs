@@ -106,7 +106,7 @@ impl Groups {
         let commits = self.positions_of(coordinator.commits(&group, None));
         let is_consumer = *description.protocol_type == *MemberSubscription::CONSUMER;
         let members = description.members.into_iter();
-        Ok(GroupDescription {
+        let mut described = GroupDescription {
             name: group.as_str().to_owned(),
             state: state(description.state),
             generation: description.generation,
@@ -117,7 +117,9 @@ impl Groups {
             uncommitted: Vec::new(),
             committed: None,
             queue: None,
-        })
+        };
+        self.add_waiting_topics(coordinator, &group, &mut described);
+        Ok(described)
     }
 
     /// Returns one position for each partition, however many of its logs have a commit. They are sorted by

@@ -1,9 +1,11 @@
 //! Finds out how far all groups and queues together have come in a topic.
 
+use broker_api::{GroupCommit, GroupDescription};
 use broker_partitions::topic::Topic;
 use broker_topics::chain::Chain;
 use catalog::RETENTION_POLICY;
-use model::{PartitionIndex, TopicId, TopicName};
+use groups::GroupName;
+use model::{Offset, PartitionIndex, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
 use tasks::join_all;
 
@@ -81,8 +83,12 @@ impl Groups {
         chains: &SortedMap<TopicId, Chain>,
         found: &mut SortedMap<TopicId, ConsumptionProgress>,
     ) {
-        let wanted = SortedSet::from_iter(chains.keys().copied());
-        let readers = coordinator.machine.lock().coordinator.readers_of(&wanted);
+        let wanted = chains
+            .iter()
+            .map(|(id, it)| (*id, it.current().name.clone()));
+        let wanted = SortedMap::from_iter(wanted);
+        let may_read = |user: &str, topic: &_| self.access.rules_allow_reading(user, topic);
+        let readers = coordinator.with_machine(|it| it.readers_of(&wanted, &may_read));
         for (group, topic) in readers {
             let (Some(chain), Some(consumption)) = (chains.get(&topic), found.get_mut(&topic))
             else {
@@ -114,7 +120,26 @@ impl Groups {
         }
     }
 
-    pub(super) fn waiting_topics(&self) -> SortedSet<TopicId> {
-        SortedSet::from_iter(self.node.catalog().topics_with(RETENTION_POLICY))
+    pub(super) fn waiting_topics(&self) -> SortedMap<TopicId, TopicName> {
+        let catalog = self.node.catalog();
+        let named = |id| Some((id, catalog.topic_by_id(id)?.name.clone()));
+        SortedMap::from_iter(catalog.topics_with(RETENTION_POLICY).filter_map(named))
+    }
+
+    /// Adds a position in each topic that keeps records for the group, but that its description would omit.
+    pub(super) fn add_waiting_topics(
+        &self,
+        coordinator: &Coordinator,
+        name: &GroupName,
+        group: &mut GroupDescription,
+    ) {
+        let may_read = |user: &str, topic: &_| self.access.rules_allow_reading(user, topic);
+        let mut waiting = coordinator.with_machine(|it| it.topics_waiting_for(name, &may_read));
+        if !waiting.is_empty() {
+            let known = group.topics();
+            waiting.retain(|it| !known.contains(it));
+            let start = |topic| GroupCommit::new(topic, PartitionIndex(0), Offset::ZERO);
+            group.commits.extend(waiting.into_iter().map(start));
+        }
     }
 }

@@ -53,14 +53,16 @@ impl Groups {
             | GroupRequest::PollAfter(poll, _)
             | GroupRequest::PollWith(poll, _) => is_found(&poll.topic),
             GroupRequest::Commit(commit) => self.topics.is_or_became_gossip(commit.cursor.topic()),
-            GroupRequest::PollTopics(poll) => {
+            GroupRequest::PollTopics(poll) | GroupRequest::PollPatterns(poll, _) => {
                 !poll.names.is_empty() && poll.names.iter().all(is_found)
             }
             GroupRequest::CommitTopics(commit) => {
                 let mut ids = commit.cursors.iter().map(|it| it.topic());
                 !commit.cursors.is_empty() && ids.all(|id| self.topics.is_or_became_gossip(id))
             }
-            GroupRequest::Subscribe(asked) => asked.topics.iter().all(is_found),
+            GroupRequest::Subscribe(asked) | GroupRequest::SubscribeToPatterns(asked, _) => {
+                asked.topics.iter().all(is_found)
+            }
             GroupRequest::Unsubscribe { .. } => {
                 self.topics.gossip_topics().iter().any(|it| it.is_listed())
             }

@@ -17,6 +17,7 @@ mod coordinator;
 mod coordinators;
 mod diagnose;
 mod duplicate_names;
+mod durable;
 mod error;
 mod extents;
 mod fallback;
@@ -46,6 +47,7 @@ mod usage;
 
 use std::sync::Arc;
 
+use broker_access::AccessControl;
 use broker_coordinator::{CoordinatorHost, StateTopic};
 use broker_gossip::Gossip;
 pub use broker_group_messages as message;
@@ -82,6 +84,7 @@ static GROUPS: StateTopic = StateTopic {
 pub struct Groups {
     node: Arc<Node>,
     remote: RpcClient,
+    access: Arc<AccessControl>,
     topics: Arc<Topics>,
     gossip: Arc<Gossip>,
     read: Arc<ReadService>,
@@ -94,7 +97,11 @@ pub struct Groups {
 }
 
 impl Groups {
-    pub fn new(read: Arc<ReadService>, publish: Arc<PublishService>) -> Arc<Self> {
+    pub fn new(
+        read: Arc<ReadService>,
+        publish: Arc<PublishService>,
+        access: Arc<AccessControl>,
+    ) -> Arc<Self> {
         let node = read.node.clone();
         let remote = read.remote.clone();
         let topics = read.topics.clone();
@@ -127,6 +134,7 @@ impl Groups {
             visits: ConsumerActivity::new(node.budget.groups.capacity()),
             node,
             remote,
+            access,
             topics,
             gossip,
             read,

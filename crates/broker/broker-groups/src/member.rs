@@ -21,6 +21,8 @@ use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::stopping;
 use super::slot::{ConsumerSlot, Membership};
+use crate::message::GroupResponse;
+use crate::message::multi_topic::Patterns;
 
 /// Each of a node's 32 coordinators remembers one ended session, of up to 5 KiB, for this much of the budget for groups.
 const BYTES_PER_ENDED_SESSION: usize = 512 << 10;
@@ -193,7 +195,8 @@ impl Groups {
         &self,
         coordinator: &Arc<Coordinator>,
         subscribe: GroupJoinRequest,
-    ) -> Result<Assignment, GroupError> {
+        patterns: Option<&Patterns>,
+    ) -> Result<GroupResponse, GroupError> {
         check_session_timeout(subscribe.session_timeout)?;
         let slot = coordinator.slot(&subscribe.group, &subscribe.consumer)?;
         coordinator
@@ -201,7 +204,7 @@ impl Groups {
             .earliest_origin(&slot.group, self.topics.origin());
         let mut missing = subscribe.topics.clone();
         missing.retain(|topic| self.topics.by_name(topic).is_none());
-        let topics = SortedSet::from_iter(subscribe.topics);
+        let topics = SortedSet::from_iter(subscribe.topics.iter().cloned());
         slot.begin_subscribe(&topics).await;
         let membership = coordinator
             .join_group(&slot, &|| topics.clone(), subscribe.session_timeout)
@@ -209,7 +212,9 @@ impl Groups {
         missing
             .iter()
             .for_each(|topic| slot.mark_subscribed_early(topic));
-        Ok(self.assignment(&membership))
+        self.subscribe_durably(coordinator, &slot, &subscribe.topics, patterns)
+            .await?;
+        Ok(GroupResponse::Assigned(self.assignment(&membership)))
     }
 
     /// Returns a member's assignment by topic name, omitting deleted topics and closed logs.

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use broker_api::error::{AccessDenied, FetchError, GroupError, LimitExceeded, PermissionError};
 use broker_api::{
-    MemberOptions, MultiCommit, MultiCursor, MultiGroupPollRequest, MultiPollResponse, TopicSet,
-    deadline,
+    Assignment, GroupJoinRequest, MemberOptions, MultiCommit, MultiCursor, MultiGroupPollRequest,
+    MultiPollResponse, TopicSet, deadline,
 };
 use broker_partitions::topic::Topic;
 use broker_topics::matching::{MatchedTopics, ReadAuthorizer, check_followed};
@@ -26,7 +26,7 @@ use super::coordinator::Coordinator;
 use super::error::stopping;
 use crate::message::GroupRequest;
 use crate::message::multi_topic::{
-    TopicsCommit, TopicsPage, TopicsPollRequest, TopicsPollResponse,
+    Patterns, TopicsCommit, TopicsPage, TopicsPollRequest, TopicsPollResponse,
 };
 
 impl Groups {
@@ -34,8 +34,10 @@ impl Groups {
         &self,
         client: Option<SocketAddr>,
         poll: MultiGroupPollRequest,
+        patterns: Option<Patterns>,
         may_read: ReadAuthorizer<'_>,
     ) -> Result<MultiPollResponse, GroupError> {
+        let patterns = patterns.filter(|_| !poll.never_commits && self.may_send_patterns());
         let (begun, until) = (self.node.time(), deadline(poll.wait));
         let mut request = Box::pin(self.first_request(&poll, may_read)).await?;
         let (mut read, mut matched) = loop {
@@ -43,7 +45,11 @@ impl Groups {
             request.names = names_to_join(&poll.topics, &matches)?;
             request.revision = matches.revision;
             request.wait = until.saturating_duration_since(Instant::now());
-            let call = self.call_group(GroupRequest::PollTopics(Box::new(request.clone())));
+            let attempt = Box::new(request.clone());
+            let call = self.call_group(match patterns.clone() {
+                Some(patterns) => GroupRequest::PollPatterns(attempt, Box::new(patterns)),
+                None => GroupRequest::PollTopics(attempt),
+            });
             let answer = tokio::select! {
                 biased;
                 answer = call => answer?.topics_polled()?,
@@ -102,13 +108,20 @@ impl Groups {
         }
     }
 
-    /// Returns the names with which a member that follows `set` joins its group now.
-    pub fn names_in(
+    /// Joins a group for the topics that `set` names or matches now, which replace those of `subscribe`.
+    pub async fn subscribe_for_client(
         &self,
+        mut subscribe: GroupJoinRequest,
         set: &TopicSet,
+        patterns: Option<Patterns>,
         may_read: ReadAuthorizer<'_>,
-    ) -> Result<Vec<TopicName>, GroupError> {
-        names_to_join(set, &self.topics.matches(set, may_read))
+    ) -> Result<Assignment, GroupError> {
+        subscribe.topics = names_to_join(set, &self.topics.matches(set, may_read))?;
+        let call = self.call_group(match patterns.filter(|_| self.may_send_patterns()) {
+            Some(patterns) => GroupRequest::SubscribeToPatterns(subscribe, Box::new(patterns)),
+            None => GroupRequest::Subscribe(subscribe),
+        });
+        call.await?.assigned()
     }
 
     /// Handles a commit on this node, which is the group's coordinator.

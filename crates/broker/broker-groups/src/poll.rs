@@ -32,7 +32,8 @@ use super::commit::positions_of;
 use super::coordinator::Coordinator;
 use super::member::check_session_timeout;
 use super::slot::ConsumerSlot;
-use crate::message::multi_topic::{TopicsPage, TopicsPollRequest, TopicsPollResponse};
+use crate::message::GroupResponse;
+use crate::message::multi_topic::{Patterns, TopicsPage, TopicsPollRequest, TopicsPollResponse};
 
 /// The parts of a poll that stay the same when the member rejoins.
 struct MemberPoll<'a> {
@@ -56,8 +57,23 @@ struct MemberPoll<'a> {
 #[derive(Clone, Copy)]
 struct Several<'a> {
     request: &'a TopicsPollRequest,
+    patterns: Option<&'a Patterns>,
     /// The moment at which the group's members began.
     origin: Origin,
+}
+
+enum PollOutcome {
+    Read(MemberRead),
+    /// The rebalance has outlasted the poll.
+    Rebalancing,
+    /// The member must join, but its topics were matched before this catalog revision.
+    Outdated(u64),
+}
+
+struct MemberRead {
+    page: TopicsPage,
+    /// True if a cursor has left the logs that were read.
+    has_advanced: bool,
 }
 
 impl Groups {
@@ -107,16 +123,18 @@ impl Groups {
         &self,
         coordinator: &Arc<Coordinator>,
         request: &TopicsPollRequest,
+        patterns: Option<&Patterns>,
         memory: &mut ResponseMemory,
-    ) -> Result<TopicsPollResponse, GroupError> {
-        let answer = pin!(self.poll_topics(coordinator, request, memory));
-        match request.names.first() {
+    ) -> Result<GroupResponse, GroupError> {
+        let answer = pin!(self.poll_topics(coordinator, request, patterns, memory));
+        let answer = match request.names.first() {
             Some(name) => {
                 let reader = (request.group.as_str(), request.consumer.as_str(), name);
                 coordinator.watch_poll(reader, answer).await
             }
             None => answer.await,
-        }
+        };
+        Ok(GroupResponse::TopicsPolled(Box::new(answer?)))
     }
 
     /// Returns the response, and whether its cursor has left the logs that were read.
@@ -149,7 +167,11 @@ impl Groups {
             session,
             deadline,
         };
-        let Ok(Some((mut page, has_advanced))) = self.poll_as_member(&poll, memory).await? else {
+        let PollOutcome::Read(MemberRead {
+            mut page,
+            has_advanced,
+        }) = self.poll_as_member(&poll, memory).await?
+        else {
             // The group is still rebalancing. A member that reads ahead keeps its cursor.
             let (topic, _) =
                 Box::pin(self.topic_of_member(&poll, &request.topic, None, request.start.clone()))
@@ -227,6 +249,7 @@ impl Groups {
         &self,
         coordinator: &Arc<Coordinator>,
         request: &TopicsPollRequest,
+        patterns: Option<&Patterns>,
         memory: &mut ResponseMemory,
     ) -> Result<TopicsPollResponse, GroupError> {
         let deadline = deadline(request.wait);
@@ -248,15 +271,20 @@ impl Groups {
             max_records: request.max_records,
             requested_session: request.session_timeout,
             auto_commit: false,
-            several: Some(Several { request, origin }),
+            several: Some(Several {
+                request,
+                patterns,
+                origin,
+            }),
             coordinator,
             slot,
             session,
             deadline,
         };
         let page = match self.poll_as_member(&poll, memory).await? {
-            Ok(page) => page.map(|(page, _)| page).unwrap_or_default(),
-            Err(Outdated(revision)) => return Ok(TopicsPollResponse::Outdated(revision)),
+            PollOutcome::Read(read) => read.page,
+            PollOutcome::Rebalancing => TopicsPage::default(),
+            PollOutcome::Outdated(revision) => return Ok(TopicsPollResponse::Outdated(revision)),
         };
         let revision = self.node.catalog().revision();
         Ok(TopicsPollResponse::Read(TopicsPage {
@@ -266,33 +294,30 @@ impl Groups {
         }))
     }
 
-    /// Returns what [`Self::read_as_member`] does, or `None` if the rebalance outlasts the poll.
+    /// Joins and reads, and starts again whenever the member's partitions change.
     async fn poll_as_member(
         &self,
         poll: &MemberPoll<'_>,
         memory: &mut ResponseMemory,
-    ) -> Result<Result<Option<(TopicsPage, bool)>, Outdated>, GroupError> {
+    ) -> Result<PollOutcome, GroupError> {
         let mut is_current = poll.several.is_some_and(|it| it.request.is_repeated);
         let (mut may_wait, epoch) = (!is_current, poll.slot.subscription_epoch());
         while poll.slot.subscription_epoch() == epoch {
             let joined = self.join_and_plan(poll, std::mem::take(&mut is_current));
             let plan = match Box::pin(joined).await? {
                 Joined::Member(plan) => plan,
-                Joined::Outdated(revision) => return Ok(Err(Outdated(revision))),
+                Joined::Outdated(revision) => return Ok(PollOutcome::Outdated(revision)),
                 Joined::Pending => break,
                 Joined::Changed => continue,
             };
             let read = self.read_as_member(poll, plan, std::mem::take(&mut may_wait), memory);
             if let Some(read) = read.await? {
-                return Ok(Ok(Some(read)));
+                return Ok(PollOutcome::Read(read));
             }
         }
-        Ok(Ok(None))
+        Ok(PollOutcome::Rebalancing)
     }
 }
-
-/// The member must join, but its topics were matched before this catalog revision.
-struct Outdated(u64);
 
 impl Coordinator {
     /// Ends the consumer's previous batch. Returns its slot, which may be temporary, and the session timeout to join with.

@@ -172,8 +172,10 @@ impl Groups {
                     .await?,
             ),
             GroupRequest::PollTopics(poll) => {
-                let polled = Box::pin(self.answer_topics_poll(&groups, &poll, memory)).await?;
-                GroupResponse::TopicsPolled(Box::new(polled))
+                Box::pin(self.answer_topics_poll(&groups, &poll, None, memory)).await?
+            }
+            GroupRequest::PollPatterns(poll, patterns) => {
+                Box::pin(self.answer_topics_poll(&groups, &poll, Some(&patterns), memory)).await?
             }
             GroupRequest::CommitTopics(commit) => {
                 Box::pin(self.commit_topics(&groups, commit)).await?;
@@ -184,7 +186,10 @@ impl Groups {
                 GroupResponse::Done
             }
             GroupRequest::Subscribe(subscribe) => {
-                GroupResponse::Assigned(Box::pin(self.group_subscribe(&groups, subscribe)).await?)
+                Box::pin(self.group_subscribe(&groups, subscribe, None)).await?
+            }
+            GroupRequest::SubscribeToPatterns(subscribe, patterns) => {
+                Box::pin(self.group_subscribe(&groups, subscribe, Some(&patterns))).await?
             }
             GroupRequest::Unsubscribe { group, consumer } => {
                 Box::pin(groups.unsubscribe(&group, &consumer)).await?;

@@ -130,7 +130,7 @@ impl Services {
             replication: replication.clone(),
             gossip: gossip.clone(),
         });
-        let groups = Groups::new(read.clone(), publish.clone());
+        let groups = Groups::new(read.clone(), publish.clone(), access.clone());
         let transactions = Transactions::new(
             node.clone(),
             remote.clone(),

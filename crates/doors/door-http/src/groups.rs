@@ -24,18 +24,18 @@ pub(crate) async fn subscribe(
         let topics = topics_named(texts)?;
         return subscriptions::change(&door, request.node.as_ref(), topics, true).await;
     };
-    let topics = match TopicSelection::parse(texts.iter().map(String::as_str))? {
-        TopicSelection::One(topic) => vec![topic],
-        TopicSelection::Several(topics) => door.client().names_in(&topics)?,
-    };
-    let subscribe = GroupJoinRequest {
+    let subscribe = |topics| GroupJoinRequest {
         group: group.clone(),
         consumer: consumer.clone(),
         topics,
         session_timeout: door::session_timeout(request.session_timeout_ms),
     };
-    let joined = door.unless_closing(door.client().group_subscribe(subscribe));
-    let given = joined.await??;
+    let client = door.client();
+    let joined = match TopicSelection::parse(texts.iter().map(String::as_str))? {
+        TopicSelection::One(topic) => client.group_subscribe(subscribe(vec![topic])),
+        TopicSelection::Several(set) => client.group_subscribe_topics(subscribe(Vec::new()), set),
+    };
+    let given = door.unless_closing(joined).await??;
     reply::ok(&AssignmentAnswer {
         group,
         consumer,

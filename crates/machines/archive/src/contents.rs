@@ -61,8 +61,14 @@ pub enum GroupState {
 pub struct SavedCommit {
     pub partition: PartitionId,
     pub offset: Offset,
-    /// A Kafka client's own text.
+    /// A Kafka client's own text, or a durable subscription.
     pub metadata: String,
+}
+
+impl SavedCommit {
+    pub fn is_subscription(&self) -> bool {
+        self.partition.topic == wire::DURABLE_SUBSCRIPTIONS
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,7 +16,7 @@ pub struct Manifest {
     /// True if the cluster encrypts its records.
     pub is_cluster_encrypted: bool,
     pub topics: Vec<CopiedTopic>,
-    /// The queues that read none of the topics.
+    /// The queues that read none of the topics, and the durable subscriptions of groups.
     pub queues: Vec<SavedGroup>,
     pub access: SavedAccess,
     /// Each file holds a list of [MQTT sessions](crate::contents::SavedSession).

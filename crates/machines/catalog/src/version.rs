@@ -8,7 +8,7 @@ use model::BootId;
 
 use crate::{Catalog, Encryption, Node};
 
-pub const NEWEST_VERSION: u8 = 20;
+pub const NEWEST_VERSION: u8 = 21;
 /// The version of release 0.3.0. Nodes refuse to connect to older peers, so every running node supports it.
 pub const OLDEST_PEER_VERSION: u8 = 20;
 

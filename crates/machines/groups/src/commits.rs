@@ -5,8 +5,11 @@ use alloc::vec::Vec;
 
 use model::{LeaderEpoch, Offset, PartitionId, TopicId};
 use sorted::{SortedMap, SortedSet};
+use wire::DURABLE_SUBSCRIPTIONS;
 
+use crate::DurableSubscription;
 use crate::insert::InsertAll;
+use crate::topics::partitions_of;
 
 /// The memory of a commit, in chunks that are half full.
 const SLOT_BYTES: usize = 128;
@@ -115,8 +118,17 @@ impl Commits {
             .filter_map(|(partition, slot)| Some((*partition, slot.value()?)))
     }
 
+    pub(crate) fn subscriptions(&self) -> impl Iterator<Item = DurableSubscription> {
+        let slots = self.slots.range(partitions_of(DURABLE_SUBSCRIPTIONS));
+        slots.filter_map(|(_, slot)| DurableSubscription::from_commit(slot.value()?))
+    }
+
     pub(crate) fn has_writes_in_flight(&self) -> bool {
         self.slots.values().any(|it| it.in_flight > 0)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.slots.len()
     }
 
     pub(crate) fn partitions(&self) -> Vec<PartitionId> {
@@ -124,11 +136,8 @@ impl Commits {
     }
 
     pub(crate) fn partitions_of(&self, topic: TopicId) -> Vec<PartitionId> {
-        self.slots
-            .keys()
-            .filter(|partition| partition.topic == topic)
-            .copied()
-            .collect()
+        let slots = self.slots.range(partitions_of(topic));
+        slots.map(|(partition, _)| *partition).collect()
     }
 
     pub(crate) fn topics(&self) -> SortedSet<TopicId> {

@@ -8,7 +8,6 @@ use model::{Instant, PartitionId, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
 
 use crate::group::{Context, Group};
-use crate::insert::InsertAll;
 use crate::name::MemberIds;
 use crate::outbox::Outbox;
 use crate::restore::StoredGroup;
@@ -16,7 +15,7 @@ use crate::topics::Topics;
 use crate::{
     CallId, Commit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, GroupTargets,
     GrowthAllowance, Input, JoinRequest, LeaveRequest, MemberEpoch, MemberId, Options, Output,
-    ReconcileRequest, Request, StateRecord, TimingSetting, Transaction, WriteId,
+    ReadRights, ReconcileRequest, Request, StateRecord, TimingSetting, Transaction, WriteId,
 };
 
 /// Boxed, because the chunks of a map may be half empty.
@@ -115,25 +114,36 @@ impl Coordinator {
         self.room = room;
     }
 
-    /// Sets the topics that keep records for their groups. A group with commits in one of them does not expire.
-    pub fn set_waiting_topics(&mut self, topics: SortedSet<TopicId>) {
+    /// Sets the topics that keep records for their groups. A group that reads one of them does not expire.
+    pub fn set_waiting_topics(&mut self, topics: SortedMap<TopicId, TopicName>) {
         self.topics.waiting_for_groups = topics;
     }
 
-    /// Returns the groups that have a commit in one of these topics or its predecessors, or a member that subscribes to it.
-    pub fn readers_of(&self, wanted: &SortedSet<TopicId>) -> Vec<(GroupName, TopicId)> {
+    /// Returns the groups that have a commit in one of these topics or its predecessors, a member that subscribes to it, or a
+    /// durable subscription.
+    pub fn readers_of(
+        &self,
+        wanted: &SortedMap<TopicId, TopicName>,
+        may_read: ReadRights<'_>,
+    ) -> Vec<(GroupName, TopicId)> {
         let mut readers = Vec::new();
         for (name, group) in &self.groups {
-            let (committed, subscribed) = group.topics();
-            let subscribed = subscribed.filter_map(|it| Some(self.topics.get(it)?.0));
-            let topics = committed
-                .into_iter()
-                .chain(subscribed)
-                .map(|it| self.topics.newest(it));
-            let topics: SortedSet<TopicId> = topics.filter(|it| wanted.contains(it)).insert_all();
+            let topics = group.reads(&self.topics, wanted, may_read);
             readers.extend(topics.into_iter().map(|it| (name.clone(), it)));
         }
         readers
+    }
+
+    /// Returns the topics that keep records for a group.
+    pub fn topics_waiting_for(
+        &self,
+        group: &GroupName,
+        may_read: ReadRights<'_>,
+    ) -> Vec<TopicName> {
+        let waiting = &self.topics.waiting_for_groups;
+        let group = self.groups.get(group).into_iter();
+        let read = group.flat_map(|it| it.reads(&self.topics, waiting, may_read));
+        read.filter_map(|id| waiting.get(&id).cloned()).collect()
     }
 
     /// Returns the offsets that a transaction has staged in a group.
@@ -351,6 +361,9 @@ impl Coordinator {
         for group in &names {
             if count == 0 {
                 self.with_group(group, |group, cx| group.erase_topic(cx, topic));
+            }
+            if count == 0 && changed {
+                self.with_group(group, |group, cx| group.erase_subscription(cx, name));
             }
             if changed {
                 self.with_group(group, Group::on_topics_changed);

@@ -20,10 +20,11 @@ use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use sorted::{Order as _, SortedMap};
 use wire::cursor::Cursor;
 
-use self::consumer::{Consumer, Hold, partitions_of};
+use self::consumer::{Consumer, Hold};
 use self::pace::{Batch, Pace};
 pub use self::stall::PartitionStall;
 use crate::InstanceId;
+use crate::topics::partitions_of;
 
 #[derive(Debug, Default)]
 pub struct DeliveryTracker {

@@ -22,6 +22,7 @@ use self::expired::ExpiredMembers;
 use self::staged::StagedOffsets;
 use self::timings::Timings;
 use crate::commits::{Commits, Slot};
+use crate::insert::InsertAll;
 use crate::member::{MEMBER_BYTES, Member};
 use crate::member_records::MemberRecords;
 use crate::members::Members;
@@ -31,7 +32,7 @@ use crate::record::{AssignmentSource, Membership};
 use crate::topics::Topics;
 use crate::{
     Description, Error, FetchCommits, GroupName, GroupReply, GrowthAllowance, HeartbeatReply,
-    MemberFence, MemberId, Options, StateName, Summary, WriteId,
+    MemberFence, MemberId, Options, ReadRights, StateName, Summary, WriteId,
 };
 
 /// The memory of a group with its first commits, and its entries in the coordinator's maps.
@@ -170,10 +171,27 @@ impl Group {
         }
     }
 
-    /// Returns the topics in which the group has commits, and the names to which its members subscribe.
-    pub(crate) fn topics(&self) -> (SortedSet<TopicId>, impl Iterator<Item = &TopicName>) {
+    /// Returns the topics among `wanted` that the group has a commit in, a member of, or a durable subscription to.
+    pub(crate) fn reads(
+        &self,
+        topics: &Topics,
+        wanted: &SortedMap<TopicId, TopicName>,
+        may_read: ReadRights<'_>,
+    ) -> SortedSet<TopicId> {
         let names = self.members.iter().flat_map(|it| it.subscription.topics());
-        (self.commits.topics(), names)
+        let subscribed = names.filter_map(|it| Some(topics.get(it)?.0));
+        let known = self.commits.topics().into_iter().chain(subscribed);
+        let known = known.map(|it| topics.newest(it));
+        let mut read: SortedSet<_> = known.filter(|it| wanted.contains_key(it)).insert_all();
+        for subscription in self.commits.subscriptions() {
+            let reader = subscription.reader.as_deref();
+            for (id, name) in wanted {
+                if subscription.matches(name) && reader.is_none_or(|it| may_read(it, name)) {
+                    read.insert(*id);
+                }
+            }
+        }
+        read
     }
 
     pub(crate) fn fetch(&self, request: FetchCommits) -> GroupReply {

@@ -43,53 +43,53 @@ pub enum Input {
 
 #[derive(Debug, Clone)]
 pub enum Request {
-    /// Joins the group or a rebalance. Returns [`Answer::Joined`](crate::GroupReply::Joined).
+    /// Joins the group or a rebalance. Returns [`GroupReply::Joined`](crate::GroupReply::Joined).
     Join(JoinRequest),
     /// Fetches the member's assignment; the leader also submits all assignments. Returns
-    /// [`Answer::Synced`](crate::GroupReply::Synced).
+    /// [`GroupReply::Synced`](crate::GroupReply::Synced).
     Sync(SyncRequest),
-    /// Keeps the session alive. Returns [`Answer::Alive`](crate::GroupReply::Alive).
+    /// Keeps the session alive. Returns [`GroupReply::Alive`](crate::GroupReply::Alive).
     Heartbeat {
         group: GroupName,
         fence: MemberFence,
     },
-    /// Returns [`Answer::Reconciled`](crate::GroupReply::Reconciled).
+    /// Returns [`GroupReply::Reconciled`](crate::GroupReply::Reconciled).
     Reconcile {
         heartbeat: Box<ReconcileRequest>,
         /// The only partitions that the member may gain, if the host restricts them. See
         /// [`Coordinator::pending_partitions`](crate::Coordinator::pending_partitions).
         handed_over: Option<SortedSet<PartitionId>>,
     },
-    /// Returns [`Answer::Rematched`](crate::GroupReply::Rematched).
+    /// Returns [`GroupReply::Rematched`](crate::GroupReply::Rematched).
     Rematch(PatternUpdate),
     /// Stores settings, and deletes those given as `None`. Creates the group. Returns
-    /// [`Answer::Configured`](crate::GroupReply::Configured).
+    /// [`GroupReply::Configured`](crate::GroupReply::Configured).
     SetTimings(GroupName, Vec<(TimingSetting, Option<Duration>)>),
-    /// Removes members. Returns [`Answer::Left`](crate::GroupReply::Left).
+    /// Removes members. Returns [`GroupReply::Left`](crate::GroupReply::Left).
     Leave(LeaveRequest),
-    /// Commits offsets. Returns [`Answer::Committed`](crate::GroupReply::Committed).
+    /// Commits offsets. Returns [`GroupReply::Committed`](crate::GroupReply::Committed).
     Commit(CommitRequest),
-    /// Sets initial offsets in partitions without a commit, including other members' partitions. Returns
-    /// [`Answer::Committed`](crate::GroupReply::Committed).
+    /// Sets initial offsets in partitions without a commit, including other members' partitions. Needs no fence. Returns
+    /// [`GroupReply::Committed`](crate::GroupReply::Committed).
     Begin(CommitRequest),
     /// Commits offsets without checking membership, generation or partition ownership. The host guarantees that they
-    /// only move forward. Returns [`Answer::Committed`](crate::GroupReply::Committed).
+    /// only move forward. Returns [`GroupReply::Committed`](crate::GroupReply::Committed).
     LateCommit(CommitRequest),
     /// Replaces commits, or deletes those given as `None`, without any check of membership. Returns
-    /// [`Answer::Committed`](crate::GroupReply::Committed) without rows.
+    /// [`GroupReply::Committed`](crate::GroupReply::Committed) without rows.
     Amend {
         group: GroupName,
         changes: Vec<(PartitionId, Option<Commit>)>,
     },
     /// Stages offsets in a transaction. Unlike a commit, it needs no member, and is accepted during a rebalance. Returns
-    /// [`Answer::Committed`](crate::GroupReply::Committed).
+    /// [`GroupReply::Committed`](crate::GroupReply::Committed).
     Stage(Transaction, CommitRequest),
-    /// Commits or drops staged offsets. Returns [`Answer::Committed`](crate::GroupReply::Committed) without rows.
+    /// Commits or drops staged offsets. Returns [`GroupReply::Committed`](crate::GroupReply::Committed) without rows.
     EndTransaction(EndTransaction),
     FetchCommits(FetchCommits),
     Describe(GroupName),
     List,
-    /// Deletes an empty group and its commits. Returns [`Answer::Deleted`](crate::GroupReply::Deleted).
+    /// Deletes an empty group and its commits. Returns [`GroupReply::Deleted`](crate::GroupReply::Deleted).
     DeleteGroup(GroupName),
 }
 

@@ -58,6 +58,7 @@ mod commits;
 pub mod consumer_protocol;
 mod coordinator;
 mod deliveries;
+mod durable;
 mod error;
 mod group;
 mod input;
@@ -80,6 +81,7 @@ pub use coordinator::Coordinator;
 pub use deliveries::{
     Delivery, DeliveryAllowance, DeliveryRequest, DeliveryTracker, GroupLookup, PartitionStall,
 };
+pub use durable::{DurableSubscription, ReadRights};
 pub use error::Error;
 pub use input::{
     CallId, CommitRequest, EndTransaction, FetchCommits, Input, JoinRequest, LeaveRequest,

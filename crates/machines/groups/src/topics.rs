@@ -1,9 +1,10 @@
 //! Resolves subscribed topic names to ids and partition counts, and links each topic to its predecessors.
 
 use core::iter::successors;
+use core::ops::RangeInclusive;
 
-use model::{PartitionId, TopicId, TopicName};
-use sorted::{SortedMap, SortedSet};
+use model::{PartitionId, PartitionIndex, TopicId, TopicName};
+use sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(crate) struct Topics {
@@ -12,8 +13,8 @@ pub(crate) struct Topics {
     counts: SortedMap<TopicId, u32>,
     successors: SortedMap<TopicId, TopicId>,
     predecessors: SortedMap<TopicId, TopicId>,
-    /// The topics that keep records for their groups. A group with commits in one of them does not expire.
-    pub(crate) waiting_for_groups: SortedSet<TopicId>,
+    /// The topics that keep records for their groups. A group that reads one of them does not expire.
+    pub(crate) waiting_for_groups: SortedMap<TopicId, TopicName>,
 }
 
 impl Topics {
@@ -91,4 +92,12 @@ impl Topics {
         let links = self.chain(topic).filter(move |(_, count)| index.0 < *count);
         links.map(move |(topic, _)| PartitionId { topic, index })
     }
+}
+
+pub(crate) fn partitions_of(topic: TopicId) -> RangeInclusive<PartitionId> {
+    let id = |index| PartitionId {
+        topic,
+        index: PartitionIndex(index),
+    };
+    id(0)..=id(u32::MAX)
 }

@@ -80,6 +80,9 @@ impl Groups {
                 None => return Ok(Joined::Pending),
             },
         };
+        let patterns = poll.several.and_then(|it| it.patterns);
+        self.subscribe_durably(coordinator, slot, &[], patterns)
+            .await?;
         if !current().map(|it| it.id).eq(topics.iter().map(|it| it.id)) {
             return Ok(Joined::Changed);
         }
@@ -158,7 +161,9 @@ impl Groups {
         topic: &Arc<Topic>,
         newest: Option<Timestamp>,
     ) -> ReadStart {
-        let is_new = |Several { request, origin }| {
+        let is_new = |Several {
+                          request, origin, ..
+                      }| {
             let is_newer = |newest| {
                 !request.set.names().contains(&topic.name)
                     && self.topics.first_created(topic) > newest

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use wire::cursor::Cursor;
 
 use super::plan::{MemberTopic, Plan};
-use super::{MemberPoll, heartbeat_interval};
+use super::{MemberPoll, MemberRead, heartbeat_interval};
 use crate::Groups;
 use crate::commit::positions_of;
 use crate::handover::MemberBatch;
@@ -31,15 +31,14 @@ const RECORD_OVERHEAD_BYTES: usize = 64;
 type Found = (Vec<TopicRecords>, UnavailablePartitions);
 
 impl Groups {
-    /// Waits for records. Returns them, and whether a cursor has left the logs that were read. Returns `None` if the member's
-    /// readable partitions have changed or it must rejoin.
+    /// Waits for records. Returns `None` if the member's readable partitions have changed or it must rejoin.
     pub(super) async fn read_as_member(
         &self,
         poll: &MemberPoll<'_>,
         mut plan: Plan,
         may_wait: bool,
         memory: &mut ResponseMemory,
-    ) -> Result<Option<(TopicsPage, bool)>, GroupError> {
+    ) -> Result<Option<MemberRead>, GroupError> {
         let wait_max = match () {
             () if !may_wait => Some(Duration::ZERO),
             () if plan.lanes.iter().any(|it| it.topic.is_closed()) => Some(CLOSED_WAIT_MAX),
@@ -172,7 +171,7 @@ impl Groups {
         poll: &MemberPoll<'_>,
         plan: Plan,
         (found, outages): Found,
-    ) -> Result<Option<(TopicsPage, bool)>, GroupError> {
+    ) -> Result<Option<MemberRead>, GroupError> {
         let will_commit = !poll.auto_commit && !poll.options.never_commits;
         let mut page = TopicsPage {
             unavailable: outages.merged(plan.outages).into_list(),
@@ -224,7 +223,7 @@ impl Groups {
         self.commit_positions(poll.coordinator, &poll.slot, &plan.membership, commits)
             .await?;
         page.topics = found;
-        Ok(Some((page, has_advanced)))
+        Ok(Some(MemberRead { page, has_advanced }))
     }
 
     /// Returns the positions of an empty response before which no message remains after the group's commits. A member need

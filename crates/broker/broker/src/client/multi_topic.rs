@@ -3,8 +3,10 @@
 
 use broker_api::error::{AccessDenied, GroupError};
 use broker_api::{
-    MultiCommit, MultiGroupPollRequest, MultiPollRequest, MultiPollResponse, TopicSet,
+    Assignment, GroupJoinRequest, MultiCommit, MultiGroupPollRequest, MultiPollRequest,
+    MultiPollResponse, TopicSet,
 };
+use broker_groups::message::multi_topic::Patterns;
 use model::TopicName;
 
 use super::Operation::Read;
@@ -37,9 +39,10 @@ impl Client {
         };
         let read = call(granted(), |services| async move {
             let (address, may_read) = (self.caller().address, self.may_read());
+            let patterns = self.patterns_in(&poll.topics)?;
             let polled = services
                 .groups
-                .poll_topics_for_client(address, poll, &may_read);
+                .poll_topics_for_client(address, poll, patterns, &may_read);
             let mut polled = polled.await?;
             polled.assignment = polled.assignment.map(|it| self.visible_assignment(it));
             Ok(polled)
@@ -59,15 +62,31 @@ impl Client {
         })
     }
 
-    /// Returns the named topics and those that match now, for [`group_subscribe`](Self::group_subscribe).
-    pub fn names_in(&self, topics: &TopicSet) -> Result<Vec<TopicName>, GroupError> {
-        let services = self.authorize_topics(topics)?;
-        services.groups.names_in(topics, &self.may_read())
+    /// Like [`group_subscribe`](Self::group_subscribe), for the named topics and those that match now.
+    pub fn group_subscribe_topics(
+        &self,
+        subscribe: GroupJoinRequest,
+        topics: TopicSet,
+    ) -> Call<'_, Assignment, GroupError> {
+        let granted = self.authorize_member(&subscribe.group, topics.names());
+        call(granted, |services| async move {
+            let (patterns, may_read) = (self.patterns_in(&topics)?, self.may_read());
+            let joined = services
+                .groups
+                .subscribe_for_client(subscribe, &topics, patterns, &may_read);
+            Ok(self.visible_assignment(joined.await?))
+        })
     }
 
     /// Checks the caller's login, and its right to read each named topic.
     pub fn check_topics(&self, topics: &TopicSet) -> Result<(), AccessDenied> {
         self.authorize_topics(topics).map(drop)
+    }
+
+    fn patterns_in(&self, topics: &TopicSet) -> Result<Option<Patterns>, AccessDenied> {
+        let user = self.caller().principal.user().unwrap_or(login::ANONYMOUS);
+        let reader = (!self.has_all_rights()?).then(|| user.to_owned());
+        Ok(topics.only_patterns().map(|set| Patterns { set, reader }))
     }
 
     fn may_read(&self) -> impl Fn(&TopicName) -> bool + Sync {

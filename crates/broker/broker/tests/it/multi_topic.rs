@@ -1,5 +1,6 @@
 //! Reads that follow several topics and patterns with one cursor.
 
+mod durable;
 mod groups;
 
 use std::time::Duration;

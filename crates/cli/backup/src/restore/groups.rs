@@ -69,6 +69,9 @@ impl Relocation {
     fn commits(&self, saved: &[SavedCommit]) -> Vec<SavedCommit> {
         let (mut commits, mut seen) = (SortedMap::new(), SortedSet::new());
         for commit in saved {
+            if commit.is_subscription() {
+                commits.insert(commit.partition, commit.clone());
+            }
             let Some(link) = self.links.get(&commit.partition.topic) else {
                 continue;
             };

@@ -60,7 +60,7 @@ pub(super) fn topic_of(group: &SavedGroup) -> Option<&TopicName> {
     }
 }
 
-/// Adds each commit and each queue to its topic. Returns the queues that have none.
+/// Adds each commit and each queue to its topic. Returns the queues that have none, and the durable subscriptions.
 pub(super) fn distribute(groups: Vec<SavedGroup>, topics: &mut [CopiedTopic]) -> Vec<SavedGroup> {
     let (mut by_name, mut by_log) = (SortedMap::new(), SortedMap::new());
     for (at, copied) in topics.iter().enumerate() {
@@ -83,19 +83,21 @@ pub(super) fn distribute(groups: Vec<SavedGroup>, topics: &mut [CopiedTopic]) ->
                 continue;
             }
         };
-        let mut by_topic = SortedMap::<usize, Vec<SavedCommit>>::new();
+        let mut by_topic = SortedMap::<Option<usize>, Vec<SavedCommit>>::new();
         for commit in commits {
             // A Kafka client may commit any offset, and an origin log may continue on a node that is away.
             if let Some((at, end)) = by_log.get(&commit.partition) {
-                by_topic.entry(*at).or_default().push(SavedCommit {
+                by_topic.entry(Some(*at)).or_default().push(SavedCommit {
                     offset: commit.offset.min(*end),
                     ..commit
                 });
+            } else if commit.is_subscription() {
+                by_topic.entry(None).or_default().push(commit);
             }
         }
         for (at, commits) in by_topic {
             add(
-                Some(at),
+                at,
                 SavedGroup {
                     name: group.name.clone(),
                     state: GroupState::Commits(commits),

@@ -1,14 +1,15 @@
 //! One consumer's uncommitted records and session.
 
-use core::ops::{Range, RangeInclusive};
+use core::ops::Range;
 use core::time::Duration;
 
 use model::limits::HANDOVER_TIMEOUT;
-use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
+use model::{Instant, Offset, PartitionId, TopicId};
 use sorted::SortedMap;
 use wire::cursor::Cursor;
 
 use super::pace::{Batch, Pace};
+use crate::topics::partitions_of;
 
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -105,12 +106,4 @@ impl Consumer {
     pub(super) fn is_active(&self, now: Instant) -> bool {
         self.batch.is_some() || now.since(self.last_seen) < self.session
     }
-}
-
-pub(super) fn partitions_of(topic: TopicId) -> RangeInclusive<PartitionId> {
-    let id = |index| PartitionId {
-        topic,
-        index: PartitionIndex(index),
-    };
-    id(0)..=id(u32::MAX)
 }

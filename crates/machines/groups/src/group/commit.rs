@@ -54,13 +54,15 @@ impl Group {
         token: CallId,
         mut request: CommitRequest,
     ) {
-        if let Err(error) = self.check_committer(cx, request.fence.as_ref()) {
+        if request.fence.is_some()
+            && let Err(error) = self.check_committer(cx, request.fence.as_ref())
+        {
             return cx.out.refuse(token, error);
         }
-        let known = self.commits.partitions();
-        let is_new = |partition: &PartitionId| known.binary_search(partition).is_err();
-        request.offsets.retain(|(partition, _)| is_new(partition));
-        let room = GROUP_COMMITS_MAX.saturating_sub(known.len());
+        request
+            .offsets
+            .retain(|(id, _)| !self.commits.contains(*id));
+        let room = GROUP_COMMITS_MAX.saturating_sub(self.commits.len());
         request.offsets.truncate(room);
         let growth = request
             .offsets

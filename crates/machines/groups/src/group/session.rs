@@ -130,13 +130,11 @@ impl Group {
     fn expire(&mut self, cx: &mut Context<'_>) {
         self.state = State::Empty { since: cx.now };
         self.expired.forget();
-        let mut topics = self.commits.topics().into_iter();
-        if !self.staged.0.is_empty()
-            || topics.any(|it| cx.topics.waiting_for_groups.contains(&cx.topics.newest(it)))
-        {
-            return;
+        // The machine knows no rights, and a group that stays too long loses nothing.
+        let awaited = self.reads(cx.topics, &cx.topics.waiting_for_groups, &|_, _| true);
+        if self.staged.0.is_empty() && awaited.is_empty() {
+            self.erase(cx, Vec::new());
         }
-        self.erase(cx, Vec::new());
     }
 
     pub(crate) fn delete(&mut self, cx: &mut Context<'_>, token: CallId) {

@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use model::{PartitionId, TopicId};
+use model::{PartitionId, TopicId, TopicName};
 
 use super::timings::Timings;
 use super::{Context, Group, State};
@@ -12,7 +12,7 @@ use crate::member::{Member, Waiting};
 use crate::outbox::Reply;
 use crate::record::{AssignmentSource, Membership};
 use crate::restore::StoredGroup;
-use crate::{GroupName, StateRecord, WriteId};
+use crate::{DurableSubscription, GroupName, StateRecord, WriteId};
 
 impl Group {
     /// Restores a group from storage. Each member gets a full session timeout to reconnect.
@@ -133,6 +133,15 @@ impl Group {
         let mut records = self.deletions(self.commits.partitions_of(topic));
         records.extend(self.unstage(|_, partition| partition.topic == topic));
         self.write_deletions(cx, records, Vec::new());
+    }
+
+    /// Deletes the durable subscription to the name of a deleted topic.
+    pub(crate) fn erase_subscription(&mut self, cx: &mut Context<'_>, name: &TopicName) {
+        let (partition, _) = DurableSubscription::to_name(name.clone()).to_commit();
+        if self.commits.contains(partition) {
+            let records = self.deletions([partition].into());
+            self.write_deletions(cx, records, Vec::new());
+        }
     }
 
     /// Deletes commits in topics that no longer exist after a restart, because their tombstones were never persisted.

@@ -84,7 +84,7 @@ impl<'a> Member<'a> {
     }
 
     /// Joins with one poll, and expects no records.
-    async fn join(&mut self) {
+    pub(super) async fn join(&mut self) {
         assert_eq!(lines(&self.next(Duration::ZERO).await), [""; 0]);
         assert_ne!(self.assignment.generation, 0);
     }
