@@ -6,8 +6,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "last-attempt-drops-the-message",
         file: "machines/queue/src/queue/answer.rs",
-        find: "true => self.fail(number, reason),",
-        replace: "true => self.close(number, false),",
+        find: "self.fail(number, status.reason.clone());",
+        replace: "self.close(number, false);",
         caught_by: &["Q1"],
         why: "a message without attempts is never delivered again, so it looks finished",
     },

@@ -36,8 +36,15 @@ impl Queue {
         let after = before
             .changed(change, self.definition.topic.as_ref())
             .map_err(Error::Setting)?;
+        let has_fewer_attempts = after.max_attempts < before.max_attempts;
         self.open.set_key_order(after.key_order);
         self.definition.settings = after;
+        if has_fewer_attempts {
+            let attempted = self.open.iter().filter(|(_, it)| it.status.attempts > 0);
+            for number in Vec::from_iter(attempted.map(|(number, _)| number)) {
+                self.fail_if_exhausted(number);
+            }
+        }
         self.storage.require_write();
         Ok(QueueReply::Done)
     }

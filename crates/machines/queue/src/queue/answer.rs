@@ -62,7 +62,8 @@ impl Queue {
             (Verdict::Nack { delay, reason, .. }, MessageState::Leased) => {
                 let backoff = self.definition.settings.backoff(status.attempts, number);
                 self.totals.nacked += 1;
-                self.retry(number, delay.unwrap_or(backoff), reason.clone());
+                let delay = delay.unwrap_or(backoff);
+                self.end_lease(number, delay, |it| it.reason.clone_from(reason));
             }
             (Verdict::Extend { lease: duration }, MessageState::Leased) => {
                 let duration = duration.unwrap_or_else(|| status.period());
@@ -126,24 +127,24 @@ impl Queue {
     /// Ends a lease that has had no answer.
     pub(super) fn expire(&mut self, number: MessageNumber, reason: &str) {
         self.totals.expired += 1;
-        self.open.update(number, |it| it.status.has_expired = true);
-        self.retry(number, Duration::ZERO, Some(reason.into()));
+        self.end_lease(number, Duration::ZERO, |it| {
+            it.has_expired = true;
+            it.reason = Some(reason.into());
+        });
     }
 
-    /// Ends an attempt, and fails the message if it was the last.
-    fn retry(&mut self, number: MessageNumber, delay: Duration, reason: Option<Arc<str>>) {
+    /// Fails a message that awaits a retry, if it has no attempt left.
+    pub(super) fn fail_if_exhausted(&mut self, number: MessageNumber) {
         let max = self.definition.settings.max_attempts;
-        match self
-            .open
-            .get(number)
-            .is_some_and(|it| it.status.attempts >= max)
+        if let Some(status) = self.open.get(number).map(|it| &it.status)
+            && status.attempts >= max
+            && !matches!(status.state, MessageState::Leased | MessageState::Failed)
         {
-            true => self.fail(number, reason),
-            false => self.end_lease(number, delay, |it| it.reason = reason),
+            self.fail(number, status.reason.clone());
         }
     }
 
-    /// Makes a message ready after `delay`. It keeps its key during the delay.
+    /// Makes a message ready after `delay`, or fails it after its last attempt. It keeps its key during the delay.
     fn end_lease(
         &mut self,
         number: MessageNumber,
@@ -157,6 +158,7 @@ impl Queue {
             entry.deadline = deadline;
             change(&mut entry.status);
         });
+        self.fail_if_exhausted(number);
     }
 
     fn fail(&mut self, number: MessageNumber, reason: Option<Arc<str>>) {

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use model::Instant;
-use queue::{KeyHash, Lease, LeaseError, Message, MessageState, Settings, TakeRequest, Verdict};
+use queue::{
+    KeyHash, Lease, LeaseError, Message, MessageState, Settings, SettingsChange, TakeRequest,
+    Verdict,
+};
 use sorted::{SortedMap, SortedSet};
 
 use crate::host::{ID, lease};
@@ -99,6 +102,7 @@ impl Reference {
                 .map(|(last, ..)| {
                     let job = &mut self.jobs[last.number.0 as usize];
                     job.attempts += 1;
+                    assert!(job.attempts <= self.settings.max_attempts);
                     job.period = take.lease.unwrap_or(self.settings.lease);
                     job.lease(last.number.0, take.id)
                 });
@@ -125,11 +129,24 @@ impl Reference {
     }
 
     pub(super) fn give_back(&mut self, lease: Lease, delay: Duration, now: Instant) {
+        let settings = self.settings.clone();
         if let Some(job) = self.live(lease) {
             job.attempts -= 1;
-            job.queue(delay, now);
+            job.retry(delay, &settings, now);
             self.version += 1;
         }
+    }
+
+    pub(super) fn configure(&mut self, change: &SettingsChange) {
+        self.settings = self.settings.changed(change, None).unwrap();
+        for job in &mut self.jobs {
+            if matches!(job.phase, Phase::Queued | Phase::Waiting)
+                && job.attempts >= self.settings.max_attempts
+            {
+                job.end(Phase::Failed);
+            }
+        }
+        self.version += 1;
     }
 
     pub(super) fn answer(

@@ -129,8 +129,7 @@ impl World {
                 QueueReply::Answered(results.collect())
             }
             Request::Configure(change) => {
-                reference.settings = reference.settings.changed(change, None).unwrap();
-                reference.version += 1;
+                reference.configure(change);
                 QueueReply::Done
             }
             Request::Redrive { max } => {
