@@ -8,6 +8,7 @@ mod sessions;
 mod share;
 mod staged;
 mod storage;
+mod superseded;
 mod take;
 
 use alloc::collections::VecDeque;
@@ -22,6 +23,7 @@ pub use self::backup::SavedQueue;
 pub use self::sessions::SessionId;
 pub(crate) use self::staged::StagedAcks;
 use self::storage::Storage;
+pub(crate) use self::superseded::Superseded;
 use crate::loader::Stored;
 use crate::message::Status;
 use crate::open::OpenMessages;
@@ -30,9 +32,6 @@ use crate::{
     CallId, Error, Input, Lease, Message, MessageNumber, MessageState, Output, ParkingPolicy,
     QueueReply, Request, Settings, ShareGroupConfig, TakeRequest, Totals,
 };
-
-/// Beyond this, the oldest message is forgotten, and an ack with any of its leases counts as a repeat.
-const SUPERSEDED_MAX: usize = 4096;
 
 /// The host passes every event to [`handle`](Self::handle), drains [`poll`](Self::poll), and sends [`Input::Tick`] no
 /// later than [`deadline`](Self::deadline). It reads the topic while [`wanted`](Self::wanted) is above zero.
@@ -70,10 +69,6 @@ pub(crate) type ChosenCopies = SortedSet<(PartitionId, Offset)>;
 
 /// The offsets at which the queue begins the partitions of successors, after a [`SeekRequest`](crate::SeekRequest).
 pub(crate) type Floors = SortedMap<PartitionId, Offset>;
-
-/// The lowest valid serial of recently closed messages. It distinguishes a repeated ack from a late one.
-#[derive(Debug, Default)]
-pub(crate) struct Superseded(SortedMap<MessageNumber, u32>);
 
 impl Queue {
     /// Creates a queue, which stores itself with the first write. `id` must be random.
@@ -279,12 +274,8 @@ impl Queue {
 
     /// Closes a message. Afterwards only its latest lease counts as acknowledged, and only if `is_acked`.
     fn close(&mut self, number: MessageNumber, is_acked: bool) {
-        let Some(entry) = self.open.remove(number) else {
-            return;
-        };
-        let valid = entry.status.serial.saturating_add((!is_acked).into());
-        if valid > 1 {
-            self.superseded.insert(number, valid);
+        if let Some(entry) = self.open.remove(number) {
+            self.superseded.close(number, entry.status.serial, is_acked);
         }
     }
 
@@ -351,19 +342,5 @@ impl Cursors {
             Source::Topic => &mut self.topic,
             Source::FailedTopic => &mut self.failed_topic,
         }
-    }
-}
-
-impl Superseded {
-    fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    pub(crate) fn insert(&mut self, number: MessageNumber, serial: u32) {
-        // Evict first: the newest entry may have the lowest number.
-        if self.0.len() >= SUPERSEDED_MAX {
-            self.0.pop_first();
-        }
-        self.0.insert(number, serial);
     }
 }

@@ -49,7 +49,7 @@ pub(crate) enum Change {
     Opened(MessageNumber, Message),
     Status(MessageNumber, Status),
     Closed(MessageNumber),
-    /// The leases of a closed message below this serial are void.
+    /// The leases of a closed message below this serial are void. The serial 0 marks the highest forgotten message.
     Superseded(MessageNumber, u32),
     /// Moves a cursor to the start of a topic.
     Topic(Source, TopicId),

@@ -83,10 +83,9 @@ impl Queue {
 
     /// Accepts the repeat of an ack.
     fn answer_closed(&self, lease: Lease, verdict: &Verdict) -> Result<(), LeaseError> {
-        let valid = self.superseded.0.get(&lease.number);
         if lease.number >= self.next {
             Err(LeaseError::Invalid)
-        } else if *verdict != Verdict::Ack || valid.is_some_and(|valid| lease.serial < *valid) {
+        } else if *verdict != Verdict::Ack || !self.superseded.was_acked_with(lease) {
             Err(LeaseError::Ended)
         } else {
             Ok(())

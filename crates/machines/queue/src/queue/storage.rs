@@ -166,9 +166,10 @@ impl Queue {
             ranges = self.open.parked().keys().copied().collect();
             changes.extend(self.chosen.iter().map(|(id, at)| Change::Chosen(*id, *at)));
             changes.extend(self.floors.iter().map(|(id, at)| Change::Floor(*id, *at)));
-            let superseded = self.superseded.0.iter();
-            changes.extend(superseded.map(|(number, serial)| Change::Superseded(*number, *serial)));
+            changes.extend(self.superseded.entries());
         }
+        // A write that closes many messages lacks the entries that are forgotten already.
+        changes.extend(self.superseded.horizon());
         changes.push(Change::Counters {
             next: self.next,
             totals: self.totals,
@@ -201,9 +202,7 @@ impl Queue {
     fn add_state_of(&self, number: MessageNumber, changes: &mut Changes) {
         let Some(entry) = self.open.get(number) else {
             changes.add_closed(number);
-            if let Some(serial) = self.superseded.0.get(&number) {
-                changes.list.push(Change::Superseded(number, *serial));
-            }
+            changes.list.extend(self.superseded.entry(number));
             return;
         };
         match entry.deadline {

@@ -1,0 +1,76 @@
+//! Distinguishes a repeated ack from a late one after its message has closed.
+//!
+//! Most messages are acknowledged with their only lease, and need no entry. The number of entries is bounded, so the queue
+//! also keeps a *horizon*, up to which a missing entry proves nothing.
+
+use alloc::collections::VecDeque;
+
+use sorted::SortedMap;
+
+use crate::record::Change;
+use crate::{Lease, MessageNumber};
+
+const ENTRIES_MAX: usize = 4096;
+/// The serial with which the horizon is stored. It voids no lease, so a release without horizons ignores it.
+const HORIZON_SERIAL: u32 = 0;
+
+#[derive(Debug, Default)]
+pub(crate) struct Superseded {
+    /// The lowest valid serial of recently closed messages.
+    valid: SortedMap<MessageNumber, u32>,
+    /// The keys of `valid`, in the order in which their messages closed.
+    order: VecDeque<MessageNumber>,
+    /// The highest message whose void leases were forgotten.
+    horizon: Option<MessageNumber>,
+}
+
+impl Superseded {
+    pub(super) fn len(&self) -> usize {
+        self.valid.len()
+    }
+
+    /// Returns true if a closed message is known to have been acknowledged with this lease.
+    pub(super) fn was_acked_with(&self, lease: Lease) -> bool {
+        match self.valid.get(&lease.number) {
+            Some(valid) => lease.serial >= *valid,
+            None => Some(lease.number) > self.horizon,
+        }
+    }
+
+    /// Records a closed message. Only its `latest` lease counts as acknowledged, and only if `is_acked`.
+    pub(super) fn close(&mut self, number: MessageNumber, latest: u32, is_acked: bool) {
+        let valid = latest.saturating_add((!is_acked).into());
+        // The horizon can pass a slow message right after its ack, which must still be repeatable.
+        let highest = self.valid.keys().next_back().copied().max(self.horizon);
+        if valid > 1 || is_acked && Some(number) < highest {
+            self.insert(number, valid);
+        }
+    }
+
+    /// Applies a [`Change::Superseded`].
+    pub(crate) fn insert(&mut self, number: MessageNumber, serial: u32) {
+        if serial == HORIZON_SERIAL {
+            self.horizon = self.horizon.max(Some(number));
+        } else if self.valid.insert(number, serial).is_none() {
+            if self.order.len() == ENTRIES_MAX
+                && let Some(oldest) = self.order.pop_front()
+                && self.valid.remove(&oldest) > Some(1)
+            {
+                self.horizon = self.horizon.max(Some(oldest));
+            }
+            self.order.push_back(number);
+        }
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = Change> {
+        self.order.iter().filter_map(|it| self.entry(*it))
+    }
+
+    pub(super) fn entry(&self, number: MessageNumber) -> Option<Change> {
+        Some(Change::Superseded(number, *self.valid.get(&number)?))
+    }
+
+    pub(super) fn horizon(&self) -> Option<Change> {
+        Some(Change::Superseded(self.horizon?, HORIZON_SERIAL))
+    }
+}
