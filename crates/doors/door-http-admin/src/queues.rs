@@ -1,18 +1,16 @@
 //! The routes that create and configure queues, and list, redrive and discard their messages.
 
 use axum::extract::{FromRequest as _, Request};
-use broker::{
-    Delivered, Disposal, MessageQuery, MessageState, NewQueue, ReadStart, RedriveOutcome,
-    truncated_copy,
-};
+use broker::{Disposal, MessageQuery, MessageState, NewQueue, ReadStart, RedriveOutcome};
 use door_http::convert::group_answer;
 use door_http::door::Door;
 use door_http::error::HttpError;
 use door_http::input::{Json, NoQuery, Param, Query, parse_from, topic_name};
+use door_http::queue_messages;
 use door_http::reply::{self, Reply};
 use http_api::{
     ChosenMessages, CreateGroupRequest, DiscardRequest, GroupKind, QueueConfigRequest,
-    QueueMessagesAnswer, RedriveAnswer, RedriveRequest,
+    RedriveAnswer, RedriveRequest,
 };
 use model::limits::BROWSE_RECORDS_DEFAULT;
 use model::{Offset, PartitionIndex};
@@ -20,9 +18,6 @@ use serde::Deserialize;
 
 use crate::convert::{queue_message, settings_change};
 use crate::groups::{Group, group_named};
-
-/// A larger message is always truncated, because a page is serialized at once.
-const LISTED_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -100,35 +95,10 @@ pub(crate) async fn messages(
         after: query.after,
         max: query.max.unwrap_or(BROWSE_RECORDS_DEFAULT),
     };
-    let mut page = door.client().queue_messages(query).await?;
-    let records = page.messages.iter_mut().map(|it| {
-        let partition = it.partition;
-        let offset = it.offset;
-        let Some(whole) = it.record.take() else {
-            return (None, false);
-        };
-        let size = whole.size();
-        let limit = (size > LISTED_BYTES_MAX).then_some(LISTED_BYTES_MAX / 2);
-        let record = match truncate.into_iter().chain(limit).min() {
-            Some(max) => truncated_copy(&whole, max),
-            None => whole,
-        };
-        let is_truncated = record.size() < size;
-        let delivered = Delivered {
-            partition,
-            offset,
-            record,
-        };
-        (Some(delivered), is_truncated)
-    });
-    let records: Vec<_> = records.collect();
-    let messages = page.messages.into_iter().zip(&records);
-    reply::ok(&QueueMessagesAnswer {
-        messages: messages
-            .map(|(it, (record, is_truncated))| queue_message(it, record.as_ref(), *is_truncated))
-            .collect(),
-        next: page.next,
-    })
+    let page = door.client().queue_messages(query).await?;
+    let messages = page.messages.into_iter();
+    let messages = messages.map(|it| queue_message(it, truncate)).collect();
+    queue_messages::respond(door, messages, page.next).await
 }
 
 pub(crate) async fn redrive(door: Door, Group(group): Group, request: Request) -> Reply {

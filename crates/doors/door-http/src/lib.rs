@@ -29,6 +29,7 @@ mod origin;
 mod paced;
 pub mod poll;
 pub mod publish;
+pub mod queue_messages;
 mod record_text;
 pub mod reply;
 pub mod route;

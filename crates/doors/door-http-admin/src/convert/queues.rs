@@ -3,11 +3,12 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use broker::{Delivered, QueueMessage, QueueSettingsChange};
+use broker::{Delivered, QueueMessage, QueueSettingsChange, truncated_copy};
 use door::millis;
 use door_http::error::HttpError;
 use door_http::input::topic_name;
-use http_api::{QueueConfigRequest, QueueMessageAnswer, record_answer};
+use http_api::{QueueConfigRequest, QueueMessageAnswer};
+use model::Record;
 
 pub(crate) fn settings_change(
     request: QueueConfigRequest,
@@ -28,12 +29,20 @@ pub(crate) fn settings_change(
     })
 }
 
+/// Returns a listed message without its record, and a copy of that record, which releases the buffer of its read.
 pub(crate) fn queue_message(
     message: QueueMessage,
-    record: Option<&Delivered>,
-    truncated: bool,
-) -> QueueMessageAnswer<'_> {
-    QueueMessageAnswer {
+    truncate: Option<usize>,
+) -> (QueueMessageAnswer<'static>, Option<Delivered>) {
+    let whole = message.record.as_ref();
+    let record = whole.map(|it| truncated_copy(it, truncate.unwrap_or(usize::MAX)));
+    let truncated = record.as_ref().map(Record::size) < whole.map(Record::size);
+    let delivered = record.map(|record| Delivered {
+        partition: message.partition,
+        offset: message.offset,
+        record,
+    });
+    let answer = QueueMessageAnswer {
         partition: message.partition.0,
         offset: message.offset.get(),
         state: Cow::Borrowed(message.state.as_str()),
@@ -42,7 +51,8 @@ pub(crate) fn queue_message(
         reason: message.reason,
         remaining_ms: message.remaining.map(millis),
         in_failed_topic: message.is_in_failed_topic,
-        record: record.map(record_answer),
+        record: None,
         truncated,
-    }
+    };
+    (answer, delivered)
 }

@@ -203,3 +203,45 @@ async fn a_queue_has_its_own_metrics_and_none_of_a_consumer_group() {
     assert!((now - 1500..=now - 1000).contains(&age), "{age} at {now}");
     assert!(!metrics.contains(r#"group="q""#), "{metrics}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_large_message_is_listed_whole_in_the_queue_and_in_its_failed_topic() {
+    let node = node().await;
+    for name in ["jobs", "dead"] {
+        let config = json!({"max_message_bytes": 8 << 20});
+        node.create(json!({"name": name, "config": config})).await;
+    }
+    let queue = json!({"name": "q", "kind": "queue", "config": {"failed_topic": "dead"}});
+    assert_eq!(node.post("/admin/groups", queue).await.0, 201);
+    let large = "abcdefg\n".repeat(520 << 10);
+    for message in ["small", &large, "last"] {
+        node.publish("jobs", message).await;
+    }
+    let mut leases = Vec::new();
+    for _ in 0..3 {
+        leases.push(take(&node, json!({})).await["records"][0]["lease"].take());
+    }
+    let check = async |state: &str| {
+        let path = format!("/admin/groups/q/messages?state={state}");
+        let page = node.get_ok(&path).await;
+        let [small, listed] = [0, 1].map(|at| &page["messages"][at]);
+        assert_eq!(small["record"]["message"], "small");
+        assert_eq!(
+            (&listed["offset"], listed.get("truncated")),
+            (&json!(1), None)
+        );
+        assert!(listed["record"]["message"] == large);
+        page
+    };
+    assert!(check("leased").await["next"].is_string());
+    assert_eq!(
+        answer(&node, "/reject", &Vec::from_iter(&leases)).await.0,
+        200
+    );
+    let first = async || node.get_ok("/admin/groups/q/messages?truncate=0").await;
+    until(first, |it| it["messages"] == json!([])).await;
+    assert_eq!(
+        check("failed").await["messages"][1]["in_failed_topic"],
+        true
+    );
+}
