@@ -194,6 +194,9 @@ pub struct BatchReceipt {
     pub receipt: Receipt,
     /// The offset of the last record.
     pub last_offset: u64,
+    /// The topic's number of partitions. Omitted unless the request has `topic_id`, and Kafka's `CreatePartitions` has added some.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition_count: Option<u32>,
 }
 
 /// The acknowledgement of many messages. They are all on disk, unless `acks` was 0.

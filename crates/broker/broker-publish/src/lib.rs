@@ -112,6 +112,10 @@ impl PublishService {
             Some(id) => self.topic_with_id(name, id).await?,
             None => self.topics.topic_to_publish(name, permit).await?,
         };
+        if topic.needs_leaders() && topic.partition(index).is_none() {
+            // The producer may have learned of an added partition from another node.
+            Box::pin(self.topics.refresh()).await?;
+        }
         // Clone only if a retry is possible: a shared buffer must be copied to write the batch's offset.
         let is_superseded = topic.is_closed();
         let again = (is_superseded || topic.has_copies()).then(|| batch.clone());

@@ -77,6 +77,8 @@ pub struct Batcher {
     /// The partition of the last batch sent, for round-robin.
     last: PartitionIndex,
     bytes: usize,
+    /// The topic's new number of partitions, until the batches in flight have ended.
+    grown_to: Option<u32>,
 }
 
 #[derive(Debug)]
@@ -132,14 +134,13 @@ impl Batcher {
             queues: SortedMap::new(),
             last: PartitionIndex(0),
             bytes: 0,
+            grown_to: None,
         }
     }
 
     /// Seals all later payloads for these recipients, with a new key for each batch.
     pub fn seal_for(&mut self, recipients: Recipients) {
-        for (partition, queue) in &mut self.queues {
-            queue.close(*partition);
-        }
+        self.close_all();
         self.recipients = Some(recipients);
     }
 
@@ -161,6 +162,13 @@ impl Batcher {
     /// Returns the next batch to send, round-robin over the partitions. Batches that are not full are included only if
     /// `all`. The caller must report each acknowledgement to [`Self::done`].
     pub fn next(&mut self, all: bool) -> Option<ClosedBatch> {
+        if let Some(partitions) = self.grown_to {
+            // A key that moves must not overtake its records in the old partition.
+            if self.queues.values().any(|it| it.in_flight > 0) {
+                return None;
+            }
+            self.grow(partitions);
+        }
         let after = self
             .queues
             .range((Bound::Excluded(self.last), Bound::Unbounded));
@@ -193,6 +201,12 @@ impl Batcher {
     /// Returns the size of all unacknowledged batches.
     pub const fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    fn close_all(&mut self) {
+        for (partition, queue) in &mut self.queues {
+            queue.close(*partition);
+        }
     }
 
     fn partition_of(&mut self, record: &Record) -> PartitionIndex {

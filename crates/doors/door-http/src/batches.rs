@@ -103,7 +103,10 @@ pub(crate) async fn append(
         return Err(HttpError::new(ErrorCode::TopicChanged, message));
     }
     match appended? {
-        Some(receipt) => reply::ok(&batch_receipt(&topic, &receipt, records)),
+        Some(receipt) => {
+            let partitions = id.and_then(|id| door.client().grown_partitions(&topic, id));
+            reply::ok(&batch_receipt(&topic, &receipt, records, partitions))
+        }
         None => Ok(accepted(&topic, records.into())),
     }
 }

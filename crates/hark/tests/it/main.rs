@@ -20,6 +20,7 @@ mod configuration;
 mod exec;
 mod failed_topic;
 mod forming;
+mod growth;
 mod guards;
 mod http;
 mod ids;

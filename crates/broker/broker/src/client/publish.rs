@@ -8,7 +8,7 @@ use broker_api::{
 };
 use broker_publish::check::extreme_timestamps;
 use broker_publish::sources::PublishSource;
-use model::{Mode, PartitionIndex, ProducerId, Timestamp, TopicName};
+use model::{Mode, PartitionIndex, ProducerId, Timestamp, TopicId, TopicName};
 use wire::Batch;
 
 use super::Operation::{IdempotentWrite, Write};
@@ -77,6 +77,14 @@ impl<'a> Client {
             self.record_publish(services, topic, producer.map(|it| it.id), count.into());
             Ok(receipt)
         })
+    }
+
+    /// Returns a topic's number of partitions if some were added in place, which its producers learn in no other way.
+    pub fn grown_partitions(&self, name: &TopicName, id: TopicId) -> Option<u32> {
+        let services = self.authorize(Write, Topic(name)).ok()?;
+        services.node.catalog().initial_partitions(id)?;
+        let topic = services.topics.by_id(id).filter(|it| it.name == *name)?;
+        Some(topic.partition_count())
     }
 
     pub fn new_producer(&'a self) -> Call<'a, ProducerGrant, PublishError> {

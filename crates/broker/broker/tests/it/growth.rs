@@ -12,8 +12,8 @@ use test_broker::eventually;
 use tokio::time::timeout;
 
 use crate::calls::Calls as _;
-use crate::cluster::Hub;
-use crate::fixtures::{after, group_poll, offset, poll, texts, topic};
+use crate::cluster::{Hub, until_applied};
+use crate::fixtures::{after, group_poll, new_topic, offset, plain_batch, poll, texts, topic};
 use crate::node::{Engine, Node, on_both_engines};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -129,6 +129,19 @@ async fn added_partitions_are_replicated_and_served_by_every_node() {
     assert_eq!(hub.catalog().topic_by_id(id).unwrap().leaders().len(), 3);
     let start = after(&nodes[1].poll_from(&name, ReadStart::Earliest).await);
     nodes[2].peek(&name, start).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_lags_accepts_a_batch_for_an_added_partition() {
+    let (hub, nodes) = Hub::of(2).await;
+    let name = nodes[0].create(new_topic("t", 1)).await.name;
+    until_applied(&nodes).await;
+    hub.set_stale(NodeId(1), true);
+    let places = [vec![NodeId(0)]];
+    let added = nodes[0].add_partitions(&name, 2, &places, ChangeMode::Apply);
+    added.await.unwrap();
+    let appended = nodes[1].broker.append_to(&name, 1, plain_batch(&["a"]));
+    assert_eq!(appended.await.unwrap().partition, PartitionIndex(1));
 }
 
 #[tokio::test(start_paused = true)]

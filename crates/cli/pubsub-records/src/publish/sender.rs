@@ -283,6 +283,7 @@ impl Sender<'_> {
         match outcome {
             Ok(receipt) => {
                 self.batcher.done(&batch);
+                self.batcher.follow_growth(&receipt);
                 if receipt.receipt.duplicate {
                     self.progress.recognised += batch.lines.count();
                 }

@@ -2,12 +2,13 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use http_api::BatchReceipt;
 use model::{PartitionIndex, Record};
 use serde_json::Value;
-use sorted::Order as _;
+use sorted::{Order as _, SortedMap};
 use wire::Batch;
 
-use super::{BatchSettings, Batcher, ClosedBatch, RecordError};
+use super::{BatchSettings, Batcher, ClosedBatch, PartitionQueue, RecordError};
 
 /// A record that no server has stored.
 enum Unsent {
@@ -17,6 +18,13 @@ enum Unsent {
 }
 
 impl Batcher {
+    /// Also uses the partitions that a receipt reports as added, once no batch is in flight. The caller must give its records
+    /// ascending numbers.
+    pub fn follow_growth(&mut self, receipt: &BatchReceipt) {
+        let is_new = |count: &u32| *count > self.settings.partitions && self.fixed.is_none();
+        self.grown_to = self.grown_to.max(receipt.partition_count.filter(is_new));
+    }
+
     /// Continues with other settings. Keeps the queued records and those of the `refused` batches, in their order. No other
     /// batch may be in flight.
     pub(crate) fn repartition(
@@ -24,11 +32,33 @@ impl Batcher {
         settings: BatchSettings,
         refused: Vec<ClosedBatch>,
     ) -> Result<(), RecordError> {
-        let mut batches = refused;
-        for (partition, queue) in &mut self.queues {
-            queue.close(*partition);
-            batches.extend(queue.full.drain(..));
-        }
+        self.close_all();
+        self.requeue(settings, refused, SortedMap::new())
+    }
+
+    /// Spreads the queued records over more partitions. The producer id stays, so the sequence numbers continue.
+    pub(super) fn grow(&mut self, partitions: u32) {
+        self.grown_to = None;
+        self.close_all();
+        let queues = self.queues.iter();
+        let queues = queues.map(|(index, it)| (*index, it.emptied())).collect();
+        let settings = BatchSettings {
+            partitions,
+            ..self.settings
+        };
+        // After a failure, the records are still queued for the old partitions.
+        let requeued = self.requeue(settings, Vec::new(), queues);
+        debug_assert_eq!(requeued, Ok(()), "these records were queued before");
+    }
+
+    /// Adds the records of `batches` and all closed batches to empty `queues`. Changes nothing if it fails.
+    fn requeue(
+        &mut self,
+        settings: BatchSettings,
+        mut batches: Vec<ClosedBatch>,
+        queues: SortedMap<PartitionIndex, PartitionQueue>,
+    ) -> Result<(), RecordError> {
+        batches.extend(self.queues.values().flat_map(|it| &it.full).cloned());
         let mut unsent = Vec::new();
         for batch in batches {
             unsent.extend(records_of(batch)?);
@@ -46,6 +76,7 @@ impl Batcher {
             },
             fixed,
         );
+        next.queues = queues;
         for (line, record) in unsent {
             match record {
                 Unsent::Record(record) => next.push(line, &record)?,
@@ -70,6 +101,19 @@ impl Batcher {
             batch.bytes = line.to_string().into();
         }
         self.enqueue_alone(batch);
+    }
+}
+
+impl PartitionQueue {
+    /// Returns the state as if the closed batches had never been queued.
+    fn emptied(&self) -> Self {
+        let first = self.full.iter().find(|it| !it.has_id);
+        let first = first.and_then(|it| Batch::parse(it.bytes.clone()).ok()?.header().producer);
+        Self {
+            next: first.map_or(self.next, |it| it.base_sequence),
+            is_known: self.is_known,
+            ..Self::new()
+        }
     }
 }
 

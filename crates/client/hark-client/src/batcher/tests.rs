@@ -232,3 +232,30 @@ fn refused_and_queued_records_move_to_the_new_partitions_in_their_order() {
     );
     assert_eq!(batcher.bytes(), 0);
 }
+
+#[test]
+fn added_partitions_are_used_once_nothing_is_in_flight_and_the_sequence_continues() {
+    let settings = BatchSettings {
+        partitions: 1,
+        ..SETTINGS
+    };
+    let receipt = serde_json::json!({"topic": "t", "partition": 0, "offset": 0, "last_offset": 0,
+        "timestamp": 7, "mode": "leader", "epoch": 0, "copies": 1, "partition_count": 4});
+    let receipt = serde_json::from_value(receipt).unwrap();
+    let (stays, moves) = (key_of(0, "a"), key_of(2, "b"));
+    let mut batcher = Batcher::new(settings, None);
+    // Each of these records fills a batch.
+    for (line, key) in (1..).zip([moves, moves, moves, moves, stays]) {
+        batcher.push(line, &record(Some(key), BATCH_BYTES)).unwrap();
+    }
+    deliver(&mut batcher).unwrap();
+    let [second, third] = [(); 2].map(|()| batcher.next(true).unwrap());
+    batcher.done(&second);
+    batcher.follow_growth(&receipt);
+    assert_eq!(batcher.next(true), None);
+    batcher.done(&third);
+    let rest = std::iter::from_fn(|| deliver(&mut batcher)).map(|it| summary(&it));
+    let expected = [(2, 0, vec![(4, 4)]), (0, 3, vec![(5, 5)])];
+    assert_eq!(Vec::from_iter(rest), expected);
+    assert_eq!(batcher.bytes(), 0);
+}

@@ -334,6 +334,7 @@ impl Drop for InFlightGuard<'_> {
 const fn of_one_record(receipt: Receipt) -> BatchReceipt {
     BatchReceipt {
         last_offset: receipt.offset,
+        partition_count: None,
         receipt,
     }
 }

@@ -164,7 +164,9 @@ impl Session {
         let numbers = batch.lines.runs().flat_map(|(first, last)| first..=last);
         let replies = numbers.filter_map(|number| self.replies.remove(&number));
         match result {
-            Ok(BatchReceipt { receipt, .. }) => {
+            Ok(acknowledged) => {
+                self.batcher.follow_growth(&acknowledged);
+                let receipt = acknowledged.receipt;
                 for (offset, reply) in (receipt.offset..).zip(replies) {
                     // A batch's receipt has only its newest timestamp, so in a larger batch use each message's own.
                     let own = reply.timestamp.filter(|_| batch.lines.count() > 1);

@@ -114,11 +114,13 @@ pub(crate) fn batch_receipt(
     topic: &TopicName,
     of_batch: &broker::Receipt,
     records: u32,
+    partition_count: Option<u32>,
 ) -> BatchReceipt {
     let last = u64::from(records).saturating_sub(1);
     BatchReceipt {
         receipt: receipt(topic, of_batch),
         last_offset: of_batch.offset.saturating_add(last).get(),
+        partition_count,
     }
 }
 
