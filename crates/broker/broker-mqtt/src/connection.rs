@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
-use model::{Instant, Timestamp};
+use model::{Instant, Slot, Timestamp};
 use mqtt::coordinator::{Disconnection, Request};
-use mqtt::session::{InboundPacket, Input, Options, OutboundPacket, Output, Session};
+use mqtt::session::{Home, InboundPacket, Input, Options, OutboundPacket, Output, Session};
 use mqtt::{Refusal, StartCursors, StoredSession};
 use tokio::time::{Sleep, sleep};
 
@@ -68,9 +68,14 @@ impl MqttConnection {
         ends: StartCursors,
     ) -> Self {
         let (service, handle) = (&registration.service, &registration.handle);
+        let slot = service.node.own_slot().map_or(u32::MAX, |it| it.0);
+        let home = match handle.is_local() {
+            true => Home::Node(Slot(slot)),
+            false => Home::Cluster,
+        };
         let mut this = Self {
             is_resumed: stored.header.is_resumed,
-            session: Session::new(service.node.now(), stored, options),
+            session: Session::new(service.node.now(), stored, home, options),
             jobs: Jobs::default(),
             sources: Sources::new(service, ends),
             memberships: Memberships::default(),

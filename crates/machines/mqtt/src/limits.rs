@@ -4,6 +4,8 @@
 pub const RECEIVE_MAX: u16 = 1024;
 /// The open publishes towards a client, however many it allows.
 pub const WINDOW_MAX: u16 = 256;
+/// The same for a persistent session in a node's local log, if it has a subscription with QoS 2.
+pub const LOCAL_WINDOW_MAX: u16 = 15;
 pub const ALIASES_MAX: u16 = 16;
 pub const SUBSCRIPTIONS_MAX: usize = 10_000;
 /// The stored size of a session's subscriptions. Keeps a whole session within one batch.

@@ -5,6 +5,7 @@
 
 mod incoming;
 mod outgoing;
+mod packet_ids;
 mod protocol;
 mod saving;
 mod subscribing;
@@ -19,6 +20,7 @@ use wire::Cursor;
 
 use self::incoming::Receiver;
 use self::outgoing::Window;
+pub use self::packet_ids::Home;
 pub use self::protocol::{
     InboundPacket, Input, LeaseId, OutboundPacket, OutboundPublish, Output, Publication,
     RetainHandling, SubscriptionRequest,
@@ -52,10 +54,20 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(now: Instant, stored: StoredSession, options: Options) -> Self {
+    pub fn new(now: Instant, stored: StoredSession, home: Home, options: Options) -> Self {
         let (header, progress) = (stored.header, stored.progress);
         let mut saver = Saver::new(now, header.expiry.is_persistent());
         let seed = header.connection.seed();
+        let mut window = Window::new(
+            progress.outgoing,
+            progress.last_packet_id,
+            (&header, home),
+            options.window,
+            &mut saver,
+        );
+        for subscription in stored.subscriptions.values() {
+            window.prepare_for(subscription.options.qos);
+        }
         Self {
             subscription_bytes: stored.subscriptions.values().map(|it| it.size()).sum(),
             subscriptions: stored.subscriptions,
@@ -70,12 +82,7 @@ impl Session {
                 seed,
                 options.receive_max,
             ),
-            window: Window::new(
-                progress.outgoing,
-                progress.last_packet_id,
-                options.window,
-                &mut saver,
-            ),
+            window,
             saver,
             outputs: VecDeque::new(),
         }

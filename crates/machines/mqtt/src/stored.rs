@@ -197,6 +197,10 @@ impl StoredSession {
 }
 
 impl SessionProgress {
+    /// The `last_packet_id` of a session whose client may hold other QoS 2 ids than those in `outgoing`, or hold those for other
+    /// messages.
+    pub const UNKNOWN_PACKET_ID: u16 = u16::MAX;
+
     pub(crate) fn has_cursor(&self, topic: &TopicName, cursor: &Cursor) -> bool {
         (self.cursors.iter()).any(|it| it.0 == *topic && it.1 == *cursor)
     }

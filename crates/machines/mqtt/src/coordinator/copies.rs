@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use super::table::header_size;
 use super::{Coordinator, Disconnection, Reply, StateRecord};
 use crate::fanout::earliest;
-use crate::{ClientId, ConnectionId, SessionHeader, StoredSession};
+use crate::{ClientId, ConnectionId, SessionHeader, SessionProgress, StoredSession};
 
 impl Coordinator {
     pub(super) fn export(&self, client: &str) -> Reply {
@@ -19,7 +19,7 @@ impl Coordinator {
     pub(super) fn import(
         &mut self,
         client: ClientId,
-        copy: StoredSession,
+        mut copy: StoredSession,
         is_known: bool,
     ) -> Reply {
         let new = &copy.header;
@@ -61,6 +61,8 @@ impl Coordinator {
             Some(old) if old.header.is_online() => reply = Reply::Occupied(old.header.connection),
             Some(_) => {}
         }
+        // The copy may lack exchanges that this coordinator has begun.
+        copy.progress.last_packet_id = SessionProgress::UNKNOWN_PACKET_ID;
         self.write(StateRecord::Session(client, Box::new(copy)));
         reply
     }

@@ -2,14 +2,21 @@
 //!
 //! With QoS 2, the packet id and position are saved before PUBLISH, and the receipt before PUBREL. So no crash sends the message
 //! under another id, or after its release.
+//!
+//! That does not hold for a session from another coordinator, because its client may have continued with a different copy. It
+//! releases all ids before it uses one, and sends its open QoS 2 messages as new ones. They may arrive twice, but none is dropped.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use super::packet_ids::{Home, PacketIds};
 use super::saving::{Saver, Urgency};
 use super::{LeaseId, OutboundPacket, OutboundPublish};
-use crate::{Delivery, InFlightPublish, PacketId, Position, PublishStage, Qos, SharedMessage};
+use crate::{
+    Delivery, InFlightPublish, PacketId, Position, PublishStage, Qos, SessionHeader,
+    SessionProgress, SharedMessage,
+};
 
 #[derive(Debug)]
 pub(super) struct Window {
@@ -18,7 +25,17 @@ pub(super) struct Window {
     /// The number of slots that this connection has yet to resend.
     unsent: usize,
     size: usize,
-    last_id: u16,
+    ids: PacketIds,
+    held: HeldIds,
+}
+
+/// The session's knowledge of the QoS 2 ids that its client holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum HeldIds {
+    Known,
+    Unknown,
+    /// All ids are released, and the next PUBREC confirms that. Some clients send no PUBCOMP for an id that they do not hold.
+    Releasing,
 }
 
 #[derive(Debug)]
@@ -35,28 +52,40 @@ impl Window {
     pub(super) fn new(
         stored: Vec<InFlightPublish>,
         last_id: u16,
+        (header, home): (&SessionHeader, Home),
         size: u16,
         saver: &mut Saver,
     ) -> Self {
-        let slots =
-            VecDeque::from_iter(
-                stored
-                    .into_iter()
-                    .map(|InFlightPublish { id, stage }| Slot {
-                        id,
-                        is_sent: stage == PublishStage::Released,
-                        stage,
-                        lease: None,
-                    }),
-            );
+        let slots = stored
+            .into_iter()
+            .map(|InFlightPublish { id, stage }| Slot {
+                id,
+                is_sent: stage == PublishStage::Released,
+                stage,
+                lease: None,
+            });
+        let slots = VecDeque::from_iter(slots);
         for slot in slots.iter().filter(|it| it.is_sent) {
             saver.send(release(slot.id));
         }
-        Self {
+        let is_lasting = header.is_resumed || header.expiry.is_persistent();
+        let mut window = Self {
             unsent: slots.iter().filter(|it| !it.is_sent).count(),
             slots,
             size: size.into(),
-            last_id,
+            ids: PacketIds::new(is_lasting.then_some(home), last_id, header.connection),
+            held: HeldIds::Known,
+        };
+        if header.is_resumed && !home.knows_held_ids(last_id) {
+            window.give_up_ids(saver);
+        }
+        window
+    }
+
+    /// Narrows the window to the ids that messages with this QoS can have.
+    pub(super) fn prepare_for(&mut self, qos: Qos) {
+        if qos == Qos::ExactlyOnce {
+            self.size = self.size.min(self.ids.exact_count());
         }
     }
 
@@ -76,7 +105,7 @@ impl Window {
         saver: &mut Saver,
     ) -> Option<LeaseId> {
         let qos = delivery.grant.qos;
-        let id = (qos > Qos::AtMostOnce).then(|| self.next_id());
+        let id = (qos > Qos::AtMostOnce).then(|| self.next_id(qos, saver));
         if let Some(id) = id {
             let stage = PublishStage::Published(delivery.entry.position, delivery.grant.clone());
             self.slots.push_back(Slot {
@@ -117,24 +146,16 @@ impl Window {
     ) {
         for (id, entry) in entries {
             // The client may have acknowledged the message while it was read.
-            let Some(slot) = self.slots.iter_mut().find(|it| it.id == id && !it.is_sent) else {
-                continue;
-            };
-            let PublishStage::Published(_, grant) = slot.stage.clone() else {
+            let slot = self.slots.iter().find(|it| it.id == id && !it.is_sent);
+            let Some(PublishStage::Published(_, grant)) = slot.map(|it| it.stage.clone()) else {
                 continue;
             };
             match entry {
-                Some(entry) => {
-                    (slot.is_sent, self.unsent) = (true, self.unsent - 1);
-                    let delivery = Delivery { entry, grant };
-                    saver.send(OutboundPacket::Publish(OutboundPublish {
-                        delivery,
-                        id: Some(id),
-                        is_duplicate: true,
-                    }));
-                }
+                Some(entry) => self.send_again(id, Delivery { entry, grant }, saver),
                 // The client may hold the id, and only a PUBREL frees it.
-                None if grant.qos == Qos::ExactlyOnce => self.on_receipt(id, true, saver),
+                None if grant.qos == Qos::ExactlyOnce && self.held == HeldIds::Known => {
+                    self.on_receipt(id, true, saver);
+                }
                 None => drop(self.discard(id, saver)),
             }
         }
@@ -160,6 +181,11 @@ impl Window {
                 self.unsent -= usize::from(!slot.is_sent);
                 (slot.stage, slot.is_sent) = (PublishStage::Released, true);
                 saver.send_after_save(release(id));
+                if self.held == HeldIds::Releasing
+                    && !self.slots.iter().any(Slot::awaits_exact_resend)
+                {
+                    self.held = HeldIds::Known;
+                }
             }
             None => saver.send(OutboundPacket::PubRel {
                 id,
@@ -182,7 +208,47 @@ impl Window {
             id: it.id,
             stage: it.stage.clone(),
         });
-        (stored.collect(), self.last_id)
+        let last_id = match self.held {
+            HeldIds::Known => self.ids.last(),
+            _ => SessionProgress::UNKNOWN_PACKET_ID,
+        };
+        (stored.collect(), last_id)
+    }
+
+    fn send_again(&mut self, stored_id: PacketId, delivery: Delivery, saver: &mut Saver) {
+        let qos = delivery.grant.qos;
+        let is_duplicate = qos < Qos::ExactlyOnce || self.held == HeldIds::Known;
+        let id = match is_duplicate {
+            true => stored_id,
+            false => self.next_id(qos, saver),
+        };
+        if let Some(slot) = self.slots.iter_mut().find(|it| it.id == stored_id) {
+            (slot.id, slot.is_sent) = (id, true);
+            self.unsent -= 1;
+        }
+        let packet = OutboundPacket::Publish(OutboundPublish {
+            delivery,
+            id: Some(id),
+            is_duplicate,
+        });
+        match is_duplicate {
+            true => saver.send(packet),
+            false => saver.send_after_save(packet),
+        }
+    }
+
+    /// Releases the ids of the open QoS 2 messages. These keep their places under provisional ids until they are sent again.
+    fn give_up_ids(&mut self, saver: &mut Saver) {
+        self.held = HeldIds::Unknown;
+        let open = self.slots.iter().filter(|it| it.awaits_exact_resend());
+        for old in Vec::from_iter(open.map(|it| it.id)) {
+            self.prepare_for(Qos::ExactlyOnce);
+            saver.send(release(old));
+            let new = self.next_id(Qos::AtLeastOnce, saver);
+            if let Some(slot) = self.slots.iter_mut().find(|it| it.id == old) {
+                slot.id = new;
+            }
+        }
     }
 
     fn remove(
@@ -206,15 +272,25 @@ impl Window {
         slot.lease
     }
 
-    fn next_id(&mut self) -> PacketId {
-        loop {
-            self.last_id = self.last_id.wrapping_add(1);
-            if let Some(id) =
-                PacketId::new(self.last_id).filter(|id| self.slots.iter().all(|it| it.id != *id))
-            {
-                return id;
+    fn next_id(&mut self, qos: Qos, saver: &mut Saver) -> PacketId {
+        let is_free = |id| self.slots.iter().all(|it| it.id != id);
+        if qos < Qos::ExactlyOnce {
+            return self.ids.next_common(is_free);
+        }
+        if self.held == HeldIds::Unknown {
+            self.held = HeldIds::Releasing;
+            for id in self.ids.exact().filter(|it| is_free(*it)) {
+                saver.send(release(id));
             }
         }
+        self.ids.next_exact(is_free)
+    }
+}
+
+impl Slot {
+    /// Returns true for a QoS 2 message that waits to be sent again.
+    fn awaits_exact_resend(&self) -> bool {
+        !self.is_sent && has_qos(&self.stage, Qos::ExactlyOnce)
     }
 }
 

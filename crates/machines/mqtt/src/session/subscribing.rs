@@ -61,11 +61,11 @@ impl Session {
         after: Option<ByteString>,
     ) {
         self.is_reading = false;
-        // The subscription may have ended or begun again during the read.
+        // The subscription may have ended or begun again during the read, and a new one may have narrowed the window.
         let Some(current) = self
             .replays
             .front_mut()
-            .filter(|it| *it == replay && !self.is_closing)
+            .filter(|it| *it == replay && !self.is_closing && entries.len() <= self.window.room())
         else {
             return;
         };
@@ -133,6 +133,7 @@ impl Session {
                     after: None,
                 }));
         }
+        self.window.prepare_for(options.qos);
         self.subscriptions.insert(filter, Arc::clone(&new));
         self.outputs.push_back(Output::Attach(Arc::clone(&new)));
         Ok((

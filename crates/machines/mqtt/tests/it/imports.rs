@@ -225,5 +225,7 @@ fn an_older_revision_changes_nothing_and_a_new_session_needs_room() {
     assert_eq!(import(&mut hub, &copy, false), Reply::Done);
     (copy.header.revision, copy.progress) = (0, SessionProgress::default());
     assert_eq!(import(&mut hub, &copy, true), Reply::Done);
-    assert_eq!(hub.session(), edge.session());
+    let mut expected = edge.session().unwrap().clone();
+    expected.progress.last_packet_id = SessionProgress::UNKNOWN_PACKET_ID;
+    assert_eq!(hub.session(), Some(&expected));
 }

@@ -10,6 +10,7 @@ mod catch_up;
 mod coordinator;
 mod fixtures;
 mod formats;
+mod held_ids;
 mod imports;
 mod log;
 mod page;

@@ -3,7 +3,7 @@
 use model::Instant;
 use mqtt::coordinator::{Reply, Request};
 use mqtt::session::{
-    InboundPacket, Input, Options, OutboundPacket, Output, RetainHandling, Session,
+    Home, InboundPacket, Input, Options, OutboundPacket, Output, RetainHandling, Session,
     SubscriptionRequest,
 };
 use mqtt::{
@@ -22,6 +22,7 @@ fn resume(progress: SessionProgress) -> Session {
     Session::new(
         Instant::ZERO,
         stored,
+        Home::Cluster,
         Options {
             window: 2,
             receive_max: Some(2),
