@@ -7,11 +7,13 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::support::{Answer, Node, Process, SESSION, Signal, next_line, node, run, signal, until};
+use crate::support::{
+    Answer, Node, Process, SESSION, Signal, lines, next_line, node, run, signal, until,
+};
 
-fn publish(node: &Node, options: &str, lines: &str) {
+fn publish(node: &Node, options: &str, input: &str) {
     let publish = format!("pub jobs {options}");
-    node.run_with_input(&publish, lines).exits(0);
+    node.run_with_input(&publish, input).exits(0);
 }
 
 fn exec(node: &Node, directory: &Path, command: &str, options: &str) -> Answer {
@@ -219,4 +221,79 @@ fn a_stopping_member_first_runs_the_messages_that_later_ones_overtook() {
     let mut ran = Vec::from_iter(answer.stdout.lines());
     ran.sort_unstable();
     assert_eq!((ran, committed(&node)), (vec!["1", "2", "3"], Some(3)));
+}
+
+/// Logs each message. The first of the key `slow` blocks until the file `go` exists.
+const SLOW_KEY: &str = "read -r n; [ $HARK_KEY != slow ] || until [ -e go ]; do sleep 0.05; done; \
+                        echo $n >>$HARK_TOPIC.$HARK_KEY";
+
+fn spawn_slow_key(node: &Node, directory: &Path, options: &str) -> Process {
+    let mut sub = node.hark(&format!("sub {options} --from earliest --jobs 2 --exec"));
+    Process(sub.arg(SLOW_KEY).current_dir(directory).spawn().unwrap())
+}
+
+fn until_logged(directory: &Path, log: &str, count: usize) {
+    let logged = || fs::read_to_string(directory.join(log)).unwrap_or_default();
+    until(log, || logged().lines().count() >= count);
+    assert_eq!(logged(), lines(0..count), "{log}");
+}
+
+#[test]
+fn a_slow_key_delays_no_other_topic() {
+    let (_directory, node) = node();
+    node.run_with_input("pub a --key slow", &lines(0..230))
+        .exits(0);
+    node.run_with_input("pub b --key quick", &lines(0..230))
+        .exits(0);
+    for options in ["a b --until end", "*", "a b --until end -g g", "* -g h"] {
+        let directory = test_support::memory_dir().unwrap();
+        let directory = directory.path();
+        let mut sub = spawn_slow_key(&node, directory, options);
+        until_logged(directory, "b.quick", 230);
+        if options.contains('*') {
+            let new = format!("new{}", options.len());
+            node.run_with_input(&format!("pub {new} --key quick"), &lines(0..5))
+                .exits(0);
+            until_logged(directory, &format!("{new}.quick"), 5);
+        }
+        fs::write(directory.join("go"), "").unwrap();
+        until_logged(directory, "a.slow", 230);
+        if options.contains('*') {
+            signal(&sub.0, Signal::TERM);
+        }
+        assert_eq!(sub.0.wait().unwrap().code(), Some(0), "{options}");
+        until_logged(directory, "b.quick", 230);
+    }
+}
+
+#[test]
+fn a_paused_topic_is_handed_over_without_a_repeat() {
+    let (directory, node) = node();
+    let directory = directory.path();
+    node.ok("topic create a --partitions 2");
+    for (topic, key) in [("a -p 0", "slow"), ("a -p 1", "slow"), ("b", "quick")] {
+        let range = if topic == "a -p 1" { 150..300 } else { 0..150 };
+        node.run_with_input(&format!("pub {topic} --key {key}"), &lines(range))
+            .exits(0);
+    }
+    let options = format!("a b -g g --session-timeout {SESSION:?}");
+    let _first = spawn_slow_key(&node, directory, &options);
+    until_logged(directory, "b.quick", 150);
+    let _second = spawn_slow_key(&node, directory, &options);
+    until("both members have partitions", || {
+        let group = node.group("g");
+        let members = group["members"].as_array().into_iter().flatten();
+        members
+            .filter(|it| it["assignment"]["a"].is_array())
+            .count()
+            == 2
+    });
+    node.run_with_input("pub b --key quick", &lines(150..160))
+        .exits(0);
+    until_logged(directory, "b.quick", 160);
+    fs::write(directory.join("go"), "").unwrap();
+    until("all is committed", || node.group("g")["lag"] == 0);
+    let logged = fs::read_to_string(directory.join("a.slow")).unwrap();
+    let distinct = sorted::SortedSet::from_iter(logged.lines());
+    assert_eq!((logged.lines().count(), distinct.len()), (300, 300));
 }

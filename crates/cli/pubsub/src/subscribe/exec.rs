@@ -5,6 +5,7 @@
 
 mod command;
 mod failed_topic;
+mod paused;
 mod polling;
 mod process;
 mod queue;
@@ -29,6 +30,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use self::command::CommandHandler;
 pub(super) use self::command::{Invocation, Phase, check_started, place};
 use self::failed_topic::FailedTopic;
+use self::paused::PausedTopics;
 use self::polling::Committing;
 pub(super) use self::process::{KILL_AFTER, SIGNAL_BASE};
 use self::queue::{Job, JobEnd, Queue};
@@ -50,11 +52,16 @@ struct Runner {
     queue: Queue,
     /// Without a group: the cursor of the last poll response.
     cursor: Option<String>,
-    /// In a group: the topics of the last poll response, and its positions in the member's partitions.
+    /// The topics of the last poll response. Without a group, they are known only if topics can be paused.
     topics: Topics,
+    /// In a group: the positions of the last poll response in the member's partitions.
     fetched: Option<Positions>,
     /// The `after` cursor that the poll in flight has sent: the position from which it reads.
     after: Option<Positions>,
+    /// The topics that the poll in flight leaves out.
+    paused: PausedTopics,
+    /// In a group: the time and the generation of the last response for all topics.
+    last_full_poll: Option<(Instant, Option<u32>)>,
     revocations: Revocations,
     /// Whether the server is of an earlier release that always reads from the group's commits.
     reads_at_commits: bool,
@@ -129,6 +136,8 @@ impl Runner {
             topics: Topics::new(reader.topic.clone()),
             fetched: None,
             after: None,
+            paused: PausedTopics::default(),
+            last_full_poll: None,
             revocations: Revocations::new(args.no_commit),
             reads_at_commits: false,
             idle: Idle::of(reader.origin),

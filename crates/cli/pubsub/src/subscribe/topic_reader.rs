@@ -148,7 +148,12 @@ impl TopicReader {
             Some(_) => self.topic.poll(max, wait),
             None => Request::poll(&self.topic, max, wait),
         };
-        let request = request
+        self.positioned(request, cursor)
+    }
+
+    /// Adds the position and the options of a poll without a group.
+    pub(super) fn positioned(&self, poll: Request, cursor: Option<&str>) -> Request {
+        let request = poll
             .query_opt("partition", self.partition_list())
             .query_opt("prefer", self.prefer.as_ref())
             .query_opt("order", self.is_by_time.then_some("hlc"));

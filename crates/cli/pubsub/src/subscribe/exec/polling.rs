@@ -1,5 +1,6 @@
 //! The requests of `--exec`: polls, which also serve as heartbeats, and commits.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,9 +8,10 @@ use hark_client::consumer::{POLL_WAIT, POLL_WAIT_BRIEF, Positions, Topics};
 use hark_client::{CallError, ErrorCode, Request};
 use http_api::PollAnswer;
 use terminal::exit::Outcome;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::{Event, Runner};
+use super::{Event, PausedTopics, Runner};
+use crate::subscribe::held_back::HeldBack;
 
 const RECORDS_MAX: usize = 100;
 
@@ -59,18 +61,31 @@ impl Runner {
     }
 
     pub(super) fn start_poll(&mut self) {
-        let is_full = self.is_stopping() || self.queue.waiting() >= RECORDS_MAX.max(self.jobs);
-        if self.is_polling || self.denied.is_some() || is_full && self.member.is_none() {
+        if self.is_polling || self.denied.is_some() {
             return;
+        }
+        let paused = self.topics_to_pause();
+        let is_full =
+            self.is_stopping() || self.queue.waiting() >= self.ahead_max() && paused.is_none();
+        if is_full && self.member.is_none() {
+            return;
+        }
+        self.paused = paused.unwrap_or_default();
+        // Only a poll of all topics hands over the revoked partitions of the paused ones.
+        let is_full_poll_due = !self.paused.is_empty() && self.is_full_poll_due();
+        if is_full_poll_due {
+            self.paused = PausedTopics::default();
         }
         let commit = self.commit_for_poll();
         // Poll briefly until a server responds: only a response pins the start offset and enables unlimited retries.
         let is_brief = !self.reader.retry.is_connected()
             || self.reader.until.is_some()
+            || !self.paused.is_empty()
             || self.queue.is_handing_over();
         let idle_wait = self.idle.due_in().unwrap_or(POLL_WAIT);
         let (pause, most, wait) = match &self.member {
             Some(member) if is_full => (member.heartbeat_interval(), 1, Duration::ZERO),
+            _ if is_full_poll_due => (self.pause, 1, Duration::ZERO),
             _ if commit.is_some() => (self.pause, RECORDS_MAX, Duration::ZERO),
             _ if is_brief => (self.pause, RECORDS_MAX, POLL_WAIT_BRIEF),
             _ => (self.pause, RECORDS_MAX, idle_wait),
@@ -89,6 +104,40 @@ impl Runner {
         });
     }
 
+    fn ahead_max(&self) -> usize {
+        RECORDS_MAX.max(self.jobs)
+    }
+
+    /// Returns true if a slow key can leave a job slot idle that another topic could use.
+    const fn can_pause_topics(&self) -> bool {
+        self.jobs > 1 && self.reader.topic.is_several()
+    }
+
+    /// Returns the topics to leave out if a job slot is idle although enough messages are fetched. Each topic with waiting
+    /// messages then has a running command, so `--jobs` bounds the memory.
+    fn topics_to_pause(&self) -> Option<PausedTopics> {
+        let is_starved = self.running < self.jobs && self.queue.waiting() >= self.ahead_max();
+        if !is_starved || !self.can_pause_topics() || self.is_stopping() {
+            return None;
+        }
+        let after = self.queue.after();
+        let position = |name: &str| {
+            let cursor = self.topics.cursor(name)?;
+            let own = after.as_ref().map(|it| it.of_topic(cursor.topic()));
+            Some((name.to_owned(), own.unwrap_or_else(|| cursor.clone())))
+        };
+        let blocked = self.queue.blocked_topics(self.ahead_max())?;
+        let paused = PausedTopics(blocked.into_iter().filter_map(position).collect());
+        paused.narrow(&self.reader.topic).map(|_| paused)
+    }
+
+    fn is_full_poll_due(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| {
+            let last = self.last_full_poll;
+            last.is_none_or(|(at, _)| at.elapsed() >= member.heartbeat_interval())
+        })
+    }
+
     /// Returns the positions that the next poll is to commit.
     fn commit_for_poll(&mut self) -> Option<Positions> {
         let is_due = match self.committing {
@@ -105,12 +154,22 @@ impl Runner {
     }
 
     fn poll(&self, most: usize, wait: Duration, commit: Option<&Positions>) -> Request {
+        let (max, wait) = (most as u64, self.reader.context.client.poll_wait(wait));
+        let paused = Some(&self.paused).filter(|it| !it.is_empty());
+        let narrowed = paused.and_then(|it| it.narrow(&self.reader.topic));
         let Some(member) = &self.member else {
             let cursor = self.cursor.as_deref();
-            return self.reader.standalone_poll(most as u64, wait, cursor);
+            if !self.can_pause_topics() {
+                return self.reader.standalone_poll(max, wait, cursor);
+            }
+            let selection = narrowed.as_ref().unwrap_or(&self.reader.topic);
+            return self.reader.positioned(selection.poll(max, wait), cursor);
         };
-        let limits = (most as u64, self.reader.context.client.poll_wait(wait));
-        member.identify(self.topics.member_poll(limits, commit, self.after.as_ref()))
+        let mut topics = Cow::Borrowed(&self.topics);
+        if let Some(narrowed) = narrowed {
+            topics.to_mut().selection = narrowed;
+        }
+        member.identify(topics.member_poll((max, wait), commit, self.after.as_ref()))
     }
 
     pub(super) async fn on_polled(
@@ -139,8 +198,23 @@ impl Runner {
             // Generation 0 means that the group's rebalance is still waiting for other members.
             return Ok(());
         }
+        let known = self.last_full_poll.and_then(|(_, generation)| generation);
+        if self.paused.is_empty() {
+            self.last_full_poll = Some((Instant::now(), answer.generation));
+        } else if answer.generation == known {
+            self.paused.complete(&mut answer)?;
+            // The cursor stands still for a slow key, not for a transaction.
+            self.reader.held_back = HeldBack::default();
+        } else {
+            // A rebalance concerns the paused topics too. The next poll reads these messages again.
+            self.last_full_poll = None;
+            return Ok(());
+        }
         self.reader.on_poll(&mut answer)?;
         if self.member.is_none() {
+            if self.can_pause_topics() {
+                self.topics = Topics::parse(&self.reader.topic, &answer)?;
+            }
             self.queue.extend(answer.records);
             self.cursor = Some(answer.cursor);
             return Ok(());

@@ -192,6 +192,21 @@ impl Queue {
         self.waiting.len()
     }
 
+    /// Returns the topics that have at least `min` waiting messages, or `None` unless all messages wait for their keys.
+    pub(super) fn blocked_topics(&self, min: usize) -> Option<Vec<&str>> {
+        let mut counts = SortedMap::<&str, usize>::new();
+        for job in &self.waiting {
+            let topic = job
+                .message
+                .topic
+                .as_deref()
+                .filter(|_| !self.is_free(job))?;
+            *counts.entry(topic).or_default() += 1;
+        }
+        counts.retain(|_, count| *count >= min);
+        Some(counts.into_keys().collect())
+    }
+
     /// Returns the position from which the next poll reads. It lists revoked partitions too, so that their new owners
     /// wait.
     pub(super) fn after(&self) -> Option<Positions> {
