@@ -68,6 +68,15 @@ impl Session {
         for subscription in stored.subscriptions.values() {
             window.prepare_for(subscription.options.qos);
         }
+        let mut receiver = Receiver::new(
+            progress.received,
+            progress.intents,
+            seed,
+            options.receive_max,
+        );
+        if home != Home::Cluster || !home.knows_held_ids(progress.last_packet_id) {
+            receiver.distrust_stored_ids();
+        }
         Self {
             subscription_bytes: stored.subscriptions.values().map(|it| it.size()).sum(),
             subscriptions: stored.subscriptions,
@@ -76,12 +85,7 @@ impl Session {
             is_reading: false,
             is_behind: false,
             is_closing: false,
-            receiver: Receiver::new(
-                progress.received,
-                progress.intents,
-                seed,
-                options.receive_max,
-            ),
+            receiver,
             window,
             saver,
             outputs: VecDeque::new(),
@@ -197,7 +201,14 @@ impl Session {
             }
             InboundPacket::PubComp(id) => return self.window.on_completion(id, saver),
             InboundPacket::TooLarge(id) => self.window.discard(id, saver),
-            request => return self.receiver.push(request, saver),
+            InboundPacket::Resend(id, message) => {
+                return (self.receiver).push(
+                    InboundPacket::Publish(Some(id), message),
+                    true,
+                    saver,
+                );
+            }
+            request => return self.receiver.push(request, false, saver),
         };
         self.outputs.extend(settled.map(Output::Settle));
     }

@@ -34,7 +34,10 @@ impl Aliases {
                 "a message needs a topic name or an alias",
             )?,
         }
-        Ok(InboundPacket::Publish(publish.packet_id, message(publish)?))
+        Ok(match publish.packet_id {
+            Some(id) if publish.dup => InboundPacket::Resend(id, message(publish)?),
+            id => InboundPacket::Publish(id, message(publish)?),
+        })
     }
 
     fn resolve(&mut self, alias: NonZeroU16, name: &str) -> Result<ByteString, Fault> {

@@ -32,6 +32,8 @@ pub(super) struct Receiver {
     unanswered: SortedMap<PacketId, usize>,
     received: SortedSet<PacketId>,
     intents: SortedMap<PacketId, PublishIntent>,
+    /// The open ids from earlier connections whose exchanges the client may have completed at another coordinator.
+    unverified: SortedSet<PacketId>,
     receive_max: Option<u16>,
     last_message: MessageId,
 }
@@ -80,9 +82,20 @@ impl Receiver {
             unanswered: SortedMap::new(),
             received: received.into_iter().collect(),
             intents: intents.into_iter().map(|it| (it.packet, it)).collect(),
+            unverified: SortedSet::new(),
             receive_max,
             last_message: MessageId(seed, 0),
         }
+    }
+
+    /// Makes a publish with one of the stored ids count as a repeat only if it has the DUP flag.
+    pub(super) fn distrust_stored_ids(&mut self) {
+        self.unverified = self
+            .received
+            .iter()
+            .chain(self.intents.keys())
+            .copied()
+            .collect();
     }
 
     pub(super) const fn queued_bytes(&self) -> usize {
@@ -93,13 +106,17 @@ impl Receiver {
         self.queue.is_empty() && matches!(self.step, Step::Idle)
     }
 
-    pub(super) fn push(&mut self, request: InboundPacket, saver: &mut Saver) {
+    pub(super) fn push(&mut self, request: InboundPacket, is_resend: bool, saver: &mut Saver) {
         match &request {
             // It need not wait for unrelated publishes, and would split their round.
             InboundPacket::PubRel(id) if !self.unanswered.contains_key(id) => {
                 return self.release(*id, saver);
             }
             InboundPacket::Publish(Some(id), message) if message.qos == Qos::ExactlyOnce => {
+                if self.unverified.remove(id) && !is_resend {
+                    self.received.remove(id);
+                    self.intents.remove(id);
+                }
                 let is_new = !self.received.contains(id) && !self.unanswered.contains_key(id);
                 if let Some(max) = self
                     .receive_max

@@ -21,6 +21,8 @@ pub struct LeaseId(pub u64);
 pub enum InboundPacket {
     /// Has an id unless its QoS is 0.
     Publish(Option<PacketId>, Message),
+    /// A publish with the DUP flag.
+    Resend(PacketId, Message),
     PubAck(PacketId),
     PubRec {
         id: PacketId,

@@ -1,6 +1,6 @@
 //! The paths of a session that the simulation's clients do not take.
 
-use model::Instant;
+use model::{Instant, Slot};
 use mqtt::coordinator::{Reply, Request};
 use mqtt::session::{
     Home, InboundPacket, Input, Options, OutboundPacket, Output, RetainHandling, Session,
@@ -15,6 +15,10 @@ use crate::fixtures::{CLIENT, Host, connect, connection, message};
 use crate::log::{cursor, link_id};
 
 fn resume(progress: SessionProgress) -> Session {
+    resume_at(Home::Cluster, progress)
+}
+
+fn resume_at(home: Home, progress: SessionProgress) -> Session {
     let mut host = Host::new(1);
     host.connect(connect(connection(1, 1), 100, None));
     let mut stored = host.session().unwrap().clone();
@@ -22,7 +26,7 @@ fn resume(progress: SessionProgress) -> Session {
     Session::new(
         Instant::ZERO,
         stored,
-        Home::Cluster,
+        home,
         Options {
             window: 2,
             receive_max: Some(2),
@@ -80,6 +84,37 @@ fn each_open_exchange_counts_once_against_the_receive_maximum() {
         let packet = session.poll_packet();
         let is_refusal = matches!(packet, Some(OutboundPacket::Disconnect(it)) if it.reason == RefusalReason::ReceiveMaximum);
         assert_eq!(is_refusal, is_refused, "{ids:?}");
+    }
+}
+
+#[test]
+fn an_id_whose_release_went_to_another_coordinator_does_not_hide_a_new_message() {
+    let (node, imported) = (Home::Node(Slot(1)), SessionProgress::UNKNOWN_PACKET_ID);
+    // The home, the last packet id, the DUP flag, and whether the message is new.
+    let rows = [
+        (node, 1, false, true),
+        (node, 1, true, false),
+        (Home::Cluster, imported, false, true),
+        (Home::Cluster, 1, false, false),
+    ];
+    for (home, last_packet_id, is_resend, is_new) in rows {
+        let progress = SessionProgress {
+            received: vec![id(1)],
+            last_packet_id,
+            ..SessionProgress::default()
+        };
+        let mut session = resume_at(home, progress);
+        let message = Message {
+            qos: Qos::ExactlyOnce,
+            ..message("a")
+        };
+        let packet = match is_resend {
+            true => InboundPacket::Resend(id(1), message),
+            false => InboundPacket::Publish(Some(id(1)), message),
+        };
+        session.handle(Instant::ZERO, Input::Packet(packet));
+        let begins_to_store = matches!(session.poll(), Some(Output::FindEnds(_)));
+        assert_eq!(begins_to_store, is_new, "{home:?} {is_resend}");
     }
 }
 

@@ -89,7 +89,7 @@ impl Client {
             self.held.clear();
             // The application publishes its unacknowledged messages again.
             self.outbox
-                .retain(|_, it| matches!(it, InboundPacket::Publish(..)));
+                .retain(|_, it| matches!(it, InboundPacket::Resend(..)));
         }
         if !self.is_subscribed {
             socket.send(subscribe(self.qos, RetainHandling::Never));
@@ -137,12 +137,9 @@ impl Client {
         };
         let (id, message) = self.ledger.lock().on_published(message);
         self.note(format_args!("publishes {id} with {:?}", message.qos));
-        self.send_open(socket, id, InboundPacket::Publish(Some(id), message));
-    }
-
-    fn send_open(&mut self, socket: &Socket, id: PacketId, packet: InboundPacket) {
-        self.outbox.insert(id, packet.clone());
-        socket.send(packet);
+        self.outbox
+            .insert(id, InboundPacket::Resend(id, message.clone()));
+        socket.send(InboundPacket::Publish(Some(id), message));
     }
 
     fn on_packet(&mut self, socket: &Socket, packet: OutboundPacket) {
@@ -151,7 +148,8 @@ impl Client {
             OutboundPacket::PubAck(id, Ok(())) => self.on_acknowledged(id),
             OutboundPacket::PubRec(id, Ok(())) => {
                 self.on_acknowledged(id);
-                self.send_open(socket, id, InboundPacket::PubRel(id));
+                self.outbox.insert(id, InboundPacket::PubRel(id));
+                socket.send(InboundPacket::PubRel(id));
             }
             OutboundPacket::PubComp { id, .. } => drop(self.outbox.remove(&id)),
             OutboundPacket::PubRel { id, .. } => {
