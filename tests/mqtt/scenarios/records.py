@@ -194,6 +194,17 @@ def retained_messages_outlast_the_start_of_a_claim(scene: Scene) -> None:
     expect([it["name"] for it in listed], [scene.name(it) for it in "abde"], "the listed names")
     server.hark("topic", "delete", scene.prefix, "--yes")
     scene.subscriber().expect_only("old a", "old d")
+    server.hark("topic", "create", scene.prefix, "--mqtt-filter", scene.name("#"))
+    scene.subscriber().expect_only("old a", "old d")
+
+
+@scenario(GROUP)
+def retained_messages_end_with_the_default_topic(scene: Scene) -> None:
+    server = scene.own_node()
+    scene.connect().publish(scene.name("a"), "old", retain=True)
+    server.hark("topic", "delete", "mqtt", "--yes")
+    scene.connect().publish(scene.name("b"), "new", retain=True)
+    scene.subscriber().expect_only("new")
 
 
 @scenario("model/operators")

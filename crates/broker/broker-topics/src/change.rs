@@ -25,6 +25,7 @@ use catalog::{
 use futures_util::future::BoxFuture;
 use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
 use tokio::time::timeout;
+use wire::mqtt::{DEFAULT_TOPIC, RETAINED_SUFFIX};
 
 use super::Topics;
 use super::placement::overridden;
@@ -185,11 +186,12 @@ impl Topics {
         name: &TopicName,
         permit: Permit<'_>,
     ) -> Result<(), TopicError> {
-        let found = self.find_topic(name).await.map(|topic| topic.id);
-        let id = found.or_else(|error| self.being_restored(name).ok_or(error))?;
-        self.agree(name, Command::DeleteTopic { id }, permit)
-            .await?;
-        Ok(())
+        let id = match self.find_topic(name).await {
+            Ok(topic) => return self.delete_with_companion(&topic, permit).await,
+            Err(error) => self.being_restored(name).ok_or(error)?,
+        };
+        let command = Command::DeleteTopic { id };
+        self.agree(name, command, permit).await.map(drop)
     }
 
     /// Deletes a topic if its chain has this id.
@@ -203,8 +205,29 @@ impl Topics {
         if self.chain(&topic).id() != chain {
             return Err(TopicError::Replaced(name.into()));
         }
-        let command = Command::DeleteTopic { id: topic.id };
-        self.agree(name, command, permit).await.map(drop)
+        self.delete_with_companion(&topic, permit).await
+    }
+
+    /// Deletes a topic's retained MQTT messages first, so that no failure in between leaves them to the next topic of its name.
+    async fn delete_with_companion(
+        &self,
+        topic: &Topic,
+        permit: Permit<'_>,
+    ) -> Result<(), TopicError> {
+        let mut ids = vec![topic.id];
+        if topic.name.as_str() == DEFAULT_TOPIC
+            || self.node.catalog().mqtt_claim_of(topic.id).is_some()
+        {
+            self.refresh().await?;
+            let companion = format!("{}{RETAINED_SUFFIX}", topic.name).parse().ok();
+            let companion = companion.and_then(|it| self.by_name(&it));
+            ids.splice(..0, companion.map(|it| it.id));
+        }
+        for id in ids {
+            self.agree(&topic.name, Command::DeleteTopic { id }, permit)
+                .await?;
+        }
+        Ok(())
     }
 
     pub async fn configure_topic(
