@@ -63,7 +63,7 @@ pub(super) fn pack<'a>(
     now: Timestamp,
     is_deduplicated: impl Fn(&Record) -> bool,
 ) -> Result<(Vec<PartitionBatch>, Vec<Entry>), PublishError> {
-    let (max, mut spread) = (checked.topic.max_message_bytes(), checked.topic.spread());
+    let (max, mut spread) = (checked.bytes_max, checked.topic.spread());
     let mut entries = Vec::with_capacity(records.len());
     let (mut open, mut full, mut alone) = (SortedMap::new(), Vec::new(), Vec::new());
     for (requested, record) in records {

@@ -30,6 +30,8 @@ pub(super) struct CheckedPublish<'a> {
     pub(super) route: Route,
     pub(super) acks: Acks,
     pub(super) options: AppendOptions,
+    /// The size of the largest batch to build.
+    pub(super) bytes_max: usize,
     /// Notified when a local replica has assigned the offsets of a single batch.
     pub(super) placed: Option<&'a Notify>,
 }
@@ -81,6 +83,7 @@ impl PublishService {
             route,
             acks,
             options: AppendOptions::new(of_log),
+            bytes_max: topic.max_message_bytes(),
             placed: None,
         })
     }

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use wire::Batch;
 
-use super::check::{AppendOptions, check_size};
+use super::check::AppendOptions;
 use super::{AcceptedBatch, PublishService};
 use crate::forwarder::is_idempotent;
 
@@ -120,7 +120,7 @@ impl PublishService {
     }
 
     /// Appends batches forwarded by another node, in order. Each succeeds or fails on its own, because they come from
-    /// different publishers.
+    /// different publishers. That node has checked their sizes.
     pub(crate) async fn append_forwarded(
         &self,
         topic: &Topic,
@@ -130,10 +130,7 @@ impl PublishService {
     ) -> Vec<AppendOutcome> {
         let mut accepted = Vec::with_capacity(batches.len());
         for batch in batches {
-            accepted.push(match check_size(topic, &batch) {
-                Ok(()) => self.accept_forwarded(topic, partition, batch, acks).await,
-                Err(error) => Err(error),
-            });
+            accepted.push(self.accept_forwarded(topic, partition, batch, acks).await);
         }
         let mut outcomes = Vec::with_capacity(accepted.len());
         for accepted in accepted {

@@ -32,11 +32,13 @@ use super::rpc::{QUERY_TIMEOUT, Request, Response};
 const LOOKUP_PERIOD: Duration = ID_WINDOW.saturating_mul(2);
 
 impl PublishService {
+    /// Publishes records in batches of up to `bytes_max`.
     pub fn publish_with_ids<'a>(
         &'a self,
         topic: &'a Arc<Topic>,
         mut publish: Publish,
         acks: Acks,
+        bytes_max: usize,
         permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<PublishOutcome, PublishError>> {
         Box::pin(async move {
@@ -49,7 +51,9 @@ impl PublishService {
             publish.records.retain(|_| is_new.next() == Some(true));
             let (mut new, mut refusal) = (Vec::new().into_iter(), None);
             if !publish.records.is_empty() {
-                let published = self.publish_to(topic, publish, acks, permit).await?;
+                let published = self
+                    .publish_to(topic, publish, acks, bytes_max, permit)
+                    .await?;
                 (new, refusal) = (published.receipts.into_iter(), published.refusal);
             }
             let mut receipts = Vec::with_capacity(earlier.len());

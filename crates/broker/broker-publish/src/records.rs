@@ -54,9 +54,13 @@ impl PublishService {
                 has_ids |= check_id(record).inspect_err(|_| self.count_refusal())?;
             }
             let topic = self.topics.topic_to_publish(&publish.topic, permit).await?;
+            let max = topic.max_message_bytes();
             match has_ids {
-                true => self.publish_with_ids(&topic, publish, acks, permit).await,
-                false => self.publish_to(&topic, publish, acks, permit).await,
+                true => {
+                    self.publish_with_ids(&topic, publish, acks, max, permit)
+                        .await
+                }
+                false => self.publish_to(&topic, publish, acks, max, permit).await,
             }
         })
     }
@@ -66,9 +70,13 @@ impl PublishService {
         topic: &Arc<Topic>,
         mut publish: Publish,
         acks: Acks,
+        bytes_max: usize,
         permit: Permit<'_>,
     ) -> Result<PublishOutcome, PublishError> {
-        let checked = &self.check(topic, acks).await?;
+        let checked = &CheckedPublish {
+            bytes_max,
+            ..self.check(topic, acks).await?
+        };
         let now = checked.time(self.node.time());
         if checked.may_have_later(now) {
             Box::pin(self.date_records(topic, &mut publish.records, now)).await;

@@ -52,12 +52,13 @@ impl Log {
         self.stored.replica().is_none()
     }
 
-    /// Fails if a write is known to be unable to commit, so that the index stays in step with the log.
+    /// Fails if a write is known to be unable to commit, so that the index stays in step with the log. The log may use the
+    /// disk's headroom, which [`Scheduler`] denies to new messages.
     pub(super) fn check_writable(&self) -> Result<(), PublishError> {
         if self.node.is_closed() || !self.stored.is_current() {
             return Err(deposed());
         }
-        match (self.node.health(), self.stored.replica()) {
+        match (self.node.store.health(), self.stored.replica()) {
             (Health::Full, _) => Err(PublishError::Full),
             (Health::Failed(why), _) => Err(PublishError::store_failed(why)),
             (Health::Ok, None) => Ok(self.node.registration.check_not_replaced()?),

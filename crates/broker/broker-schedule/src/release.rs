@@ -16,7 +16,9 @@ use broker_partitions::metadata::provisional::AdoptionStage;
 use broker_partitions::topic::Topic;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use model::limits::BATCH_BYTES_MAX;
 use model::{ErrorCode, PartitionIndex, TopicId};
+use seglog::Health;
 use tasks::Backoff;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::sleep;
@@ -174,6 +176,12 @@ impl Scheduler {
         if messages.is_empty() && unfinished.is_none() {
             return Ok(false);
         }
+        // A release that must fail would end the time for cancelling, and its retries would use up the headroom.
+        let is_stored_here =
+            !topic.needs_leaders() || topic.indexes().any(|it| topic.led(it).is_some());
+        if is_stored_here && self.node.health() == Health::Full {
+            return Err(PublishError::Full);
+        }
         let unreadable = |error| PublishError::LeaderUnavailable(Outage::from(error));
         let ends = self.ends_of(topic, &messages).await.map_err(unreadable)?;
         if let Some(release) = &unfinished {
@@ -210,9 +218,14 @@ impl Scheduler {
                 partition,
                 records: part.iter().map(|it| to_publish(&it.message)).collect(),
             };
-            let published =
-                self.publish
-                    .publish_with_ids(topic, publish, Acks::Usual, Permit::Node);
+            // Their sizes were checked when they were accepted, and the topic's limit may have fallen since.
+            let published = self.publish.publish_with_ids(
+                topic,
+                publish,
+                Acks::Usual,
+                BATCH_BYTES_MAX,
+                Permit::Node,
+            );
             let (mut receipts, refusal) = match published.await {
                 Ok(published) => (published.receipts.into_iter(), published.refusal),
                 Err(refusal) => (Vec::new().into_iter(), Some(refusal)),

@@ -9,6 +9,7 @@ use broker_partitions::topic::Topic;
 use broker_remote::RpcError;
 use broker_remote::version::VERSION_OF_QUEUES;
 use model::{NodeId, TopicId};
+use seglog::Health;
 use sorted::SortedSet;
 use tokio::time::timeout;
 
@@ -166,6 +167,9 @@ impl Scheduler {
                 };
                 let held = self.held();
                 let admit = |count| {
+                    if count > 0 && self.node.health() == Health::Full {
+                        return Err(PublishError::Full.into());
+                    }
                     if count > 0 && !is_transfer {
                         self.check_limits(held.0 + count, held.1 + bytes)?;
                     }

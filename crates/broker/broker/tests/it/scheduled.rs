@@ -9,8 +9,9 @@ use broker::{
     TopicChanges, set_id,
 };
 use model::{Mode, PartitionIndex, TopicName};
-use seglog::{AppendError, Health, Reader as _, Store as _};
+use seglog::{AppendError, DiskSpace, Health, Reader as _, Store as _};
 use test_broker::{eventually, options, until};
+use tokio::time::sleep;
 
 use crate::calls::Calls as _;
 use crate::fixtures::{assert_code, poll, record, texts, time, topic};
@@ -18,6 +19,13 @@ use crate::memory::MemoryStore;
 use crate::node::{Engine, Node, on_both_engines};
 
 const HOUR: Duration = Duration::from_secs(3600);
+/// Has only a part of its headroom left.
+const FULL: DiskSpace = DiskSpace {
+    used_bytes: 750_000_000,
+    free_bytes: 50_000_000,
+};
+/// The time within which all nodes know of a full disk.
+const MEASUREMENT: Duration = Duration::from_secs(30);
 
 on_both_engines!(messages_survive_a_restart_and_arrive_in_order);
 
@@ -81,6 +89,14 @@ async fn expect(broker: &Broker, name: &TopicName, delivered: &[&str], left: &[&
     until(read, |read| read.as_ref().is_ok_and(|it| it == delivered))
         .await
         .unwrap();
+}
+
+async fn lower_size_limit(broker: &Broker, name: &TopicName) {
+    let changes = TopicChanges {
+        max_message_bytes: Some(Some(2_000)),
+        ..TopicChanges::default()
+    };
+    broker.configure_topic(name, changes).await.unwrap();
 }
 
 async fn messages_survive_a_restart_and_arrive_in_order(engine: Engine) {
@@ -184,6 +200,35 @@ async fn a_full_disk_refuses_new_messages_and_loses_none() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn messages_can_be_cancelled_in_the_headroom_of_a_disk() {
+    for mode in [Mode::Leader, Mode::Gossip] {
+        let (node, store) = Node::in_memory().await;
+        let (broker, name) = (&node.broker, &node.add_topic("t", 1).await);
+        if mode == Mode::Gossip {
+            broker.switch(name, mode, None).await;
+        }
+        for text in ["kept", "early", "overdue"] {
+            delay(broker, name, text, HOUR).await;
+        }
+        store.set_space(FULL);
+        sleep(MEASUREMENT).await;
+        assert_code!(
+            schedule(broker, name, delayed("new", HOUR)).await,
+            "disk_full"
+        );
+        broker.cancel_scheduled(name, "early").await.unwrap();
+        pass(&node, HOUR);
+        sleep(MEASUREMENT).await;
+        broker.cancel_scheduled(name, "overdue").await.unwrap();
+        store.set_space(DiskSpace {
+            free_bytes: 1 << 40,
+            ..FULL
+        });
+        expect(broker, name, &["kept"], &[]).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_clock_jump_releases_messages_only_once_it_has_lasted() {
     let (node, name) = (Node::on_memory(&MemoryStore::new()).await, topic("t"));
     delay(&node.broker, &name, "later", HOUR).await;
@@ -248,26 +293,35 @@ async fn messages_follow_their_topic_through_changes_but_not_a_deletion() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_accepted_message_is_delivered_after_its_topic_has_lowered_the_size_limit() {
+    let node = Node::on_memory(&MemoryStore::new()).await;
+    let (broker, name, text) = (&node.broker, &topic("t"), "x".repeat(100_000));
+    let mut large = delayed("large", HOUR);
+    large.record.value = Some(text.clone().into());
+    let messages = vec![delayed("a", HOUR), large, delayed("b", HOUR)];
+    broker.schedule(name, messages, Acks::Usual).await.unwrap();
+    lower_size_limit(broker, name).await;
+    pass(&node, HOUR);
+    expect(broker, name, &["a", &text, "b"], &[]).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_message_that_its_topic_refuses_waits_and_blocks_no_other() {
     let node = Node::on_memory(&MemoryStore::new()).await;
     let (broker, name) = (&node.broker, &topic("t"));
-    let mut large = delayed("large", HOUR);
-    large.record.value = Some(vec![b'x'; 100_000].into());
-    let messages = vec![delayed("a", HOUR), large, delayed("b", HOUR)];
-    broker.schedule(name, messages, Acks::Usual).await.unwrap();
-    let limit = |bytes| TopicChanges {
-        max_message_bytes: Some(bytes),
-        ..TopicChanges::default()
-    };
+    let messages = ["a", "taken", "b"].map(|it| delayed(it, HOUR));
     broker
-        .configure_topic(name, limit(Some(2_000)))
+        .schedule(name, messages.to_vec(), Acks::Usual)
         .await
         .unwrap();
+    let mut other = delayed("taken", HOUR).record;
+    other.value = Some("other".into());
+    // The message is due, but the scheduler has not run yet.
     pass(&node, HOUR);
-    expect(broker, name, &["a", "b"], &["large"]).await;
-    broker.configure_topic(name, limit(None)).await.unwrap();
+    node.submit(broker::Publish::new(name, vec![other])).await;
+    expect(broker, name, &["other", "a", "b"], &["taken"]).await;
     pass(&node, HOUR);
-    expect(broker, name, &["a", "b", &"x".repeat(100_000)], &[]).await;
+    expect(broker, name, &["other", "a", "b", "taken"], &[]).await;
 }
 
 #[tokio::test(start_paused = true)]

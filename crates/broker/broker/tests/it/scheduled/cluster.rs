@@ -7,7 +7,7 @@ use broker::{Acks, NodeChange, NodeState, ScheduleError};
 use model::{NodeId, TopicName};
 use test_broker::{eventually, options, until};
 
-use super::{HOUR, delay, delayed, expect, schedule, waiting};
+use super::{FULL, HOUR, MEASUREMENT, delay, delayed, expect, lower_size_limit, schedule, waiting};
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::fixtures::{assert_code, replicated_topic, three_replicas, topic};
@@ -47,6 +47,20 @@ async fn a_new_leader_delivers_what_was_not_cancelled() {
     let stale = nodes[holder].cancel_scheduled(&name, "new");
     let stale = tokio::time::timeout(SOON, stale).await;
     assert_ne!(stale, Ok(Err(ScheduleError::Unknown)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_a_full_disk_delivers_to_other_leaders_despite_a_lowered_size_limit() {
+    let (_hub, nodes, name, holder) = replicated().await;
+    let (other, text) = (&nodes[(holder + 1) % 3].broker, "x".repeat(100_000));
+    let mut large = delayed("large", 2 * MEASUREMENT);
+    large.record.value = Some(text.clone().into());
+    schedule(other, &name, large).await.unwrap();
+    lower_size_limit(other, &name).await;
+    nodes[holder].store.set_space(FULL);
+    tokio::time::sleep(2 * MEASUREMENT).await;
+    expect(other, &name, &[&text], &["later"]).await;
+    assert_eq!(nodes[holder].monitor().scheduled().messages, 1);
 }
 
 #[tokio::test(start_paused = true)]
