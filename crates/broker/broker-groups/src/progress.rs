@@ -23,10 +23,10 @@ use broker_partitions::topic::GossipTopic;
 use broker_remote::RpcClient;
 use broker_remote::version::VERSION_OF_COMPACTION;
 use broker_topics::Topics;
-use broker_topics::internal::PROGRESS_ID;
+use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 use catalog::Command;
 use groups::GroupName;
-use model::{NodeId, Offset, PartitionId, PartitionIndex, Record};
+use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Record};
 use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
@@ -258,7 +258,9 @@ pub(crate) struct ProgressExchange {
 
 impl ProgressExchange {
     async fn run(&self, mut stopped: RevisionWatcher) {
+        let mut catalogs = self.node.cluster.changes();
         loop {
+            catalogs.mark_unchanged();
             self.track_down_nodes();
             self.read_progress().await;
             self.progress.prune(&self.node.catalog());
@@ -268,15 +270,21 @@ impl ProgressExchange {
                 biased;
                 () = stopped.changed() => return,
                 () = self.progress.changed.notified() => {}
+                Ok(()) = catalogs.changed(), if self.topics.gossip_by_id(PROGRESS_ID).is_none() => {}
                 () = sleep(CHECK_INTERVAL) => {}
             }
             sleep(LINGER).await;
         }
     }
 
-    /// Creating the topic needs a majority. Without it, an edge node that is away would forget its groups' commits at a restart.
+    /// Creating the topic needs a majority. Without it, a node that is cut off would forget its groups' commits at a restart.
     async fn prepare_to_work_alone(&self) {
-        if self.node.cluster.is_edge()
+        let catalog = self.node.catalog();
+        // The first gossip topic creates `__subscriptions`. With the default mode, one may appear without a majority.
+        let may_gossip = catalog.topic_by_id(SUBSCRIPTIONS_ID).is_some()
+            || self.node.options.default_mode == Mode::Gossip;
+        if may_gossip
+            && catalog.nodes().count() > 1
             && self.node.can_propose()
             && self.topics.gossip_by_id(PROGRESS_ID).is_none()
             && let Ok(Err(why)) =

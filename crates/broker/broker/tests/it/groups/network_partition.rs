@@ -136,3 +136,22 @@ async fn both_sides_of_a_partition_keep_consuming() {
     read_until(&mut members, &mut last, 50).await;
     assert!(last.values().all(|times| *times == 1), "{last:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_first_commits_of_a_cluster_survive_a_restart_without_a_majority() {
+    let (hub, mut nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let node = nodes.pop().unwrap();
+    hub.part([node.id]);
+    hub.move_to_minority(node.id);
+    node.send_texts(&name, &["a"]).await;
+    let mut members = [Member::new(&node, &name, "one")];
+    read_until(&mut members, &mut SortedMap::new(), 1).await;
+    node.close().await;
+
+    let node = hub.restart(hub.crash(node), test_broker::options()).await;
+    node.send_texts(&name, &["b"]).await;
+    let mut seen = SortedMap::new();
+    read_until(&mut [Member::new(&node, &name, "one")], &mut seen, 1).await;
+    assert_eq!(Vec::from_iter(seen.keys()), ["b"]);
+}
