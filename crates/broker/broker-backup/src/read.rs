@@ -99,6 +99,7 @@ impl Backups {
                 if !skips_unavailable {
                     return Err(error);
                 }
+                self.measure_survivors(&open, &led, &mut link.logs).await;
                 unavailable.extend(led.into_iter().map(|it| open.partition_id(it)));
             }
         }
@@ -154,6 +155,45 @@ impl Backups {
         failed
     }
 
+    /// Gives partitions whose leader does not answer the replica that knows of the most committed records.
+    async fn measure_survivors(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: &[PartitionIndex],
+        logs: &mut [SavedLog],
+    ) {
+        let hubs = self.node.live_hubs();
+        for (node, held) in self.replicas_on(&hubs, topic).await {
+            for held in held
+                .iter()
+                .flatten()
+                .filter(|it| partitions.contains(&it.index))
+            {
+                let end = held.held_from().unwrap_or(held.extent.end);
+                let end = end.min(self.topics.read_limit(topic, held.index));
+                let log = logs.get_mut(held.index.0 as usize);
+                if let Some(log) = log.filter(|it| it.end < end) {
+                    (log.start, log.end) = (held.extent.start.min(end), end);
+                    log.holders = vec![node];
+                }
+            }
+        }
+    }
+
+    /// Returns a topic's replicas on this node and on `others`, with `None` for a node that does not answer.
+    async fn replicas_on(
+        &self,
+        others: &[NodeId],
+        topic: &Topic,
+    ) -> Vec<(NodeId, Option<Vec<LogExtent>>)> {
+        let calls = others.iter().map(async |node| {
+            let held = broker_read::rpc::logs(&self.remote, *node, topic.id).await;
+            (*node, held.ok())
+        });
+        let local = topic.replicas().map(|it| LogExtent::of(&it)).collect();
+        [vec![(self.node.id(), Some(local))], join_all(calls).await].concat()
+    }
+
     /// Returns the bounds of partitions that this node leads. Waits for those records that only this node has so far,
     /// because `acks=leader` has acknowledged them.
     pub(crate) async fn led_bounds(
@@ -182,17 +222,12 @@ impl Backups {
 
     /// Combines the replicas of all nodes. Returns the nodes that did not answer although their logs may have grown.
     async fn measure_origin_logs(&self, topic: &GossipTopic, logs: &mut [SavedLog]) -> Vec<NodeId> {
-        let (me, catalog) = (self.node.id(), self.node.catalog());
+        let catalog = self.node.catalog();
         let mut others = self.node.others();
         others.order_by_key(|node| catalog.is_edge(*node));
-        let calls = others
-            .iter()
-            .map(|node| broker_read::rpc::logs(&self.remote, *node, topic.id));
-        let local = Ok(topic.replicas().map(|it| LogExtent::of(&it)).collect());
-        let remote = others.iter().copied().zip(join_all(calls).await);
         let mut unreachable = Vec::new();
-        for (node, held) in [(me, local)].into_iter().chain(remote) {
-            let Ok(held) = held else {
+        for (node, held) in self.replicas_on(&others, topic).await {
+            let Some(held) = held else {
                 unreachable.push(node);
                 continue;
             };
@@ -219,7 +254,7 @@ impl Backups {
         unreachable
     }
 
-    /// Reads an origin log from the first holder that has the offset intact, or else from the one that skips the least.
+    /// Reads a log from the first holder that has the offset intact, or else from the one that skips the least.
     pub(crate) async fn read_from_holders(
         &self,
         read: ReadLogRequest,
@@ -260,7 +295,8 @@ impl Backups {
             .topics
             .by_id(read.log.topic)
             .ok_or_else(|| crate::unknown_topic(read.log))?;
-        let replica = led_locally(&topic, index)?;
+        let held = topic.replica(index).filter(|_| !read.holders.is_empty());
+        let replica = held.map_or_else(|| led_locally(&topic, index), Ok)?;
         let limit = self.topics.read_limit(&topic, index);
         memory.take(&self.node.budget, PAGE_BYTES).await;
         loop {

@@ -3,6 +3,7 @@
 //! ```text
 //! manifest       the last finished run; replaced at once
 //! manifest.copy  the same, in case of damage
+//! problems.ID    how the run with this id is incomplete or inconsistent, if it is
 //! unfinished     what later runs have copied so far
 //! data/XX/NAME   batches, delayed messages or MQTT sessions; never changed
 //! ```
@@ -28,6 +29,8 @@ use crate::{Keys, hex, random};
 
 const MANIFEST: &str = "manifest";
 const MANIFEST_COPY: &str = "manifest.copy";
+/// A prefix. The problems are not in the manifest, so that release 0.3.0 can read it.
+const PROBLEMS: &str = "problems.";
 const UNFINISHED: &str = "unfinished";
 const DATA: &str = "data";
 const MAGIC: &[u8; 8] = b"HARKBACK";
@@ -133,6 +136,14 @@ impl Directory {
         first
     }
 
+    /// Returns the ways in which the run that wrote `manifest` is incomplete or inconsistent.
+    pub fn problems(&self, manifest: &Manifest) -> Vec<String> {
+        match self.read_if_present(&problems_of(manifest)) {
+            Ok(problems) => problems.map(|it| it.value).unwrap_or_default(),
+            Err(why) => vec![format!("the list of its problems is lost: {why}")],
+        }
+    }
+
     pub fn progress(&self) -> Outcome<Option<Opened<BackupProgress>>> {
         self.read_if_present(UNFINISHED)
     }
@@ -146,7 +157,10 @@ impl Directory {
     }
 
     /// Makes `manifest` the backup, and deletes the files that it does not list.
-    pub fn finish(&self, manifest: &Manifest) -> Outcome {
+    pub fn finish(&self, manifest: &Manifest, problems: &[String]) -> Outcome {
+        if !problems.is_empty() {
+            self.write(&problems_of(manifest), &problems.to_vec())?;
+        }
         self.write(MANIFEST, manifest)?;
         self.write(MANIFEST_COPY, manifest)?;
         let listed = manifest
@@ -155,6 +169,7 @@ impl Directory {
             .flat_map(|it| it.files())
             .chain(&manifest.sessions)
             .map(name_of)
+            .chain([problems_of(manifest)])
             .collect();
         self.delete_all_but(&listed).while_doing(format!(
             "delete the outdated files in {}",
@@ -310,6 +325,11 @@ impl Directory {
 
     fn delete_all_but(&self, listed: &SortedSet<String>) -> io::Result<()> {
         fs::remove_file(self.path.join(UNFINISHED))?;
+        for name in names_in(&self.path)? {
+            if name.starts_with(PROBLEMS) && !listed.contains(&name) {
+                fs::remove_file(self.path.join(name))?;
+            }
+        }
         let is_hex = |name: &str, digits| {
             name.len() == digits && name.bytes().all(|it| it.is_ascii_hexdigit())
         };
@@ -334,6 +354,10 @@ impl Directory {
 pub(crate) fn name_of(file: &DataFile) -> String {
     let (group, rest) = file.name.split_at(1);
     format!("{DATA}/{}/{}", hex(group), hex(rest))
+}
+
+fn problems_of(manifest: &Manifest) -> String {
+    format!("{PROBLEMS}{}", hex(&manifest.id))
 }
 
 fn private_directory(path: &Path) -> io::Result<()> {

@@ -97,14 +97,18 @@ pub fn plans(topic: &SavedTopic, at: Timestamp, cut: Option<&Cut>) -> Vec<LogPla
             topic: link.id,
             index: PartitionIndex(index),
         };
-        plans.extend((0..).map(id).zip(&link.logs).map(|(id, log)| LogPlan {
-            topic: topic.name.clone(),
-            id,
-            log: log.clone(),
-            at,
-            is_compacted: topic.is_compacted,
-            ends: ends.clone(),
-            cut: cut.filter(|_| ends.is_none()).map(|it| it.of(id)),
+        plans.extend((0..).map(id).zip(&link.logs).map(|(id, log)| {
+            LogPlan {
+                topic: topic.name.clone(),
+                id,
+                log: log.clone(),
+                at,
+                is_compacted: topic.is_compacted,
+                ends: ends.clone(),
+                cut: cut
+                    .filter(|_| ends.is_none() && log.holders.is_empty())
+                    .map(|it| it.of(id)),
+            }
         }));
     }
     plans
@@ -359,6 +363,10 @@ impl From<CallError> for CopyError {
 impl LogPlan {
     pub const fn id(&self) -> PartitionId {
         self.id
+    }
+
+    pub const fn end(&self) -> Offset {
+        self.log.end
     }
 
     pub const fn nothing_copied(&self) -> CopiedLog {

@@ -8,7 +8,8 @@ pub mod save;
 
 use archive::CopiedTopic;
 use model::TopicName;
-use terminal::exit::Failure;
+use terminal::exit::{Exit, Failure, Outcome};
+use terminal::output::{Out, note};
 
 /// Adds a topic's name to a failure.
 fn in_topic(name: &TopicName) -> impl FnOnce(Failure) -> Failure {
@@ -19,4 +20,19 @@ fn in_topic(name: &TopicName) -> impl FnOnce(Failure) -> Failure {
 fn selector_of(copied: &CopiedTopic) -> String {
     let time = system::rfc3339(copied.copied.as_millis());
     format!("{}@{time}", copied.topic.name)
+}
+
+/// Warns of each problem of a backup run, and fails if there is one. `rest` says what that means for the other contents.
+fn fail_for(problems: &[String], out: &mut Out, rest: &str) -> Outcome {
+    if problems.is_empty() {
+        return Ok(());
+    }
+    out.flush()?;
+    for problem in problems {
+        note(&format!("hark: warning: {problem}"));
+    }
+    Err(Failure::new(
+        Exit::Incomplete,
+        format!("the backup is incomplete or inconsistent, as the warnings of its run say; {rest}"),
+    ))
 }

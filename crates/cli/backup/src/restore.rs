@@ -30,7 +30,7 @@ use user_input::settings::Settings;
 
 use self::groups::Relocation;
 use self::select::Selected;
-use crate::in_topic;
+use crate::{fail_for, in_topic};
 
 /// The number of topics, and of logs, that are restored at once. Each log holds a file in memory.
 const AT_ONCE: usize = 8;
@@ -80,6 +80,8 @@ struct Summary {
     mqtt_sessions: Option<usize>,
     users: usize,
     rules: usize,
+    /// The ways in which the backup is incomplete or inconsistent.
+    problems: Vec<String>,
 }
 
 /// The state of one run.
@@ -153,7 +155,8 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
     let summary = run.meter.during(restored).await.inspect_err(|_| {
         note("hark: the restore is not finished, and its topics stay hidden; the same command continues it");
     })?;
-    out.show_text(&summary, || summary.text())
+    out.show_text(&summary, || summary.text())?;
+    fail_for(&summary.problems, &mut out, "the restore is finished")
 }
 
 /// Checks the files of the `wanted` topics, and shows the contents.
@@ -167,7 +170,15 @@ async fn list(
     check(directory, &topics).await?;
     let sessions = check_sessions(directory, &manifest.sessions).await?;
     let mut out = Out::new(settings.format)?;
-    contents::show(manifest, sessions, is_encrypted, &topics, &mut out)
+    let problems = directory.problems(manifest);
+    contents::show(
+        (manifest, &problems),
+        sessions,
+        is_encrypted,
+        &topics,
+        &mut out,
+    )?;
+    fail_for(&problems, &mut out, "all the rest can be restored")
 }
 
 fn read_manifest(directory: &Directory) -> Outcome<Opened<Manifest>> {
@@ -240,6 +251,7 @@ impl Run {
             delayed_messages: topics.iter().map(|it| it.delayed).sum(),
             mqtt_sessions: (sessions > 0).then_some(sessions),
             users: users - kept.len(),
+            problems: self.directory.problems(manifest),
             groups,
             rules,
         })

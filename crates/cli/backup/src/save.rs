@@ -150,8 +150,9 @@ async fn update(
         let kept = run.states_to_keep(&manifest.topics);
         manifest.topics.extend(kept);
     }
-    directory.finish(&manifest)?;
-    Ok(run.summary(&manifest))
+    let summary = run.summary(&manifest);
+    directory.finish(&manifest, &summary.problems)?;
+    Ok(summary)
 }
 
 /// Returns the manifest of the last finished run, and the logs of unfinished ones.

@@ -143,7 +143,7 @@ pub struct TopicState {
     pub at: Timestamp,
     /// The nodes that may hold further messages of a gossip topic.
     pub unreachable: Vec<NodeId>,
-    /// The partitions whose extent is unknown, because their leader did not answer.
+    /// The partitions whose leader did not answer. Each has the committed extent of another replica, which is its holder, or none.
     pub unavailable: Vec<PartitionId>,
     /// The last time at which records may have been deleted other than by retention.
     pub deleted_at: Option<Timestamp>,
@@ -172,7 +172,7 @@ pub struct LogCut {
 pub struct ReadLogRequest {
     pub log: PartitionId,
     pub from: Offset,
-    /// The [holders](crate::contents::SavedLog::holders) of an origin log.
+    /// The [holders](crate::contents::SavedLog::holders) of a log that is not read from a leader.
     pub holders: Vec<NodeId>,
     /// The ends up to which the backup reads the origin logs of the link. Of a batch that two of them have before those
     /// ends, only the copy that groups read is returned.

@@ -3,6 +3,7 @@
 //!
 //! Backups outlive releases, so existing entries must never change.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -123,6 +124,7 @@ pub fn reread(bytes: &Bytes) -> Vec<(&'static str, Vec<u8>)> {
         ("batches", again::<Vec<Batch>>(bytes)),
         ("delayed", again::<Vec<DelayedMessage>>(bytes)),
         ("sessions", again::<Vec<SavedSession>>(bytes)),
+        ("problems", again::<Vec<String>>(bytes)),
     ];
     kinds
         .into_iter()

@@ -41,7 +41,7 @@ pub struct SavedChainLink {
 pub struct SavedLog {
     pub start: Offset,
     pub end: Offset,
-    /// The nodes that store an origin log, in the order in which to ask them. Empty in leader mode.
+    /// The nodes that store an origin log, in the order in which to ask them. Empty in leader mode, unless no leader answers.
     pub holders: Vec<NodeId>,
 }
 

@@ -17,6 +17,8 @@ struct Contents {
     rules: usize,
     mqtt_sessions: usize,
     topics: Vec<Row>,
+    /// The ways in which the backup is incomplete or inconsistent.
+    problems: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -32,7 +34,7 @@ struct Row {
 }
 
 pub(super) fn show(
-    manifest: &Manifest,
+    (manifest, problems): (&Manifest, &[String]),
     mqtt_sessions: usize,
     encrypted: bool,
     topics: &[&CopiedTopic],
@@ -56,6 +58,7 @@ pub(super) fn show(
         rules: manifest.access.rules.len(),
         mqtt_sessions,
         topics: rows.collect(),
+        problems: problems.to_vec(),
     };
     out.show_text(&contents, || contents.text())
 }
@@ -87,8 +90,12 @@ impl Contents {
             0 => String::new(),
             count => format!("{}, ", counted(count as u64, "MQTT session")),
         };
+        let state = match self.problems.is_empty() {
+            true => "intact",
+            false => "undamaged but incomplete or inconsistent",
+        };
         format!(
-            "{}\nthe {}encrypted backup of {} is intact, and has {sessions}{users} and {rules}",
+            "{}\nthe {}encrypted backup of {} is {state}, and has {sessions}{users} and {rules}",
             table.text(),
             if self.encrypted { "" } else { "un" },
             rfc3339(self.begun_ms)

@@ -1,14 +1,19 @@
 //! Keeps what a mistake may have removed from the cluster, until `--prune`: a deleted topic, and the last state of one that has
 //! lost records other than by its usual retention. Such a state shares its files with the current one.
+//!
+//! Some clients, such as Kafka Streams, delete records all the time, so the number of states of one topic is limited.
 
 use archive::CopiedTopic;
 use catalog::RETENTION_POLICY;
-use sorted::SortedMap;
+use sorted::{SortedMap, SortedSet};
 use terminal::output::note;
 
 use super::Run;
 use super::topic::logs_of;
 use crate::selector_of;
+
+/// The number of a topic's latest states that stay. Of the earlier ones, only the largest does.
+const LATEST_STATES: usize = 2;
 
 impl Run {
     /// Returns the topics of the last run that must stay beside the `current` ones.
@@ -25,7 +30,7 @@ impl Run {
                 }
                 let (name, selector) = (&earlier.topic.name, selector_of(earlier));
                 note(&format!(
-                    "hark: warning: records of '{name}' were deleted, or its retention has changed; until --prune, \
+                    "hark: warning: records of '{name}' were deleted, or its retention has changed; \
                      `hark restore --topic {selector} --as NAME` brings back its earlier state"
                 ));
             }
@@ -34,6 +39,7 @@ impl Run {
                 ..earlier.clone()
             });
         }
+        thin_out(&mut kept);
         kept
     }
 
@@ -61,6 +67,23 @@ impl Run {
         deleted_at >= Some(earlier.copied) && has_lost_records(earlier, now)
             || has_new_settings && earlier.records() > 0
     }
+}
+
+/// Keeps the latest states of each topic, which come first, and the one with the most records among the others.
+fn thin_out(states: &mut Vec<CopiedTopic>) {
+    let mut places = SortedMap::<_, Vec<usize>>::new();
+    for (at, state) in states.iter().enumerate() {
+        places.entry(state.topic.id()).or_default().push(at);
+    }
+    let mut surplus = SortedSet::new();
+    for places in places.values() {
+        let earlier = places.iter().skip(LATEST_STATES).copied();
+        let size = |at: &usize| states.get(*at).map(CopiedTopic::records);
+        let largest = earlier.clone().max_by_key(size);
+        surplus.extend(earlier.filter(|at| Some(*at) != largest));
+    }
+    let mut is_surplus = (0..).map(|at| surplus.contains(&at));
+    states.retain(|_| is_surplus.next() == Some(false));
 }
 
 fn has_lost_records(earlier: &CopiedTopic, now: &CopiedTopic) -> bool {

@@ -3,8 +3,8 @@
 use archive::{CopiedTopic, Manifest};
 use serde::Serialize;
 use sorted::SortedMap;
-use terminal::exit::{Exit, Failure, Outcome};
-use terminal::output::{Out, note};
+use terminal::exit::Outcome;
+use terminal::output::Out;
 use terminal::text::{counted, joined};
 use terminal::units::Size;
 
@@ -20,7 +20,7 @@ pub(super) struct Summary {
     /// The nodes whose unsent gossip messages the backup lacks.
     unreachable_nodes: Vec<u16>,
     /// The ways in which the backup is incomplete or inconsistent.
-    problems: Vec<String>,
+    pub(super) problems: Vec<String>,
     #[serde(skip)]
     pub(super) is_past_cut: bool,
 }
@@ -60,18 +60,8 @@ impl Run {
 impl Summary {
     /// Prints the summary. Fails if the backup has problems.
     pub(super) fn show(&self, out: &mut Out) -> Outcome {
-        for problem in &self.problems {
-            note(&format!("hark: warning: {problem}"));
-        }
         out.show_text(self, || self.text())?;
-        if self.problems.is_empty() {
-            return Ok(());
-        }
-        out.flush()?;
-        Err(Failure::new(
-            Exit::Incomplete,
-            "the backup is incomplete or inconsistent, as the warnings say; all the rest can be restored",
-        ))
+        crate::fail_for(&self.problems, out, "all the rest can be restored")
     }
 
     fn text(&self) -> String {

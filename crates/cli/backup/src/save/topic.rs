@@ -1,4 +1,4 @@
-//! Copies one topic. A partition that is unavailable keeps its records from the last run.
+//! Copies one topic. A partition without a leader is copied from another replica, or keeps its records from the last run.
 
 use archive::contents::SavedLog;
 use archive::{CopiedLog, CopiedTopic, Request, Response, TopicState};
@@ -7,13 +7,13 @@ use backup_records::log::{self, CopyError, Cut, LogPlan};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{ErrorCode, TopicName};
 use sorted::{SortedMap, SortedSet};
-use terminal::exit::Failure;
 use terminal::text::joined;
 
 use super::{AT_ONCE, Run};
 
 /// The number of partitions that a problem names.
 const NAMED_MAX: usize = 10;
+const NO_LEADER: &str = "no leader answers, so the backup may lack the latest messages";
 
 impl Run {
     pub(super) async fn copy_topic(
@@ -36,23 +36,30 @@ impl Run {
             log::plans(&topic, at, cut),
             SortedSet::from_iter(state.unavailable),
         );
+        let earlier_logs = logs_of(earlier);
+        // Each result has the copy if there is a new one, and the reason if the log is not copied to its end.
         let copies = stream::iter(&plans).map(async |plan: &LogPlan| {
-            if unavailable.contains(&plan.id()) {
-                return Ok(Err(Failure::failed("no leader answers")));
+            let leaderless = unavailable.contains(&plan.id());
+            let leaderless = leaderless.then(|| NO_LEADER.to_owned());
+            let saved_end = earlier_logs.get(&plan.id()).map(|(_, it)| it.end);
+            if leaderless.is_some() && plan.end() <= saved_end.unwrap_or_default() {
+                return Ok((None, leaderless));
             }
             match self.copier.copy_log(plan).await {
-                Err(CopyError::Unavailable(why)) => Ok(Err(why)),
-                copied => copied.map(Ok),
+                Err(CopyError::Unavailable(why)) => Ok((None, Some(why.message))),
+                copied => copied.map(|it| (Some(it), leaderless)),
             }
         });
         let copies: Vec<_> = copies.buffered(AT_ONCE).try_collect().await?;
 
-        let (earlier_logs, mut failed) = (logs_of(earlier), SortedMap::<String, Vec<_>>::new());
+        let mut failed = SortedMap::<String, Vec<_>>::new();
         let extents = topic.links.iter_mut().flat_map(|it| &mut it.logs);
         let mut logs = Vec::with_capacity(plans.len());
-        for ((plan, copy), extent) in plans.iter().zip(copies).zip(extents) {
-            let (log, copied_extent) = copy.unwrap_or_else(|why| {
-                failed.entry(why.message).or_default().push(plan.id().index);
+        for ((plan, (copy, why)), extent) in plans.iter().zip(copies).zip(extents) {
+            if let Some(why) = why {
+                failed.entry(why).or_default().push(plan.id().index);
+            }
+            let (log, copied_extent) = copy.unwrap_or_else(|| {
                 let earlier = earlier_logs.get(&plan.id());
                 let earlier = earlier.map(|(log, extent)| ((*log).clone(), (*extent).clone()));
                 earlier.unwrap_or_else(|| (plan.nothing_copied(), SavedLog::default()))
@@ -68,7 +75,7 @@ impl Run {
             };
             let indexes = joined(indexes.iter().take(NAMED_MAX), ", ");
             self.copier.report(format!(
-                "could not copy topic '{name}', partition {indexes}{more}: {why}"
+                "could not copy all of topic '{name}', partition {indexes}{more}: {why}"
             ));
         }
         Ok(CopiedTopic {

@@ -43,6 +43,27 @@ async fn the_records_of_an_emptied_topic_stay_until_they_are_pruned() {
 }
 
 #[tokio::test]
+async fn a_topic_that_is_trimmed_all_the_time_keeps_its_latest_states_and_its_largest() {
+    let (temp, node) = single(&[]).await;
+    let dir = temp.path().join("backup");
+    run(&node.url(), "topic create t --partitions 1").ok();
+    let mut end = 0;
+    for count in [1, 9, 2, 3, 4, 5, 6] {
+        let trim = json!({"partition": 0, "before": end});
+        node.post("/admin/topics/t/delete-records", Some(trim))
+            .await
+            .unwrap();
+        publish(&node, "t", end..end + count).await;
+        end += count;
+        summary(&node, "backup", &dir, "");
+    }
+    let contents = summary(&node, "restore", &dir, "--check");
+    let states = contents["topics"].as_array().unwrap().iter();
+    let records = Vec::from_iter(states.map(|it| it["records"].as_u64().unwrap()));
+    assert_eq!(records, [6, 5, 4, 9]);
+}
+
+#[tokio::test]
 async fn retention_needs_no_pruning() {
     let (temp, node) = single(&["--retention-interval", "100ms"]).await;
     let dir = temp.path().join("backup");
@@ -94,11 +115,25 @@ async fn an_unavailable_partition_keeps_its_earlier_records_and_stops_no_other()
         .fails(9, &format!("topic 'split', partition {}", 1 - kept));
 
     let (_temp, target) = single(&[]).await;
-    summary(&target, "restore", &dir, "");
+    for options in [" --check", ""] {
+        run(
+            &target.url(),
+            &format!("restore {}{options}", dir.display()),
+        )
+        .fails(9, &format!("topic 'split', partition {}", 1 - kept));
+    }
     assert_eq!(
         messages(&records(&target, "split", 3).await),
         numbered(0..3)
     );
+
+    source.up().await.unwrap();
+    summary(&source.nodes[0], "backup", &dir, "");
+    assert_eq!(
+        summary(&target, "restore", &dir, "--check")["problems"],
+        json!([])
+    );
+    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 3);
 }
 
 #[tokio::test]
@@ -109,19 +144,34 @@ async fn a_node_without_a_majority_saves_what_it_has() {
     run(&server, "topic create orders --partitions 3").ok();
     publish(&source.nodes[0], "orders", 0..3).await;
     summary(&source.nodes[0], "backup", &dir, "");
+    for number in 3..6 {
+        run(
+            &server,
+            &format!("pub orders m{number} --partition {}", number % 3),
+        )
+        .ok();
+    }
+    until("the survivor knows that they are committed", async || {
+        read(&source.nodes[0], "orders", "from=earliest&prefer=0")
+            .await
+            .0
+            .len()
+            == 6
+    })
+    .await;
     source.nodes[1..].iter_mut().for_each(|it| it.kill());
     publish(&source.nodes[0], "sales", 0..5).await;
     run(&server, &format!("backup {} --retry-for 1s", dir.display()))
         .fails(9, "no majority of its voters");
 
     let (_temp, target) = single(&[]).await;
-    summary(&target, "restore", &dir, "");
+    run(&target.url(), &format!("restore {}", dir.display())).fails(9, "no leader answers");
     assert_eq!(
         messages(&records(&target, "sales", 5).await),
         numbered(0..5)
     );
     assert_eq!(
-        messages(&records(&target, "orders", 3).await),
-        numbered(0..3)
+        messages(&records(&target, "orders", 6).await),
+        numbered(0..6)
     );
 }

@@ -202,5 +202,8 @@ async fn a_run_keeps_the_delayed_messages_of_a_node_that_is_down() {
     run(&source.nodes[0].url(), &format!("backup {}", dir.display()))
         .fails(9, "node 2 did not answer");
     let (_temp, target) = single(&[]).await;
-    assert_eq!(summary(&target, "restore", &dir, "")["delayed_messages"], 2);
+    let restore = format!("restore {} --output json", dir.display());
+    let (code, printed, _) = run(&target.url(), &restore).output();
+    let restored: Value = serde_json::from_str(&printed).unwrap();
+    assert_eq!((code, &restored["delayed_messages"]), (9, &json!(2)));
 }
