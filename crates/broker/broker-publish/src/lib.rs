@@ -61,6 +61,8 @@ pub struct PublishService {
     remote: RpcClient,
     forwarder: Forwarder,
     lanes: Lanes,
+    /// Held while an upload is compared with the earlier ones, and appended.
+    upload_lock: tokio::sync::Mutex<()>,
     this: Weak<Self>,
     topics: Arc<Topics>,
     gossip: Arc<Gossip>,
@@ -83,6 +85,7 @@ impl PublishService {
         Arc::new_cyclic(|this| Self {
             this: this.clone(),
             lanes: Lanes::default(),
+            upload_lock: tokio::sync::Mutex::default(),
             producer_ids: ProducerIds::new(Arc::clone(&node.cluster), node.metadata.clone()),
             publishers: Publishers::default(),
             forwarder: Forwarder::new(remote.clone(), node.counts.clone()),

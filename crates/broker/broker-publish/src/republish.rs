@@ -130,7 +130,7 @@ impl PublishService {
     }
 
     /// Returns a range of a log in this node's own store.
-    pub(crate) fn stored_range(&self, log: PartitionId, offsets: Range<Offset>) -> StoredRange {
+    pub fn stored_range(&self, log: PartitionId, offsets: Range<Offset>) -> StoredRange {
         let store = Arc::clone(&self.node.store);
         StoredRange {
             store,
@@ -185,11 +185,7 @@ impl Batcher {
     }
 }
 
-pub(crate) fn numbered(
-    id: ProducerId,
-    next: &mut Sequence,
-    builder: BatchBuilder,
-) -> Option<Batch> {
+fn numbered(id: ProducerId, next: &mut Sequence, builder: BatchBuilder) -> Option<Batch> {
     let batch = builder.build()?;
     let producer = Producer {
         id,

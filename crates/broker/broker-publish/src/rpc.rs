@@ -12,12 +12,13 @@ use broker_remote::{
     Destination, PartitionEpoch, Rejection, Reply, RpcCall, RpcError, RpcHandler, RpcRequest,
     unexpected,
 };
-use model::{NodeId, TopicId};
+use model::{NodeId, Offset, TopicId};
 use wire::Batch;
 
 use crate::PublishService;
 use crate::ids::find_locally;
 use crate::retried::{LateProducers, StoredRun, local_runs};
+use crate::upload::UploadedPart;
 
 /// A node that takes longer to answer a query is skipped, because a client is waiting.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,6 +52,8 @@ pub enum Request {
         partitions: Vec<PartitionEpoch>,
         late: LateProducers,
     },
+    /// Appends records of a lost log to the receiver's origin log, unless it has some of them.
+    Upload { topic: TopicId, part: UploadedPart },
 }
 
 #[derive(Debug)]
@@ -60,6 +63,8 @@ pub enum Response {
     Publishers(Vec<Publisher>),
     FoundMessages(Vec<bool>),
     StoredRuns(Vec<StoredRun>),
+    /// The first offset and the end of a part of the lost log that the receiver has.
+    Uploaded(Result<(Offset, Offset), PublishError>),
 }
 
 wire::coded! { RpcFormat:
@@ -69,6 +74,7 @@ wire::coded! { RpcFormat:
         32 => Publishers { topic },
         160 => FindMessages { topic, partition, messages },
         161 => StoredRuns { topic, partitions, late },
+        162 => Upload { topic, part },
     }
     enum Response {
         80 => Receipts(outcomes),
@@ -76,7 +82,9 @@ wire::coded! { RpcFormat:
         32 => Publishers(publishers),
         160 => FoundMessages(found),
         161 => StoredRuns(runs),
+        162 => Uploaded(run),
     }
+    struct UploadedPart { log, first, end, batch }
     struct LateProducers { log, ids }
     struct StoredRun { producer, first, next }
 }
@@ -118,6 +126,7 @@ impl RpcRequest for Request {
             Self::AppendForDrained { batch, .. } => batch.bytes().len(),
             Self::FindMessages { messages, .. } => size_of_val(messages.as_slice()),
             Self::StoredRuns { late, .. } => size_of_val(late.ids.as_slice()),
+            Self::Upload { part, .. } => part.batch.bytes().len(),
             Self::Publishers { .. } => 0,
         }
     }
@@ -139,6 +148,9 @@ impl RpcHandler for PublishService {
                 ),
                 Request::AppendForDrained { topic, batch, acks } => {
                     Response::Receipt(Box::pin(self.append_for_drained(topic, batch, acks)).await)
+                }
+                Request::Upload { topic, part } => {
+                    Response::Uploaded(Box::pin(self.store_upload(topic, part)).await)
                 }
                 Request::Publishers { topic } => Response::Publishers(self.local_publishers(topic)),
                 Request::FindMessages {

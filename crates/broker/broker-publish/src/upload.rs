@@ -1,74 +1,152 @@
-//! Uploads an origin log of a lost cluster to a gossip topic, once, however many edge nodes have a replica of it.
+//! Uploads the part of an origin log that a cluster has lost, once, however many edge nodes have a replica of it.
 //!
-//! All of them act as the same idempotent producer, whose sequence numbers count the log's records, and all append to the same
-//! hub. That hub stores each record once, and tells a node that is behind where to continue.
+//! All of them send their records to the same hub. It stores each run of offsets as an idempotent producer, whose id has the
+//! run's first offset, and whose sequence numbers count from there. So its producer table shows which offsets it has.
+
+use std::ops::Range;
 
 use broker_api::Acks;
-use broker_api::error::{Outage, PublishError};
+use broker_api::error::{Outage, PublishError, TopicError, TopicRef};
 use broker_partitions::topic::GossipTopic;
-use broker_remote::CALL_TIMEOUT;
-use model::{Delivered, ProducerId, Sequence, Timestamp};
-use wire::BatchBuilder;
+use broker_remote::version::VERSION_OF_UPLOADS;
+use broker_remote::{CALL_TIMEOUT, unexpected};
+use model::{
+    Delivered, OFFSETS_PER_EPOCH, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence,
+    Timestamp, TopicId,
+};
+use wire::batch::Producer;
+use wire::{Batch, BatchBuilder};
 
-use crate::republish::numbered;
+use crate::rpc::{Request, Response};
 use crate::{PublishService, StoredRange};
 
 const BATCH_BYTES: usize = 64 << 10;
 
+/// The records of a lost log from `first` to before `end`. They lie within one block of [`OFFSETS_PER_EPOCH`] offsets.
+#[derive(Debug)]
+pub struct UploadedPart {
+    pub(crate) log: PartitionId,
+    pub(crate) first: Offset,
+    pub(crate) end: Offset,
+    pub(crate) batch: Batch,
+}
+
 impl PublishService {
-    /// Returns the number of records that this call has added.
     pub async fn upload(
         &self,
         mut range: StoredRange,
         target: &GossipTopic,
-    ) -> Result<u64, PublishError> {
+    ) -> Result<(), PublishError> {
+        if let Some(older) = self
+            .node
+            .catalog()
+            .nodes_older_than(VERSION_OF_UPLOADS)
+            .next()
+        {
+            return Err(TopicError::Unavailable(Outage::OlderRelease(older.id)).into());
+        }
         let hub = self.topics.assigned_replicas(target).into_iter().min();
         let hub = hub.ok_or(PublishError::LeaderUnavailable(Outage::Isolated))?;
-        let id = ProducerId::drawn(overlay::draw(range.log, range.offsets.start.get()));
         let batch_bytes = BATCH_BYTES.min(target.max_message_bytes() / 2);
-        // The sequence number of the next record, and the number of records from there on that the hub has.
-        let (mut next, mut known, mut added) = (Sequence::ZERO, 0, 0);
+        // The offsets that the hub has last reported.
+        let mut stored = Range::<Offset>::default();
         while let Some(records) = self.read_next(&mut range).await? {
             let mut rest = records.as_slice();
-            loop {
-                let skipped = rest.len().min(known);
-                rest = rest.get(skipped..).unwrap_or_default();
-                next = next.wrapping_add(skipped as u32);
-                known -= skipped;
-                let Some(batch) = numbered(id, &mut next.clone(), first_batch(rest, batch_bytes)?)
-                else {
-                    break;
-                };
-                let (count, revision) = (batch.header().record_count, target.agreed().changed);
-                let append = (batch, Acks::Usual);
-                let appended = self.append_at(hub, revision, target.id, append, CALL_TIMEOUT);
-                known = match appended.await {
-                    Ok(receipt) => {
-                        added += if receipt.duplicate {
-                            0
-                        } else {
-                            u64::from(count)
-                        };
-                        count as usize
-                    }
-                    Err(PublishError::OutOfOrder { expected, given }) if expected > given => {
-                        expected.abs_diff(given) as usize
-                    }
-                    Err(error) => return Err(error),
+            while let Some(part) = next_part(range.log, &mut rest, &stored, batch_bytes)? {
+                let (topic, revision) = (target.id, target.agreed().changed);
+                let request = Request::Upload { topic, part };
+                stored = match self
+                    .remote
+                    .request(hub, revision, request, CALL_TIMEOUT)
+                    .await
+                {
+                    Ok(Response::Uploaded(run)) => run.map(|(first, end)| first..end)?,
+                    other => return Err(PublishError::OutcomeUnknown(unexpected(hub, other))),
                 };
             }
         }
-        Ok(added)
+        Ok(())
+    }
+
+    /// Appends a part to this node's origin log, and returns its offsets. If it overlaps earlier uploads, appends nothing and
+    /// returns the first of those.
+    pub(crate) async fn store_upload(
+        &self,
+        topic: TopicId,
+        part: UploadedPart,
+    ) -> Result<(Offset, Offset), PublishError> {
+        let target = self.topics.gossip_by_id(topic);
+        let target = target.ok_or(TopicError::Unknown(TopicRef::Id(topic)))?;
+        let own = target.replica(self.gossip.begin_own_log(&target).await?);
+        let own = own.ok_or_else(PublishError::stopping)?;
+        let _upload_lock = self.upload_lock.lock().await;
+        // The caller of an earlier upload may have stopped waiting for the disk.
+        let written = own.next_offset();
+        own.until(|| own.end() >= written).await;
+
+        let block = block_of(part.first);
+        let drawn = ProducerId::drawn(overlay::draw(part.log, block.get())).0;
+        let first_id = drawn - drawn % OFFSETS_PER_EPOCH;
+        let runs = own.active_producers().into_iter().filter_map(|it| {
+            let place = it.id.0.checked_sub(first_id);
+            let first = block.saturating_add(place.filter(|it| *it < OFFSETS_PER_EPOCH)?);
+            Some(first..first.saturating_add(it.next_sequence.to_wire().unsigned_abs().into()))
+        });
+        let mut first = part.first;
+        for run in runs.filter(|it| it.start < part.end && it.end >= part.first) {
+            if run.end > part.first {
+                return Ok((run.start, run.end));
+            }
+            first = run.start;
+        }
+        let count = part.batch.header().record_count;
+        let skipped = (part.end.since(first) as u32).saturating_sub(count);
+        let batch = part.batch.produced_by(Producer {
+            id: ProducerId(first_id + first.since(block)),
+            epoch: ProducerEpoch(0),
+            base_sequence: Sequence::ZERO.wrapping_add(skipped),
+        });
+        self.append_for_drained(topic, batch, Acks::Usual).await?;
+        Ok((part.first, part.end))
     }
 }
 
-fn first_batch(records: &[Delivered], bytes_max: usize) -> Result<BatchBuilder, PublishError> {
-    let mut builder = BatchBuilder::new(Timestamp::default());
-    for Delivered { record, .. } in records {
-        if builder.record_count() > 0 && builder.size() + record.size() > bytes_max {
+/// Removes the leading records that are `stored`, and returns a batch of the next ones. It ends before those offsets.
+fn next_part(
+    log: PartitionId,
+    records: &mut &[Delivered],
+    stored: &Range<Offset>,
+    bytes_max: usize,
+) -> Result<Option<UploadedPart>, PublishError> {
+    while records
+        .first()
+        .is_some_and(|it| stored.contains(&it.offset))
+    {
+        records.split_off_first();
+    }
+    let Some(first) = records.first().map(|it| it.offset) else {
+        return Ok(None);
+    };
+    let (mut builder, mut end) = (BatchBuilder::new(Timestamp::default()), first);
+    for Delivered { offset, record, .. } in *records {
+        let is_full = builder.record_count() > 0 && builder.size() + record.size() > bytes_max;
+        if is_full
+            || (first < stored.start && *offset >= stored.start)
+            || block_of(*offset) != block_of(first)
+        {
             break;
         }
         builder.push(record)?;
+        end = offset.saturating_add(1);
     }
-    Ok(builder)
+    Ok(builder.build().map(|batch| UploadedPart {
+        log,
+        first,
+        end,
+        batch,
+    }))
+}
+
+fn block_of(offset: Offset) -> Offset {
+    Offset::new(offset.get() - offset.get() % OFFSETS_PER_EPOCH).unwrap_or_default()
 }

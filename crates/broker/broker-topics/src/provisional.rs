@@ -158,11 +158,15 @@ fn first_unused_id(catalog: &Catalog, name: &TopicName) -> TopicId {
     id_of(catalog, name, low)
 }
 
-/// Returns the first 16 bytes of SHA-256 over the cluster id, the generation and the name.
+/// Returns the first 16 bytes of SHA-256 over the cluster id, the time of its last rollback, the generation and the name.
+/// A node that has missed the rollback may still have other records under an earlier id.
 fn id_of(catalog: &Catalog, name: &TopicName, generation: u32) -> TopicId {
     let mut hash = Context::new(&SHA256);
     if let Some(cluster) = catalog.cluster() {
         hash.update(cluster.as_bytes());
+    }
+    if let Some(at) = catalog.rolled_back_at() {
+        hash.update(&at.as_millis().to_be_bytes());
     }
     hash.update(&generation.to_be_bytes());
     hash.update(name.as_str().as_bytes());

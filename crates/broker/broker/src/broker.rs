@@ -69,6 +69,11 @@ impl Broker {
         Box::pin(self.services.upload_former(former))
     }
 
+    /// Uploads the gossip messages that this edge node has, and its hubs have lost. Waits for them as long as it takes.
+    pub fn upload_lost(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.services.upload_lost())
+    }
+
     /// Transfers the leadership of replicated partitions to other nodes. Call it before closing the doors: until they
     /// close, this node forwards requests to the new leaders.
     pub fn leave(&self) -> BoxFuture<'_, ()> {

@@ -1,11 +1,14 @@
 //! Uploads the messages that an edge node has from a cluster which was lost, as far as the restored one lacks them.
 //!
 //! A restore keeps the creation times, partitions and offsets of a topic's links, so they show where the backup has ended in
-//! each origin log. The node uploads the rest of every log that it has, also those of the lost hubs.
+//! each origin log. The node uploads the rest of every log that it has, also those of the lost hubs. `lost.rs` does the same
+//! in a cluster that has kept its ids.
 
 mod compacted;
+mod lost;
 
 use std::error::Error;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +25,7 @@ use futures_util::FutureExt as _;
 use links::prelude::*;
 use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicName};
 use seglog::Store;
-use sorted::{Order as _, SortedMap};
+use sorted::{Order as _, SortedMap, SortedSet};
 use tokio::time::sleep;
 
 use crate::services::Services;
@@ -31,6 +34,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const NOT_UPLOADED: &str = "messages from before the restore are not uploaded yet";
 /// The number of failed rounds between two warnings.
 const ROUNDS_PER_WARNING: usize = 150;
+
+type UploadError = Box<dyn Error + Send + Sync>;
 
 /// The data that this node had as a member of another cluster.
 #[derive(Debug)]
@@ -86,17 +91,25 @@ impl Services {
             if has_subscribed && !has_delayed {
                 break;
             }
-            if let Some(why) = failure {
-                if round % ROUNDS_PER_WARNING == 1 {
-                    tracing::warn!(why, "{NOT_UPLOADED}; they are kept, and the node retries");
-                }
-                *self.admin.former_upload.lock() = Some(format!("{NOT_UPLOADED}: {why}"));
-            }
-            sleep(RETRY_INTERVAL).await;
+            self.until_next_round(round, failure).await;
         }
+        self.finish_upload();
+        Ok(())
+    }
+
+    async fn until_next_round(&self, round: usize, failure: Option<String>) {
+        if let Some(why) = failure {
+            if round % ROUNDS_PER_WARNING == 1 {
+                tracing::warn!(why, "{NOT_UPLOADED}; they are kept, and the node retries");
+            }
+            *self.admin.former_upload.lock() = Some(format!("{NOT_UPLOADED}: {why}"));
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+
+    fn finish_upload(&self) {
         *self.admin.former_upload.lock() = None;
         tracing::info!("the messages from before the restore are uploaded");
-        Ok(())
     }
 
     /// Returns the topic of this name. Creates a missing one only after a restore, which would otherwise find the name taken.
@@ -119,54 +132,71 @@ impl Services {
         &self,
         former: &FormerNode,
         topic: &FormerTopic,
-    ) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let (store, logs) = (Arc::clone(&former.store), topic.logs.clone());
-        let bounds = self.node.try_on_disk(move |_| {
-            let bounds = logs
-                .into_iter()
-                .map(|log| store.bounds(log).map(|it| (log, it)));
-            bounds.collect::<Result<Vec<_>, _>>()
-        });
-        let mut bounds = bounds.await.map_err(PublishError::store_failed)?;
-        bounds.retain(|(_, it)| it.start < it.end);
-        if bounds.is_empty() {
+    ) -> Result<(), UploadError> {
+        let mut ranges = self.whole_logs(&former.store, topic.logs.clone()).await?;
+        if ranges.is_empty() {
             return Ok(());
         }
         let target = self.restored_topic(&topic.name).await?;
         let ends = self.ends_in_cluster(topic, &target).await;
-        let mut ranges = Vec::from_iter(bounds.into_iter().map(|(log, bounds)| {
+        for StoredRange { log, offsets, .. } in &mut ranges {
             let saved_end = ends.get(&log.index).copied();
-            StoredRange {
-                store: Arc::clone(&former.store),
-                log,
-                offsets: bounds.start.max(saved_end.unwrap_or_default())..bounds.end,
-            }
-        }));
-        ranges.retain(|it| !it.offsets.is_empty());
-        let id = topic.logs.first().map_or(target.id, |it| it.topic);
-        if former.catalog.is_compacted(id) {
-            return Ok(self.upload_newer_values(ranges, &target).await?);
+            offsets.start = offsets.start.max(saved_end.unwrap_or_default());
         }
-        let own = former.catalog.node(former.id).map(|it| it.slot.0);
-        if target.needs_leaders() && ranges.iter().any(|it| own != Some(it.log.index.0)) {
+        ranges.retain(|it| !it.offsets.is_empty());
+        let own = former.catalog.node(former.id);
+        let own = own.map(|it| PartitionIndex(it.slot.0));
+        self.upload_ranges(ranges, own, &target).await
+    }
+
+    /// Returns the logs that are not empty.
+    async fn whole_logs(
+        &self,
+        store: &Arc<dyn Store>,
+        logs: Vec<PartitionId>,
+    ) -> Result<Vec<StoredRange>, PublishError> {
+        let store = Arc::clone(store);
+        let whole = move |log| {
+            store.bounds(log).map(|it| StoredRange {
+                store: Arc::clone(&store),
+                log,
+                offsets: it.start..it.end,
+            })
+        };
+        let read = move |_: &_| logs.into_iter().map(whole).collect::<Result<Vec<_>, _>>();
+        let ranges = self.node.try_on_disk(read).await;
+        let mut ranges = ranges.map_err(PublishError::store_failed)?;
+        ranges.retain(|it| !it.offsets.is_empty());
+        Ok(ranges)
+    }
+
+    /// `own` is the index of the log that this node has written itself.
+    async fn upload_ranges(
+        &self,
+        ranges: Vec<StoredRange>,
+        own: Option<PartitionIndex>,
+        target: &Arc<Topic>,
+    ) -> Result<(), UploadError> {
+        if self.node.catalog().is_compacted(target.id) {
+            return Ok(self.upload_newer_values(ranges, target).await?);
+        }
+        if target.needs_leaders() && ranges.iter().any(|it| own != Some(it.log.index)) {
             // Other sites would upload the same messages, and nothing would notice that.
             return Err(
                 "it is in leader mode; change it to gossip mode, at least for the upload".into(),
             );
         }
         for range in ranges {
-            let messages = match target.as_gossip() {
+            let (partition, Range { start, end }) = (range.log.index, range.offsets.clone());
+            match target.as_gossip() {
                 Some(target) => self.publish.upload(range, &target).await?,
                 None => {
-                    let seed = range.offsets.start.get();
-                    self.publish
-                        .republish(range, &Default::default(), seed, &target)
-                        .await?
+                    let skipped = SortedSet::new();
+                    let republished = self.publish.republish(range, &skipped, start.get(), target);
+                    republished.await?;
                 }
-            };
-            if messages > 0 {
-                tracing::info!(topic = %topic.name, messages, "uploaded messages that the backup lacks");
             }
+            tracing::info!(topic = %target.name, %partition, %start, %end, "uploaded messages that the cluster had lost");
         }
         Ok(())
     }

@@ -191,7 +191,7 @@ impl Reconciler {
     }
 
     /// Drops a deleted topic from `hark.db` and the store. Returns false if that must be retried.
-    async fn drop_topic(&self, id: TopicId, inventory: &mut StoreInventory) -> bool {
+    pub(crate) async fn drop_topic(&self, id: TopicId, inventory: &mut StoreInventory) -> bool {
         if let Err(error) = self.node.metadata.run(move |db| db.delete_topic(id)).await {
             tracing::warn!(%id, %error, "could not remove a deleted topic from hark.db; retrying");
             return false;

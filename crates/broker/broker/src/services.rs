@@ -57,6 +57,7 @@ pub(crate) struct Services {
     pub(crate) mqtt: Arc<Mqtt>,
     pub(crate) backups: Arc<Backups>,
     pub(crate) admin: Arc<Admin>,
+    pub(crate) reconciler: Arc<Reconciler>,
 }
 
 impl Services {
@@ -209,16 +210,13 @@ impl Services {
             mqtt,
             backups,
             admin,
+            reconciler,
         });
-        let tasks = services.start_tasks(&reconciler, &switching);
+        let tasks = services.start_tasks(&switching);
         Ok((services, tasks))
     }
 
-    fn start_tasks(
-        self: &Arc<Self>,
-        reconciler: &Arc<Reconciler>,
-        switching: &Arc<TopicSwitcher>,
-    ) -> Tasks {
+    fn start_tasks(self: &Arc<Self>, switching: &Arc<TopicSwitcher>) -> Tasks {
         let tasks = Tasks::default();
         tasks.spawn_graceful(self, Self::expire_regularly);
         tasks.spawn(&self.remote, RpcClient::watch_suspects);
@@ -229,7 +227,7 @@ impl Services {
         tasks.spawn(&self.admin.trimmer, Trimmer::trim_regularly);
         tasks.spawn(self, Self::compact_predecessors_regularly);
         tasks.spawn(self, Self::copy_predecessors);
-        tasks.spawn_graceful(reconciler, Reconciler::follow_catalog);
+        tasks.spawn_graceful(&self.reconciler, Reconciler::follow_catalog);
         tasks.spawn(&self.publish, PublishService::refill_producer_ids);
         tasks.spawn(&self.topics, Topics::balance_replicas);
         tasks.spawn_graceful(&self.replication, Replication::follow_leaders);

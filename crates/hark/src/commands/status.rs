@@ -42,7 +42,8 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
     for warning in &status.warnings {
         note(&format!("warning: {warning}"));
     }
-    match status.cluster.has_majority || is_away(&status) {
+    // An edge node may be away, unless it names a reason why it cannot return by itself.
+    match status.cluster.has_majority || is_away(&status) && status.reason.is_none() {
         true => Ok(()),
         // The explanation has already been printed.
         false => Err(Failure::new(Exit::NoMajority, "")),

@@ -1,7 +1,8 @@
 //! The former data of an edge node that rejoins a cluster which was restored from a backup.
 //!
 //! That cluster has other ids for nodes and topics, so the node sets its data aside, and joins as a new one. It then uploads
-//! what the backup lacks, and deletes the rest.
+//! what the backup lacks, and deletes the rest. If the cluster has kept its ids, the node keeps its data in place, and only
+//! uploads what the hubs have lost.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,16 +26,19 @@ const PREFIX: &str = "former-";
 const FILLING: &str = "filling";
 /// The suffix of one that is being deleted.
 const UPLOADED: &str = "uploaded";
+/// An empty file that exists until the node has uploaded what its hubs have lost.
+const REJOINED: &str = "REJOINED";
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The beginnings of the names that hold a node's identity and records. Other files may be the operator's, and stay.
-const STATE_FILES: [&str; 11] = [
+const STATE_FILES: [&str; 12] = [
     "control.db",
     "hark.db",
     "hark-log.",
     ENGINE_MARKER,
     "KEY_CHECK",
     "ORIGINAL",
+    REJOINED,
     "signing.key",
     "checkpoint",
     "journal",
@@ -47,6 +51,11 @@ pub fn set_aside(data: &Path, cluster: ClusterId) -> io::Result<()> {
     fs::create_dir(data.join(format!("{PREFIX}{cluster}.{FILLING}")))?;
     sync(data)?;
     finish_moves(data)
+}
+
+/// Makes a stopped edge node upload what its hubs have lost, after its next start. The caller holds the directory's lock.
+pub fn mark_rejoined(data: &Path) -> io::Result<()> {
+    files::durable::replace(&data.join(REJOINED), &[], 0o600)
 }
 
 /// Completes the steps that a crash has interrupted. Must precede any other use of the directory.
@@ -74,6 +83,13 @@ pub(crate) fn spawn_upload(tasks: &mut JoinSet<()>, plan: &NodePlan, broker: &Br
 }
 
 async fn upload(data: PathBuf, sealer: Option<Arc<Sealer>>, broker: Broker) {
+    let marker = data.join(REJOINED);
+    if marker.exists() {
+        broker.upload_lost().await;
+        if let Err(error) = fs::remove_file(marker) {
+            tracing::debug!(%error, "could not delete the file {REJOINED}; the next start compares the logs again");
+        }
+    }
     for former in entries(&data, &[PREFIX]).unwrap_or_default() {
         while let Err(error) = upload_one(&former, sealer.clone(), &broker).await {
             let directory = former.display();

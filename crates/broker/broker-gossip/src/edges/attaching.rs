@@ -72,6 +72,13 @@ impl Gossip {
         self.edges.parents.lock().parent(topic)
     }
 
+    /// Makes a hub send a topic from the local ends of its logs, after one was truncated.
+    pub fn attach_again(&self, topic: TopicId) {
+        if let Some(hub) = self.parent_of(topic) {
+            self.leave_parent(topic, hub);
+        }
+    }
+
     /// Looks for another parent after a failure. Does nothing unless `hub` is this edge node's parent for the topic.
     pub(crate) fn leave_parent(&self, topic: TopicId, hub: NodeId) {
         let has_left = self.edges.parents.lock().leave(self.node.now(), topic, hub);

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use broker_api::error::{Outage, PublishError};
 use broker_api::{Acks, ID_HEADER, Publish, ReadRequest, ReadStart};
 use broker_partitions::topic::Topic;
 use broker_publish::StoredRange;
-use model::{Delivered, Record};
+use model::{Delivered, Offset, PartitionIndex, Record};
 use wire::RecordVersion;
 
 use crate::services::Services;
@@ -24,6 +25,8 @@ const READ_WAIT: Duration = Duration::from_secs(2);
 struct NewestRecords {
     versions: HashMap<(u64, u64), RecordVersion>,
     hashers: (RandomState, RandomState),
+    /// The offsets at which a read of the topic returns these records themselves.
+    readable: Vec<(PartitionIndex, Range<Offset>)>,
 }
 
 impl Services {
@@ -39,6 +42,10 @@ impl Services {
             }
         }
         let mut unread = ReadStart::Earliest;
+        // After a rejoin in place, this node's readers still get the records that it is uploading.
+        let links = self.node.catalog().ids_of(target.id);
+        let local = ranges.iter().filter(|it| links.contains(&it.log.topic));
+        newest.readable = Vec::from_iter(local.map(|it| (it.log.index, it.offsets.clone())));
         for mut range in ranges {
             while let Some(records) = self.publish.read_next(&mut range).await? {
                 // Clients publish meanwhile, and in one log a later record wins whatever its timestamp.
@@ -75,10 +82,10 @@ impl Services {
             let mut request = ReadRequest::new(target.name.clone(), start.into(), wait);
             request.is_repeated = true;
             let polled = self.read.poll(request).await.map_err(failed)?;
-            let records = || polled.records.iter().map(|it| &it.record);
+            let records = || polled.records.iter();
             records().for_each(|it| newest.remove_if_older(it));
             // A steady publisher must not keep the read going.
-            if records().all(|it| it.timestamp > Some(began)) {
+            if records().all(|it| it.record.timestamp > Some(began)) {
                 let link = self.topics.by_id(polled.cursor.topic());
                 let is_past_backup = link.is_some_and(|it| !it.is_closed());
                 if is_past_backup {
@@ -104,10 +111,12 @@ impl NewestRecords {
         }
     }
 
-    fn remove_if_older(&mut self, than: &Record) {
-        if let Some(key) = self.key_of(than)
+    fn remove_if_older(&mut self, than: &Delivered) {
+        let mut readable = self.readable.iter();
+        if !readable.any(|(index, at)| *index == than.partition && at.contains(&than.offset))
+            && let Some(key) = self.key_of(&than.record)
             && let Some(known) = self.versions.get(&key)
-            && Some(known.timestamp) <= than.timestamp
+            && Some(known.timestamp) <= than.record.timestamp
         {
             self.versions.remove(&key);
         }

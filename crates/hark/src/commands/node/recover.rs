@@ -82,7 +82,12 @@ async fn act(
     if is_confirmed {
         let cluster = match action {
             Action::Recover => survivor.recover(random()).await,
-            Action::Rejoin(cluster) => survivor.rejoin(cluster).await.map(|()| cluster),
+            Action::Rejoin(cluster) => {
+                if survivor.catalog().is_edge(survivor.member().raft_id.node()) {
+                    node::former::mark_rejoined(data).while_doing("mark the data directory")?;
+                }
+                survivor.rejoin(cluster).await.map(|()| cluster)
+            }
             Action::JoinRestored(cluster) => {
                 let former = survivor.member().cluster;
                 // Closes the database.

@@ -18,7 +18,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Stops the nodes, saves or restores their directories, and starts them again.
-async fn while_stopped(nodes: &mut [Node], restores: bool) {
+pub(super) async fn while_stopped(nodes: &mut [Node], restores: bool) {
     for node in &mut *nodes {
         node.stop().await.unwrap();
     }

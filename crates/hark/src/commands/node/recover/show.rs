@@ -162,7 +162,8 @@ each node keeps those of its partitions, and those of lost nodes are gone with t
 
 const REJOIN_LOSS: &str = "\
 This node replaces its catalog with that of the cluster. It keeps its id and its records;
-those of a topic that the cluster does not know are kept, and not served.";
+those of a topic that the cluster does not know are kept, and not served. An edge node uploads them instead,
+and all other gossip messages that the cluster has lost.";
 
 const JOIN_RESTORED_LOSS: &str = "\
 This edge node joins the restored cluster as a new node, so its next start needs the hubs. It then uploads the gossip

@@ -1,0 +1,131 @@
+//! Uploads what an edge node has of a history that its hubs have lost, by a start from copied directories or by a recovery.
+//!
+//! Ids and offsets remain valid then, and gossip sends the node's own logs as usual. Another node's log cannot be completed
+//! in place, because its writer jumps over what it has lost. Such records are uploaded, and removed from the local replica.
+//! So are the topics that the cluster does not know.
+
+use std::sync::Arc;
+
+use broker_access::Permit;
+use broker_api::error::PublishError;
+use broker_partitions::metadata::TopicRow;
+use broker_partitions::replica::Replica;
+use broker_partitions::topic::GossipTopic;
+use broker_publish::StoredRange;
+use model::PartitionId;
+use sorted::Order as _;
+use tasks::join_all;
+
+use super::{NOT_UPLOADED, UploadError};
+use crate::services::Services;
+
+impl Services {
+    /// Returns once all is uploaded.
+    pub(crate) async fn upload_lost(&self) {
+        *self.admin.former_upload.lock() = Some(NOT_UPLOADED.to_owned());
+        let inventory = self.topics.applied.inventory.lock().await;
+        let mut rows = Vec::from_iter(inventory.rows.values().cloned());
+        for row in &mut rows {
+            let topic = row.id;
+            let is_copy = |index| inventory.copies.contains(&PartitionId { topic, index });
+            row.held.retain(|it| !is_copy(*it));
+        }
+        drop(inventory);
+        rows.retain(|it| !it.name.is_internal());
+        rows.order_by_key(|it| it.created);
+        for round in 0.. {
+            let mut failure = None;
+            for row in std::mem::take(&mut rows) {
+                if let Err(error) = self.upload_lost_of(&row).await {
+                    failure = Some(format!("topic '{}': {error}", row.name));
+                    rows.push(row);
+                }
+            }
+            if failure.is_none() {
+                break;
+            }
+            self.until_next_round(round, failure).await;
+        }
+        self.finish_upload();
+    }
+
+    async fn upload_lost_of(&self, row: &TopicRow) -> Result<(), UploadError> {
+        self.topics.refresh().await?;
+        let own = self.node.own_slot().ok_or("this node is not registered")?;
+        if let Some(topic) = self.topics.gossip_by_id(row.id) {
+            let mut outcome = Ok(());
+            for log in Vec::from_iter(topic.replicas().filter(|it| it.id.index != own)) {
+                outcome = outcome.and(self.upload_lost_records(&topic, log).await);
+            }
+            return outcome;
+        }
+        if self.node.catalog().is_id_used(row.id) {
+            return Ok(());
+        }
+        let ranges = self.whole_logs(&self.node.store, row.held_ids()).await?;
+        if !ranges.is_empty() {
+            let target = self.topics.find_or_create_gossip(&row.name, Permit::Node);
+            let (target, _) = target.await?;
+            self.upload_ranges(ranges, Some(own), &target).await?;
+        }
+        let inventory = &mut *self.topics.applied.inventory.lock().await;
+        match self.reconciler.drop_topic(row.id, inventory).await {
+            true => Ok(()),
+            false => Err("its uploaded messages cannot be deleted".into()),
+        }
+    }
+
+    async fn upload_lost_records(
+        &self,
+        topic: &GossipTopic,
+        log: Arc<Replica>,
+    ) -> Result<(), UploadError> {
+        // Taken first, so that the hubs' answers cover all that this node has received from them.
+        let local = log.start()..log.end();
+        let hubs = self.node.other_hubs();
+        let answers = join_all(hubs.iter().map(|it| self.gossip.logs_on(*it, topic))).await;
+        let theirs = answers.iter().flatten().flatten();
+        let furthest = theirs.filter(|it| it.index == log.id.index);
+        let furthest = furthest.max_by_key(|it| it.extent.end);
+        let end = furthest.map(|it| it.extent.end).unwrap_or_default();
+        let mut holes = furthest.map(|it| it.skipped.clone()).unwrap_or_default();
+        holes.push((end, local.end));
+        holes.order();
+        let mut lost = Vec::new();
+        for (from, to) in holes {
+            let offsets = from.max(local.start)..to.min(local.end);
+            let range = self.publish.stored_range(log.id, offsets);
+            if self.has_records(range.clone()).await? {
+                lost.push((from, range));
+            }
+        }
+        let (Some(&(fork, _)), Some(&(last, _))) = (lost.first(), lost.last()) else {
+            return Ok(());
+        };
+        // A hub that is down may have them. An edge node sends its own log when it has rejoined.
+        let catalog = self.node.catalog();
+        let silent = hubs.iter().zip(&answers).find(|(_, it)| it.is_none());
+        let writer = catalog.nodes().find(|it| it.slot.0 == log.id.index.0);
+        let sender = writer.filter(|it| last == end && catalog.is_edge(it.id));
+        if let Some(node) = silent.map(|(hub, _)| *hub).or(sender.map(|it| it.id)) {
+            return Err(format!("node {node} may still have them; start or remove it").into());
+        }
+        let ranges = lost.into_iter().map(|(_, range)| range).collect();
+        let target = self.topics.topic(&topic.name)?;
+        self.upload_ranges(ranges, None, &target).await?;
+        // Local readers would get these records twice.
+        let truncated = self.node.change_store(move |store| log.end_at(store, fork));
+        truncated.await?;
+        self.gossip.attach_again(topic.id);
+        Ok(())
+    }
+
+    async fn has_records(&self, mut range: StoredRange) -> Result<bool, PublishError> {
+        while let Some(records) = self.publish.read_next(&mut range).await? {
+            if !records.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
