@@ -185,7 +185,7 @@ impl Mqtt {
                 },
                 ..new_topic(name.clone(), topic.mode())
             };
-            unless_exists(self.topics.create_compacted(new, Permit::Node).await)?;
+            unless_exists(self.topics.create_topic(new, Permit::Node).await)?;
             return self.topics.find_topic(&name).await.map(drop);
         };
         if companion.mode() != topic.mode() {

@@ -40,9 +40,8 @@ pub const VERSION_OF_RECONCILING: u8 = 19;
 pub const VERSION_OF_SHARE_GROUPS: u8 = 19;
 /// Adds MQTT: sessions, rules for MQTT names, and topics that claim such names.
 pub const VERSION_OF_MQTT: u8 = catalog::VERSION_OF_MQTT;
-/// Adds the requests that name the reader of a group's patterns. They store no new format, so they raise no version.
+/// Adds the requests that name the reader of a group's patterns, and uploads of lost records. Neither raises the version.
 pub const VERSION_OF_DURABLE_SUBSCRIPTIONS: u8 = 21;
-/// Adds the message by which an edge node uploads lost records. It stores nothing new, so it raises no version.
 pub const VERSION_OF_UPLOADS: u8 = 21;
 
 #[derive(Debug)]

@@ -15,12 +15,12 @@ use broker_api::{
 };
 use broker_partitions::topic::Topic;
 use broker_remote::version::{
-    VERSION_OF_COMPACTION, VERSION_OF_CONSUMPTION, VERSION_OF_GOSSIP, VERSION_OF_KAFKA,
-    VERSION_OF_MQTT, VERSION_OF_REPLICA_SETTINGS, VERSION_OF_SIGNING, VERSION_OF_UNDERSCORES,
+    VERSION_OF_CONSUMPTION, VERSION_OF_GOSSIP, VERSION_OF_KAFKA, VERSION_OF_MQTT,
+    VERSION_OF_REPLICA_SETTINGS, VERSION_OF_SIGNING, VERSION_OF_UNDERSCORES,
 };
 use catalog::{
     CONSUMED, Command, CommandOutcome, MQTT_CLAIM_PROPERTY, RETENTION_POLICY, Refusal,
-    ReplicationChanges, ReplicationSettings, TopicDefinition, TopicUpdate, check_retention_policy,
+    ReplicationChanges, ReplicationSettings, TopicDefinition, TopicUpdate,
 };
 use futures_util::future::BoxFuture;
 use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
@@ -102,46 +102,55 @@ impl Topics {
         new: NewTopic,
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
-        let id = self.new_topic_id();
-        self.create_with(id, new, None, &[], permit).await
+        let (id, name) = (self.new_topic_id(), new.name.clone());
+        let (is_signed, sign) = (new.kind == TopicKind::Signed, |is_on| Command::Sign {
+            id,
+            is_on,
+        });
+        if is_signed {
+            if new.mode != Mode::Gossip {
+                return Err(TopicError::Setting(InvalidSetting::SignedWithoutGossip));
+            }
+            self.remote.require_version(VERSION_OF_SIGNING).await?;
+            self.agree(&name, sign(true), permit).await?;
+        }
+        let created = self.create_with(id, new, Properties::new(), &[], permit);
+        let created = created.await;
+        if is_signed && created.is_err() {
+            // Best effort: a leftover flag for an unused id is harmless.
+            let _ = self.agree(&name, sign(false), Permit::Node).await;
+        }
+        created
     }
 
-    /// Creates a topic. With `properties`, even if empty, one command sets its whole configuration, which includes
-    /// compaction.
+    /// Creates a topic. One command sets its whole configuration.
     pub(super) async fn create_with(
         &self,
         id: TopicId,
         new: NewTopic,
-        mut properties: Option<Properties>,
+        mut properties: Properties,
         assignment: &[Vec<NodeId>],
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let partitions = settings::check_new(&new, self.node.options.default_partitions)?;
         if new.deletes_consumed {
             self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
-            properties
-                .get_or_insert_default()
-                .insert(RETENTION_POLICY.into(), CONSUMED.into());
+            properties.insert(RETENTION_POLICY.into(), CONSUMED.into());
         }
         if let Some(filter) = &new.mqtt_filter {
             self.prepare_claim(&new.name, filter).await?;
-            properties
-                .get_or_insert_default()
-                .insert(MQTT_CLAIM_PROPERTY.into(), filter.clone());
+            properties.insert(MQTT_CLAIM_PROPERTY.into(), filter.clone());
         }
-        if properties.is_some() {
+        let (name, copies) = (new.name.clone(), new.replication_factor);
+        if let Some(min) = new.in_sync_min {
+            self.check_in_sync_min(min, copies)?;
+        }
+        let needs_definition =
+            !properties.is_empty() || new.kind == TopicKind::Compacted || new.in_sync_min.is_some();
+        if needs_definition {
             self.remote.require_version(VERSION_OF_KAFKA).await?;
         }
-        let name = new.name.clone();
         self.require_version_for(&name).await?;
-        let copies = new.replication_factor;
-        let in_sync_min = new.in_sync_min;
-        if let Some(min) = in_sync_min {
-            self.check_in_sync_min(min, copies)?;
-            self.remote
-                .require_version(VERSION_OF_REPLICA_SETTINGS)
-                .await?;
-        }
         let created = self.node.time();
         let places = match new.mode {
             Mode::Gossip => {
@@ -155,20 +164,18 @@ impl Topics {
                 places.map(|places| overridden(places, assignment))
             }
         };
-        let lacking_min = in_sync_min.filter(|_| properties.is_none());
-        let command = match properties {
-            Some(properties) => {
-                let places = places.ok_or(TopicError::NoPlace)?;
-                definition(id, new, places, created, properties)
-            }
-            None => creation(id, new, (partitions, places), created, None),
+        let command = match needs_definition {
+            true => definition(
+                id,
+                new,
+                places.ok_or(TopicError::NoPlace)?,
+                created,
+                properties,
+            ),
+            false => creation(id, new, (partitions, places), created, None),
         };
         self.agree(&name, command, permit).await?;
-        let mut failure = None;
-        if let Some(min) = lacking_min {
-            failure = self.set_in_sync_min(&name, id, min, permit).await.err();
-        }
-        if let Some(error) = failure.or_else(|| self.applied.failure(id)) {
+        if let Some(error) = self.applied.failure(id) {
             // Roll back, so that a failed creation leaves no topic.
             let delete = Command::DeleteTopic { id };
             let taken_back = self.agree(&name, delete, Permit::Node).await;
@@ -181,50 +188,29 @@ impl Topics {
         Ok(self.described(&topic))
     }
 
+    /// Deletes a topic. With `chain`, fails if its name has passed to a topic with another id.
     pub async fn delete_topic(
         &self,
         name: &TopicName,
+        chain: Option<TopicId>,
         permit: Permit<'_>,
     ) -> Result<(), TopicError> {
         let id = match self.find_topic(name).await {
-            Ok(topic) => return self.delete_with_companion(&topic, permit).await,
-            Err(error) => self.being_restored(name).ok_or(error)?,
+            Ok(topic) if chain.is_some_and(|it| it != self.chain(&topic).id()) => {
+                return Err(TopicError::Replaced(name.into()));
+            }
+            Ok(topic) => topic.id,
+            Err(error) => (self.being_restored(name).filter(|_| chain.is_none())).ok_or(error)?,
         };
-        let command = Command::DeleteTopic { id };
-        self.agree(name, command, permit).await.map(drop)
-    }
-
-    /// Deletes a topic if its chain has this id.
-    pub async fn delete_chain(
-        &self,
-        name: &TopicName,
-        chain: TopicId,
-        permit: Permit<'_>,
-    ) -> Result<(), TopicError> {
-        let topic = self.find_topic(name).await?;
-        if self.chain(&topic).id() != chain {
-            return Err(TopicError::Replaced(name.into()));
-        }
-        self.delete_with_companion(&topic, permit).await
-    }
-
-    /// Deletes a topic's retained MQTT messages first, so that no failure in between leaves them to the next topic of its name.
-    async fn delete_with_companion(
-        &self,
-        topic: &Topic,
-        permit: Permit<'_>,
-    ) -> Result<(), TopicError> {
-        let mut ids = vec![topic.id];
-        if topic.name.as_str() == DEFAULT_TOPIC
-            || self.node.catalog().mqtt_claim_of(topic.id).is_some()
-        {
+        // The retained messages go first, so that no failure in between leaves them to the next topic of this name.
+        let mut companion = None;
+        if name.as_str() == DEFAULT_TOPIC || self.node.catalog().mqtt_claim_of(id).is_some() {
             self.refresh().await?;
-            let companion = format!("{}{RETAINED_SUFFIX}", topic.name).parse().ok();
-            let companion = companion.and_then(|it| self.by_name(&it));
-            ids.splice(..0, companion.map(|it| it.id));
+            let name = format!("{name}{RETAINED_SUFFIX}").parse().ok();
+            companion = name.and_then(|it| Some(self.by_name(&it)?.id));
         }
-        for id in ids {
-            self.agree(&topic.name, Command::DeleteTopic { id }, permit)
+        for id in companion.into_iter().chain([id]) {
+            self.agree(name, Command::DeleteTopic { id }, permit)
                 .await?;
         }
         Ok(())
@@ -266,21 +252,6 @@ impl Topics {
         };
         self.agree(name, command, permit).await?;
         Ok(self.described(&topic))
-    }
-
-    pub(crate) async fn set_in_sync_min(
-        &self,
-        name: &TopicName,
-        id: TopicId,
-        min: u16,
-        permit: Permit<'_>,
-    ) -> Result<CommandOutcome, TopicError> {
-        let changes = ReplicationChanges {
-            copies: None,
-            in_sync_min: Some(Some(min)),
-        };
-        let command = Command::ConfigureReplication { id, changes };
-        self.agree(name, command, permit).await
     }
 
     /// Checks the replication settings that a topic would have after `changes`.
@@ -333,66 +304,6 @@ impl Topics {
 
     pub(crate) fn new_topic_id(&self) -> TopicId {
         TopicId::from_bytes(self.node.random_bytes())
-    }
-
-    pub async fn create_compacted(
-        &self,
-        new: NewTopic,
-        permit: Permit<'_>,
-    ) -> Result<TopicDescription, TopicError> {
-        if self.node.catalog().version() >= VERSION_OF_KAFKA {
-            let (id, properties) = (self.new_topic_id(), Some(Properties::new()));
-            return self.create_with(id, new, properties, &[], permit).await;
-        }
-        self.remote.require_version(VERSION_OF_COMPACTION).await?;
-        let name = self.create_topic(new, permit).await?.name;
-        let compacted = self.set_compaction(&name, true, permit).await;
-        if let Err(error) = &compacted {
-            // Roll back, so that a failed creation leaves no topic.
-            let taken_back = self.delete_topic(&name, Permit::Node).await;
-            tracing::warn!(topic = %name, %error, removed = taken_back.is_ok(), "could not create topic");
-        }
-        compacted
-    }
-
-    pub async fn set_compaction(
-        &self,
-        name: &TopicName,
-        is_on: bool,
-        permit: Permit<'_>,
-    ) -> Result<TopicDescription, TopicError> {
-        let topic = self.find_topic(name).await?;
-        if is_on {
-            check_retention_policy(self.node.catalog().properties_of(topic.id), true)
-                .map_err(|it| refused(ProposeError::Refused(it), name))?;
-            self.remote.require_version(VERSION_OF_COMPACTION).await?;
-        }
-        let id = topic.id;
-        if self.node.catalog().is_compacted(id) != is_on {
-            let command = Command::Compact { id, is_on };
-            self.agree(name, command, permit).await?;
-        }
-        Ok(self.described(&topic))
-    }
-
-    pub async fn create_signed(
-        &self,
-        new: NewTopic,
-        permit: Permit<'_>,
-    ) -> Result<TopicDescription, TopicError> {
-        if new.mode != Mode::Gossip {
-            return Err(TopicError::Setting(InvalidSetting::SignedWithoutGossip));
-        }
-        self.remote.require_version(VERSION_OF_SIGNING).await?;
-        let (id, name) = (self.new_topic_id(), new.name.clone());
-        let sign = |is_on| Command::Sign { id, is_on };
-        self.agree(&name, sign(true), permit).await?;
-        let made = self.create_with(id, new, None, &[], permit).await;
-        if made.is_err() {
-            // Best effort: a leftover flag for an unused id is harmless.
-            let _ = self.agree(&name, sign(false), Permit::Node).await;
-        }
-        made
     }
 }
 

@@ -1,7 +1,4 @@
 //! Reads, defines and updates a topic's configuration as a whole, and adds partitions in place.
-//!
-//! Compaction, properties and added partitions need commands of [`VERSION_OF_KAFKA`]. Other changes use earlier
-//! commands, so that they keep the way back to the last release open.
 
 use std::sync::Arc;
 
@@ -14,9 +11,7 @@ use broker_api::{
     check_settings, settings,
 };
 use broker_partitions::topic::Topic;
-use broker_remote::version::{
-    VERSION_OF_CONSUMPTION, VERSION_OF_KAFKA, VERSION_OF_REPLICA_SETTINGS,
-};
+use broker_remote::version::{VERSION_OF_CONSUMPTION, VERSION_OF_KAFKA};
 use catalog::{
     CONSUMED, Command, RETENTION_POLICY, TopicUpdate, check_retention_policy, has_consumed_policy,
 };
@@ -83,8 +78,6 @@ impl Topics {
             return Ok(expected);
         }
         let properties = expected.configuration.properties.clone();
-        let is_plain = new.kind == TopicKind::Plain && properties.is_empty();
-        let properties = (!is_plain).then_some(properties);
         let created = self
             .create_with(id, new, properties, &assignment, permit)
             .await?;
@@ -178,25 +171,8 @@ impl Topics {
         if update.properties.iter().any(|it| it.0 == RETENTION_POLICY) {
             self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
         }
-        if update.is_compacted.is_some()
-            || !update.properties.is_empty()
-            || self.node.catalog().version() >= VERSION_OF_KAFKA
-        {
-            self.remote.require_version(VERSION_OF_KAFKA).await?;
-            self.agree(name, Command::UpdateTopic(Box::new(update)), permit)
-                .await?;
-            return self.applied.failure(id).map_or(Ok(()), Err);
-        }
-        if update.replication != ReplicationChanges::default() {
-            self.remote
-                .require_version(VERSION_OF_REPLICA_SETTINGS)
-                .await?;
-            let changes = update.replication;
-            self.agree(name, Command::ConfigureReplication { id, changes }, permit)
-                .await?;
-        }
-        let changes = update.settings;
-        self.agree(name, Command::ConfigureTopic { id, changes }, permit)
+        self.remote.require_version(VERSION_OF_KAFKA).await?;
+        self.agree(name, Command::UpdateTopic(Box::new(update)), permit)
             .await?;
         self.applied.failure(id).map_or(Ok(()), Err)
     }

@@ -75,7 +75,10 @@ impl Topics {
             mode,
             ..NewTopic::named(name.clone())
         };
-        match self.create_with(id, topic, None, &[], permit).await {
+        match self
+            .create_with(id, topic, Default::default(), &[], permit)
+            .await
+        {
             Ok(_) => Ok((self.find_topic(name).await?, true)),
             Err(TopicError::Exists(_)) => Ok((self.find_topic(name).await?, false)),
             Err(error) => Err(error),

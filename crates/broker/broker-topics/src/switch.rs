@@ -41,15 +41,13 @@ impl Topics {
         if is_same && (partitions.is_none() || partitions == count) {
             return Ok(self.described(&topic));
         }
-        let next = self.new_topic_id();
+        let (next, version) = (self.new_topic_id(), VERSION_OF_DENSE_OFFSETS);
         let places = match mode {
             Mode::Gossip if partitions.is_some() => {
                 return Err(TopicError::Setting(InvalidSetting::PartitionsWithGossip));
             }
             Mode::Gossip => {
-                self.remote
-                    .require_version(VERSION_OF_DENSE_OFFSETS)
-                    .await?;
+                self.remote.require_version(version).await?;
                 self.create_subscriptions_topic().await?;
                 Vec::new()
             }
@@ -58,9 +56,7 @@ impl Topics {
                 if !(1..=PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
                     return Err(TopicError::Partitions(partitions));
                 }
-                self.remote
-                    .require_version(VERSION_OF_DENSE_OFFSETS)
-                    .await?;
+                self.remote.require_version(version).await?;
                 let places = self.places(next, partitions, topic.copies().copies).await?;
                 places.ok_or(TopicError::NoPlace)?
             }
@@ -106,7 +102,12 @@ impl Topics {
         if topic.needs_leaders() {
             let fits = |min: &u16| self.check_in_sync_min(*min, topic.copies().copies).is_ok();
             if let Some(min) = requested.into_iter().chain(earlier).find(fits) {
-                self.set_in_sync_min(name, id, min, Permit::Node).await?;
+                let changes = ReplicationChanges {
+                    copies: None,
+                    in_sync_min: Some(Some(min)),
+                };
+                let command = Command::ConfigureReplication { id, changes };
+                self.agree(name, command, Permit::Node).await?;
             }
         } else if let (None, Some(min)) = (requested, earlier) {
             let command = requesting_in_sync_min(id, Some(min), ReplicationChanges::default());

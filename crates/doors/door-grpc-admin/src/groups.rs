@@ -34,7 +34,8 @@ pub(crate) async fn describe(door: &Door, request: GroupRequest) -> Result<Group
 pub(crate) async fn reset(door: &Door, request: ResetGroupRequest) -> Result<Group, GrpcError> {
     let topic = fields::topic_name(&request.topic)?;
     let start = door::parse_start("start", &request.start, door.client().now())?;
-    let reset = door.client().reset_group(&request.group, &topic, &start);
+    let reset = broker::GroupReset::new(&request.group, &topic, start);
+    let reset = door.client().reset_group_with(reset);
     Ok(group(reset.await?))
 }
 

@@ -92,7 +92,7 @@ impl<'a> Client {
     ) -> Call<'a, (), TopicError> {
         let granted = self.authorize_change(Right::To(Delete, Topic(name)));
         call(granted, |(services, permit)| {
-            services.topics.delete_chain(name, id, permit)
+            services.topics.delete_topic(name, Some(id), permit)
         })
     }
 

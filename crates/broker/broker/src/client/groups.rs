@@ -3,10 +3,9 @@
 use broker_api::error::GroupError;
 use broker_api::{
     Assignment, CursorCommit, GroupDescription, GroupJoinRequest, GroupPollRequest,
-    GroupPollResponse, GroupReset, MemberOptions, ReadStart,
+    GroupPollResponse, GroupReset, MemberOptions,
 };
 use broker_groups::message::GroupRequest;
-use model::TopicName;
 
 use super::Operation::{Alter, Delete, Describe, Read};
 use super::Resource::{Group, Topic};
@@ -80,17 +79,7 @@ impl Client {
         })
     }
 
-    /// Resets an empty group's offsets in one topic to `start`.
-    #[inline]
-    pub fn reset_group(
-        &self,
-        name: &str,
-        topic: &TopicName,
-        start: &ReadStart,
-    ) -> GroupCall<'_, GroupDescription> {
-        self.reset_group_with(GroupReset::new(name, topic, start.clone()))
-    }
-
+    /// Resets an empty group's offsets in one topic.
     #[inline]
     pub fn reset_group_with(&self, reset: GroupReset) -> GroupCall<'_, GroupDescription> {
         let visible = self.check(Describe, Topic(&reset.topic));

@@ -4,7 +4,7 @@ use broker_access::Right;
 use broker_api::error::{FetchError, InvalidSetting, TopicError};
 use broker_api::{
     DeletionReason, EmptyTopicOutcome, LoginMode, NewTopic, PartitionDescription, Reconfiguration,
-    ReplicationChanges, TopicChanges, TopicDescription, TopicKind, TopicProgress, TopicSettings,
+    ReplicationChanges, TopicChanges, TopicDescription, TopicProgress, TopicSettings,
     check_settings,
 };
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
@@ -28,11 +28,7 @@ impl<'a> Client {
                 Some(_) => self.authorize_change(Right::To(Alter, Cluster))?.1,
                 None => permit,
             };
-            match topic.kind {
-                TopicKind::Plain => services.topics.create_topic(topic, permit).await,
-                TopicKind::Compacted => services.topics.create_compacted(topic, permit).await,
-                TopicKind::Signed => services.topics.create_signed(topic, permit).await,
-            }
+            services.topics.create_topic(topic, permit).await
         })
     }
 
@@ -87,15 +83,8 @@ impl<'a> Client {
                 let (services, permit) =
                     self.authorize_change(Right::To(AlterConfigs, Topic(name)))?;
                 // Planned only now, because a new number of partitions gives the topic a new id.
-                match (changes.deletes_consumed, changes.is_compacted) {
-                    (None, Some(is_on)) => {
-                        services.topics.set_compaction(name, is_on, permit).await?;
-                    }
-                    _ => {
-                        let plan = services.topics.plan_cleanup(name, &changes).await?;
-                        services.topics.apply_update(name, plan, permit).await?;
-                    }
-                }
+                let plan = services.topics.plan_cleanup(name, &changes).await?;
+                services.topics.apply_update(name, plan, permit).await?;
             }
             match topic.filter(|_| !has_settings) {
                 Some(topic) => Ok(topic),
@@ -123,18 +112,6 @@ impl<'a> Client {
         let granted = self.authorize_change(Right::To(operation, Topic(name)));
         call(granted, |(services, permit)| {
             services.topics.configure_copies(name, changes, permit)
-        })
-    }
-
-    /// Turns compaction on or off. A compacted topic keeps only the newest record of each key.
-    #[inline]
-    pub fn set_compaction(&'a self, name: &'a TopicName, is_on: bool) -> TopicCall<'a> {
-        let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
-        call(granted, |(services, permit)| async move {
-            if is_on {
-                services.check_compactable(name).await?;
-            }
-            services.topics.set_compaction(name, is_on, permit).await
         })
     }
 
@@ -229,7 +206,7 @@ impl<'a> Client {
     pub fn delete_topic(&'a self, name: &'a TopicName) -> Call<'a, (), TopicError> {
         let granted = self.authorize_change(Right::To(Delete, Topic(name)));
         call(granted, |(services, permit)| {
-            services.topics.delete_topic(name, permit)
+            services.topics.delete_topic(name, None, permit)
         })
     }
 }

@@ -1,10 +1,10 @@
 //! Short forms of the calls that many tests make. Those that return no `Result` fail the test on an error.
 
 use broker::{
-    Acks, BatchesResponse, Client, CursorCommit, Delivered, FetchError, GroupError,
-    GroupPollRequest, GroupPollResponse, NewTopic, PartitionBatches, PartitionExtent, PollRequest,
-    PollResponse, Publish, PublishError, ReadRequest, ReadStart, Receipt, TopicDescription,
-    TopicSettings,
+    Acks, BatchesResponse, Client, CursorCommit, Delivered, FetchError, GroupDescription,
+    GroupError, GroupPollRequest, GroupPollResponse, GroupReset, NewTopic, PartitionBatches,
+    PartitionExtent, PollRequest, PollResponse, Publish, PublishError, ReadRequest, ReadStart,
+    Receipt, Reconfiguration, TopicDescription, TopicError, TopicSettings,
 };
 use model::{Mode, Offset, PartitionIndex, TopicName};
 use test_broker::{Retry, eventually};
@@ -38,6 +38,28 @@ pub(crate) trait Calls {
 
     async fn switch(&self, name: &TopicName, mode: Mode, count: Option<u32>) -> TopicDescription {
         self.api().switch_mode(name, mode, count).await.unwrap()
+    }
+
+    async fn set_compaction(
+        &self,
+        name: &TopicName,
+        is_on: bool,
+    ) -> Result<TopicDescription, TopicError> {
+        let changes = Reconfiguration {
+            is_compacted: Some(is_on),
+            ..Reconfiguration::default()
+        };
+        self.api().reconfigure(name, changes).await
+    }
+
+    async fn reset_group(
+        &self,
+        group: &str,
+        topic: &TopicName,
+        start: &ReadStart,
+    ) -> Result<GroupDescription, GroupError> {
+        let reset = GroupReset::new(group, topic, start.clone());
+        self.api().reset_group_with(reset).await
     }
 
     async fn delete_before(&self, name: &TopicName, index: PartitionIndex, before: Offset) {

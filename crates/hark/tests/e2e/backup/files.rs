@@ -282,7 +282,7 @@ async fn a_backup_in_the_first_format_is_restored() {
     let options = format!("--encryption-key-file {}", key.display());
     assert_eq!(
         summary(&node, "restore", &dir, &options),
-        json!({"topics": 2, "records": 5, "groups": 2, "delayed_messages": 1, "users": 1, "rules": 1})
+        json!({"topics": 2, "records": 5, "groups": 2, "delayed_messages": 1, "users": 1, "rules": 1, "problems": []})
     );
     let read = |words| {
         run(&node.url(), words)

@@ -5,6 +5,7 @@ use model::PartitionIndex;
 
 use super::failed::{REJECT, failed, with_failed_topic};
 use super::{ack, answer, create, send, take, until_queue};
+use crate::calls::Calls as _;
 use crate::fixtures::{assert_code, offset, topic};
 use crate::node::{Engine, Node};
 

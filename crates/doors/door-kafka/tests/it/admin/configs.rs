@@ -118,7 +118,11 @@ async fn retention_applies_only_while_the_policy_includes_delete() {
 
     // A change through another door shows, although the stored text says otherwise.
     let name = "t".parse().unwrap();
-    server.broker.set_compaction(&name, true).await.unwrap();
+    let changes = broker::Reconfiguration {
+        is_compacted: Some(true),
+        ..broker::Reconfiguration::default()
+    };
+    server.broker.reconfigure(&name, changes).await.unwrap();
     let shown = overrides(&mut connection, "t").await;
     assert_eq!(shown, ["cleanup.policy=compact"]);
 }
