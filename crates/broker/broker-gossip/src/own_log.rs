@@ -71,9 +71,13 @@ impl Gossip {
     ) -> Result<(), PublishError> {
         let OwnLogComparison { end, jump } = self.recover_own_log(topic, log).await;
         log.write_in_epoch(self.node.registration.continuity.epoch());
-        let first = self.node.catalog().first_offset(log.id);
+        let catalog = self.node.catalog();
+        let first = catalog.first_offset(log.id);
         let is_unplaced = first.is_none() && end == Offset::ZERO;
         let jump = jump.or_else(|| is_unplaced.then_some(JumpCause::OpenPredecessor));
+        let is_reused =
+            end == Offset::ZERO && catalog.may_reuse_slot(self.node.id(), topic.created);
+        let jump = jump.or_else(|| is_reused.then_some(JumpCause::ReusedSlot));
         // No client sees the offsets of an internal topic, so it takes no risk at all.
         if jump.is_none() && !topic.name.is_internal() {
             return self.start_at(log, first.unwrap_or_default()).await;

@@ -37,12 +37,8 @@ impl PublishService {
         mut range: StoredRange,
         target: &GossipTopic,
     ) -> Result<(), PublishError> {
-        if let Some(older) = self
-            .node
-            .catalog()
-            .nodes_older_than(VERSION_OF_UPLOADS)
-            .next()
-        {
+        let catalog = self.node.catalog();
+        if let Some(older) = catalog.nodes_older_than(VERSION_OF_UPLOADS).next() {
             return Err(TopicError::Unavailable(Outage::OlderRelease(older.id)).into());
         }
         let hub = self.topics.assigned_replicas(target).into_iter().min();
@@ -55,11 +51,8 @@ impl PublishService {
             while let Some(part) = next_part(range.log, &mut rest, &stored, batch_bytes)? {
                 let (topic, revision) = (target.id, target.agreed().changed);
                 let request = Request::Upload { topic, part };
-                stored = match self
-                    .remote
-                    .request(hub, revision, request, CALL_TIMEOUT)
-                    .await
-                {
+                let uploaded = self.remote.request(hub, revision, request, CALL_TIMEOUT);
+                stored = match uploaded.await {
                     Ok(Response::Uploaded(run)) => run.map(|(first, end)| first..end)?,
                     other => return Err(PublishError::OutcomeUnknown(unexpected(hub, other))),
                 };
@@ -82,7 +75,7 @@ impl PublishService {
         let _upload_lock = self.upload_lock.lock().await;
         // The caller of an earlier upload may have stopped waiting for the disk.
         let written = own.next_offset();
-        own.until(|| own.end() >= written).await;
+        own.until(|| own.synced_end() >= written).await;
 
         let block = block_of(part.first);
         let drawn = ProducerId::drawn(overlay::draw(part.log, block.get())).0;

@@ -16,6 +16,7 @@ use futures_util::future::BoxFuture;
 use seglog::Store;
 
 use crate::client::{Caller, Client, Monitor};
+use crate::former::FormerNode;
 use crate::rpc::RpcDispatcher;
 use crate::services::Services;
 
@@ -62,10 +63,7 @@ impl Broker {
 
     /// Uploads what this edge node has from a cluster which was lost, and the restored one lacks. Waits for the hubs and the
     /// restore as long as it takes. Fails only if the former data cannot be read.
-    pub fn upload_former(
-        &self,
-        former: crate::former::FormerNode,
-    ) -> BoxFuture<'_, Result<(), String>> {
+    pub fn upload_former(&self, former: FormerNode) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(self.services.upload_former(former))
     }
 

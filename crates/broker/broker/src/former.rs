@@ -23,9 +23,9 @@ use broker_publish::StoredRange;
 use catalog::Catalog;
 use futures_util::FutureExt as _;
 use links::prelude::*;
-use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicName};
+use model::{Mode, NodeId, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
 use seglog::Store;
-use sorted::{Order as _, SortedMap, SortedSet};
+use sorted::{Order as _, SortedSet};
 use tokio::time::sleep;
 
 use crate::services::Services;
@@ -49,6 +49,7 @@ pub struct FormerNode {
 
 /// A gossip topic of the former cluster, between two of its changes.
 struct FormerTopic {
+    id: TopicId,
     name: TopicName,
     created: Timestamp,
     logs: Vec<PartitionId>,
@@ -62,7 +63,6 @@ impl Services {
         let read = unblock(move || read_metadata(&directory, id)).await;
         let (rows, subscriptions) = read.map_err(|_| "the node is stopping")??;
         let mut topics = Vec::from_iter(rows.iter().filter_map(|it| former.gossip_topic(it)));
-        topics.order_by_key(|it| it.created);
         let (mut has_subscribed, mut has_delayed) = (false, true);
         for round in 0.. {
             let mut failure = None;
@@ -72,17 +72,15 @@ impl Services {
                         .change_subscriptions(self.node.id(), &subscriptions, true);
                 has_subscribed = subscribed.await.is_ok();
             }
-            let mut pending = Vec::<FormerTopic>::new();
-            for topic in topics {
+            for topic in std::mem::take(&mut topics) {
                 // The links of one topic go in their order.
-                if pending.iter().any(|it| it.name == topic.name) {
-                    pending.push(topic);
+                if topics.iter().any(|it| it.name == topic.name) {
+                    topics.push(topic);
                 } else if let Err(error) = self.upload_topic(&former, &topic).await {
                     failure = Some(format!("topic '{}': {error}", topic.name));
-                    pending.push(topic);
+                    topics.push(topic);
                 }
             }
-            topics = pending;
             if has_delayed && topics.is_empty() {
                 let target = |name| async move { self.restored_topic(&name).await }.boxed();
                 failure = self.scheduler.take_over(&former.store, &target).await.err();
@@ -117,7 +115,8 @@ impl Services {
         self.topics.refresh().await?;
         let catalog = self.node.catalog();
         let ids = || catalog.topics().map(|it| it.id);
-        let is_restored = ids().any(|id| catalog.restored_at(id).is_some())
+        let is_restored = (catalog.rollback().is_some()
+            || ids().any(|id| catalog.restored_at(id).is_some()))
             && ids().all(|id| catalog.restoring(id).is_none());
         match self.topics.topic(name) {
             Err(TopicError::Unknown(_)) if is_restored => {
@@ -138,10 +137,19 @@ impl Services {
             return Ok(());
         }
         let target = self.restored_topic(&topic.name).await?;
-        let ends = self.ends_in_cluster(topic, &target).await;
-        for StoredRange { log, offsets, .. } in &mut ranges {
-            let saved_end = ends.get(&log.index).copied();
-            offsets.start = offsets.start.max(saved_end.unwrap_or_default());
+        if let Some(same) = self.topics.gossip_by_id(topic.id) {
+            // The cluster has kept its ids, but has started from copies that are older than this node.
+            let held = self.gossip.logs_everywhere(&same).await;
+            let lacking = ranges.iter().flat_map(|it| lost::lacking(&held, it));
+            ranges = lacking.map(|(_, range)| range).collect();
+        } else {
+            let predecessors = self.topics.predecessors_of(&target);
+            let restored = predecessors.iter().find(|it| it.created == topic.created);
+            let restored = restored.and_then(|it| self.topics.succession(it));
+            for StoredRange { log, offsets, .. } in &mut ranges {
+                let saved_end = restored.as_ref().and_then(|it| it.end_of(log.index));
+                offsets.start = offsets.start.max(saved_end.unwrap_or_default());
+            }
         }
         ranges.retain(|it| !it.offsets.is_empty());
         let own = former.catalog.node(former.id);
@@ -200,40 +208,34 @@ impl Services {
         }
         Ok(())
     }
-
-    /// Returns the offsets up to which the cluster has a former topic's logs.
-    async fn ends_in_cluster(
-        &self,
-        topic: &FormerTopic,
-        target: &Topic,
-    ) -> SortedMap<PartitionIndex, Offset> {
-        // A mistyped cluster id lets a node rejoin the cluster that it has just left.
-        let first = topic.logs.first();
-        if let Some(same) = first.and_then(|it| self.topics.gossip_by_id(it.topic)) {
-            let mut logs = self.gossip.logs_everywhere(&same).await;
-            logs.order_by(|a, b| a.extent.end.cmp(&b.extent.end));
-            return logs.iter().map(|it| (it.index, it.extent.end)).collect();
-        }
-        let predecessors = self.topics.predecessors_of(target);
-        let restored = predecessors.iter().find(|it| it.created == topic.created);
-        let restored = restored.and_then(|it| self.topics.succession(it));
-        let end = |log: &PartitionId| Some((log.index, restored.as_ref()?.end_of(log.index)?));
-        topic.logs.iter().filter_map(end).collect()
-    }
 }
 
 impl FormerNode {
-    /// A topic that the catalog does not know is a provisional one.
+    /// A topic that the catalog does not know is a provisional one, unless the catalog was erased.
     fn gossip_topic(&self, row: &TopicRow) -> Option<FormerTopic> {
         let known = self.catalog.topic_by_id(row.id);
         let name = known.map_or_else(|| row.name.clone(), |it| self.catalog.public_name(it));
         let is_gossip = known.is_none_or(|it| it.mode == Mode::Gossip);
-        (is_gossip && !name.is_internal()).then(|| FormerTopic {
+        is_gossip.then(|| FormerTopic {
+            id: row.id,
             name,
             created: known.map_or(row.created, |it| it.created),
             logs: row.held_ids(),
         })
     }
+}
+
+/// Returns the user topics in the order of their creation, without the `copies` of partitions in leader mode.
+fn origin_logs<'a>(
+    rows: impl Iterator<Item = &'a TopicRow>,
+    copies: &SortedSet<PartitionId>,
+) -> Vec<TopicRow> {
+    let mut rows = Vec::from_iter(rows.filter(|it| !it.name.is_internal()).cloned());
+    for TopicRow { id, held, .. } in &mut rows {
+        held.retain(|&index| !copies.contains(&PartitionId { topic: *id, index }));
+    }
+    rows.order_by_key(|it| it.created);
+    rows
 }
 
 /// Returns the topics that a node has stored, and its subscriptions. Blocks on the disk.
@@ -243,11 +245,12 @@ fn read_metadata(
 ) -> Result<(Vec<TopicRow>, Vec<TopicName>), String> {
     let database = MetadataDb::open(directory, None).map_err(|it| it.to_string())?;
     let rows = database.topics().map_err(|it| it.to_string())?;
+    let copies = database.copies().map_err(|it| it.to_string())?;
     let profiles = database.profiles().map_err(|it| it.to_string())?;
     let profiles = profiles
         .into_iter()
         .filter_map(|it| NodeProfile::from_stored(it).ok());
     let own = profiles.filter(|it| it.node == node);
     let subscriptions = own.flat_map(|it| it.subscriptions.into_keys());
-    Ok((rows.into_values().collect(), subscriptions.collect()))
+    Ok((origin_logs(rows.values(), &copies), subscriptions.collect()))
 }

@@ -50,6 +50,7 @@ pub(crate) fn failure(error: StartError) -> Failure {
         | PeersOfSeveralClusters(..) => Exit::Refused,
         UnknownEngine(_)
         | DataRemoved(_)
+        | Forgotten
         | Control(_)
         | Registration(_)
         | NotRegistered

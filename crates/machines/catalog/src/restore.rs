@@ -57,6 +57,13 @@ impl Catalog {
         self.rolled_back
     }
 
+    /// Returns true if a node that the last rollback has forgotten may have had this node's slot, in a topic created at `since`.
+    pub fn may_reuse_slot(&self, node: model::NodeId, since: Timestamp) -> bool {
+        let joined = self.node(node).map(|it| it.joined);
+        self.rolled_back_at()
+            .is_some_and(|at| since < at && Some(at) <= joined)
+    }
+
     /// Returns true if this catalog has changes that the cluster lost in `rollback`.
     pub fn is_ahead_of(&self, rollback: Rollback) -> bool {
         let has_restarted = self

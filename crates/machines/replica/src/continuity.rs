@@ -62,6 +62,8 @@ pub enum JumpCause {
     UnconfirmedDirectory,
     /// The start of the log depends on a predecessor of the topic.
     OpenPredecessor,
+    /// A node that the cluster has forgotten in a rollback may have written the same log.
+    ReusedSlot,
 }
 
 impl Continuity {
@@ -106,6 +108,7 @@ impl fmt::Display for JumpCause {
             Self::ReplicaAhead => "another node has records of this node's log that its disk lacked",
             Self::OutdatedDirectory => "the data directory is a copy, or replaces a lost one",
             Self::UnconfirmedDirectory => "the machine went down while the node ran, and not all replicas can confirm the end of its log",
+            Self::ReusedSlot => "this node has joined after the cluster started from copies, which may lack an earlier writer of its log",
             Self::OpenPredecessor => "the partition's final offset before the change of mode is not known yet",
         })
     }

@@ -113,6 +113,10 @@ pub enum StartError {
     #[error("this node was away while its cluster was restored, and {}", rejoin_advice(*.0))]
     LostHistory(ClusterId),
     #[error(
+        "the hubs were restored to a time before this edge node joined; start it again, and it joins as a new node and uploads its messages"
+    )]
+    Forgotten,
+    #[error(
         "{} was deleted or replaced while the node ran, so it cannot keep messages; to start afresh, stop a node before you delete its data directory",
         .0.display()
     )]

@@ -18,6 +18,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::error::{Result, StartError};
+use crate::join::Join;
 use crate::plan::NodePlan;
 use crate::storage;
 
@@ -48,14 +49,31 @@ const STATE_FILES: [&str; 12] = [
 
 /// Moves the state of a stopped member of `cluster` into a subdirectory. The caller holds the directory's lock.
 pub fn set_aside(data: &Path, cluster: ClusterId) -> io::Result<()> {
-    fs::create_dir(data.join(format!("{PREFIX}{cluster}.{FILLING}")))?;
-    sync(data)?;
+    begin_setting_aside(data, cluster)?;
     finish_moves(data)
 }
 
 /// Makes a stopped edge node upload what its hubs have lost, after its next start. The caller holds the directory's lock.
 pub fn mark_rejoined(data: &Path) -> io::Result<()> {
     files::durable::replace(&data.join(REJOINED), &[], 0o600)
+}
+
+/// Fails if the node has rejoined with its data, but the hubs have never known it. Its slot may be another node's by now, so
+/// the next start sets the data aside. Never returns otherwise.
+pub(crate) async fn until_forgotten(data: &Path, join: &Join) -> StartError {
+    let member = join.control.identity().member;
+    match member.filter(|_| data.join(REJOINED).exists()) {
+        Some(member) if !join.is_known().await => match begin_setting_aside(data, member.cluster) {
+            Ok(()) => StartError::Forgotten,
+            Err(error) => StartError::during("set the node's data aside")(error),
+        },
+        _ => std::future::pending().await,
+    }
+}
+
+fn begin_setting_aside(data: &Path, cluster: ClusterId) -> io::Result<()> {
+    fs::create_dir(data.join(format!("{PREFIX}{cluster}.{FILLING}")))?;
+    sync(data)
 }
 
 /// Completes the steps that a crash has interrupted. Must precede any other use of the directory.

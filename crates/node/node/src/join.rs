@@ -24,9 +24,9 @@ use system::SystemClock;
 use tokio::time::Instant;
 
 use self::checks::{Duplicate, check_accepted, ignored_refusals, missed_recovery};
-use self::client::{JoinClient, ProbeError, probe};
+use self::client::{JoinClient, ProbeError, ask_for_id, probe};
 use self::formation::FormationRules;
-use self::id_offer::IdRequest;
+use self::id_offer::{IdOffer, IdRequest};
 use self::messages::{Candidate, ProbeRequest, ProbeResponse, Stage};
 pub(crate) use self::search::SharedFormation;
 use self::search::{Search, SearchOutcome};
@@ -153,6 +153,19 @@ impl Join {
         move || match &formation {
             Some(formation) => formation.waits_for(),
             None => "its cluster".to_owned(),
+        }
+    }
+
+    /// Returns whether the cluster knows this data directory. Waits until a member answers.
+    pub(crate) async fn is_known(&self) -> bool {
+        let request = IdRequest::of_directory(self.control.identity().storage);
+        loop {
+            for peer in self.configured_peers().await {
+                if let Ok(offer) = ask_for_id(self.links.peers(), &peer, &request).await {
+                    return matches!(offer, IdOffer::Member(_));
+                }
+            }
+            tokio::time::sleep(ANNOUNCE_INTERVAL).await;
         }
     }
 

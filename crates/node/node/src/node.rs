@@ -122,7 +122,12 @@ impl Node {
         });
         let mut registration = Registration::spawn(Arc::clone(&join), membership);
         tasks.spawn(stay_reachable(Arc::clone(&join), own.peer.clone()));
-        let readable = registration.unless_failed(join.progress.wait_until_readable());
+        let readable = async {
+            tokio::select! {
+                readable = registration.unless_failed(join.progress.wait_until_readable()) => readable,
+                forgotten = former::until_forgotten(&plan.data, &join) => Err(forgotten),
+            }
+        };
         let (readable, http) = ports.http.until(plan, &join, readable).await?;
         readable?;
         plan.cluster.record_name(&plan.data);

@@ -77,7 +77,13 @@ impl<'a> Client {
                 topic = Some(self.repartition(name, partitions).await?);
             }
             if changes.copies != ReplicationChanges::default() {
-                topic = Some(self.configure_copies(name, changes.copies).await?);
+                // The minimum ISR size moves no data, and counts as a setting.
+                let operation = changes.copies.copies.map_or(AlterConfigs, |_| Alter);
+                let (_, permit) = self.authorize_change(Right::To(operation, Topic(name)))?;
+                let changed = services
+                    .topics
+                    .configure_copies(name, changes.copies, permit);
+                topic = Some(changed.await?);
             }
             if changes.is_compacted.or(changes.deletes_consumed).is_some() {
                 let (services, permit) =
@@ -98,20 +104,6 @@ impl<'a> Client {
         let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
         call(granted, |(services, permit)| {
             services.topics.configure_topic(name, changes, permit)
-        })
-    }
-
-    /// Changes the replication factor or the minimum ISR size. The latter moves no data, and counts as a setting.
-    #[inline]
-    pub fn configure_copies(
-        &'a self,
-        name: &'a TopicName,
-        changes: ReplicationChanges,
-    ) -> TopicCall<'a> {
-        let operation = changes.copies.map_or(AlterConfigs, |_| Alter);
-        let granted = self.authorize_change(Right::To(operation, Topic(name)));
-        call(granted, |(services, permit)| {
-            services.topics.configure_copies(name, changes, permit)
         })
     }
 

@@ -12,11 +12,12 @@ use broker_partitions::metadata::TopicRow;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::GossipTopic;
 use broker_publish::StoredRange;
-use model::PartitionId;
+use broker_topics::log_extent::LogExtent;
+use model::Offset;
 use sorted::Order as _;
 use tasks::join_all;
 
-use super::{NOT_UPLOADED, UploadError};
+use super::{NOT_UPLOADED, UploadError, origin_logs};
 use crate::services::Services;
 
 impl Services {
@@ -24,15 +25,8 @@ impl Services {
     pub(crate) async fn upload_lost(&self) {
         *self.admin.former_upload.lock() = Some(NOT_UPLOADED.to_owned());
         let inventory = self.topics.applied.inventory.lock().await;
-        let mut rows = Vec::from_iter(inventory.rows.values().cloned());
-        for row in &mut rows {
-            let topic = row.id;
-            let is_copy = |index| inventory.copies.contains(&PartitionId { topic, index });
-            row.held.retain(|it| !is_copy(*it));
-        }
+        let mut rows = origin_logs(inventory.rows.values(), &inventory.copies);
         drop(inventory);
-        rows.retain(|it| !it.name.is_internal());
-        rows.order_by_key(|it| it.created);
         for round in 0.. {
             let mut failure = None;
             for row in std::mem::take(&mut rows) {
@@ -81,20 +75,15 @@ impl Services {
         log: Arc<Replica>,
     ) -> Result<(), UploadError> {
         // Taken first, so that the hubs' answers cover all that this node has received from them.
-        let local = log.start()..log.end();
+        let local = self.publish.stored_range(log.id, log.start()..log.end());
         let hubs = self.node.other_hubs();
         let answers = join_all(hubs.iter().map(|it| self.gossip.logs_on(*it, topic))).await;
-        let theirs = answers.iter().flatten().flatten();
-        let furthest = theirs.filter(|it| it.index == log.id.index);
-        let furthest = furthest.max_by_key(|it| it.extent.end);
-        let end = furthest.map(|it| it.extent.end).unwrap_or_default();
-        let mut holes = furthest.map(|it| it.skipped.clone()).unwrap_or_default();
-        holes.push((end, local.end));
-        holes.order();
-        let mut lost = Vec::new();
-        for (from, to) in holes {
-            let offsets = from.max(local.start)..to.min(local.end);
-            let range = self.publish.stored_range(log.id, offsets);
+        let lacking = lacking(
+            &Vec::from_iter(answers.iter().flatten().flatten().cloned()),
+            &local,
+        );
+        let (end, mut lost) = (lacking.last().map(|it| it.0), Vec::new());
+        for (from, range) in lacking {
             if self.has_records(range.clone()).await? {
                 lost.push((from, range));
             }
@@ -106,7 +95,7 @@ impl Services {
         let catalog = self.node.catalog();
         let silent = hubs.iter().zip(&answers).find(|(_, it)| it.is_none());
         let writer = catalog.nodes().find(|it| it.slot.0 == log.id.index.0);
-        let sender = writer.filter(|it| last == end && catalog.is_edge(it.id));
+        let sender = writer.filter(|it| Some(last) == end && catalog.is_edge(it.id));
         if let Some(node) = silent.map(|(hub, _)| *hub).or(sender.map(|it| it.id)) {
             return Err(format!("node {node} may still have them; start or remove it").into());
         }
@@ -128,4 +117,23 @@ impl Services {
         }
         Ok(false)
     }
+}
+
+/// Returns the parts of a range that the longest of the `held` replicas lacks, each with the start of its hole. The last one is
+/// the part after that replica's end. Parts may be empty.
+pub(super) fn lacking(held: &[LogExtent], range: &StoredRange) -> Vec<(Offset, StoredRange)> {
+    let held = held.iter().filter(|it| it.index == range.log.index);
+    let longest = held.max_by_key(|it| it.extent.end);
+    let mut holes = longest.map(|it| it.skipped.clone()).unwrap_or_default();
+    holes.push((
+        longest.map(|it| it.extent.end).unwrap_or_default(),
+        range.offsets.end,
+    ));
+    holes.order_by_key(|it| it.0);
+    let part = |(from, to): (Offset, Offset)| {
+        let mut part = range.clone();
+        part.offsets = from.max(range.offsets.start)..to.min(range.offsets.end);
+        (from, part)
+    };
+    holes.into_iter().map(part).collect()
 }

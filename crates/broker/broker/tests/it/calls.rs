@@ -4,7 +4,7 @@ use broker::{
     Acks, BatchesResponse, Client, CursorCommit, Delivered, FetchError, GroupDescription,
     GroupError, GroupPollRequest, GroupPollResponse, GroupReset, NewTopic, PartitionBatches,
     PartitionExtent, PollRequest, PollResponse, Publish, PublishError, ReadRequest, ReadStart,
-    Receipt, Reconfiguration, TopicDescription, TopicError, TopicSettings,
+    Receipt, Reconfiguration, ReplicationChanges, TopicDescription, TopicError, TopicSettings,
 };
 use model::{Mode, Offset, PartitionIndex, TopicName};
 use test_broker::{Retry, eventually};
@@ -47,6 +47,18 @@ pub(crate) trait Calls {
     ) -> Result<TopicDescription, TopicError> {
         let changes = Reconfiguration {
             is_compacted: Some(is_on),
+            ..Reconfiguration::default()
+        };
+        self.api().reconfigure(name, changes).await
+    }
+
+    async fn configure_copies(
+        &self,
+        name: &TopicName,
+        copies: ReplicationChanges,
+    ) -> Result<TopicDescription, TopicError> {
+        let changes = Reconfiguration {
+            copies,
             ..Reconfiguration::default()
         };
         self.api().reconfigure(name, changes).await

@@ -59,7 +59,14 @@ async fn rejoin_all(sites: &mut [Node], hub: &Node) {
     }
     sites.iter_mut().for_each(|it| it.start().unwrap());
     for site in &mut *sites {
-        site.ready().await.unwrap();
+        if site.ready().await.is_err() {
+            let (code, printed) = site.ends().await.unwrap();
+            assert!(
+                code == 1 && printed.contains("before this edge node joined"),
+                "{printed}"
+            );
+            site.up().await.unwrap();
+        }
         until("the former data is gone", async || {
             let mut names = fs::read_dir(&site.data)
                 .unwrap()

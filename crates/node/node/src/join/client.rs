@@ -79,6 +79,22 @@ pub(crate) fn probe(
     Box::pin(async move { Ok(ProbeResponse::decode(&response.await?)?) })
 }
 
+pub(crate) async fn ask_for_id(
+    peers: &Peers,
+    peer: &PeerAddress,
+    request: &IdRequest,
+) -> Result<IdOffer, ProbeError> {
+    let response = call(
+        peers,
+        peer,
+        Service::Discover,
+        request.encode(),
+        PROBE_TIMEOUT,
+    )
+    .await?;
+    Ok(IdOffer::decode(&response)?)
+}
+
 impl JoinTransport for JoinClient {
     fn probe(
         &self,
@@ -96,9 +112,11 @@ impl JoinTransport for JoinClient {
 
 impl JoinClient {
     async fn join_through(self, peer: PeerAddress) -> Result<JoinResult, StartError> {
-        match self.id_offer(&peer).await {
-            Ok(Some(offer)) => self.accept(offer, &peer).await,
-            Ok(None) => Ok(self.register(&peer).await),
+        let Some(request) = &self.id_request else {
+            return Ok(self.register(&peer).await);
+        };
+        match ask_for_id(&self.peers, &peer, request).await {
+            Ok(offer) => self.accept(offer, &peer).await,
             Err(error) => Ok(Err(JoinFailure::NotNow(error.why))),
         }
     }
@@ -122,15 +140,6 @@ impl JoinClient {
             )),
             (_, joined) => joined,
         })
-    }
-
-    /// Asks for an id, if this node's is tentative.
-    async fn id_offer(&self, peer: &PeerAddress) -> Result<Option<IdOffer>, ProbeError> {
-        let Some(request) = self.id_request.as_ref().map(IdRequest::encode) else {
-            return Ok(None);
-        };
-        let response = call(&self.peers, peer, Service::Discover, request, PROBE_TIMEOUT).await?;
-        Ok(Some(IdOffer::decode(&response)?))
     }
 
     async fn register(&self, peer: &PeerAddress) -> JoinResult {

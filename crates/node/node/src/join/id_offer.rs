@@ -46,6 +46,17 @@ impl IdRequest {
         }
     }
 
+    /// Returns a request that only the member with this directory matches, because no node has such a name or address.
+    pub(crate) fn of_directory(storage: StorageId) -> Self {
+        Self {
+            storage,
+            name: " ".to_owned(),
+            address: " ".to_owned(),
+            preferred: None,
+            site: (NodeId(0), NodeId(0)),
+        }
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         Writer::default().u8(VERSION).put(self).finish().into()
     }

@@ -5,6 +5,7 @@ use model::NodeId;
 use test_broker::{eventually, options};
 
 use super::Replicas;
+use crate::calls::Calls as _;
 use crate::cluster::ClusterNode;
 use crate::fixtures::assert_mentions;
 

@@ -256,7 +256,11 @@ async fn a_requested_minimum_isr_size_ends_when_it_is_set_through_another_door()
         copies: None,
         in_sync_min: Some(None),
     };
-    client.configure_copies(&name, cleared).await.unwrap();
+    let changes = broker::Reconfiguration {
+        copies: cleared,
+        ..broker::Reconfiguration::default()
+    };
+    client.reconfigure(&name, changes).await.unwrap();
     let changed = client.repartition(&name, 2).await.unwrap();
     assert_eq!(changed.copies.in_sync_min, None);
     assert_eq!(overrides(&mut connection, "t").await, [""; 0]);
