@@ -3,6 +3,7 @@
 //! The node that a client connects to checks rights against its local catalog; requests between nodes carry no
 //! principal. A change also needs a [`Permit`], which checks the right again when the change is applied.
 
+mod keys;
 mod log_in;
 mod permit;
 mod principal;
@@ -17,11 +18,12 @@ use broker_api::{LoginMode, LoginOptions};
 use broker_partitions::node::Node;
 use broker_remote::RpcClient;
 use catalog::Catalog;
-use login::{Operation, Resource, Rules};
+use login::{Denial, Operation, Resource, Rules, Target, UserRights};
 use parking_lot::RwLock;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
 
+pub use self::keys::KeyRights;
 use self::log_in::Logins;
 pub use self::permit::{Permit, RequiredAccess, Right};
 use self::principal::Identity;
@@ -71,8 +73,24 @@ impl AccessControl {
     /// Returns whether the rules let a user, or [`login::ANONYMOUS`], read a topic. Needs no login.
     pub fn rules_allow_reading(&self, user: &str, topic: &model::TopicName) -> bool {
         let user = Some(user).filter(|it| *it != login::ANONYMOUS);
-        let rules = self.rules(&self.node.catalog());
-        rules.allow(user, Operation::Read, Resource::Topic(topic))
+        let (catalog, topic) = (self.node.catalog(), Resource::Topic(topic));
+        decide(self.rules(&catalog), &catalog, user, Operation::Read, topic).is_ok()
+    }
+
+    /// Returns whether a rule denies a client to describe a resource, or its source.
+    pub fn is_hidden(
+        &self,
+        options: &LoginOptions,
+        principal: &Principal,
+        resource: Resource<'_>,
+    ) -> bool {
+        let catalog = self.node.catalog();
+        let (rules, target) = (self.rules(&catalog), Target::Resource(&catalog, resource));
+        rules.has_denials(principal.user())
+            && self.has_all_rights(options, principal, &catalog) != Ok(true)
+            && UserRights::new(rules, principal.user())
+                .check_denials(Operation::Describe, target)
+                .is_err()
     }
 
     fn check_in(
@@ -97,10 +115,8 @@ impl AccessControl {
                 (Operation::Write, topic)
             }
         };
-        if rules.allow(user, operation, resource) {
-            return Ok(());
-        }
-        Err(AccessDenied::lacking(user, operation, resource))
+        decide(rules, catalog, user, operation, resource)
+            .map_err(|why| AccessDenied::because(why, user, operation, resource))
     }
 
     /// Returns whether the principal bypasses the access rules. Fails if a login is required or is no longer valid.
@@ -178,4 +194,18 @@ impl AccessControl {
             Arc::clone(&indexed.1)
         })
     }
+}
+
+/// Applies [`UserRights::decide`]. For a user without denials, it comes down to one lookup.
+fn decide(
+    rules: Arc<Rules>,
+    catalog: &Catalog,
+    user: Option<&str>,
+    operation: Operation,
+    resource: Resource<'_>,
+) -> Result<(), Denial> {
+    if !rules.has_denials(user) && rules.allow(user, operation, resource) {
+        return Ok(());
+    }
+    UserRights::new(rules, user).decide(operation, Target::Resource(catalog, resource))
 }

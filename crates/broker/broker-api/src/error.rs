@@ -33,8 +33,8 @@ pub use self::causes::{
     InvalidGrowth, InvalidSetting, LimitExceeded, RegistrationBlocker, StoreFailure, TopicRef,
 };
 pub use self::denied::{
-    AccessDenied, COPY_SOURCES_MAX, LoginError, MissingRight, OwnedResource, PermissionError,
-    RequiredRight,
+    AccessDenied, COPY_SOURCES_MAX, DerivedDenial, LoginError, MissingRight, OwnedResource,
+    PermissionError, RequiredRight,
 };
 pub use self::mqtt::MqttError;
 pub use self::node::{Corruption, DatabaseMismatch, NodeError, NodeNameError, OpenError};

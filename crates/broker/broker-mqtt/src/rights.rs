@@ -1,5 +1,4 @@
-//! Decides which names a client may read and write. A rule for a topic covers all its names, and a rule for an MQTT filter those
-//! that it matches. A denial of either kind wins.
+//! Applies a client's rules to the names that it reads and writes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,8 +6,8 @@ use std::sync::Arc;
 use broker_access::Principal;
 use broker_api::LoginOptions;
 use catalog::Catalog;
-use login::Operation::{self, Read, Write};
-use login::{Effect, Resource, Rules};
+use login::Operation::{Create, Read, Write};
+use login::{Denial, Names, Resource, Target, UserRights};
 use model::TopicName;
 use mqtt::{Filter, Refusal, RefusalReason, Routes, SharedSubscription};
 
@@ -27,21 +26,7 @@ pub struct MqttCaller {
 
 /// A client's rights in one catalog. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct Rights(Option<Arc<Limited>>);
-
-#[derive(Debug)]
-struct Limited {
-    user: Option<Box<str>>,
-    rules: Arc<Rules>,
-    read: Filters,
-    write: Filters,
-}
-
-#[derive(Debug)]
-struct Filters {
-    allowed: Vec<Filter>,
-    denied: Vec<Filter>,
-}
+pub(crate) struct Rights(Option<Arc<UserRights>>);
 
 impl MqttCaller {
     /// Returns the user to whom the caller's session belongs.
@@ -74,7 +59,7 @@ impl Mqtt {
         let has_all = (self.access).has_all_rights(&caller.login, &caller.principal, &catalog);
         let is_same = match (has_all, &known.0) {
             (Ok(true), None) => true,
-            (Ok(false), Some(it)) => Arc::ptr_eq(&it.rules, &self.access.rules(&catalog)),
+            (Ok(false), Some(it)) => Arc::ptr_eq(it.rules(), &self.access.rules(&catalog)),
             _ => false,
         };
         (!is_same).then(|| self.rights_of(caller)).transpose()
@@ -96,45 +81,39 @@ impl Mqtt {
     }
 
     fn limited(&self, catalog: &Arc<Catalog>, user: Option<&str>) -> Rights {
-        let rules = self.access.rules(catalog);
-        let filters = |operation| Filters {
-            allowed: rules.mqtt_filters(user, operation, Effect::Allow),
-            denied: rules.mqtt_filters(user, operation, Effect::Deny),
-        };
-        let (read, write) = (filters(Read), filters(Write));
-        Rights(Some(Arc::new(Limited {
-            user: user.map(Box::from),
-            rules,
-            read,
-            write,
-        })))
+        let rights = UserRights::new(self.access.rules(catalog), user);
+        Rights(Some(Arc::new(rights)))
     }
 }
 
 impl Rights {
     pub(crate) fn may_read(&self, topic: &TopicName, name: &str) -> bool {
-        self.0
-            .as_ref()
-            .is_none_or(|it| it.allows(Read, topic, |filter| filter.matches(name)))
+        self.may_read_names(topic, Names::One(name))
     }
 
     pub(crate) fn check_write(&self, topic: &TopicName, name: &str) -> Result<(), Refusal> {
-        match &self.0 {
-            Some(it) if !it.allows(Write, topic, |filter| filter.matches(name)) => {
-                Err(it.lacking("write", name))
-            }
-            _ => Ok(()),
+        let Some(rights) = &self.0 else { return Ok(()) };
+        match rights.decide(Write, Target::Messages(topic, Names::One(name))) {
+            Ok(()) => Ok(()),
+            Err(why @ Denial::System) => Err(Refusal::new(RefusalReason::NotAuthorized, why)),
+            Err(_) => Err(lacking(rights, "write", name)),
         }
     }
 
-    /// Returns true if an allowance covers the whole filter in this topic. Denials of a part apply to each delivery.
-    pub(crate) fn may_subscribe(&self, topic: &TopicName, filter: &Filter) -> bool {
-        self.0
-            .as_ref()
-            .is_none_or(|it| it.allows(Read, topic, |rule| rule.covers(filter)))
+    /// Returns true unless a rule denies creating this topic. As for any publish, no allowance is needed.
+    pub(crate) fn may_create(&self, topic: &TopicName) -> bool {
+        let is_denied =
+            |it: &UserRights| it.rules().deny(it.user(), Create, Resource::Topic(topic));
+        !self.0.as_deref().is_some_and(is_denied)
     }
 
-    /// Checks a subscription as the client wrote it.
+    /// Returns true if the client may take all of a filter's messages in this topic. A member of a shared subscription cannot
+    /// skip one, because the other members would miss it.
+    pub(crate) fn may_share(&self, topic: &TopicName, filter: &Filter) -> bool {
+        self.may_read_names(topic, Names::Each(filter))
+    }
+
+    /// Checks a subscription as the client wrote it. Unless it is shared, denials of a part apply to each delivery.
     pub(crate) fn check_subscription(
         &self,
         routes: &Routes,
@@ -142,63 +121,45 @@ impl Rights {
     ) -> Result<(), Refusal> {
         let share = SharedSubscription::of(filter)
             .map_err(|it| Refusal::new(RefusalReason::Rejected, it))?;
-        let Some(limited) = &self.0 else {
+        let Some(rights) = &self.0 else {
             return Ok(());
         };
-        let names = share.as_ref().map_or(filter, |it| &it.filter);
-        // A member cannot skip a message that it may not read: the other members would miss it.
-        let is_partly_denied = || limited.read.denied.iter().any(|it| it.overlaps(names));
+        let (filter, names) = match &share {
+            Some(share) => (&share.filter, Names::Each(&share.filter)),
+            None => (filter, Names::Some(filter)),
+        };
         if !routes
-            .topics_of(names)
-            .any(|it| self.may_subscribe(it, names))
-            || share.is_some() && is_partly_denied()
+            .topics_of(filter)
+            .any(|it| self.may_read_names(it, names))
         {
-            return Err(limited.lacking("read", names.as_str()));
+            return Err(lacking(rights, "read", filter.as_str()));
         }
         match share.map(|it| Resource::Group(it.group)) {
-            Some(group) if !limited.rules.allow(limited.user.as_deref(), Read, group) => {
-                Err(Refusal::new(
-                    RefusalReason::NotAuthorized,
-                    format_args!("{} may not read {group}", limited.subject()),
-                ))
-            }
+            Some(group) if !rights.rules().allow(rights.user(), Read, group) => Err(Refusal::new(
+                RefusalReason::NotAuthorized,
+                format_args!("{} may not read {group}", subject(rights)),
+            )),
             _ => Ok(()),
         }
     }
+
+    fn may_read_names(&self, topic: &TopicName, names: Names<'_>) -> bool {
+        let target = Target::Messages(topic, names);
+        (self.0.as_ref()).is_none_or(|it| it.decide(Read, target).is_ok())
+    }
 }
 
-impl Limited {
-    fn allows(
-        &self,
-        operation: Operation,
-        topic: &TopicName,
-        applies: impl Fn(&Filter) -> bool,
-    ) -> bool {
-        let (user, topic) = (self.user.as_deref(), Resource::Topic(topic));
-        let filters = match operation {
-            Read => &self.read,
-            _ => &self.write,
-        };
-        let is_allowed =
-            filters.allowed.iter().any(&applies) || self.rules.allow(user, operation, topic);
-        is_allowed
-            && !filters.denied.iter().any(&applies)
-            && !self.rules.deny(user, operation, topic)
-    }
+fn lacking(rights: &UserRights, operation: &str, names: &str) -> Refusal {
+    let subject = subject(rights);
+    let (names, _) = names.split_at(names.floor_char_boundary(256));
+    let text =
+        format_args!("{subject} may not {operation} the MQTT topic '{names}'; see `hark acl list`");
+    Refusal::new(RefusalReason::NotAuthorized, text)
+}
 
-    fn lacking(&self, operation: &str, names: &str) -> Refusal {
-        let subject = self.subject();
-        let (names, _) = names.split_at(names.floor_char_boundary(256));
-        let text = format_args!(
-            "{subject} may not {operation} the MQTT topic '{names}'; see `hark acl list`"
-        );
-        Refusal::new(RefusalReason::NotAuthorized, text)
-    }
-
-    fn subject(&self) -> String {
-        self.user.as_ref().map_or_else(
-            || "a client without a login".to_owned(),
-            |it| format!("user '{it}'"),
-        )
-    }
+fn subject(rights: &UserRights) -> String {
+    rights.user().map_or_else(
+        || "a client without a login".to_owned(),
+        |it| format!("user '{it}'"),
+    )
 }

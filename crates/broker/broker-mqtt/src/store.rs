@@ -71,7 +71,10 @@ impl Mqtt {
         }
         for (name, messages) in by_topic {
             let indexes = Vec::from_iter(messages.iter().map(|it| it.index));
-            match self.store_in(name, messages, &mut outcomes).await {
+            match self
+                .store_in(name, &publisher.rights, messages, &mut outcomes)
+                .await
+            {
                 Ok(count) => self.count_stored(publisher, name, count),
                 Err(refusal) if refusal.reason == RefusalReason::Unavailable => {
                     return Err(refusal);
@@ -88,10 +91,11 @@ impl Mqtt {
     async fn store_in(
         &self,
         name: &TopicName,
+        rights: &Rights,
         mut messages: Vec<Pending<'_>>,
         outcomes: &mut [Outcome],
     ) -> Result<usize, Refusal> {
-        let topic = self.topic_to_use(name).await?;
+        let topic = self.topic_to_use(name, rights).await?;
         let needs_search = |it: &Pending<'_>| it.publication.search_from.is_some();
         if messages.iter().any(needs_search) {
             Box::pin(self.drop_stored(name, &mut messages)).await?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_access::Permit;
-use broker_api::error::TopicError;
+use broker_api::error::{PermissionError, TopicError};
 use broker_api::{NewTopic, TopicKind, TopicSettings, UNLIMITED};
 use broker_partitions::node::until_catalog_change;
 use broker_partitions::topic::Topic;
@@ -14,6 +14,7 @@ use mqtt::{DEFAULT_TOPIC, Refusal, Routes, companion_of};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
+use crate::rights::Rights;
 use crate::route::RETRY_INTERVAL;
 use crate::{Mqtt, refusal};
 
@@ -74,7 +75,11 @@ impl Mqtt {
     }
 
     /// Returns a topic that a client may use. Creates the default topic, and the companion if the cluster can.
-    pub(crate) async fn topic_to_use(&self, name: &TopicName) -> Result<Arc<Topic>, Refusal> {
+    pub(crate) async fn topic_to_use(
+        &self,
+        name: &TopicName,
+        rights: &Rights,
+    ) -> Result<Arc<Topic>, Refusal> {
         let topic = self.topics.by_name(name);
         if let Some(topic) =
             topic.filter(|it| self.companion(&it.name).is_some() || !self.node.can_propose())
@@ -83,7 +88,7 @@ impl Mqtt {
         }
         let create = Box::pin(async {
             let _creating = self.creating.lock().await;
-            let topic = self.find_or_create(name).await?;
+            let topic = self.find_or_create(name, rights).await?;
             if self.node.can_propose()
                 && let Err(error) = self.align_companion(&topic).await
             {
@@ -152,12 +157,27 @@ impl Mqtt {
         }
     }
 
-    async fn find_or_create(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
+    async fn find_or_create(
+        &self,
+        name: &TopicName,
+        rights: &Rights,
+    ) -> Result<Arc<Topic>, TopicError> {
         let options = &self.node.options;
         if self.topics.by_name(name).is_none()
             && name.as_str() == DEFAULT_TOPIC
             && self.topics.would_create(name)
         {
+            if !rights.may_create(name) {
+                let denied = PermissionError::AutoCreate(Box::new(name.clone()));
+                return self
+                    .topics
+                    .find_topic(name)
+                    .await
+                    .map_err(|error| match error {
+                        TopicError::Unknown(_) => TopicError::Denied(denied),
+                        error => error,
+                    });
+            }
             if options.default_mode == Mode::Gossip && !self.node.can_propose() {
                 return self.topics.topic_to_publish(name, Permit::Node).await;
             }

@@ -199,6 +199,19 @@ pub fn check_records(batch: &Batch) -> Result<FailedCopies, PublishError> {
     fault.map_or(Ok(copies), |error| Err(undecodable(error.to_string())))
 }
 
+/// Checks each key of a batch. Costs as much as decompressing it.
+pub fn try_keys(
+    batch: &Batch,
+    check: &dyn Fn(&[u8]) -> Result<(), PublishError>,
+) -> Result<(), PublishError> {
+    let undecodable = |why: String| PublishError::Undecodable { why };
+    for record in compress::records(batch).map_err(|error| undecodable(error.to_string()))? {
+        let (_, record) = record.map_err(|error| undecodable(error.to_string()))?;
+        record.key.as_deref().map_or(Ok(()), check)?;
+    }
+    Ok(())
+}
+
 /// Returns the oldest and the newest timestamp of a batch. Costs as much as decompressing it.
 pub fn extreme_timestamps(batch: &Batch) -> Option<[Timestamp; 2]> {
     let records = compress::records(batch).ok()?.without_contents();

@@ -203,17 +203,23 @@ impl Topics {
             Err(error) => (self.being_restored(name).filter(|_| chain.is_none())).ok_or(error)?,
         };
         // The retained messages go first, so that no failure in between leaves them to the next topic of this name.
-        let mut companion = None;
-        if name.as_str() == DEFAULT_TOPIC || self.node.catalog().mqtt_claim_of(id).is_some() {
-            self.refresh().await?;
-            let name = format!("{name}{RETAINED_SUFFIX}").parse().ok();
-            companion = name.and_then(|it| Some(self.by_name(&it)?.id));
-        }
+        let companion = self.find_companion(name).await?.map(|it| it.id);
         for id in companion.into_iter().chain([id]) {
             self.agree(name, Command::DeleteTopic { id }, permit)
                 .await?;
         }
         Ok(())
+    }
+
+    /// Returns the topic that holds the retained MQTT messages of this one.
+    pub async fn find_companion(&self, name: &TopicName) -> Result<Option<Arc<Topic>>, TopicError> {
+        if name.as_str() != DEFAULT_TOPIC && self.node.catalog().mqtt_claim_by_name(name).is_none()
+        {
+            return Ok(None);
+        }
+        self.refresh().await?;
+        let companion = format!("{name}{RETAINED_SUFFIX}").parse().ok();
+        Ok(companion.and_then(|it| self.by_name(&it)))
     }
 
     pub async fn configure_topic(

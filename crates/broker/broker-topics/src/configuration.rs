@@ -214,6 +214,25 @@ impl Topics {
         Ok(())
     }
 
+    /// Records that a failed topic gets copies of the messages of `source`, so that the denials of `source` cover it. A node
+    /// that cannot change the catalog leaves that to the next copy, because an isolated site must keep working.
+    pub async fn add_failed_source(
+        &self,
+        failed: &Topic,
+        source: &TopicName,
+    ) -> Result<(), TopicError> {
+        let missing = self
+            .node
+            .catalog()
+            .missing_failed_sources(&failed.name, source);
+        if !missing.is_empty() && self.node.can_propose() && !self.node.cluster.is_edge() {
+            for name in missing {
+                Box::pin(self.set_own_property(failed, &name, String::new())).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Grows a topic to `count` partitions without a successor. `count` must exceed that of every predecessor too.
     pub async fn add_partitions(
         &self,

@@ -45,6 +45,11 @@ impl Topics {
             logs: vec![Default::default(); chain.partitions_in(link) as usize],
         });
         let mut properties = public_properties(&catalog, topic.id);
+        for (name, value) in catalog.properties_of(topic.id) {
+            if name.starts_with(catalog::FAILED_SOURCE_PREFIX) {
+                properties.insert(name.clone(), value.clone());
+            }
+        }
         if let Some(filter) = catalog.mqtt_claim_of(topic.id) {
             properties.insert(MQTT_CLAIM_PROPERTY.into(), filter.to_string());
         }

@@ -11,7 +11,7 @@ use model::TopicName;
 pub(crate) async fn status(door: &Door, _: StatusRequest) -> Result<StatusResponse, GrpcError> {
     let client = door.client();
     let monitor = door.client().describe_cluster()?;
-    let status = monitor.status();
+    let status = client.visible_status(&monitor);
     let cluster = monitor.overview();
     let names = monitor.node_names();
     let nodes = cluster.nodes.into_iter().map(|it| node(it, &names));

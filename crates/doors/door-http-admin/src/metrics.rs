@@ -40,11 +40,11 @@ async fn metrics(door: Door, headers: HeaderMap, groups: Arc<GroupMetricsCache>)
     let counters = monitor.counters();
     let memory = door.budget().memory();
     let format = format::wanted(&headers);
-    let mut page = Page::new(format != format::PLAIN);
+    let mut page = Page::new(format != format::PLAIN).for_reader(door.client());
     clients(&mut page, &door);
     publishers(&mut page, &monitor);
     scheduled(&mut page, &monitor);
-    transactions::write(&mut page, &monitor.transactions(), door.client().now());
+    transactions::write(&mut page, &monitor.transactions(), door.client());
     mqtt::write(&mut page, &monitor.mqtt());
     repairs(&mut page, monitor.repairs());
     logins(&mut page, &door, &counters);

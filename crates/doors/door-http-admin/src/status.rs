@@ -27,7 +27,7 @@ pub(crate) struct ReadyQuery {
 
 pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
-    let status = monitor.status();
+    let status = door.client().visible_status(&monitor);
     let reason = match &status.store.health {
         Health::Failed(why) => Some(why.clone()),
         Health::Ok | Health::Full => status.stranded,

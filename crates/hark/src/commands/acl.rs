@@ -86,7 +86,9 @@ pub(crate) async fn run(command: AclCommand, mut context: Context) -> Outcome {
 async fn add(args: &RuleArgs, effect: EffectName, context: &Context) -> Outcome<Vec<Acl>> {
     let (mut added, mut printed) = (Vec::new(), SortedSet::new());
     args.check()?;
-    for rule in args.rules(effect) {
+    let mut rules = args.rules(effect);
+    rules.sort_by_key(|rule| change_order(rule, true));
+    for rule in rules {
         let request = Request::post(&PATH).json(&rule).harmless();
         let (rule, warnings) = with_users(context.client.call_with_warnings(&request).await)?;
         for warning in warnings.into_iter().filter(|it| printed.insert(it.clone())) {
@@ -111,7 +113,7 @@ async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
         return Err(Failure::not_found(why));
     }
     // Remove the cluster rule last: it may grant the right to remove rules.
-    present.sort_by_key(|rule| rule.name.is_none());
+    present.sort_by_key(|rule| (rule.name.is_none(), change_order(rule, false)));
     for rule in &present {
         let request = Request::delete(&PATH)
             .query("principal", &rule.principal)
@@ -123,6 +125,19 @@ async fn remove(args: &RuleArgs, context: &Context) -> Outcome<Vec<Acl>> {
     }
     note("hark: these rules were removed");
     Ok(present)
+}
+
+fn change_order(rule: &Acl, is_added: bool) -> Option<(bool, bool)> {
+    let rule = AclEntry {
+        principal: rule.principal.clone(),
+        operation: login::parse_operation(&rule.operation).ok()?,
+        resource: login::parse_pattern(&rule.resource, rule.name.clone()).ok()?,
+        effect: match rule.effect {
+            EffectName::Allow => Effect::Allow,
+            EffectName::Deny => Effect::Deny,
+        },
+    };
+    Some(login::change_order(&rule, is_added))
 }
 
 async fn list(context: &Context) -> Outcome<Vec<Acl>> {

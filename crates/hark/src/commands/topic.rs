@@ -58,7 +58,7 @@ pub(crate) enum TopicCommand {
         /// The id of the message.
         id: String,
     },
-    /// Delete all records of a topic permanently, and keep the topic.
+    /// Delete all records of a topic permanently, with its retained MQTT messages, and keep the topic.
     Empty(deletion::DeleteArgs),
     /// Delete a topic and all its records permanently.
     Delete(deletion::DeleteArgs),

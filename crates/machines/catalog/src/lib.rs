@@ -17,6 +17,7 @@ mod command;
 mod deletions;
 mod edge;
 mod encryption;
+mod failed_topics;
 mod guard;
 mod load;
 mod mqtt;
@@ -55,6 +56,7 @@ pub use deletions::{
 };
 pub use edge::{VERSION_OF_EDGES, edge_boot_id, is_edge_boot};
 pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
+pub use failed_topics::FAILED_SOURCE_PREFIX;
 pub use guard::{AuthorizationBasis, GuardedCommand};
 pub use links::SuccessorLink;
 pub use load::ReplicaLoad;

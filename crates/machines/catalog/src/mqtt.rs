@@ -57,6 +57,22 @@ impl Catalog {
         self.properties.mqtt_claims.get(&self.newest(topic))
     }
 
+    /// Returns the filter that the topic of this name claims.
+    pub fn mqtt_claim_by_name(&self, name: &TopicName) -> Option<&Filter> {
+        let claims = Some(&self.properties.mqtt_claims).filter(|it| !it.is_empty())?;
+        claims.get(&self.topic(name)?.id)
+    }
+
+    /// Returns the claims whose filters `is_wanted` selects, with their topics.
+    pub fn mqtt_claims_touching(
+        &self,
+        is_wanted: impl Fn(&Filter) -> bool,
+    ) -> impl Iterator<Item = (&TopicName, &Filter)> {
+        let claims = self.properties.mqtt_claims.iter();
+        let wanted = claims.filter(move |(_, filter)| is_wanted(filter));
+        wanted.filter_map(|(id, filter)| Some((&self.topic_by_id(*id)?.name, filter)))
+    }
+
     /// Returns true if both catalogs have the same claims. Compares pointers only, so it may return false for equal
     /// contents.
     pub fn shares_mqtt_claims_with(&self, other: &Self) -> bool {

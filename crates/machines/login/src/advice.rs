@@ -79,11 +79,14 @@ fn about_operation(rule: &AclEntry) -> Option<&'static str> {
         (Effect::Allow, Alter | Admin | All, Cluster) => {
             "this includes changing users and rules, and so gaining every other right; a rule on the cluster alone allows no reading or writing"
         }
-        (Effect::Allow, AlterConfigs, Cluster | Group(_)) => {
-            "only topics have settings; elsewhere 'alter-configs' allows no more than 'describe'"
+        (Effect::Allow, AlterConfigs, Cluster) => {
+            "the cluster has no settings, so 'alter-configs' allows no more than 'describe'"
         }
-        (Effect::Deny, AlterConfigs, Cluster | Group(_)) => {
-            "only topics have settings, so denying 'alter-configs' elsewhere has no effect; deny 'alter'"
+        (Effect::Deny, AlterConfigs, Cluster) => {
+            "the cluster has no settings, so denying 'alter-configs' has no effect; deny 'alter'"
+        }
+        (_, AlterConfigs, Group(_)) => {
+            "on a group, 'alter-configs' covers only the settings of Kafka's groups, and has no effect on other queues; those need 'alter'"
         }
         (Effect::Deny, Describe, Topic(_) | Group(_)) => {
             "denying 'describe' hides the name from lists, but does not stop reading or writing; deny 'all' for that"

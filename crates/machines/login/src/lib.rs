@@ -2,12 +2,14 @@
 //!
 //! A door parses a client's credentials into a [`LoginProof`], which is checked against the user's [`Account`] in the
 //! catalog. [`VerifiedLogins`] and [`RejectedLogins`] cache the results of password checks, and a [`Throttle`] slows
-//! down guessing. [`Rules`] evaluates the ACL rules.
+//! down guessing. [`Rules`] indexes the ACL rules, and [`UserRights::decide`] applies them.
 
 mod account;
 mod advice;
+mod decision;
 mod mqtt;
 mod names;
+mod order;
 mod proof;
 mod rejected;
 mod rules;
@@ -20,10 +22,12 @@ mod verified;
 pub use account::{Account, TokenEntry};
 pub use advice::rule_warnings;
 pub use catalog::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource as Pattern};
+pub use decision::{Denial, Names, Target, UserRights, has_mqtt_names};
 pub use names::{
     ValidationError, applies_to, check_no_credential, check_password, check_rule, check_token_name,
     check_user_name, operation_name, operations_on, parse_operation, parse_pattern, pattern_parts,
 };
+pub use order::change_order;
 pub use proof::{LoginProof, Secret};
 pub use rejected::{LoginAttempt, RejectedLogins, RejectionKind};
 pub use rules::{NameScope, Resource, Rules};

@@ -31,6 +31,7 @@ pub struct Rules(HashMap<String, Rights>);
 #[derive(Debug, Default)]
 struct Rights {
     has_allowance: bool,
+    has_denial: bool,
     cluster: Verdict,
     topics: NameIndex,
     groups: NameIndex,
@@ -66,6 +67,7 @@ impl Rules {
         for rule in rules {
             let rights = index.entry(rule.principal.clone()).or_default();
             rights.has_allowance |= rule.effect == Effect::Allow;
+            rights.has_denial |= rule.effect == Effect::Deny;
             let verdict = match &rule.resource {
                 Pattern::Cluster => &mut rights.cluster,
                 Pattern::Topic(pattern) => rights.topics.entry(pattern),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use login::{Operation, Resource, operation_name};
+use login::{Denial, Operation, Resource, operation_name};
 use model::TopicName;
 use thiserror::Error;
 
@@ -62,6 +62,9 @@ pub enum LoginError {
 pub enum PermissionError {
     #[error("user '{}' lacks {}", .0.user, .0.right)]
     Missing(Box<MissingRight>),
+    /// A right that the rules for the resource itself allow.
+    #[error("the client lacks {}: {}", .0.right, .0.why)]
+    Derived(Box<DerivedDenial>),
     #[error("topic '{0}' does not exist, and a rule denies this client the right 'create'")]
     AutoCreate(Box<TopicName>),
     /// Omits the topic, whose name the client may not see.
@@ -109,6 +112,12 @@ pub struct MissingRight {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DerivedDenial {
+    pub right: RequiredRight,
+    pub why: Denial,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequiredRight {
     pub operation: Operation,
     pub resource: OwnedResource,
@@ -125,6 +134,16 @@ pub enum OwnedResource {
 impl AccessDenied {
     /// Returns the error for a client that lacks a right. An anonymous client is asked to log in.
     pub fn lacking(user: Option<&str>, operation: Operation, resource: Resource<'_>) -> Self {
+        Self::because(Denial::Direct, user, operation, resource)
+    }
+
+    /// Like [`Self::lacking`], with the reason.
+    pub fn because(
+        why: Denial,
+        user: Option<&str>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Self {
         let resource = match resource {
             Resource::Cluster => OwnedResource::Cluster,
             Resource::Topic(name) => OwnedResource::Topic(name.clone()),
@@ -136,6 +155,9 @@ impl AccessDenied {
             resource,
         };
         match user.map(str::to_owned) {
+            _ if why != Denial::Direct => {
+                PermissionError::Derived(Box::new(DerivedDenial { right, why })).into()
+            }
             Some(user) => PermissionError::Missing(Box::new(MissingRight { user, right })).into(),
             None => LoginError::Anonymous(Box::new(right)).into(),
         }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use broker_access::Permit;
-use broker_api::error::{FetchError, GroupError, Outage, PublishError, QueueError};
+use broker_api::error::{FetchError, GroupError, Outage, PublishError, QueueError, TopicError};
 use broker_api::{Acks, PollResponse, Publish, ReadStart, RedriveOutcome, is_unresolved};
 use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use model::{PartitionId, Record, TopicName};
@@ -154,6 +154,11 @@ impl QueueHost {
             }
         }
         self.feed(Input::Missing(missing));
+        if !copies.is_empty()
+            && let Err(error) = self.add_as_source(&target, &own).await
+        {
+            return (None, Err(error.to_string()));
+        }
         match self.publish_copies(&target, &copies).await {
             Ok(()) => (next, result),
             Err(error)
@@ -172,6 +177,12 @@ impl QueueHost {
                 (next, result)
             }
         }
+    }
+
+    async fn add_as_source(&self, failed: &TopicName, own: &TopicName) -> Result<(), TopicError> {
+        let topics = &self.services.topics;
+        let failed = Box::pin(topics.topic_to_publish(failed, Permit::Node)).await?;
+        topics.add_failed_source(&failed, own).await
     }
 
     async fn publish_copies(

@@ -141,13 +141,13 @@ impl Mqtt {
         let share = SharedSubscription::of(filter).ok().flatten();
         let names = share.as_ref().map_or(filter, |it| &it.filter);
         let mut topics = Vec::from_iter(routes.topics_of(names));
-        topics.retain(|it| share.is_none() || rights.may_subscribe(it, names));
+        topics.retain(|it| share.is_none() || rights.may_share(it, names));
         let bytes = topics.len() * attached_size(filter);
         room.bytes = room.bytes.checked_sub(bytes).ok_or_else(memory_exhausted)?;
         let mut starts = StartCursors::new();
         for name in topics {
             if known.iter().all(|it| it.0 != *name) {
-                let topic = self.topic_to_use(name).await?;
+                let topic = self.topic_to_use(name, rights).await?;
                 self.keep_stored(&topic).await;
             }
             starts.push((name.clone(), self.shared_end(name, known).await?));

@@ -154,7 +154,7 @@ impl MqttConnection {
             .is_ok();
         let mut topics = self.topics_of(&share.filter, subscription);
         topics.retain(|it| {
-            is_allowed && self.state == State::Open && rights.may_subscribe(it, &share.filter)
+            is_allowed && self.state == State::Open && rights.may_share(it, &share.filter)
         });
         let members = &mut self.memberships.members;
         members.retain(|it| {
@@ -205,6 +205,8 @@ impl MqttConnection {
                 continue;
             };
             (member.taking, has_progressed) = (None, true);
+            let routes = service.routes();
+            let claim = routes.claim_of(&member.topic);
             for record in records {
                 // Only the position of a message that may be resent needs its topic.
                 let link = Cursor::awaiting().topic();
@@ -212,6 +214,7 @@ impl MqttConnection {
                 let lease = (Arc::clone(&member.queue), record.lease.to_string());
                 all.next_extension
                     .get_or_insert_with(|| service.node.now().after(EXTEND_INTERVAL));
+                let entry = entry.filter(|it| claim.is_none_or(|of| of.matches(&it.message.name)));
                 let Some(entry) = entry.filter(|it| !it.is_expired(time)) else {
                     all.acknowledged.push(lease);
                     continue;

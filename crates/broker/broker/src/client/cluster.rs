@@ -13,7 +13,7 @@ use model::{NodeId, TopicName};
 use seglog::AppendWaits;
 
 use super::Operation::{Alter, Describe};
-use super::Resource::Cluster;
+use super::Resource::{Cluster, Topic};
 use super::{Call, Client, call};
 use crate::admin::nodes::NodeChange;
 use crate::services::Services;
@@ -25,6 +25,15 @@ pub struct Monitor(pub(crate) Arc<Services>);
 impl Client {
     pub fn describe_cluster(&self) -> Result<Monitor, AccessDenied> {
         self.authorize(Describe, Cluster).cloned().map(Monitor)
+    }
+
+    /// Returns the status of this node, without the topics that are [hidden](Self::is_hidden).
+    pub fn visible_status(&self, monitor: &Monitor) -> NodeStatus {
+        let mut status = monitor.status();
+        for topics in [&mut status.subscriptions, &mut status.recent_reads] {
+            topics.retain(|it| !self.is_hidden(Topic(it)));
+        }
+        status
     }
 
     /// Changes a node of the cluster. Returns a [`Monitor`], so that the caller can report the result.

@@ -49,9 +49,9 @@ impl Client {
             return Err(PermissionError::TooManyFailedCopies.into());
         }
         let sources = copies.0.iter();
-        Ok(Vec::from_iter(
-            sources.filter(|it| !self.may(Write, Topic(&it.topic))),
-        ))
+        Ok(Vec::from_iter(sources.filter(|it| {
+            self.check_all_keys(Write, &it.topic).is_err()
+        })))
     }
 }
 

@@ -9,7 +9,7 @@ mod routes;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use broker_access::{Permit, Principal, RequiredAccess, Right};
+use broker_access::{KeyRights, Permit, Principal, RequiredAccess, Right};
 use broker_api::environment::ClusterError;
 use broker_api::error::{AccessDenied, AccessError, FetchError, Outage, PermissionError};
 use broker_api::{
@@ -62,6 +62,34 @@ impl Client {
 
     pub(super) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.check(operation, resource).is_ok()
+    }
+
+    /// Returns true if a rule denies the caller to describe a resource. The status and the metrics name all others.
+    pub fn is_hidden(&self, resource: Resource<'_>) -> bool {
+        let access = &self.services.access;
+        access.is_hidden(&self.login, &self.caller.principal, resource)
+    }
+
+    pub(super) fn key_rights(
+        &self,
+        topic: &TopicName,
+    ) -> Result<Option<Box<KeyRights>>, AccessDenied> {
+        let access = &self.services.access;
+        access.key_rights(&self.login, &self.caller.principal, topic)
+    }
+
+    /// Authorizes reading the records of a topic that have this key.
+    pub(super) fn authorize_key(
+        &self,
+        topic: &TopicName,
+        key: &[u8],
+    ) -> Result<&Arc<Services>, AccessDenied> {
+        match self.key_rights(topic)? {
+            Some(rights) => rights
+                .check_key(Operation::Read, key)
+                .map(|()| &self.services),
+            None => self.authorize(Operation::Read, Resource::Topic(topic)),
+        }
     }
 
     pub(super) fn may_describe(&self, topic: &TopicName) -> bool {
@@ -132,7 +160,13 @@ impl Client {
     pub(super) fn may_on_every_topic(&self, operation: Operation) -> Result<bool, AccessDenied> {
         let rules = || self.services.access.rules(&self.services.node.catalog());
         let user = self.caller.principal.user();
-        Ok(self.has_all_rights()? || rules().allow_every_topic(user, operation))
+        // The default topic can hold any MQTT name.
+        let may_on_names = |it: TopicName| self.check_all_keys(operation, &it).is_ok();
+        Ok(self.has_all_rights()?
+            || rules().allow_every_topic(user, operation)
+                && ::mqtt::DEFAULT_TOPIC
+                    .parse::<TopicName>()
+                    .is_ok_and(may_on_names))
     }
 
     /// Authorizes against an up-to-date catalog. Used for destructive changes that are not catalog commands.

@@ -68,6 +68,7 @@ impl<'a> Client {
         let expected = expected.into();
         let (count, producer) = (batch.header().record_count, batch.header().producer);
         call(self.authorize(Write, Topic(topic)), |services| async move {
+            self.check_batch_keys(topic, &batch).await?;
             check_batch_timestamps(services, topic, &batch).await?;
             let permit = self.creation_permit(topic);
             let receipt = services
@@ -129,6 +130,7 @@ impl<'a> Client {
         services: &Services,
         publish: &Publish,
     ) -> Result<(), PublishError> {
+        self.check_keys(&publish.topic, &publish.records)?;
         let copies = FailedCopies::among(&publish.records);
         self.check_failed_copies(&publish.topic, &copies).await?;
         let timestamps = publish.records.iter().filter_map(|it| it.timestamp);

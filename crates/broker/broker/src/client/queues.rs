@@ -164,10 +164,14 @@ impl Client {
         if topic.is_none() && !self.may_on_every_topic(Read)? {
             return Err(FetchError::Denied(PermissionError::QueueWithoutTopic).into());
         }
-        self.check(Write, Topic(name))?;
+        self.check_all_keys(Write, name)?;
         let permit = self.permit(Right::ToCreateByPublishing(name));
-        match services.topics.topic_found_or_created(name, permit).await {
-            Ok(_) => Ok(()),
+        let prepared = match (services.topics.topic_to_publish(name, permit).await, topic) {
+            (Ok(failed), Some(source)) => services.topics.add_failed_source(&failed, source).await,
+            (found, _) => found.map(drop),
+        };
+        match prepared {
+            Ok(()) => Ok(()),
             Err(TopicError::Denied(why)) => Err(FetchError::Denied(why).into()),
             Err(error) if error.code().is_transient() => Err(FetchError::from(error).into()),
             Err(error) => Err(QueueError::FailedTopic(error.to_string()).into()),

@@ -106,7 +106,7 @@ impl<'a> Client {
         topic: &'a TopicName,
         key: &'a Bytes,
     ) -> ReadCall<'a, Option<Delivered>> {
-        let granted = self.authorize(Read, Topic(topic));
+        let granted = self.authorize_key(topic, key);
         call_boxed(granted, |services| {
             services
                 .read

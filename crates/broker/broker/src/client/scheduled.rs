@@ -19,6 +19,7 @@ impl<'a> Client {
         acks: Acks,
     ) -> Call<'a, Vec<ScheduleReceipt>, ScheduleError> {
         call(self.authorize(Write, Topic(topic)), |services| async move {
+            self.check_keys(topic, messages.iter().map(|it| &it.record))?;
             let copies = FailedCopies::among(messages.iter().map(|it| &it.record));
             self.check_delayed_copies(&copies)?;
             let permit = self.permit(Right::ToCreateByPublishing(topic));

@@ -1,7 +1,7 @@
 //! Operations of share groups' members, and of the tools that administer the groups. They need the rights that Kafka demands,
-//! except that a member must be allowed to read the topics that it subscribes to.
+//! except that a member must be allowed to read the topics that it subscribes to, and that a queue of another door keeps its rights.
 
-use broker_api::error::{AccessDenied, FetchError, GroupError, TopicRef};
+use broker_api::error::{AccessDenied, FetchError, GroupError, QueueError, TopicRef};
 use broker_api::{
     AssignedTopic, ChangeMode, ShareAssignment, ShareFetch, ShareFetchOutcome,
     ShareGroupConfigChange, ShareGroupDescription, ShareGroupSummary, ShareHeartbeat,
@@ -11,9 +11,10 @@ use broker_groups::message::share::{ShareRequest, ShareResponse};
 use broker_groups::message::wrong_response;
 use model::{Offset, PartitionIndex, TopicId, TopicName};
 
-use super::Operation::{AlterConfigs, Delete, Describe, DescribeConfigs, Read};
+use super::Operation::{self, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read};
 use super::Resource::{Group, Topic};
 use super::{Call, Client, call};
+use crate::services::Services;
 
 type ShareCall<'a, T> = Call<'a, T, GroupError>;
 
@@ -134,7 +135,7 @@ impl Client {
     ) -> ShareCall<'_, ()> {
         let group = group.to_owned();
         call(self.check(Read, Topic(&topic)), |()| async {
-            let services = self.authorize_confirmed(Read, Group(&group)).await?;
+            let services = self.authorize_share_change(Read, &group).await?;
             let request = ShareRequest::Seek {
                 group,
                 topic,
@@ -192,9 +193,7 @@ impl Client {
     ) -> ShareCall<'_, ()> {
         let group = group.to_owned();
         Box::pin(async move {
-            let services = self
-                .authorize_confirmed(AlterConfigs, Group(&group))
-                .await?;
+            let services = self.authorize_share_change(AlterConfigs, &group).await?;
             if mode == ChangeMode::Validate {
                 return Ok(());
             }
@@ -203,5 +202,31 @@ impl Client {
             let request = ShareRequest::Configure { group, change };
             services.groups.call_share(request).await.map(drop)
         })
+    }
+
+    /// Authorizes a change for which Kafka demands `operation`. It needs `alter` too, as through the other doors, unless a share
+    /// group has created the queue. Any worker can join a queue as a share group, so having members proves nothing.
+    #[inline]
+    async fn authorize_share_change(
+        &self,
+        operation: Operation,
+        group: &str,
+    ) -> Result<&Services, GroupError> {
+        let services = self.authorize_confirmed(operation, Group(group)).await?;
+        let Err(denied) = self.check(Alter, Group(group)) else {
+            return Ok(services);
+        };
+        let request = ShareRequest::Settings {
+            group: group.to_owned(),
+        };
+        match services.groups.call_share(request).await {
+            // Only the queues that a share group creates have this setting, and it never changes.
+            Ok(ShareResponse::Settings(it)) if it.sharing.caps_failed => Ok(services),
+            Ok(_) => Err(denied.into()),
+            Err(GroupError::Unknown { .. } | GroupError::Queue(QueueError::NotQueue)) => {
+                Ok(services)
+            }
+            Err(error) => Err(error),
+        }
     }
 }

@@ -122,12 +122,16 @@ impl<'a> Client {
         })
     }
 
-    /// Deletes all records of a topic. Its settings, offsets and groups stay.
+    /// Deletes all records of a topic, and its retained MQTT messages. Its settings, offsets and groups stay.
     #[inline]
     pub fn empty_topic(&'a self, name: &'a TopicName) -> Call<'a, EmptyTopicOutcome, FetchError> {
         Box::pin(async move {
             let services = self.authorize_confirmed(Delete, Topic(name)).await?;
-            services.admin.empty(name).await
+            let emptied = services.admin.empty(name).await?;
+            if let Some(companion) = services.topics.find_companion(name).await? {
+                services.admin.empty(&companion.name).await?;
+            }
+            Ok(emptied)
         })
     }
 

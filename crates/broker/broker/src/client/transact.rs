@@ -29,6 +29,7 @@ impl Client {
             }
             for (name, records) in &by_topic {
                 self.check(Write, Topic(name))?;
+                self.check_keys(name, records)?;
                 self.check_failed_copies(name, &FailedCopies::among(records))
                     .await?;
             }

@@ -8,6 +8,7 @@ use broker_topics::lookup::TopicLookup;
 use futures_util::future::BoxFuture;
 use links::prelude::*;
 use model::{Offset, PartitionIndex, TopicId, TopicName};
+use wire::Batch;
 
 use super::Operation::Write;
 use super::Resource::Topic;
@@ -75,9 +76,14 @@ impl TopicWriter<'_> {
         }
     }
 
-    /// See [`Client::check_failed_copies`].
-    pub async fn check_failed_copies(&self, copies: &FailedCopies) -> Result<(), PublishError> {
+    /// Checks the rights that a batch's records need besides that on the topic. A door calls it before it appends the batch.
+    pub async fn check_records(
+        &self,
+        batch: &Batch,
+        copies: &FailedCopies,
+    ) -> Result<(), PublishError> {
         let topic = &self.chain.current().name;
+        self.client.check_batch_keys(topic, batch).await?;
         self.client.check_failed_copies(topic, copies).await
     }
 

@@ -3,12 +3,16 @@
 
 use std::fmt::{Debug, Display, Write as _};
 
+use broker::{Client, Resource};
+
 /// A page of metrics. Every name gets the prefix `hark_`.
 #[derive(Debug, Default)]
 pub(super) struct Page {
     text: String,
     is_open_metrics: bool,
     name: String,
+    /// The client that gets no samples of the resources that are hidden from it.
+    reader: Option<Client>,
 }
 
 impl Page {
@@ -17,6 +21,11 @@ impl Page {
             is_open_metrics,
             ..Self::default()
         }
+    }
+
+    pub(super) fn for_reader(self, reader: &Client) -> Self {
+        let reader = Some(reader.clone());
+        Self { reader, ..self }
     }
 
     pub(super) fn counter(&mut self, name: &str, help: &str) -> &mut Self {
@@ -33,6 +42,12 @@ impl Page {
     }
 
     pub(super) fn labelled(&mut self, labels: &[(&str, &dyn Display)], number: impl Debug) {
+        if labels
+            .iter()
+            .any(|(name, value)| self.is_hidden(name, *value))
+        {
+            return;
+        }
         let labels = labels.iter().map(|(name, value)| {
             let value = value.to_string().replace('\\', r"\\").replace('\n', r"\n");
             format!("{name}=\"{}\"", value.replace('"', "\\\""))
@@ -43,6 +58,20 @@ impl Page {
 
     pub(super) fn finish(self) -> String {
         self.text + if self.is_open_metrics { "# EOF\n" } else { "" }
+    }
+
+    fn is_hidden(&self, label: &str, value: &dyn Display) -> bool {
+        let Some(reader) = &self.reader else {
+            return false;
+        };
+        let name = value.to_string();
+        match label {
+            "topic" => name
+                .parse()
+                .is_ok_and(|it| reader.is_hidden(Resource::Topic(&it))),
+            "group" | "queue" => reader.is_hidden(Resource::Group(&name)),
+            _ => false,
+        }
     }
 
     fn describe(&mut self, kind: &str, name: &str, suffix: &str, help: &str) -> &mut Self {

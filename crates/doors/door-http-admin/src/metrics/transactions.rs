@@ -3,8 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use broker::TransactionStats;
-use model::Timestamp;
+use broker::{Client, Operation, Resource, TransactionStats};
 use sorted::Order as _;
 
 use super::page::Page;
@@ -13,7 +12,8 @@ use super::page::Page;
 const NAMED_AGE_MIN: Duration = Duration::from_secs(2);
 const NAMED_MAX: usize = 20;
 
-pub(super) fn write(page: &mut Page, stats: &TransactionStats, now: Timestamp) {
+pub(super) fn write(page: &mut Page, stats: &TransactionStats, reader: &Client) {
+    let now = reader.now();
     let mut unfinished = Vec::from_iter(
         stats
             .unfinished
@@ -37,8 +37,14 @@ pub(super) fn write(page: &mut Page, stats: &TransactionStats, now: Timestamp) {
         "transaction_age_seconds",
         "Age of each of the oldest open transactions",
     );
+    let may_describe = |id: &str| {
+        reader
+            .check(Operation::Describe, Resource::TransactionalId(id))
+            .is_ok()
+    };
     for (age, id) in unfinished
         .iter()
+        .filter(|(_, id)| may_describe(id.as_str()))
         .take(NAMED_MAX)
         .filter(|(age, _)| *age >= NAMED_AGE_MIN)
     {

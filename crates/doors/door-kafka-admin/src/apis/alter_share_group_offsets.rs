@@ -2,6 +2,7 @@
 //!
 //! - An offset outside a partition becomes its first offset or its end.
 //! - A group is not empty while a worker of another door has a lease in the topic, or waits for one.
+//! - A queue that no share group has created also needs `Alter` on the group.
 //! - Topics change one after the other, so an error of the group may leave the earlier ones changed.
 
 use broker::{Operation, Resource, TopicRoute};

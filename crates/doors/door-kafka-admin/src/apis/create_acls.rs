@@ -7,6 +7,7 @@ use door_kafka::error::status;
 use door_kafka::session::Context;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
+use sorted::{Order as _, SortedMap};
 
 use crate::acl::{self, Changes};
 
@@ -14,14 +15,17 @@ pub(super) async fn handle(cx: &Context, request: CreateAclsRequest) -> CreateAc
     let allowed = cx.client().check(Operation::Alter, Resource::Cluster);
     let allowed = allowed.map_err(acl::access_error);
     let mut changes = Changes::default();
-    let mut results = Vec::new();
-    for creation in &request.creations {
-        let (code, message) = status(&match allowed.clone().and_then(|()| acl::rule(creation)) {
+    let parse = |creation| allowed.clone().and_then(|()| acl::rule(creation));
+    let mut rules = Vec::from_iter(request.creations.iter().map(parse).enumerate());
+    rules.order_by_key(|(_, it)| it.as_ref().ok().map(|it| login::change_order(it, true)));
+    let mut results = SortedMap::new();
+    for (index, rule) in rules {
+        let (code, message) = status(&match rule {
             Ok(rule) => changes.make(cx.client().add_rule(&rule)).await,
             Err(error) => Err(error),
         });
         let result = AclCreationResult::default().with_error_code(code);
-        results.push(result.with_error_message(message));
+        results.insert(index, result.with_error_message(message));
     }
-    CreateAclsResponse::default().with_results(results)
+    CreateAclsResponse::default().with_results(results.into_values().collect())
 }

@@ -14,7 +14,7 @@ use kafka_protocol::messages::delete_acls_response::{
 };
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use login::AclEntry;
-use sorted::SortedSet;
+use sorted::{Order as _, SortedSet};
 
 use crate::acl::{self, ANY_HOST, Binding, Changes, Filter};
 
@@ -27,7 +27,8 @@ pub(super) async fn handle(cx: &Context, request: DeleteAclsRequest) -> DeleteAc
         return response.with_filter_results(vec![result; request.filters.len()]);
     }
     cx.client().refresh_access().await;
-    let rules = cx.client().rules();
+    let mut rules = cx.client().rules();
+    rules.order_by_key(|it| login::change_order(it, false));
     let bindings: Vec<_> = rules.iter().map(acl::bindings).collect();
     let mut distinct = SortedSet::new();
     let mut deleted = SortedSet::<&Binding>::new();

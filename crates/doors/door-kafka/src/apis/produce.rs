@@ -257,7 +257,7 @@ impl Appends<'_> {
             now: self.cx.client().now(),
         };
         let (batch, copies) = batch::check(records, rules, self.cx.door.budget()).await?;
-        let allowed = writer.check_failed_copies(&copies).await;
+        let allowed = writer.check_records(&batch, &copies).await;
         allowed.map_err(KafkaError::from)?;
         Ok((writer, batch, acks))
     }

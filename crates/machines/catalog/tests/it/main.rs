@@ -12,6 +12,7 @@ mod clusters;
 mod codec;
 mod configuration;
 mod encryption;
+mod failed_topics;
 mod guard;
 mod identity;
 mod loss;

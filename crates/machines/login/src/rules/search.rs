@@ -28,6 +28,24 @@ impl Rules {
             && verdicts.all(|verdict| verdict.denied & bit(operation) == 0)
     }
 
+    /// Returns whether a rule that names the topic without a wildcard allows the operation. Ignores denials.
+    pub(crate) fn allow_by_name(
+        &self,
+        user: Option<&str>,
+        operation: Operation,
+        topic: &TopicName,
+    ) -> bool {
+        let rights = self.rights_of(user);
+        let mut exact = rights.filter_map(|it| it.topics.exact.get(topic.as_str()));
+        exact.any(|verdict| verdict.allowed & bit(operation) != 0)
+    }
+
+    /// Returns whether any denial applies to a user. Without one, [`allow`](Self::allow) decides about a whole resource.
+    #[must_use]
+    pub fn has_denials(&self, user: Option<&str>) -> bool {
+        self.rights_of(user).any(|rights| rights.has_denial)
+    }
+
     fn allow_name(&self, user: Option<&str>, operation: Operation, name: &str) -> bool {
         user_topic(name).is_some_and(|name| self.allow(user, operation, Resource::Topic(&name)))
     }

@@ -9,9 +9,9 @@ use broker_mqtt::{
 use mqtt::{ClientId, Filter, Refusal};
 
 use super::Operation::{Alter, Describe};
-use super::Resource::Cluster;
+use super::Resource::{Cluster, Topic};
 use super::{Call, Client};
-use crate::client::call_boxed;
+use crate::client::{call, call_boxed};
 
 impl Client {
     /// Opens or resumes a session, which is on disk when this returns. Closes an earlier connection with the same client id.
@@ -33,8 +33,10 @@ impl Client {
 
     pub fn mqtt_session(&self, client: &str) -> Call<'_, MqttSession, MqttError> {
         let client = ClientId::from(client);
-        call_boxed(self.authorize(Describe, Cluster), |services| {
-            services.mqtt.describe_session(client)
+        call(self.authorize(Describe, Cluster), |services| async {
+            let mut session = services.mqtt.describe_session(client).await?;
+            session.lags.retain(|(it, _)| !self.is_hidden(Topic(it)));
+            Ok(session)
         })
     }
 

@@ -130,3 +130,26 @@ async fn a_writer_of_both_topics_may_publish_a_corrected_copy() {
     assert_eq!(ann.redrive("q", None).await.unwrap().count, 1);
     take(&node.broker, ["copy"]).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_denial_of_the_queues_topic_covers_the_failed_topic_unless_a_rule_names_that() {
+    let (all, denial) = ("allow ann read topic *", "deny ann read topic t");
+    let cases: [(&[&str], bool); 3] = [
+        (&[all, "deny ann write topic t"], true),
+        (&[all, denial], false),
+        (&["allow ann read topic dead", denial], true),
+    ];
+    for (rules, is_allowed) in cases {
+        let node = Node::new(Engine::Log).await;
+        node.add_topic("t", 1).await;
+        let new = NewQueue {
+            name: "q".to_owned(),
+            topic: Some((topic("t"), ReadStart::Earliest)),
+            settings: with_failed_topic(),
+        };
+        node.broker.create_queue(new).await.unwrap();
+        let ann = ann(&node.broker, &node.broker, rules).await;
+        let dead = topic("dead");
+        assert_eq!(ann.last(&dead).await.is_ok(), is_allowed, "{rules:?}");
+    }
+}

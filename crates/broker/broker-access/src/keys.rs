@@ -1,0 +1,59 @@
+//! A client's rights to the single records of a topic whose keys are MQTT names.
+
+use std::sync::Arc;
+
+use broker_api::LoginOptions;
+use broker_api::error::AccessDenied;
+use catalog::Catalog;
+use login::{Names, Operation, Resource, Target, UserRights, has_mqtt_names};
+use model::TopicName;
+use wire::mqtt::name_of;
+
+use super::{AccessControl, Principal};
+
+/// Holds one catalog, so keep it for one request only.
+#[derive(Debug)]
+pub struct KeyRights {
+    catalog: Arc<Catalog>,
+    topic: TopicName,
+    rights: UserRights,
+}
+
+impl AccessControl {
+    /// Returns `None` if the client's rights do not depend on the keys of this topic.
+    pub fn key_rights(
+        &self,
+        options: &LoginOptions,
+        principal: &Principal,
+        topic: &TopicName,
+    ) -> Result<Option<Box<KeyRights>>, AccessDenied> {
+        let catalog = self.node.catalog();
+        if !has_mqtt_names(&catalog, topic) || self.has_all_rights(options, principal, &catalog)? {
+            return Ok(None);
+        }
+        Ok(Some(Box::new(KeyRights {
+            rights: UserRights::new(self.rules(&catalog), principal.user()),
+            topic: topic.clone(),
+            catalog,
+        })))
+    }
+}
+
+impl KeyRights {
+    /// A key that is no valid name reaches no subscriber, so any writer of the topic may use it.
+    pub fn check_key(&self, operation: Operation, key: &[u8]) -> Result<(), AccessDenied> {
+        let names = match name_of(key) {
+            Some(name) => Names::One(name),
+            None if operation == Operation::Write => return Ok(()),
+            None => Names::All,
+        };
+        self.check(operation, names)
+    }
+
+    pub fn check(&self, operation: Operation, names: Names<'_>) -> Result<(), AccessDenied> {
+        let target = Target::Records(&self.catalog, &self.topic, names);
+        let (user, topic) = (self.rights.user(), Resource::Topic(&self.topic));
+        let decided = self.rights.decide(operation, target);
+        decided.map_err(|why| AccessDenied::because(why, user, operation, topic))
+    }
+}

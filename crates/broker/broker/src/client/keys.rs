@@ -1,0 +1,56 @@
+//! Applies the rules for MQTT names to the keys of the records that other doors publish.
+
+use broker_api::error::{AccessDenied, PublishError};
+use broker_publish::check::try_keys;
+use login::Names;
+use model::{Record, TopicName};
+use wire::{Batch, Compression};
+
+use super::Operation::Write;
+use super::Resource::Topic;
+use super::{Client, Operation};
+
+impl Client {
+    pub(super) fn check_keys<'a>(
+        &self,
+        topic: &TopicName,
+        records: impl IntoIterator<Item = &'a Record>,
+    ) -> Result<(), AccessDenied> {
+        let Some(rights) = self.key_rights(topic)? else {
+            return Ok(());
+        };
+        let mut keys = records.into_iter().filter_map(|it| it.key.as_deref());
+        keys.try_for_each(|key| rights.check_key(Write, key))
+    }
+
+    /// Decodes the batch only if its keys are MQTT names, and rules apply to the caller.
+    pub(super) async fn check_batch_keys(
+        &self,
+        topic: &TopicName,
+        batch: &Batch,
+    ) -> Result<(), PublishError> {
+        let Some(rights) = self.key_rights(topic)? else {
+            return Ok(());
+        };
+        let is_compressed = batch.header().compression != Compression::None;
+        let batch = batch.clone();
+        let check = move || try_keys(&batch, &|key| Ok(rights.check_key(Write, key)?));
+        if !is_compressed {
+            return check();
+        }
+        let node = &self.authorize(Write, Topic(topic))?.node;
+        let checked = Box::pin(node.on_disk(move |_| check())).await;
+        checked.map_err(|_| PublishError::stopping())?
+    }
+
+    /// Checks a right on any record of a topic, for an operation whose keys the caller does not choose now.
+    pub(super) fn check_all_keys(
+        &self,
+        operation: Operation,
+        topic: &TopicName,
+    ) -> Result<(), AccessDenied> {
+        self.check(operation, Topic(topic))?;
+        let rights = self.key_rights(topic)?;
+        rights.map_or(Ok(()), |it| it.check(operation, Names::All))
+    }
+}

@@ -1,0 +1,54 @@
+//! The sources of a failed topic: the topics whose messages a queue has copied to it.
+//!
+//! Each source is a property of its own, so that two queues can add theirs at the same time.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use model::TopicName;
+
+use crate::Catalog;
+
+/// Begins the name of a property whose rest is the name of a source, or [`UNLISTED`].
+pub const FAILED_SOURCE_PREFIX: &str = "hark.from.";
+
+/// Stands for the sources that did not fit.
+const UNLISTED: &str = "*";
+/// Leaves most of a topic's properties to its settings.
+const SOURCES_BYTES_MAX: usize = 768;
+
+impl Catalog {
+    /// Returns the sources of a topic. `None` stands for those that are not listed.
+    pub fn failed_sources(&self, topic: &TopicName) -> impl Iterator<Item = Option<TopicName>> {
+        self.source_names(topic).map(|name| name.parse().ok())
+    }
+
+    /// Returns the properties that `failed` lacks to hold copies from `source`, which may be a failed topic itself.
+    pub fn missing_failed_sources(&self, failed: &TopicName, source: &TopicName) -> Vec<String> {
+        let mut known = Vec::from_iter(self.source_names(failed));
+        let count = known.len();
+        for name in self.source_names(source).chain([source.as_str()]) {
+            if name == failed.as_str() || known.contains(&name) || known.contains(&UNLISTED) {
+                continue;
+            }
+            let all = known.iter().chain([&name]);
+            let bytes: usize = all.map(|it| FAILED_SOURCE_PREFIX.len() + it.len()).sum();
+            known.push(if bytes > SOURCES_BYTES_MAX {
+                UNLISTED
+            } else {
+                name
+            });
+        }
+        let added = known.into_iter().skip(count);
+        added
+            .map(|it| format!("{FAILED_SOURCE_PREFIX}{it}"))
+            .collect()
+    }
+
+    fn source_names<'a>(&'a self, topic: &TopicName) -> impl Iterator<Item = &'a str> + use<'a> {
+        let properties = self.topic(topic).map(|it| self.properties_of(it.id));
+        let names = properties.into_iter().flat_map(|it| it.keys());
+        names.filter_map(|it| it.strip_prefix(FAILED_SOURCE_PREFIX))
+    }
+}

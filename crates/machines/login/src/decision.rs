@@ -1,0 +1,273 @@
+//! The one function that decides whether a user may do something, through any door.
+//!
+//! An allowance holds only for the resource that it names. A denial also holds for all that Hark derives from that resource.
+//! See `docs/decisions/2027-01-02-derived-rights.md`.
+
+mod sources;
+
+use std::sync::Arc;
+
+use catalog::Catalog;
+use model::TopicName;
+use thiserror::Error;
+use wire::mqtt::{DEFAULT_TOPIC, Filter};
+
+pub use self::sources::has_mqtt_names;
+use self::sources::{MqttSource, source_groups};
+use crate::Operation::{Read, Write};
+use crate::{Effect, Operation, Resource, Rules};
+
+/// The first level of the names that tools take for the broker's own.
+const SYSTEM_LEVEL: &str = "$SYS";
+
+/// The rules of one user who is not an administrator.
+#[derive(Debug)]
+pub struct UserRights {
+    user: Option<Box<str>>,
+    rules: Arc<Rules>,
+    read: Filters,
+    write: Filters,
+}
+
+/// The object of an operation.
+#[derive(Debug, Clone, Copy)]
+pub enum Target<'a> {
+    /// A resource as such. Reading a topic includes all its records; the records of a write are checked separately.
+    Resource(&'a Catalog, Resource<'a>),
+    /// The records of a topic that have these keys, through any door but MQTT.
+    Records(&'a Catalog, &'a TopicName, Names<'a>),
+    /// The messages of a topic that have these names, through MQTT.
+    Messages(&'a TopicName, Names<'a>),
+}
+
+/// A set of MQTT names.
+#[derive(Debug, Clone, Copy)]
+pub enum Names<'a> {
+    One(&'a str),
+    /// The names that match a filter, without those that are denied.
+    Some(&'a Filter),
+    /// All names that match a filter.
+    Each(&'a Filter),
+    All,
+}
+
+/// The reason for a refusal. The texts name no topic, because the user may not be allowed to see it.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum Denial {
+    #[error("no rule allows it, or one denies it")]
+    Direct,
+    #[error("a rule denies the MQTT names '{0}', which are keys in this topic")]
+    Names(Filter),
+    #[error(
+        "this topic holds the retained MQTT messages of a topic on which a rule denies that right"
+    )]
+    Retained,
+    #[error("another topic claims MQTT names among these keys, and the client may not write them")]
+    Claimed,
+    #[error(
+        "MQTT names below $SYS need a rule of their own: hark acl allow USER write --mqtt '$SYS/#'"
+    )]
+    System,
+    #[error(
+        "this topic holds failed messages that a rule denies the client; only an allowance that names the topic exactly overrides that"
+    )]
+    FailedMessages,
+    #[error("this queue belongs to a group on which a rule denies that right")]
+    Group,
+}
+
+#[derive(Debug)]
+struct Filters {
+    allowed: Vec<Filter>,
+    denied: Vec<Filter>,
+}
+
+impl UserRights {
+    /// `None` is a client that has not logged in.
+    pub fn new(rules: Arc<Rules>, user: Option<&str>) -> Self {
+        let filters = |operation| Filters {
+            allowed: rules.mqtt_filters(user, operation, Effect::Allow),
+            denied: rules.mqtt_filters(user, operation, Effect::Deny),
+        };
+        Self {
+            user: user.map(Box::from),
+            read: filters(Read),
+            write: filters(Write),
+            rules,
+        }
+    }
+
+    pub fn user(&self) -> Option<&str> {
+        self.user.as_deref()
+    }
+
+    pub const fn rules(&self) -> &Arc<Rules> {
+        &self.rules
+    }
+
+    /// Succeeds if a rule allows the operation, and none denies it on the target or on its sources.
+    pub fn decide(&self, operation: Operation, target: Target<'_>) -> Result<(), Denial> {
+        let allows = |resource| self.rules.allow(self.user(), operation, resource);
+        let is_allowed = match target {
+            Target::Resource(_, resource) => allows(resource),
+            Target::Records(_, topic, _) => allows(Resource::Topic(topic)),
+            Target::Messages(topic, names) => {
+                let mut allowed = self.filters(operation).allowed.iter();
+                allowed.any(|it| names.are_within(it)) || allows(Resource::Topic(topic))
+            }
+        };
+        require(is_allowed, Denial::Direct)?;
+        self.check_denials(operation, target)
+    }
+
+    /// Does the part of [`Self::decide`] that holds whatever is allowed.
+    pub fn check_denials(&self, operation: Operation, target: Target<'_>) -> Result<(), Denial> {
+        let permits = |resource| !self.rules.deny(self.user(), operation, resource);
+        let (catalog, topic, names) = match target {
+            Target::Messages(topic, names) => {
+                require(permits(Resource::Topic(topic)), Denial::Direct)?;
+                self.check_names(operation, names)?;
+                let is_system_write = operation == Write && topic.as_str() == DEFAULT_TOPIC;
+                return if is_system_write {
+                    self.check_system(names)
+                } else {
+                    Ok(())
+                };
+            }
+            Target::Records(catalog, topic, names) => (catalog, topic, Some(names)),
+            Target::Resource(catalog, Resource::Topic(topic)) => {
+                (catalog, topic, (operation == Read).then_some(Names::All))
+            }
+            Target::Resource(catalog, Resource::Group(name)) => {
+                require(permits(Resource::Group(name)), Denial::Direct)?;
+                let mut sources = source_groups(catalog, name);
+                return require(
+                    sources.all(|it| permits(Resource::Group(it))),
+                    Denial::Group,
+                );
+            }
+            Target::Resource(_, resource) => return require(permits(resource), Denial::Direct),
+        };
+        self.check_topic(catalog, operation, topic, names)?;
+        match names {
+            Some(names) if operation == Read => self.check_failed_sources(catalog, topic, names),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the denials of a topic, and those of the MQTT topic and names that its records stand for.
+    fn check_topic(
+        &self,
+        catalog: &Catalog,
+        operation: Operation,
+        topic: &TopicName,
+        names: Option<Names<'_>>,
+    ) -> Result<(), Denial> {
+        let permits =
+            |it: &TopicName| !self.rules.deny(self.user(), operation, Resource::Topic(it));
+        require(permits(topic), Denial::Direct)?;
+        let Some(source) = MqttSource::of(catalog, topic) else {
+            return Ok(());
+        };
+        require(permits(&source.topic), Denial::Retained)?;
+        let names = match (names, source.claim) {
+            (None, _) => return Ok(()),
+            // No subscriber gets a record outside its topic's claim.
+            (Some(Names::One(name)), Some(claim)) if !claim.matches(name) => return Ok(()),
+            (Some(Names::All), Some(claim)) => Names::Each(claim),
+            (Some(names), _) => names,
+        };
+        self.check_names(operation, names)?;
+        match operation == Write && source.claim.is_none() {
+            true => self.check_default_write(catalog, names),
+            false => Ok(()),
+        }
+    }
+
+    /// Subscribers get a claimed name from the default topic too, because it may be older than the claim.
+    fn check_default_write(&self, catalog: &Catalog, names: Names<'_>) -> Result<(), Denial> {
+        for (owner, claim) in catalog.mqtt_claims_touching(|it| names.are_touched_by(it)) {
+            let claimed = match names {
+                Names::One(_) => names,
+                _ => Names::Each(claim),
+            };
+            let decided = self.decide(Write, Target::Messages(owner, claimed));
+            decided.map_err(|_| Denial::Claimed)?;
+            if names.are_within(claim) {
+                return Ok(());
+            }
+        }
+        self.check_system(names)
+    }
+
+    fn check_names(&self, operation: Operation, names: Names<'_>) -> Result<(), Denial> {
+        let mut denied = self.filters(operation).denied.iter();
+        let denial = denied.find(|it| names.are_touched_by(it));
+        denial.map_or(Ok(()), |it| Err(Denial::Names(it.clone())))
+    }
+
+    fn check_system(&self, names: Names<'_>) -> Result<(), Denial> {
+        let mut allowed = self.write.allowed.iter();
+        let is_allowed = match names {
+            Names::One(name) => !is_system_name(name) || allowed.any(|it| it.matches(name)),
+            _ => allowed.any(|it| it.as_str().strip_prefix(SYSTEM_LEVEL) == Some("/#")),
+        };
+        require(is_allowed, Denial::System)
+    }
+
+    /// Any writer can make a topic a failed topic, so an operator must be able to keep it readable: by naming it in a rule.
+    fn check_failed_sources(
+        &self,
+        catalog: &Catalog,
+        topic: &TopicName,
+        names: Names<'_>,
+    ) -> Result<(), Denial> {
+        let is_permitted = |source: Option<TopicName>| match source {
+            Some(source) => self
+                .check_topic(catalog, Read, &source, Some(names))
+                .is_ok(),
+            None => !self.rules.has_denials(self.user()),
+        };
+        let is_allowed = catalog.failed_sources(topic).all(is_permitted)
+            || has_mqtt_names(catalog, topic)
+            || self.rules.allow_by_name(self.user(), Read, topic);
+        require(is_allowed, Denial::FailedMessages)
+    }
+
+    const fn filters(&self, operation: Operation) -> &Filters {
+        match operation {
+            Read => &self.read,
+            _ => &self.write,
+        }
+    }
+}
+
+impl Names<'_> {
+    fn are_within(self, filter: &Filter) -> bool {
+        match self {
+            Self::One(name) => filter.matches(name),
+            Self::Some(names) | Self::Each(names) => filter.covers(names),
+            Self::All => false,
+        }
+    }
+
+    /// Returns true if a denial of `filter` refuses these names.
+    fn are_touched_by(self, filter: &Filter) -> bool {
+        match self {
+            Self::One(_) | Self::Some(_) => self.are_within(filter),
+            Self::Each(names) => filter.overlaps(names),
+            Self::All => true,
+        }
+    }
+}
+
+/// Exempts the name under which a bridge of Mosquitto reports its state to the remote broker.
+fn is_system_name(name: &str) -> bool {
+    let state = name.strip_prefix("$SYS/broker/connection/");
+    let bridge = state.and_then(|it| it.strip_suffix("/state"));
+    name.split('/').next() == Some(SYSTEM_LEVEL) && bridge.is_none_or(|it| it.contains('/'))
+}
+
+fn require(is_allowed: bool, denial: Denial) -> Result<(), Denial> {
+    is_allowed.then_some(()).ok_or(denial)
+}

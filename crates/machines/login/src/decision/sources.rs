@@ -1,0 +1,56 @@
+//! Finds the topic or group from which Hark has derived another.
+
+use std::borrow::Cow;
+
+use catalog::Catalog;
+use model::TopicName;
+use model::limits::GROUP_NAME_BYTES_MAX;
+use wire::mqtt::{DEFAULT_TOPIC, Filter, RETAINED_SUFFIX};
+
+/// The length from which the name of a share group's further queue may lack the end of its topic.
+const CUT_NAME_BYTES: usize = GROUP_NAME_BYTES_MAX - ".99999".len() - 3;
+
+/// The MQTT topic whose messages a topic holds: itself, or the one whose companion it is.
+pub(super) struct MqttSource<'a> {
+    pub(super) topic: Cow<'a, TopicName>,
+    /// `None` for the default topic.
+    pub(super) claim: Option<&'a Filter>,
+}
+
+/// Returns true if the keys of a topic's records are MQTT names.
+pub fn has_mqtt_names(catalog: &Catalog, topic: &TopicName) -> bool {
+    MqttSource::of(catalog, topic).is_some()
+}
+
+/// Returns the groups to which a queue of this name may belong. An MQTT shared subscription has the queue
+/// `$share[:TOPIC]/GROUP/FILTER`, and a share group has `GROUP.TOPIC.N`, in which both names may contain dots.
+pub(super) fn source_groups<'a>(
+    catalog: &'a Catalog,
+    queue: &'a str,
+) -> impl Iterator<Item = &'a str> {
+    let is_shared = queue.starts_with("$share/") || queue.starts_with("$share:");
+    let shared = queue.split('/').nth(1).filter(|_| is_shared);
+    let numbered = queue.rsplit_once('.');
+    let numbered = numbered.filter(|(_, number)| number.parse::<u32>().is_ok());
+    let stem = numbered.map_or("", |(stem, _)| stem);
+    let owners = stem.match_indices('.').filter_map(move |(at, _)| {
+        let (group, topic) = (stem.get(..at)?, stem.get(at + 1..)?);
+        let exists = topic.parse().is_ok_and(|it| catalog.topic(&it).is_some());
+        (exists || stem.len() >= CUT_NAME_BYTES).then_some(group)
+    });
+    shared.into_iter().chain(owners)
+}
+
+impl<'a> MqttSource<'a> {
+    pub(super) fn of(catalog: &'a Catalog, topic: &'a TopicName) -> Option<Self> {
+        let topic = match topic.as_str().strip_suffix(RETAINED_SUFFIX) {
+            Some(source) => Cow::Owned(source.parse::<TopicName>().ok()?),
+            None => Cow::Borrowed(topic),
+        };
+        let claim = match topic.as_str() {
+            DEFAULT_TOPIC => None,
+            _ => Some(catalog.mqtt_claim_by_name(&topic)?),
+        };
+        Some(Self { topic, claim })
+    }
+}
