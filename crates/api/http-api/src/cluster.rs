@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use model::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::lists::{Neighbours, Nodes, SilentVoters, list};
+use crate::lists::{Neighbours, Nodes, SilentVoters, Topics, list};
 
 /// One node's view of the cluster: the response to `GET /admin/nodes`, and part of the response to `GET /status`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,6 +101,16 @@ pub struct EdgeAnswer {
     pub unsent_messages: Option<u64>,
 }
 
+/// The body of `POST /admin/nodes/{node}/confine`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ConfineNodeRequest {
+    /// The names of the topics, or prefixes with a final `*`. They replace the earlier ones.
+    #[serde(deserialize_with = "list::<Topics, _, _>")]
+    pub topics: Vec<String>,
+}
+
 /// One node of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -136,6 +146,9 @@ pub struct NodeAnswer {
     /// Present if the node is an edge node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub edge: Option<EdgeAnswer>,
+    /// The topics and prefixes to which this edge node is confined. Omitted if it may use all topics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confined_to: Option<Vec<String>>,
     /// True if this node is the controller.
     pub controller: bool,
     /// The node's Raft role.

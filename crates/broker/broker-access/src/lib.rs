@@ -63,11 +63,28 @@ impl AccessControl {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Result<(), AccessDenied> {
-        if principal.is_owner() {
+        if !principal.is_owner() {
+            let right = Right::To(operation, resource);
+            self.check_in(&self.node.catalog(), options, principal, right)?;
+        }
+        match (operation, resource) {
+            (Operation::Read | Operation::Write, Resource::Topic(name)) => {
+                self.check_confinement(name)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a topic to all clients of an edge node that is confined to others. The hubs would refuse the node anyway.
+    pub fn check_confinement(&self, topic: &model::TopicName) -> Result<(), AccessDenied> {
+        if !self.node.cluster.is_edge() {
             return Ok(());
         }
-        let right = Right::To(operation, resource);
-        self.check_in(&self.node.catalog(), options, principal, right)
+        let catalog = self.node.catalog();
+        match catalog.edge_rights(self.node.id()).check_topic(topic) {
+            Err(why @ catalog::EdgeRefusal::Topic(_)) => Err(PermissionError::Edge(why).into()),
+            _ => Ok(()),
+        }
     }
 
     /// Returns whether the rules let a user, or [`login::ANONYMOUS`], read a topic. Needs no login.

@@ -8,7 +8,9 @@ use archive::LogCut;
 use broker_api::error::{BackupError, FetchError};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Reply, RpcCall, RpcError, RpcHandler, RpcRequest, unexpected_response};
+use broker_remote::{
+    EdgeRefusal, EdgeRights, Reply, RpcCall, RpcError, RpcHandler, RpcRequest, unexpected_response,
+};
 use bytes::Bytes;
 use model::{NodeId, Offset, PartitionId, PartitionIndex, ProducerId, TopicId};
 
@@ -60,6 +62,15 @@ impl RpcRequest for Request {
 
 impl RpcHandler for Backups {
     type Request = Request;
+
+    fn check_edge(&self, _: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        match request {
+            Request::IsCurrent => Ok(()),
+            Request::Forward(_) | Request::Bounds { .. } | Request::Cuts(_) => {
+                Err(EdgeRefusal::HubOnly)
+            }
+        }
+    }
 
     fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         let memory = call.memory;

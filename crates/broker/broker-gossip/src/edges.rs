@@ -12,6 +12,8 @@ use std::sync::atomic::AtomicBool;
 
 use broker_api::EdgeReport;
 use broker_partitions::topic::GossipTopic;
+use broker_remote::{EdgeRefusal, EdgeRights};
+use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use overlay::feeds::{EdgeFeeds, Input, Output};
 use overlay::spread::{PushReply, PushedRange};
@@ -35,7 +37,29 @@ pub(crate) struct Edges {
     reports: Mutex<SortedMap<NodeId, EdgeReport>>,
 }
 
+/// Checks that an edge node may exchange the logs of a topic.
+pub(crate) fn check_topic(edge: EdgeRights<'_>, topic: TopicId) -> Result<(), EdgeRefusal> {
+    match topic == SUBSCRIPTIONS_ID || topic == PROGRESS_ID {
+        true => Ok(()),
+        false => edge.check_topic_id(topic),
+    }
+}
+
 impl Gossip {
+    /// Returns false if `node` is an edge node that is confined to other topics.
+    pub fn may_exchange(&self, node: NodeId, topic: TopicId) -> bool {
+        let catalog = self.node.catalog();
+        let edge = catalog.edge_rights(node);
+        !edge.is_confined() || check_topic(edge, topic).is_ok()
+    }
+
+    /// Returns false if `node` is an edge node, and the log is not its own or not in its topics.
+    pub fn accepts_from(&self, node: NodeId, log: PartitionId) -> bool {
+        let catalog = self.node.catalog();
+        let edge = catalog.limits_of(node);
+        edge.is_none_or(|it| it.is_own_log(log.index) && check_topic(it, log.topic).is_ok())
+    }
+
     pub(crate) fn update_feeds(&self, input: Input) {
         let now = self.node.now();
         let mut feeds = self.edges.feeds.lock();
@@ -58,15 +82,15 @@ impl Gossip {
         }
     }
 
-    /// Forgets the feeds and parents of removed nodes and deleted topics.
+    /// Forgets the feeds and parents of removed nodes and deleted topics, and the feeds that a confinement forbids.
     pub(crate) fn prune_feeds(&self) {
         let catalog = self.node.catalog();
         let is_open = |topic: TopicId| self.topics.gossip_by_id(topic).is_some();
-        let is_member = |node: Option<NodeId>| node.is_some_and(|id| catalog.node(id).is_some());
-        self.edges
-            .feeds
-            .lock()
-            .retain(|peer, topic| is_member(peer.node()) && is_open(topic));
+        let is_due =
+            |node: NodeId, topic| catalog.node(node).is_some() && self.may_exchange(node, topic);
+        self.edges.feeds.lock().retain(|peer, topic| {
+            peer.node().is_some_and(|it| is_due(it, topic)) && is_open(topic)
+        });
         self.edges.parents.lock().retain(is_open);
     }
 
@@ -116,7 +140,8 @@ impl Gossip {
         let origin = catalog.node(edge).map(|it| PartitionIndex(it.slot.0));
         let attach = |EdgeTopicAttachment { topic, heads }| {
             let topic = self.topics.gossip_by_id(topic);
-            let topic = topic.filter(|it| self.is_stored_here(it))?;
+            let topic =
+                topic.filter(|it| self.is_stored_here(it) && self.may_exchange(edge, it.id))?;
             let Some(theirs) = heads else {
                 self.stop_feed(topic.id, edge);
                 return Some(topic);

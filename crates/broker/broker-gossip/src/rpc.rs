@@ -9,7 +9,8 @@ use broker_nodes::directory::NodeProfile;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::{batches_size, fetched_size};
 use broker_remote::{
-    Rejection, Reply, RpcCall, RpcClient, RpcError, RpcHandler, RpcRequest, unexpected,
+    EdgeRefusal, EdgeRights, Rejection, Reply, RpcCall, RpcClient, RpcError, RpcHandler,
+    RpcRequest, unexpected,
 };
 use broker_topics::log_extent::LogExtent;
 use futures_util::future::BoxFuture;
@@ -19,6 +20,7 @@ use tokio::time::Instant;
 use wire::Batch;
 
 use crate::Gossip;
+use crate::edges::check_topic;
 use crate::fragments::BatchFragment;
 use crate::serving::cut_if_oversized;
 
@@ -177,6 +179,28 @@ impl RpcRequest for Request {
 
 impl RpcHandler for Gossip {
     type Request = Request;
+
+    fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        // A push or an attachment has many topics, so its handler checks each.
+        let check_own = |part: &PushedBatches| match edge.is_own_log(part.log.index) {
+            true => Ok(()),
+            false => Err(EdgeRefusal::HubOnly),
+        };
+        match request {
+            Request::Push { parts } => parts.iter().try_for_each(check_own),
+            Request::PushFragment { part, .. } => check_own(part),
+            Request::Pull { log, .. } | Request::PullFragment { log, .. } => {
+                check_topic(edge, log.topic)
+            }
+            Request::Attach { .. }
+            | Request::AnnounceHeads { .. }
+            | Request::AwaitOffset { .. }
+            | Request::Logs { .. }
+            | Request::ReportUnsent { .. } => Ok(()),
+            // The hub cancels the subscriptions that it holds for the edge node.
+            Request::ChangeSubscriptions { node, .. } => edge.check_own(*node),
+        }
+    }
 
     fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         let caller = call.from;

@@ -94,6 +94,9 @@ impl Gossip {
         start: Offset,
         batches: Vec<Batch>,
     ) -> Result<(), String> {
+        if !self.accepts_from(from, log.id) {
+            return Err("an edge node sends only its own logs of its topics".to_owned());
+        }
         if log.synced_end() < start && !self.is_edge && self.node.is_edge_link(from) {
             Box::pin(self.check_no_hub_has_next(log)).await?;
         }
@@ -235,7 +238,8 @@ impl Gossip {
     ) -> Response {
         let known = self.topics.gossip_by_id(topic);
         let ahead = known.map(|topic| {
-            for (index, end) in heads {
+            let is_credible = |it: &&(_, _)| self.accepts_from(from, topic.partition_id(it.0));
+            for (index, end) in heads.iter().filter(is_credible) {
                 topic.partition(*index).inspect(|it| it.observe_end(*end));
                 self.note_replicated(topic.partition_id(*index), *end);
             }

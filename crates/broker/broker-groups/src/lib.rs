@@ -18,6 +18,7 @@ mod coordinators;
 mod diagnose;
 mod duplicate_names;
 mod durable;
+mod edge;
 mod error;
 mod extents;
 mod fallback;

@@ -24,9 +24,9 @@ use broker_remote::RpcClient;
 use broker_remote::version::VERSION_OF_COMPACTION;
 use broker_topics::Topics;
 use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
-use catalog::Command;
+use catalog::{Command, EdgeRights};
 use groups::GroupName;
-use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Record};
+use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Record, Slot};
 use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
@@ -198,19 +198,23 @@ impl Progress {
         self.changed.notify_one();
     }
 
-    fn learn(&self, batch: &Batch) {
+    /// Merges another node's records. Those of a `confined` edge node count only in its topics.
+    fn learn(&self, batch: &Batch, confined: Option<EdgeRights<'_>>) {
         let records = compress::records(batch).into_iter().flatten();
         let records = records.filter_map(|item| Some(item.ok()?.1));
         for record in records {
-            if self.learn_queue(&record).is_some() || self.learn_ranges(&record).is_some() {
+            if self.learn_queue(&record, confined).is_some()
+                || self.learn_ranges(&record, confined).is_some()
+            {
                 continue;
             }
             let key = record.key.as_deref();
             let group = key.and_then(|key| str::from_utf8(key).ok()?.parse::<GroupName>().ok());
             let logs = record.value.as_deref().and_then(record::decode);
-            let (Some(group), Some(logs)) = (group, logs) else {
+            let (Some(group), Some(mut logs)) = (group, logs) else {
                 continue;
             };
+            logs.retain(|log, _| confined.is_none_or(|it| it.check_topic_id(log.topic).is_ok()));
             let mut groups = self.groups.lock();
             let of_name = usize::from(!groups.contains_key(&group)) * name_bytes(&group);
             let known = groups.entry(group).or_default();
@@ -309,7 +313,11 @@ impl ProgressExchange {
                 continue;
             }
             let (progress, end) = (Arc::clone(&self.progress), offsets.end);
-            let learn = move |batch: &Batch| progress.learn(batch);
+            let catalog = self.node.catalog();
+            let writer = catalog.confined_writer(Slot(index.0));
+            let learn = move |batch: &Batch| {
+                progress.learn(batch, writer.map(|it| catalog.edge_rights(it)))
+            };
             let learnt = self.node.on_disk(move |store| {
                 LogReader::new(store, log.id, offsets, BatchVisibility::Published).replay(learn)
             });

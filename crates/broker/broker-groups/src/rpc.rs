@@ -7,7 +7,8 @@ use broker_api::GroupDescription;
 use broker_api::error::GroupError;
 use broker_remote::codec::RpcFormat;
 use broker_remote::{
-    Destination, PartitionEpoch, Reply, RpcCall, RpcClient, RpcHandler, RpcRequest,
+    Destination, EdgeRefusal, EdgeRights, PartitionEpoch, Reply, RpcCall, RpcClient, RpcHandler,
+    RpcRequest,
 };
 use model::NodeId;
 use model::limits::FETCH_BYTES_MAX;
@@ -83,6 +84,10 @@ impl RpcRequest for Request {
 
 impl RpcHandler for Groups {
     type Request = Request;
+
+    fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        crate::edge::check(edge, request)
+    }
 
     /// Boxes each arm separately, because a waiting poll would otherwise take the memory of the largest.
     fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {

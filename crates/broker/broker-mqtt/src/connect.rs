@@ -50,6 +50,7 @@ impl Mqtt {
             if let Some(Will { message, .. }) = &request.will {
                 rights.check_write(self.routes().topic_of(&message.name), &message.name)?;
             }
+            self.check_own_confinement(request.will.as_ref())?;
             let client = request.client.unwrap_or_else(|| self.new_client_id());
             let registration = Registration::new(self, client, self.works_alone());
             let handle = &*registration.handle;

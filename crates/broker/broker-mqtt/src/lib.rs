@@ -14,6 +14,7 @@ mod backup;
 mod connect;
 mod connection;
 mod coordinator;
+mod edge;
 mod feed;
 mod hand_over;
 mod heartbeats;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use broker_remote::codec::RpcFormat;
 use broker_remote::{
-    Destination, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler, RpcRequest,
+    Destination, EdgeRefusal, EdgeRights, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler,
+    RpcRequest,
 };
 use bytes::Bytes;
 use mqtt::{ClientId, ConnectionId, NodeRun};
@@ -79,6 +80,10 @@ impl RpcRequest for Request {
 
 impl RpcHandler for Mqtt {
     type Request = Request;
+
+    fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        self.check_edge_request(edge, request)
+    }
 
     fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {

@@ -59,6 +59,9 @@ impl Mqtt {
                 Some(refusal) => Err(Refusal::clone(refusal)),
                 None => publisher.rights.check_write(topic, &message.name),
             };
+            if let Err(why) = self.access.check_confinement(topic) {
+                *outcome = Err(Refusal::new(mqtt::RefusalReason::NotAuthorized, why));
+            }
             stopped = outcome.clone().err().filter(|_| publisher.stops_at_refusal);
             if outcome.is_ok() {
                 let record = message.to_record(publisher.client.clone(), time);

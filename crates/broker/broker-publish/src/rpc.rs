@@ -9,8 +9,8 @@ use broker_partitions::replica::AppendOutcome;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::batches_size;
 use broker_remote::{
-    Destination, PartitionEpoch, Rejection, Reply, RpcCall, RpcError, RpcHandler, RpcRequest,
-    unexpected,
+    Destination, EdgeRefusal, EdgeRights, PartitionEpoch, Rejection, Reply, RpcCall, RpcError,
+    RpcHandler, RpcRequest, unexpected,
 };
 use model::{NodeId, Offset, TopicId};
 use wire::Batch;
@@ -134,6 +134,17 @@ impl RpcRequest for Request {
 
 impl RpcHandler for PublishService {
     type Request = Request;
+
+    fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        match request {
+            Request::Append { topic, .. }
+            | Request::AppendForDrained { topic, .. }
+            | Request::Upload { topic, .. }
+            | Request::FindMessages { topic, .. }
+            | Request::StoredRuns { topic, .. }
+            | Request::Publishers { topic } => edge.check_topic_id(*topic),
+        }
+    }
 
     fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {

@@ -15,7 +15,8 @@ use broker_partitions::partition::extent;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::fetched_size;
 use broker_remote::{
-    Destination, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler, RpcRequest,
+    Destination, EdgeRefusal, EdgeRights, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler,
+    RpcRequest,
 };
 use broker_topics::log_extent::LogExtent;
 use bytes::Bytes;
@@ -198,6 +199,22 @@ impl RpcRequest for Request {
 
 impl RpcHandler for ReadService {
     type Request = Request;
+
+    fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        match request {
+            Request::Fetch(LogFetch { topic, .. })
+            | Request::FetchWithWatermarks(LogFetch { topic, .. }, _)
+            | Request::Last { topic, .. }
+            | Request::SearchKey { topic, .. } => edge.check_topic_id(*topic),
+            Request::Poll(poll) => edge.check_topic(&poll.topic),
+            // These return offsets, but no records.
+            Request::Resolve { .. }
+            | Request::Extents { .. }
+            | Request::Watch { .. }
+            | Request::Logs { .. }
+            | Request::LedLogs { .. } => Ok(()),
+        }
+    }
 
     /// Boxes each arm separately, because a waiting fetch would otherwise take the memory of the largest.
     fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {

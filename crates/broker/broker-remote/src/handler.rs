@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use broker_partitions::node::budget::{NodeBudget, PeerPermit, ResponseMemory};
 use bytes::Bytes;
+use catalog::{EdgeRefusal, EdgeRights};
 use futures_util::future::BoxFuture;
 use model::NodeId;
 use model::limits::{PEER_ANSWER_BYTES_FREE, PEER_ANSWER_BYTES_MAX};
@@ -16,6 +17,9 @@ use super::message::{Rejection, RpcRequest};
 /// A service that answers requests of other nodes.
 pub trait RpcHandler: Send + Sync {
     type Request: RpcRequest;
+
+    /// Decides whether an edge node may make a request. Match without a wildcard, so that a new message needs a decision.
+    fn check_edge(&self, edge: EdgeRights<'_>, request: &Self::Request) -> Result<(), EdgeRefusal>;
 
     fn handle<'a>(
         self: &'a Arc<Self>,

@@ -23,8 +23,10 @@ use broker_api::environment::{CallError, Cluster};
 use broker_api::error::{FetchError, Outage};
 use broker_partitions::node::counts::NodeCounters;
 use bytes::Bytes;
+pub use catalog::{EdgeRefusal, EdgeRights};
 use futures_util::future::BoxFuture;
 use model::NodeId;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use wire::codec::{Coded, DecodeError};
 
@@ -43,12 +45,14 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of such a request to a fenced node.
 const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
 const REROUTED_RETRIES_MAX: usize = 2;
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone)]
 pub struct RpcClient {
     pub cluster: Arc<dyn Cluster>,
     suspects: Arc<Suspects>,
     counts: Arc<NodeCounters>,
+    refusal_logged: Arc<Mutex<Option<Instant>>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,7 +120,21 @@ impl RpcClient {
             cluster,
             suspects: Arc::default(),
             counts,
+            refusal_logged: Arc::default(),
         }
+    }
+
+    /// Returns the response to a request that an edge node may not make, and logs that once a minute.
+    pub fn refuse_edge(&self, edge: NodeId, why: &EdgeRefusal) -> Rejection {
+        let mut logged = self.refusal_logged.lock();
+        // An unknown node is most often a hub that has just joined.
+        if logged.is_none_or(|at| at.elapsed() >= REFUSAL_LOG_INTERVAL)
+            && self.cluster.catalog().is_edge(edge)
+        {
+            *logged = Some(Instant::now());
+            tracing::warn!(%why, "refused a request of edge node {edge}");
+        }
+        Rejection::refused(why)
     }
 
     pub fn request_timeout(&self, node: NodeId) -> Duration {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use broker_api::error::{Outage, TopicError};
-use catalog::{Command, NEWEST_VERSION};
+use catalog::{Command, EdgeRefusal, EdgeRights, NEWEST_VERSION};
 use futures_util::future::BoxFuture;
 
 use super::codec::RpcFormat;
@@ -70,6 +70,11 @@ impl RpcRequest for Request {
 
 impl RpcHandler for RpcClient {
     type Request = Request;
+
+    fn check_edge(&self, _: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        let Request::CheckVersion { .. } = request;
+        Ok(())
+    }
 
     fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         let Request::CheckVersion { version } = request;

@@ -8,7 +8,8 @@ use broker_api::error::FetchError;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::{batches_size, fetched_size};
 use broker_remote::{
-    CALL_TIMEOUT, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler, RpcRequest, unexpected,
+    CALL_TIMEOUT, EdgeRefusal, EdgeRights, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler,
+    RpcRequest, unexpected,
 };
 use bytes::Bytes;
 use model::{NodeId, Offset, PartitionIndex, TopicId};
@@ -130,6 +131,17 @@ impl RpcRequest for Request {
 
 impl RpcHandler for Replication {
     type Request = Request;
+
+    fn check_edge(&self, _: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        match request {
+            Request::Follow { .. }
+            | Request::Extend { .. }
+            | Request::Repair { .. }
+            | Request::Producers { .. }
+            | Request::IdWindow { .. }
+            | Request::HandOver { .. } => Err(EdgeRefusal::HubOnly),
+        }
+    }
 
     fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         let caller = call.from;

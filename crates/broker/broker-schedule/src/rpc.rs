@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_api::ScheduledMessage;
 use broker_api::error::ScheduleError;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Reply, RpcCall, RpcHandler, RpcRequest};
+use broker_remote::{EdgeRefusal, EdgeRights, Reply, RpcCall, RpcHandler, RpcRequest};
 use model::{PartitionIndex, Timestamp, TopicId, TopicName};
 
 use crate::Scheduler;
@@ -143,6 +143,20 @@ impl RpcRequest for Request {
 
 impl RpcHandler for Scheduler {
     type Request = Request;
+
+    fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        let Request::Scheduled(ScheduleRequest {
+            target, operation, ..
+        }) = request;
+        match operation {
+            ScheduleOperation::Add { .. }
+            | ScheduleOperation::List { .. }
+            | ScheduleOperation::Cancel { .. } => {
+                edge.check_topic(&target.name)?;
+                edge.check_topic_id(target.id)
+            }
+        }
+    }
 
     fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {

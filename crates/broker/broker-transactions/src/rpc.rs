@@ -6,7 +6,8 @@ use broker_api::error::TransactionError;
 use broker_api::{ActiveProducer, TransactionContext, TransactionDescription, TransactionList};
 use broker_remote::codec::RpcFormat;
 use broker_remote::{
-    Destination, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler, RpcRequest,
+    Destination, EdgeRefusal, EdgeRights, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler,
+    RpcRequest,
 };
 use model::{PartitionIndex, ProducerId, TopicId};
 use transactions::TransactionalId;
@@ -107,6 +108,19 @@ impl RpcRequest for Request {
 
 impl RpcHandler for Transactions {
     type Request = Request;
+
+    fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        use transactions::Request::{Abort, Begin, End, Enrol, Finish, Init, Resolve};
+        match request {
+            Request::Coordinator { request, .. } => match request {
+                Init { .. } | Enrol(_) | End(_) | Begin(_) | Finish { .. } | Abort(_) => Ok(()),
+                Resolve(_) => Err(EdgeRefusal::HubOnly),
+            },
+            Request::Admit { topic, .. } => edge.check_topic_id(*topic),
+            Request::Describe { .. } | Request::Unfinished | Request::Producers { .. } => Ok(()),
+            Request::Mark(_) | Request::Pause { .. } => Err(EdgeRefusal::HubOnly),
+        }
+    }
 
     fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {

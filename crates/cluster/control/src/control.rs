@@ -72,6 +72,7 @@ pub(crate) struct Inner {
     pub(crate) snapshot_receiver: Mutex<Option<SnapshotReceiver>>,
     pub(crate) duplicates: DuplicateChecks,
     pub(crate) history: HistoryCheck,
+    pub(crate) edge_refusal_logged: Mutex<Option<tokio::time::Instant>>,
     pub(crate) transfer_seen: Mutex<Option<Instant>>,
     /// The last time that this node led a quorum or received a message from the leader.
     leader_contact: Mutex<tokio::time::Instant>,

@@ -16,6 +16,7 @@ mod controller;
 pub mod decide;
 mod dedup;
 mod duplicate;
+mod edge;
 mod error;
 mod failover;
 mod first_user;

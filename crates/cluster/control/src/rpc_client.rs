@@ -159,6 +159,9 @@ impl RpcClient {
         })?;
         match Response::decode(bytes) {
             Ok(Response::Failed(why)) => Err(failed(why)),
+            Ok(response) if deposes(request, &response) && self.is_to_edge() => {
+                Err(failed("an edge node claims to know a newer leader"))
+            }
             Ok(response) => Ok(response),
             Err(error) => Err(failed(error)),
         }
@@ -232,6 +235,16 @@ impl RpcClient {
             }
         }
         Err(failed("the snapshot transfer makes no progress"))
+    }
+}
+
+/// Returns true if a response would make the leader step down. An edge node's word does not count: a leader that was really
+/// deposed learns that from the voters.
+fn deposes(request: &Request, response: &Response) -> bool {
+    match response {
+        Response::Appended(AppendEntriesResponse::HigherVote(_)) => true,
+        Response::SnapshotInstalled(vote) => request.vote() != Some(vote),
+        _ => false,
     }
 }
 

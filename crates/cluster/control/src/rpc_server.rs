@@ -26,7 +26,10 @@ impl Control {
     /// Handles a request from another node. The caller must have authenticated `from` and `boot`.
     pub async fn handle(&self, from: RaftId, boot: BootId, request: Bytes) -> Bytes {
         let response = match Request::decode(request) {
-            Ok(request) => self.inner.answer(from, boot, request).await,
+            Ok(request) => match self.inner.refuse_edge(from, boot, &request) {
+                Some(refusal) => refusal,
+                None => self.inner.answer(from, boot, request).await,
+            },
             Err(error) => Response::Failed(error.to_string()),
         };
         response.encode()
@@ -225,6 +228,8 @@ impl Inner {
         let Command::Register(mut registration) = command else {
             return Ok(proposal);
         };
+        let role = self.views.catalog.borrow().check_role(&registration);
+        role.map_err(|refusal| Response::Proposed(0, Err(refusal)))?;
         let is_alive = self.holder_is_alive(running.me, &registration).await;
         registration.holder_is_alive = is_alive.map_err(Response::Failed)?;
         registration.at = self.deps.clock.wall();

@@ -13,7 +13,7 @@
 //!
 //! 1. that there is a common protocol version;
 //! 2. the cluster key;
-//! 3. that the certificate covers the claimed node id;
+//! 3. that the certificate covers the claimed node id and role;
 //! 4. that the peer is the expected node (dialler only);
 //! 5. that the peer's release is recent enough;
 //! 6. that the cluster ids do not conflict;
@@ -189,6 +189,10 @@ impl LocalSide<'_> {
         let Some(certificate) = self.their_certificate else {
             return Ok(());
         };
+        if security::is_for_edge(certificate) && !claim.is_edge() {
+            let reason = "the certificate is that of an edge node; start the node with --edge";
+            return Err(Rejection::ours(RejectionCode::Certificate, reason));
+        }
         if security::names(certificate, claim.id) {
             return Ok(());
         }

@@ -189,9 +189,14 @@ async fn authenticate(
 ) -> Result<(Session, Transport), HandshakeError> {
     let shared = &server.shared;
     let mut transport = transport::accept(stream, &shared.security).await?;
+    let keys = shared.security.keys();
+    let is_edge = (transport.certificate.as_ref()).is_some_and(crate::security::is_for_edge);
+    let edge_keys = keys
+        .filter(|_| is_edge)
+        .map(crate::ClusterKeys::for_edge_nodes);
     let local = LocalSide {
         admission: &*shared.admission,
-        keys: shared.security.keys(),
+        keys: edge_keys.as_ref().or(keys),
         their_certificate: transport.certificate.as_ref(),
         binding: transport.binding,
     };

@@ -2,9 +2,14 @@
 
 use std::fmt;
 
+use chacha20poly1305::aead::AeadInOut as _;
+use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
 use model::limits;
 use thiserror::Error;
 use zeroize::Zeroize;
+
+/// The nonce reserved for deriving the keys of edge nodes.
+const EDGE_NONCE: [u8; 24] = [0xFE; 24];
 
 /// 32 random bytes, written as 64 lower-case hex digits. Nodes prove in the handshake that they hold the key.
 #[derive(Clone, PartialEq, Eq)]
@@ -28,6 +33,19 @@ impl ClusterKey {
     /// Returns the key in hex. Never log the result.
     pub fn to_text(&self) -> String {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    /// Derives a key from the cipher's key stream, which does not reveal this key.
+    fn for_edge_nodes(&self) -> Self {
+        let cipher = XChaCha20Poly1305::new((&self.0).into());
+        let mut key = Self([0; 32]);
+        // Encryption fails only above 256 GiB.
+        let _tag = cipher.encrypt_inout_detached(
+            &XNonce::from(EDGE_NONCE),
+            b"",
+            key.0.as_mut_slice().into(),
+        );
+        key
     }
 
     fn from_text(text: &str) -> Option<Self> {
@@ -91,6 +109,12 @@ impl ClusterKeys {
     )]
     pub fn first(&self) -> &ClusterKey {
         &self.0[0]
+    }
+
+    /// Returns the keys for nodes with an edge node's certificate. They pass the handshake, but seal no datagram of the hubs.
+    #[must_use]
+    pub fn for_edge_nodes(&self) -> Self {
+        Self(self.iter().map(ClusterKey::for_edge_nodes).collect())
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &ClusterKey> {

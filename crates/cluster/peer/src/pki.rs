@@ -48,6 +48,8 @@ const VALID_YEARS: i32 = 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CertHolder {
     Node(NodeId),
+    /// Valid only for an edge node, which gets a key of its own instead of the cluster key.
+    Edge(NodeId),
     /// Valid for any node id. Easier to distribute, but a compromised node can impersonate any other.
     Any,
 }
@@ -55,14 +57,14 @@ pub enum CertHolder {
 impl CertHolder {
     pub fn dir_name(self) -> String {
         match self {
-            Self::Node(id) => format!("node-{id}"),
+            Self::Node(id) | Self::Edge(id) => format!("node-{id}"),
             Self::Any => "node-any".to_owned(),
         }
     }
 
     fn dns_name(self) -> String {
         match self {
-            Self::Node(id) => security::id_name(id),
+            Self::Node(id) | Self::Edge(id) => security::id_name(id),
             Self::Any => security::ANY_ID_NAME.to_owned(),
         }
     }
@@ -90,13 +92,24 @@ pub fn make(dir: &Path, holders: &[CertHolder]) -> Result<IssuedCertificates, Se
     let (authority, authority_is_new, is_open) = open_authority(dir)?;
     let keys = files::read_secret(&dir.join(CLUSTER_KEY))?;
     make_dirs(&nodes, |holder, draft| {
-        make_node(&authority, &keys, *holder, draft)
+        let edge_keys = match holder {
+            CertHolder::Edge(_) => Some(edge_keys_text(dir)?),
+            CertHolder::Node(_) | CertHolder::Any => None,
+        };
+        let keys = edge_keys.as_ref().unwrap_or(&keys);
+        make_node(&authority, keys, *holder, draft)
     })?;
     Ok(IssuedCertificates {
         authority_is_new,
         nodes,
         is_open,
     })
+}
+
+fn edge_keys_text(dir: &Path) -> Result<zeroize::Zeroizing<String>, SecurityError> {
+    let keys = files::read_cluster_keys(&dir.join(CLUSTER_KEY))?.for_edge_nodes();
+    let lines = keys.iter().map(|it| it.to_text() + "\n");
+    Ok(lines.collect::<String>().into())
 }
 
 /// Loads or creates the CA in `dir`. Also returns whether it is new, and whether other users can access `dir`.
@@ -227,7 +240,10 @@ impl Authority {
         holder: CertHolder,
         years: (i32, i32),
     ) -> Result<Identity, SecurityError> {
-        let names = vec![security::NODE_NAME.to_owned(), holder.dns_name()];
+        let mut names = vec![security::NODE_NAME.to_owned(), holder.dns_name()];
+        if matches!(holder, CertHolder::Edge(_)) {
+            names.push(security::EDGE_NAME.to_owned());
+        }
         let purposes = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,

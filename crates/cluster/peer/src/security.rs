@@ -21,6 +21,8 @@ use crate::{ClusterKeys, KeyError};
 pub(crate) const NODE_NAME: &str = "peer.hark.internal";
 /// The DNS name that makes a certificate valid for any node id.
 pub(crate) const ANY_ID_NAME: &str = "node.hark.internal";
+/// The DNS name that makes a certificate valid only for an edge node.
+pub(crate) const EDGE_NAME: &str = "edge.hark.internal";
 const PROTOCOL: &[u8] = b"hark-peer";
 
 #[derive(Clone)]
@@ -223,6 +225,12 @@ pub(crate) fn names(certificate: &CertificateDer<'_>, id: Option<NodeId>) -> boo
         None => has(NODE_NAME),
         Some(id) => has(NODE_NAME) && (has(ANY_ID_NAME) || has(&id_name(id))),
     }
+}
+
+/// Returns whether a certificate is valid only for an edge node. A wildcard does not count.
+pub(crate) fn is_for_edge(certificate: &CertificateDer<'_>) -> bool {
+    let parsed = webpki::EndEntityCert::try_from(certificate);
+    parsed.is_ok_and(|it| it.valid_dns_names().any(|name| name == EDGE_NAME))
 }
 
 /// Returns the DNS name that makes a certificate valid for node `id`.

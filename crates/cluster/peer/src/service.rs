@@ -42,6 +42,14 @@ impl Service {
         matches!(self, Self::Discover | Self::Join | Self::Ping)
     }
 
+    /// Returns whether an edge node may call the service, which then checks each request. A relay could name any caller.
+    pub const fn is_open_to_edge_nodes(self) -> bool {
+        match self {
+            Self::Discover | Self::Join | Self::Control | Self::Broker | Self::Ping => true,
+            Self::MemberSync | Self::Relay | Self::Passed => false,
+        }
+    }
+
     /// Returns whether the service may be called on `lane`. Pings and relayed calls may use either lane.
     pub(crate) fn travels_on(self, lane: Lane) -> bool {
         matches!(self, Self::Ping | Self::Relay | Self::Passed)

@@ -98,6 +98,12 @@ static ADMIN_ROUTES: &[Route] = &[
     route("POST", "/admin/nodes/{node}/activate", || {
         post(nodes::activate)
     }),
+    route("POST", "/admin/nodes/{node}/confine", || {
+        post(nodes::confine)
+    }),
+    route("POST", "/admin/nodes/{node}/unconfine", || {
+        post(nodes::unconfine)
+    }),
     route("POST", "/admin/nodes/{node}/replace", || {
         post(nodes::replace)
     }),

@@ -1,9 +1,10 @@
-//! The routes that list, drain, activate, replace and remove nodes.
+//! The routes that list, drain, activate, confine, replace and remove nodes.
 
 use broker::{NodeChange, NodeState, NodeSyntax};
 use door_http::door::Door;
-use door_http::input::{NoQuery, Param, Query};
+use door_http::input::{Json, NoQuery, Param, Query};
 use door_http::reply::{self, Reply};
+use http_api::ConfineNodeRequest;
 use serde::Deserialize;
 
 use crate::convert::cluster_answer;
@@ -45,6 +46,25 @@ pub(crate) async fn remove(
     Query(LossQuery { lose_partitions }): Query<LossQuery>,
 ) -> Reply {
     change(&door, &id, NodeChange::Remove { lose_partitions }).await
+}
+
+pub(crate) async fn confine(
+    door: Door,
+    Param(id): Param,
+    _: NoQuery,
+    Json(request, _memory): Json<ConfineNodeRequest>,
+) -> Reply {
+    set_topics(&door, &id, Some(request.topics)).await
+}
+
+pub(crate) async fn unconfine(door: Door, Param(id): Param, _: NoQuery) -> Reply {
+    set_topics(&door, &id, None).await
+}
+
+async fn set_topics(door: &Door, id: &str, topics: Option<Vec<String>>) -> Reply {
+    let id = door.client().resolve_node(id, NodeSyntax::Strict)?;
+    let cluster = door.client().confine_node(id, topics).await?;
+    reply::ok(&cluster_answer(&cluster))
 }
 
 async fn change(door: &Door, id: &str, change: NodeChange) -> Reply {

@@ -45,6 +45,10 @@ pub(crate) struct InitArgs {
     /// One certificate that is valid for every id, for nodes whose id the cluster chooses.
     #[arg(long, env = "HARK_INIT_ANY", group = "whom")]
     pub any: bool,
+    /// Make the certificates of --ids valid only for edge nodes, and withhold the cluster key from them.
+    #[arg(long, env = "HARK_INIT_EDGE", value_parser = BoolishValueParser::new(),
+          requires = "ids", conflicts_with_all = ["nodes", "any"])]
+    pub edge: bool,
     /// One certificate for --tls-cert, valid for these host names or addresses and for loopback,
     /// for 790 days.
     #[arg(
@@ -158,7 +162,11 @@ impl InitArgs {
             let why = format!("--ids takes at most {NODES_MAX} ids");
             return Err(Failure::usage(why));
         }
-        Ok(ids.into_iter().map(CertHolder::Node).collect())
+        let holder = match self.edge {
+            true => CertHolder::Edge,
+            false => CertHolder::Node,
+        };
+        Ok(ids.into_iter().map(holder).collect())
     }
 }
 
@@ -185,12 +193,18 @@ fn text(
     }
     for (holder, path) in &made.nodes {
         let (whose, id) = match holder {
-            CertHolder::Node(id) => (format!("node {id}"), format!(" --id {}", id.argument())),
+            CertHolder::Node(id) | CertHolder::Edge(id) => {
+                (format!("node {id}"), format!(" --id {}", id.argument()))
+            }
             CertHolder::Any => ("any node".to_owned(), String::new()),
+        };
+        let role = match holder {
+            CertHolder::Edge(_) => "--edge",
+            CertHolder::Node(_) | CertHolder::Any => "--peer-address 0.0.0.0:7946",
         };
         text.push_str(&format!(
             "  {:<9} {}\n            hark serve{id} --cluster-dir {} --http 0.0.0.0:7070 \
-             --peer-address 0.0.0.0:7946 --advertise HOST --peers HOST,…\n",
+             {role} --advertise HOST --peers HOST,…\n",
             whose,
             path.display(),
             quoted(&path.to_string_lossy()),

@@ -1,4 +1,4 @@
-//! `hark node`: list the nodes of the cluster, add, drain, replace and remove them.
+//! `hark node`: list the nodes of the cluster, add, drain, confine, replace and remove them.
 
 mod add;
 mod clean;
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use hark_client::Request;
-use http_api::{ClusterAnswer, NodeRef};
+use http_api::{ClusterAnswer, ConfineNodeRequest, NodeRef};
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::text::ID_DIGITS_MIN;
@@ -48,6 +48,19 @@ pub(crate) enum RemoteCommand {
     },
     /// Let a drained node host replicas again.
     Activate {
+        /// The node's name, or its id in decimal (3) or binary (011, 0b11).
+        node: NodeRef,
+    },
+    /// Let an edge node read, write and create only these topics.
+    Confine {
+        /// The node's name, or its id in decimal (3) or binary (011, 0b11).
+        node: NodeRef,
+        /// Topic names, or prefixes such as 'shop7.*'. They replace the earlier ones.
+        #[arg(required = true, value_name = "TOPIC")]
+        topics: Vec<String>,
+    },
+    /// Let an edge node use all topics again.
+    Unconfine {
         /// The node's name, or its id in decimal (3) or binary (011, 0b11).
         node: NodeRef,
     },
@@ -92,6 +105,10 @@ async fn run_remote(command: RemoteCommand, mut context: Context) -> Outcome {
         RemoteCommand::Add(args) => return add::run(&args, context).await,
         RemoteCommand::Drain { node } => change(&node, "drain"),
         RemoteCommand::Activate { node } => change(&node, "activate"),
+        RemoteCommand::Confine { node, topics } => {
+            change(&node, "confine").json(&ConfineNodeRequest { topics })
+        }
+        RemoteCommand::Unconfine { node } => change(&node, "unconfine"),
         RemoteCommand::Replace(args) => {
             irreversible_request(&args, IrreversibleChange::Replace, &context.program)?
         }

@@ -1,5 +1,7 @@
 //! Edge nodes as processes.
 
+mod stolen;
+
 use std::net::TcpStream;
 
 use futures_util::future::join_all;

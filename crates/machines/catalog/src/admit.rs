@@ -62,6 +62,10 @@ impl Catalog {
         let Some(node) = self.node(id) else {
             return Ok(());
         };
+        // The certificate proves only the id. All else in a claim may be forged.
+        if node.is_edge() && !claim.is_edge() {
+            return Err(crate::edge::not_a_hub(id));
+        }
         if node.awaits_disk && claim.storage == node.storage {
             return Err(Refusal::DiskForgotten(id));
         }

@@ -48,6 +48,7 @@ impl Catalog {
                 incarnation,
                 lose_partitions,
             } => self.forget_disk(*id, *incarnation, *lose_partitions),
+            Command::ConfineNode { id, topics } => self.confine(*id, topics.as_deref()),
             Command::CreateTopic {
                 id,
                 name,
@@ -174,7 +175,7 @@ impl Catalog {
         Ok(CommandOutcome::ProducerIds { first, count })
     }
 
-    const fn changed(&mut self) -> u64 {
+    pub(crate) const fn changed(&mut self) -> u64 {
         self.revision = self.revision.saturating_add(1);
         self.revision
     }

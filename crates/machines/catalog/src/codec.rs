@@ -24,6 +24,7 @@
 //! - 08: as 07, then the last rollback: time, node id, incarnation.
 //! - 09: as 07, then the last rollback as an option, and the superseded topics whose offsets continue: list of (topic id,
 //!   list of the partitions that jump, ascending), by id.
+//! - 10: as 09, then the confined edge nodes: list of (node id, list of topic name or prefix), by id.
 
 mod snapshot;
 mod tables;
@@ -44,6 +45,7 @@ const FORMAT_SIGNING: u8 = 6;
 const FORMAT_PROPERTIES: u8 = 7;
 const FORMAT_ROLLBACK: u8 = 8;
 const FORMAT_DENSE_OFFSETS: u8 = 9;
+const FORMAT_CONFINEMENT: u8 = 10;
 
 #[derive(Debug)]
 pub(crate) struct Compact;
@@ -89,7 +91,7 @@ impl Catalog {
 
     /// Decodes a snapshot of at most [`CATALOG_BYTES_MAX`], and checks its invariants.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let later = FORMAT_REPLICATION..=FORMAT_DENSE_OFFSETS;
+        let later = FORMAT_REPLICATION..=FORMAT_CONFINEMENT;
         let Some(format) = bytes.first().copied().filter(|it| later.contains(it)) else {
             return decode(bytes, CATALOG_BYTES_MAX);
         };

@@ -3,10 +3,16 @@
 //! A node announces that it is an edge node in its boot id, so every handshake shows it too. See
 //! `docs/decisions/2026-12-30-edge-nodes.md`.
 
+mod confinement;
+mod rights;
+
 use alloc::sync::Arc;
 
 use model::{BootId, NodeId};
 
+pub use self::confinement::VERSION_OF_CONFINEMENT;
+pub(crate) use self::rights::not_a_hub;
+pub use self::rights::{EdgeRefusal, EdgeRights};
 use crate::version::{FLAGS_POSITION, version_of};
 use crate::{Catalog, Node, PeerIdentity};
 

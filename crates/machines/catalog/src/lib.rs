@@ -34,7 +34,9 @@ mod topic;
 mod touched;
 mod version;
 
+use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use load::Loads;
 use model::{ClusterId, NodeId, PartitionIndex, Slot, TopicId};
@@ -54,7 +56,9 @@ pub use deletions::{
     CONSUMED, DELETED_AT_PROPERTY, EMPTIED_PROPERTY, RETENTION_POLICY, check_retention_policy,
     emptied_text, has_consumed_policy,
 };
-pub use edge::{VERSION_OF_EDGES, edge_boot_id, is_edge_boot};
+pub use edge::{
+    EdgeRefusal, EdgeRights, VERSION_OF_CONFINEMENT, VERSION_OF_EDGES, edge_boot_id, is_edge_boot,
+};
 pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
 pub use failed_topics::FAILED_SOURCE_PREFIX;
 pub use guard::{AuthorizationBasis, GuardedCommand};
@@ -117,6 +121,8 @@ pub struct Catalog {
     /// The partition count at creation, for topics that have gained partitions in place.
     initial_partitions: Map<TopicId, u32>,
     rolled_back: Option<Rollback>,
+    /// The names and prefixes of the topics that each confined edge node may use.
+    confinements: Map<NodeId, Vec<String>>,
     touched: RecentChanges,
 }
 

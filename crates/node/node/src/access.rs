@@ -83,6 +83,11 @@ async fn add_first_user(owner: Client, (name, password): (String, Secret)) {
         sleep(POLL_INTERVAL / 10).await;
     }
     while owner.users().is_empty() {
+        if owner.readiness().is_edge {
+            return tracing::warn!(
+                "--first-user-file adds no user on an edge node; add the first user on a hub"
+            );
+        }
         let settings = UserChanges {
             password: Some(password.clone()),
             is_admin: Some(true),

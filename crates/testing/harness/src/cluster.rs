@@ -194,6 +194,7 @@ mod tests {
             disk: None,
             encrypted: None,
             edge: None,
+            confined_to: None,
             controller: id == 0,
             role: role.into(),
             state: "active".into(),

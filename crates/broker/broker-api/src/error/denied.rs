@@ -100,6 +100,8 @@ pub enum PermissionError {
         "a token cannot outlive the certificate that creates it; choose a shorter --expires (expires_in_ms)"
     )]
     TokenOutlivesCertificate,
+    #[error(transparent)]
+    Edge(catalog::EdgeRefusal),
     /// A reason that another node sent as text.
     #[error("{0}")]
     Reported(Box<str>),

@@ -32,6 +32,8 @@ pub enum NodeError {
     /// The node holds the only replica of some data, or is the last node.
     #[error("{0}")]
     InUse(Refusal),
+    #[error("{0}")]
+    Invalid(Refusal),
     /// The change may still have been applied.
     #[error("{}", .0.with_advice())]
     Unavailable(Outage),
@@ -47,6 +49,7 @@ codes!(NodeError {
     Self::Denied(_) => NotAuthorized;
     Self::Unknown(_) | Self::UnknownId(_) => UnknownNode;
     Self::Name(_) => InvalidNodeId;
+    Self::Invalid(_) => InvalidRequest;
     Self::Running(_) => NodeInUse;
     Self::HandsOn(_) | Self::Silent(_) | Self::InUse(_) => NodeInUse;
     Self::Unavailable(_) => ClusterUnavailable;

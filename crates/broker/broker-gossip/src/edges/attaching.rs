@@ -89,6 +89,9 @@ impl Gossip {
 
     /// Returns the connected hubs that always store a topic. The order differs between edge nodes, to spread the load.
     fn parent_candidates(&self, topic: &GossipTopic) -> Vec<NodeId> {
+        if !self.may_exchange(self.node.id(), topic.id) {
+            return Vec::new();
+        }
         let mut hubs = match self.is_stored_everywhere(topic) {
             true => self.node.other_hubs(),
             false => self.topics.replicas_and_substitutes(topic),

@@ -3,7 +3,7 @@
 //! A node records its subscriptions in its profile. If the node cannot be reached, the node that accepted the request
 //! holds the subscription as pending and delivers it later.
 
-use broker_api::error::{InvalidSetting, Outage, TopicError};
+use broker_api::error::{InvalidSetting, TopicError};
 use broker_nodes::directory::NodeProfile;
 use broker_nodes::directory::rpc::PROFILE_TIMEOUT;
 use broker_remote::unexpected;
@@ -35,12 +35,6 @@ impl Gossip {
         let was_pending = !is_on && self.cancel_pending(topics, node).await?;
         if node == self.node.id() {
             return self.change_subscriptions(node, topics, is_on).await;
-        }
-        if self.is_edge && is_on && self.node.catalog().is_edge(node) {
-            // Only a hub can deliver it.
-            let hub = self.node.live_hubs().into_iter().next();
-            let hub = hub.ok_or(TopicError::Unavailable(Outage::Down(node)))?;
-            return self.change_remotely(hub, node, topics, true).await;
         }
         match self.change_remotely(node, node, topics, is_on).await {
             Err(TopicError::Unavailable(_)) if is_on => {
@@ -201,7 +195,9 @@ impl Gossip {
             other => return Err(TopicError::Unavailable(unexpected(to, other))),
         };
         // Store the returned profile, so that local listings show the change at once. A failure is harmless.
-        let _ = self.directory.receive(vec![profile]).await;
+        if profile.node == to {
+            let _ = self.directory.receive(vec![profile]).await;
+        }
         Ok(())
     }
 

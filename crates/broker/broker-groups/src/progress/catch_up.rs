@@ -86,7 +86,8 @@ impl ProgressExchange {
         let Ok(ahead) = request.await else {
             return;
         };
-        for (index, end) in ahead {
+        let is_credible = |it: &(_, _)| self.gossip.accepts_from(node, topic.partition_id(it.0));
+        for (index, end) in ahead.into_iter().filter(is_credible) {
             if !self.gossip.pull_up_to(topic, index, end, node).await {
                 return;
             }

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use catalog::EdgeRights;
 use groups::GroupName;
 use model::{Record, TopicName};
 use queue::Settings;
@@ -45,10 +46,23 @@ impl Progress {
     }
 
     /// Merges the definition in a record. Returns `None` for any other record.
-    pub(super) fn learn_queue(&self, record: &Record) -> Option<()> {
+    pub(super) fn learn_queue(
+        &self,
+        record: &Record,
+        confined: Option<EdgeRights<'_>>,
+    ) -> Option<()> {
         let key = str::from_utf8(record.key.as_deref()?).ok()?;
         let name = key.strip_suffix('\0')?.parse().ok()?;
         let shared = SharedQueue::parse(record.value.as_deref()?)?;
+        if let Some(edge) = confined {
+            let is_own = |(topic, settings): (TopicName, Settings)| {
+                let mut topics = settings.failed_topic.iter().chain([&topic]);
+                topics.all(|it| edge.check_topic(it).is_ok())
+            };
+            if !shared.definition().is_some_and(is_own) || !self.queue(&name).is_none_or(is_own) {
+                return Some(());
+            }
+        }
         if shared.definition().is_none() {
             self.ranges.lock().remove(&name);
         }

@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use catalog::EdgeRights;
 use groups::GroupName;
 use model::{Offset, PartitionId, Record};
 use sorted::Order as _;
@@ -79,11 +80,17 @@ impl Progress {
     }
 
     /// Merges the ranges in a record. Returns `None` for any other record.
-    pub(super) fn learn_ranges(&self, record: &Record) -> Option<()> {
+    pub(super) fn learn_ranges(
+        &self,
+        record: &Record,
+        confined: Option<EdgeRights<'_>>,
+    ) -> Option<()> {
         let key = str::from_utf8(record.key.as_deref()?).ok()?;
         let name = key.strip_suffix('\u{1}')?.parse().ok()?;
         let marks = self.groups.lock().get(&name).cloned().unwrap_or_default();
-        self.add_ranges(&name, decode(record.value.as_deref()?)?, &marks);
+        let mut ranges = decode(record.value.as_deref()?)?;
+        ranges.retain(|it| confined.is_none_or(|edge| edge.check_topic_id(it.log.topic).is_ok()));
+        self.add_ranges(&name, ranges, &marks);
         Some(())
     }
 

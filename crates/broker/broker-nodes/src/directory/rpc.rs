@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Rejection, Reply, RpcCall, RpcError, RpcHandler, RpcRequest};
+use broker_remote::{
+    EdgeRefusal, EdgeRights, Rejection, Reply, RpcCall, RpcError, RpcHandler, RpcRequest,
+};
 use model::NodeId;
 
 use super::{NodeDirectory, NodeProfile};
@@ -42,11 +44,21 @@ impl RpcRequest for Request {
 impl RpcHandler for NodeDirectory {
     type Request = Request;
 
+    fn check_edge(&self, _: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        match request {
+            // The handler takes only the edge node's own profile.
+            Request::Profiles { .. } | Request::Listeners => Ok(()),
+        }
+    }
+
     fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         let from = call.from;
         Box::pin(async move {
             match request {
-                Request::Profiles { profiles } => {
+                Request::Profiles { mut profiles } => {
+                    if self.node.catalog().is_edge(from) {
+                        profiles.retain(|it| it.node == from);
+                    }
                     self.note_sender(from);
                     self.receive(profiles).await.map_err(Rejection::refused)?;
                     Ok(Response::Done)

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use broker_api::NodeHealth;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{CALL_TIMEOUT, Reply, RpcCall, RpcClient, RpcHandler, RpcRequest};
+use broker_remote::{
+    CALL_TIMEOUT, EdgeRefusal, EdgeRights, Reply, RpcCall, RpcClient, RpcHandler, RpcRequest,
+};
 use model::{Incarnation, NodeId, Timestamp};
 
 use super::Watchdog;
@@ -48,6 +50,13 @@ impl RpcRequest for Request {
 
 impl RpcHandler for Watchdog {
     type Request = Request;
+
+    fn check_edge(&self, _: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        match request {
+            Request::Time | Request::Health(_) => Ok(()),
+            Request::NodeExited { .. } => Err(EdgeRefusal::HubOnly),
+        }
+    }
 
     fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         let from = call.from;

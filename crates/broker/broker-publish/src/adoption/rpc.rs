@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use broker_partitions::metadata::provisional::AdoptionStage;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Rejection, Reply, RpcCall, RpcClient, RpcError, RpcHandler, RpcRequest};
+use broker_remote::{
+    EdgeRefusal, EdgeRights, Rejection, Reply, RpcCall, RpcClient, RpcError, RpcHandler, RpcRequest,
+};
 use catalog::ProvisionalTopic;
 use model::{NodeId, TopicId, TopicName};
 
@@ -39,6 +41,11 @@ impl RpcRequest for Request {
 
 impl RpcHandler for TopicAdopter {
     type Request = Request;
+
+    fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        let Request::AnnounceTopic { topic, name } = request;
+        edge.check_new_topic(*topic, name)
+    }
 
     fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {

@@ -44,7 +44,9 @@ impl TopicSwitcher {
         open.retain(|index| match origin_of(&catalog, *index) {
             // An earlier release would not republish its records after that end.
             Some(origin) => {
-                catalog.is_continued(topic.id) && is_overdue(self.node.is_up(origin), waited)
+                let can_close =
+                    self.node.is_up(origin) && self.gossip.may_exchange(origin, topic.id);
+                catalog.is_continued(topic.id) && is_overdue(can_close, waited)
             }
             None => true,
         });

@@ -6,7 +6,9 @@ use std::time::Duration;
 use broker_api::error::Outage;
 use broker_nodes::watchdog::rpc::TIME_TIMEOUT;
 use broker_remote::codec::RpcFormat;
-use broker_remote::{Reply, RpcCall, RpcClient, RpcError, RpcHandler, RpcRequest};
+use broker_remote::{
+    EdgeRefusal, EdgeRights, Reply, RpcCall, RpcClient, RpcError, RpcHandler, RpcRequest,
+};
 use model::{NodeId, Offset, PartitionId};
 
 use super::Retention;
@@ -38,6 +40,11 @@ impl RpcRequest for Request {
 
 impl RpcHandler for Retention {
     type Request = Request;
+
+    fn check_edge(&self, _: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        let Request::Ages { .. } = request;
+        Ok(())
+    }
 
     fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {

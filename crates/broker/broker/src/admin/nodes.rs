@@ -1,8 +1,8 @@
 //! Drains, removes and replaces the nodes of the cluster.
 
 use broker_access::Permit;
-use broker_api::error::NodeError;
-use catalog::{Command, NodeState};
+use broker_api::error::{NodeError, Outage, TopicError};
+use catalog::{Command, NodeState, Refusal, VERSION_OF_CONFINEMENT};
 use model::{Incarnation, NodeId};
 
 use super::Admin;
@@ -41,6 +41,35 @@ impl Admin {
             }
             outcome => outcome,
         }
+    }
+
+    pub(crate) async fn confine_node(
+        &self,
+        id: NodeId,
+        topics: Option<Vec<String>>,
+        permit: Permit<'_>,
+    ) -> Result<(), NodeError> {
+        self.node.registration.check()?;
+        let catalog = self.node.cluster.fresh().await;
+        let catalog = catalog.map_err(|error| NodeError::Unavailable(error.into()))?;
+        // Checked first, so that a mistake does not close the way back to the last release.
+        let checked = catalog.check_confinement(id, topics.as_deref().unwrap_or_default());
+        checked.map_err(|refusal| match refusal {
+            Refusal::UnknownNode(id) => NodeError::Unknown(id),
+            refusal => NodeError::Invalid(refusal),
+        })?;
+        if catalog.confinement(id) == topics.as_deref() {
+            return Ok(());
+        }
+        let raised = self.remote.require_version(VERSION_OF_CONFINEMENT).await;
+        raised.map_err(|error| match error {
+            TopicError::Unavailable(why) => NodeError::Unavailable(why),
+            _ => NodeError::Unavailable(Outage::NoMajority),
+        })?;
+        permit
+            .propose(&self.node, Command::ConfineNode { id, topics })
+            .await??;
+        Ok(())
     }
 
     async fn propose_change(

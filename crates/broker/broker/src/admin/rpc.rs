@@ -8,8 +8,8 @@ use broker_api::{ClientConnection, Lag, MetricSample, MetricScope, NodeStats, Pa
 use broker_read::rpc::DESCRIBE_TIMEOUT;
 use broker_remote::codec::RpcFormat;
 use broker_remote::{
-    Destination, PartitionEpoch, Rejection, Reply, RpcCall, RpcClient, RpcError, RpcHandler,
-    RpcRequest,
+    Destination, EdgeRefusal, EdgeRights, PartitionEpoch, Rejection, Reply, RpcCall, RpcClient,
+    RpcError, RpcHandler, RpcRequest,
 };
 use broker_topics::log_extent::LogExtent;
 use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId, TopicName};
@@ -115,6 +115,20 @@ impl RpcRequest for Request {
 
 impl RpcHandler for Admin {
     type Request = Request;
+
+    fn check_edge(&self, _: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
+        match request {
+            Request::Lags { .. }
+            | Request::Stats
+            | Request::Replicas { .. }
+            | Request::History(_)
+            | Request::TopicSamples(_)
+            | Request::Connections => Ok(()),
+            Request::DeleteRecords { .. } | Request::TrimEmptied { .. } => {
+                Err(EdgeRefusal::HubOnly)
+            }
+        }
+    }
 
     fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         Box::pin(async move {

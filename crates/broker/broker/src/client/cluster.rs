@@ -45,6 +45,25 @@ impl Client {
             Ok(Monitor(Arc::clone(services)))
         })
     }
+
+    /// Confines an edge node to these topics and prefixes (`orders.*`), or with `None` lets it use all topics again.
+    #[inline]
+    pub fn confine_node(
+        &self,
+        id: NodeId,
+        topics: Option<Vec<String>>,
+    ) -> Call<'_, Monitor, NodeError> {
+        let granted = self.authorize_change(Right::To(Alter, Cluster));
+        call(granted, move |(services, permit)| async move {
+            let names = topics
+                .as_ref()
+                .map_or_else(|| "*".to_owned(), |it| it.join(","));
+            services.admin.confine_node(id, topics, permit).await?;
+            let by = self.caller().principal.user();
+            tracing::info!(topics = names, by, "changed the topics of edge node {id}");
+            Ok(Monitor(Arc::clone(services)))
+        })
+    }
 }
 
 impl Monitor {
@@ -98,6 +117,11 @@ impl Monitor {
             repairs: counts.repairs.get(),
             repairs_failed: counts.repairs_failed.get(),
         }
+    }
+
+    /// Returns the topics and prefixes to which an edge node is confined.
+    pub fn confinement(&self, node: NodeId) -> Option<Vec<String>> {
+        self.0.node.catalog().confinement(node).map(<[_]>::to_vec)
     }
 
     pub fn edge_report(&self, node: NodeId) -> Option<broker_api::EdgeReport> {

@@ -112,7 +112,21 @@ impl Client {
     ) -> Result<(&'a Arc<Services>, Permit<'a>), AccessDenied> {
         let permit = self.permit(right);
         permit.check()?;
+        match right {
+            Right::To(Operation::Create, Resource::Topic(name)) => {
+                self.services.access.check_confinement(name)?;
+            }
+            _ => self.check_hub()?,
+        }
         Ok((&self.services, permit))
+    }
+
+    /// Refuses administration on an edge node, with a better error than its hubs would give.
+    pub(super) fn check_hub(&self) -> Result<(), AccessDenied> {
+        match self.services.node.cluster.is_edge() {
+            true => Err(PermissionError::Edge(catalog::EdgeRefusal::HubOnly).into()),
+            false => Ok(()),
+        }
     }
 
     /// Authorizes a caller with a valid login who may read the named topics. The operation must filter the others.
@@ -176,6 +190,20 @@ impl Client {
         resource: Resource<'_>,
     ) -> Result<&Arc<Services>, FetchError> {
         let (_, permit) = self.authorize_change(Right::To(operation, resource))?;
+        self.confirm(permit).await
+    }
+
+    /// Like [`Self::authorize_confirmed`], for the creation of a queue, which an edge node allows too.
+    pub(super) async fn authorize_new_queue(
+        &self,
+        name: &str,
+    ) -> Result<&Arc<Services>, FetchError> {
+        let permit = self.permit(Right::To(Operation::Alter, Resource::Group(name)));
+        permit.check()?;
+        self.confirm(permit).await
+    }
+
+    async fn confirm(&self, permit: Permit<'_>) -> Result<&Arc<Services>, FetchError> {
         match permit.confirm().await? {
             Ok(()) => Ok(&self.services),
             Err(ClusterError::Unavailable(why)) => Err(FetchError::Unavailable(

@@ -38,7 +38,7 @@ impl Client {
     #[inline]
     pub fn create_queue(&self, new: NewQueue) -> QueueCall<'_, GroupDescription> {
         Box::pin(async move {
-            let services = self.authorize_confirmed(Alter, Group(&new.name)).await?;
+            let services = self.authorize_new_queue(&new.name).await?;
             let topic = new.topic.as_ref().map(|(topic, _)| topic);
             topic.map_or(Ok(()), |topic| self.check(Read, Topic(topic)))?;
             self.prepare_settings(services, &new.settings, topic)

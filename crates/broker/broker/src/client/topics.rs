@@ -174,6 +174,9 @@ impl<'a> Client {
             let Some(services) = authorize()? else {
                 return Ok(node);
             };
+            if node != self.node() {
+                self.check_hub()?;
+            }
             // Subscriptions must work without a majority, so they fall back to the possibly stale local catalog.
             if self.login_mode() != LoginMode::Off && services.node.can_propose() {
                 let _ = services.topics.refresh().await;

@@ -83,6 +83,8 @@ struct State {
     paused: SortedSet<NodeId>,
     minority: SortedSet<NodeId>,
     unregistered: SortedSet<NodeId>,
+    /// Edge nodes that skip their own checks of clients, as a changed program would.
+    unchecked: SortedSet<NodeId>,
     /// Nodes whose large responses are queued until the test releases them.
     congested: SortedSet<NodeId>,
     throttle: Option<Arc<Throttle>>,
@@ -385,6 +387,15 @@ impl Hub {
             state.unregistered.insert(id);
         } else {
             state.unregistered.remove(&id);
+        }
+    }
+
+    pub(crate) fn set_unchecked(&self, id: NodeId, is_unchecked: bool) {
+        let mut state = self.state.lock();
+        if is_unchecked {
+            state.unchecked.insert(id);
+        } else {
+            state.unchecked.remove(&id);
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod disk;
 mod past;
+mod stolen;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -311,10 +312,10 @@ async fn an_occasional_reader_downloads_only_what_is_new() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_edge_node_subscribes_another() {
+async fn a_hub_subscribes_an_edge_node() {
     let it = Sites::new().await;
     let topics = [it.name.clone()];
-    it.node(EDGE)
+    it.nodes[0]
         .subscribe_node(&topics, Some(OTHER_EDGE), true)
         .await
         .unwrap();

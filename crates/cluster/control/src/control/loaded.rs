@@ -90,6 +90,7 @@ impl LoadedControl {
             snapshot_receiver: Mutex::default(),
             duplicates: DuplicateChecks::default(),
             history: HistoryCheck::default(),
+            edge_refusal_logged: Mutex::default(),
             transfer_seen: Mutex::default(),
             leader_contact: Mutex::new(tokio::time::Instant::now()),
             snapshot_after: self.snapshot_after,

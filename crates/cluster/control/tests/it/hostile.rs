@@ -9,7 +9,7 @@ use crate::helpers::topic;
 use crate::world::World;
 
 /// Encodes an empty append (kind 1), a vote request (2) or a pre-vote request (3).
-fn speak(kind: u8, term: u64, node: u64) -> Bytes {
+pub(crate) fn speak(kind: u8, term: u64, node: u64) -> Bytes {
     let mut bytes = vec![kind];
     bytes.extend(term.to_be_bytes());
     bytes.extend(node.to_be_bytes());

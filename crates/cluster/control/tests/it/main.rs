@@ -9,6 +9,7 @@
 mod chaos;
 mod determinism;
 mod duplicates;
+mod edges;
 mod engine;
 mod helpers;
 mod hostile;

@@ -14,11 +14,13 @@ use control::{
 };
 use model::{NodeId, Site};
 use port::{Port, WorldState};
-use sorted::SortedMap;
+use sorted::{SortedMap, SortedSet};
 
 pub(crate) struct World {
     shared: Arc<WorldState>,
     pub(crate) nodes: SortedMap<u16, Node>,
+    /// The nodes that start as edge nodes.
+    pub(crate) edges: SortedSet<u16>,
     pub(crate) timings: Timings,
     pub(crate) snapshot_after: Option<u64>,
 }
@@ -55,6 +57,7 @@ impl World {
         Self {
             shared: Arc::new(WorldState::new(seed)),
             nodes: SortedMap::new(),
+            edges: SortedSet::new(),
             timings: Timings::product(),
             snapshot_after: None,
         }
@@ -145,7 +148,7 @@ impl World {
 
     async fn try_open(&self, id: u16, store: Arc<dyn Store>) -> Result<Control, String> {
         let options = ControlOptions {
-            is_edge: false,
+            is_edge: self.edges.contains(&id),
             store,
             timings: self.timings.clone(),
             snapshot_after: self.snapshot_after,

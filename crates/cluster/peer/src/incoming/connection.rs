@@ -185,6 +185,10 @@ impl<'a> Connection<'a> {
             Some(service) if !has_joined && !service.is_open_before_join() => {
                 self.not_taken(call, "only a node that has joined may ask this");
             }
+            // The admission has checked that no edge node claims to be a hub.
+            Some(service) if self.caller.claim.is_edge() && !service.is_open_to_edge_nodes() => {
+                self.not_taken(call, "only a hub may ask this");
+            }
             // The echo shows the caller that all earlier responses have arrived.
             Some(Service::Ping) => queue_response(&self.outbox, call, body, Order::Kept),
             Some(service) => return self.begin(call, service, body, held),

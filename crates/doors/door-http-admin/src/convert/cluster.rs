@@ -71,6 +71,7 @@ fn node_answer(
             last_seen: report.map(|it| it.last_seen.as_millis()),
             unsent_messages: report.map(|it| it.unsent_messages),
         }),
+        confined_to: monitor.confinement(node.id),
         controller: node.is_controller,
         role: Cow::Borrowed(node.role.as_str()),
         state: Cow::Borrowed(node.registered.state.as_str()),

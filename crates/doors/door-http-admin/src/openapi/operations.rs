@@ -275,6 +275,10 @@ fn cluster() -> Vec<Operation> {
             .ok::<ClusterAnswer>(updated),
         op("POST /admin/nodes/{node}/activate", "activateNode", "Let a drained node receive replicas again")
             .ok::<ClusterAnswer>(updated),
+        op("POST /admin/nodes/{node}/confine", "confineNode", "Confine an edge node to some topics")
+            .body::<ConfineNodeRequest>().ok::<ClusterAnswer>(updated),
+        op("POST /admin/nodes/{node}/unconfine", "unconfineNode", "Let an edge node use all topics again")
+            .ok::<ClusterAnswer>(updated),
         op("POST /admin/nodes/{node}/replace", "replaceNode", "Let a stopped node restart with an empty data directory")
             .query::<LossQuery>().ok::<ClusterAnswer>(updated),
     ]

@@ -109,6 +109,8 @@ POST /admin/mqtt/retained | {} | see MQTT sessions
 POST /admin/mqtt/sessions/delete | {"client_id":"c"} | delete an MQTT session
 POST /admin/nodes/{node}/drain | | drain
 POST /admin/nodes/{node}/activate | | drain
+POST /admin/nodes/{node}/confine | {"topics":["t"]} | drain
+POST /admin/nodes/{node}/unconfine | | drain
 POST /admin/nodes/{node}/replace | | drain
 DELETE /admin/nodes/{node} | | drain
 POST /internal/brokers | {"version":1,"brokers":[]} | announce nodes

@@ -57,6 +57,8 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
     header.extend(has_encryption.then_some("ENCRYPTED"));
     let has_edges = cluster.nodes.iter().any(|it| it.edge.is_some());
     header.extend(has_edges.then_some("UNSENT"));
+    let has_confined = cluster.nodes.iter().any(|it| it.confined_to.is_some());
+    header.extend(has_confined.then_some("TOPICS"));
     let mut table = Table::new(&header);
     for node in &cluster.nodes {
         let round_trip = match node.id == cluster.id {
@@ -83,9 +85,18 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
         }
         row.extend(has_encryption.then(|| or_dash(node.encrypted.map(yes_or_no))));
         row.extend(has_edges.then(|| or_dash(node.edge.and_then(|it| it.unsent_messages))));
+        row.extend(has_confined.then(|| topics(node)));
         table.row(row);
     }
     table
+}
+
+fn topics(node: &NodeAnswer) -> String {
+    match node.confined_to.as_deref() {
+        None => "*".to_owned(),
+        Some([]) => "-".to_owned(),
+        Some(topics) => topics.join(","),
+    }
 }
 
 fn since(node: &NodeAnswer) -> Option<i64> {

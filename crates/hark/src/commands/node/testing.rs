@@ -17,6 +17,7 @@ pub(super) fn node(id: u16) -> NodeAnswer {
         disk: None,
         encrypted: None,
         edge: None,
+        confined_to: None,
         controller: false,
         role: "voter".into(),
         state: "active".into(),

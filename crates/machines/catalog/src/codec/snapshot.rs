@@ -11,9 +11,9 @@ use sorted::SortedSet;
 use wire::codec::{Coded, DecodeError};
 
 use super::{
-    Compact, FORMAT_COMPACTION, FORMAT_DENSE_OFFSETS, FORMAT_MIN_ISR, FORMAT_PROPERTIES,
-    FORMAT_REPLICATION, FORMAT_ROLLBACK, FORMAT_SIGNING, FORMAT_SUCCESSIONS, Reader, VERSION,
-    Writer,
+    Compact, FORMAT_COMPACTION, FORMAT_CONFINEMENT, FORMAT_DENSE_OFFSETS, FORMAT_MIN_ISR,
+    FORMAT_PROPERTIES, FORMAT_REPLICATION, FORMAT_ROLLBACK, FORMAT_SIGNING, FORMAT_SUCCESSIONS,
+    Reader, VERSION, Writer,
 };
 use crate::load::Loads;
 use crate::properties::PropertyTable;
@@ -77,6 +77,7 @@ impl Coded<Compact> for Catalog {
             properties: PropertyTable::default(),
             initial_partitions: Map::default(),
             rolled_back: None,
+            confinements: Map::default(),
             touched: RecentChanges::after(revision),
         };
         catalog.user_bytes = catalog.users().map(|it| it.size()).sum();
@@ -103,7 +104,9 @@ impl Catalog {
     /// Returns the oldest format that can represent this catalog, so that older releases can read it as long as
     /// possible.
     pub(super) fn format(&self) -> u8 {
-        if !self.jumps.is_empty() {
+        if !self.confinements.is_empty() {
+            FORMAT_CONFINEMENT
+        } else if !self.jumps.is_empty() {
             FORMAT_DENSE_OFFSETS
         } else if self.rolled_back.is_some() {
             FORMAT_ROLLBACK
@@ -156,6 +159,12 @@ impl Catalog {
         } else if let Some(rollback) = &self.rolled_back {
             rollback.write(to);
         }
+        if format >= FORMAT_CONFINEMENT {
+            self.confinements.size().write(to);
+            for (node, topics) in &self.confinements {
+                to.put(node).put(topics);
+            }
+        }
     }
 
     pub(super) fn read_additions(
@@ -195,6 +204,9 @@ impl Catalog {
             self.jumps = read_map(from)?.collect();
         } else if format == FORMAT_ROLLBACK {
             self.rolled_back = Some(from.get()?);
+        }
+        if format >= FORMAT_CONFINEMENT {
+            self.confinements = read_map(from)?.collect();
         }
         let is_explicit = |(id, settings): (&TopicId, &ReplicationSettings)| {
             self.topics_by_id.contains_key(id) && *settings != ReplicationSettings::default()

@@ -52,6 +52,7 @@ coded! { Compact:
         32 => MarkRolledBack(rollback),
         33 => ClosePartitions { topic, ends },
         34 => JumpOffsets { topic, partitions },
+        40 => ConfineNode { id, topics },
     }
     struct FinalOffset { partition, leader_epoch, end, is_proven }
     struct Rollback { at, node, incarnation }

@@ -11,6 +11,7 @@ mod admission;
 mod clusters;
 mod codec;
 mod configuration;
+mod edges;
 mod encryption;
 mod failed_topics;
 mod guard;

@@ -49,6 +49,7 @@ impl Client {
     ) -> BoxFuture<'a, Result<TopicRoute, TopicError>> {
         Box::pin(async move {
             let services = self.authorize(Alter, Cluster)?;
+            self.check_hub()?;
             let topic = services.topics.find_topic(name).await?;
             services
                 .replication

@@ -81,6 +81,11 @@ impl Cluster for Member {
             {
                 return Err(ProposeError::Unavailable("left to the test".to_owned()));
             }
+            let catalog = self.hub.catalog();
+            if catalog.is_edge(self.me) {
+                let checked = catalog.edge_rights(self.me).check_command(&command);
+                checked.map_err(catalog::Refusal::from)?;
+            }
             let outcome = self.hub.agree(&command)?;
             // Nodes reserve producer ids on a timer, which must not refresh a stale node in the middle of a test.
             if !takes_ids {
@@ -136,6 +141,10 @@ impl Cluster for Member {
         let state = self.hub.state.lock();
         let answers = state.reached(self.me, node).is_ok() && !state.paused.contains(&node);
         Box::pin(async move { answers })
+    }
+
+    fn is_edge(&self) -> bool {
+        self.catalog().is_edge(self.me) && !self.hub.state.lock().unchecked.contains(&self.me)
     }
 
     fn failure_grace(&self) -> Duration {

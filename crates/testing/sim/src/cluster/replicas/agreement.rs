@@ -112,7 +112,16 @@ impl World {
             if state.agreement.controller != Some(controller) || !state.has_majority(controller) {
                 return None;
             }
-            let outcome = command.map_or(Ok(CommandOutcome::Done), |command| state.apply(&command));
+            let outcome = command.map_or(Ok(CommandOutcome::Done), |command| {
+                let catalog = Arc::clone(&state.agreement.newest);
+                let edge = catalog
+                    .nodes()
+                    .find(|it| state.is_edge(from) && it.is_edge());
+                if let Some(edge) = edge {
+                    catalog.edge_rights(edge.id).check_command(&command)?;
+                }
+                state.apply(&command)
+            });
             let catalog = Arc::clone(&state.agreement.newest);
             (catalog, outcome, state.links.stream(controller, from))
         };

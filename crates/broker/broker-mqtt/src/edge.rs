@@ -1,0 +1,83 @@
+//! The requests that hubs accept from an edge node: those that its own MQTT clients cause.
+
+use broker_remote::{EdgeRefusal, EdgeRights};
+use mqtt::coordinator::Request;
+use mqtt::{ConnectionId, Refusal, RefusalReason, Will};
+
+use crate::{Mqtt, rpc};
+
+impl Mqtt {
+    pub(crate) fn check_edge_request(
+        &self,
+        edge: EdgeRights<'_>,
+        request: &rpc::Request,
+    ) -> Result<(), EdgeRefusal> {
+        self.check_sessions(edge)?;
+        match request {
+            rpc::Request::Coordinator { request, .. } => match Request::decode(request) {
+                Ok(request) => self.check_for_coordinator(edge, &request),
+                Err(_) => Err(EdgeRefusal::HubOnly),
+            },
+            rpc::Request::Evict {
+                is_deleted: true, ..
+            } => Err(EdgeRefusal::HubOnly),
+            rpc::Request::Evict { .. } | rpc::Request::HandOver { .. } => Ok(()),
+        }
+    }
+
+    /// Refuses a client of this node whose session the hubs would refuse.
+    pub(crate) fn check_own_confinement(&self, will: Option<&Will>) -> Result<(), Refusal> {
+        let catalog = self.node.catalog();
+        let edge = catalog.edge_rights(self.node.id());
+        let checked = self.check_sessions(edge).and(self.check_will(edge, will));
+        checked.map_err(|why| Refusal::new(RefusalReason::NotAuthorized, why))
+    }
+
+    fn check_for_coordinator(
+        &self,
+        edge: EdgeRights<'_>,
+        request: &Request,
+    ) -> Result<(), EdgeRefusal> {
+        let check_new = |connection: ConnectionId, will: Option<&Will>| {
+            edge.check_own(connection.owner.node)?;
+            self.check_will(edge, will)
+        };
+        match request {
+            Request::Connect(connect) => check_new(connect.connection, connect.will.as_deref()),
+            Request::Import { session, .. } => {
+                check_new(session.header.connection, session.header.will.as_deref())
+            }
+            Request::Save { connection, .. } => edge.check_own(connection.owner.node),
+            Request::Heartbeat { owner, .. } | Request::Reconcile { owner, .. } => {
+                edge.check_own(owner.node)
+            }
+            // A client that moves to the edge node takes over its session, or ends it with a clean start.
+            Request::Export(_)
+            | Request::Disconnect { .. }
+            | Request::Delete { .. }
+            | Request::HasShare(_)
+            | Request::List { .. } => Ok(()),
+            Request::Backup { .. } | Request::Restore { .. } => Err(EdgeRefusal::HubOnly),
+        }
+    }
+
+    /// Sessions belong to no topic, so any topic of MQTT names suffices.
+    fn check_sessions(&self, edge: EdgeRights<'_>) -> Result<(), EdgeRefusal> {
+        if !edge.is_confined() {
+            return Ok(());
+        }
+        let routes = self.routes();
+        let mut claims = routes.claims.iter();
+        match claims.any(|(topic, _)| edge.check_topic(topic).is_ok()) {
+            true => Ok(()),
+            false => edge.check_topic(&routes.default),
+        }
+    }
+
+    /// A hub publishes the will.
+    fn check_will(&self, edge: EdgeRights<'_>, will: Option<&Will>) -> Result<(), EdgeRefusal> {
+        will.map_or(Ok(()), |it| {
+            edge.check_topic(self.routes().topic_of(&it.message.name))
+        })
+    }
+}

@@ -1,0 +1,121 @@
+//! A hub, and a peer that has the files of one of its edge nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::{Command, Encryption, PeerIdentity, Refusal, User};
+use model::{Incarnation, NodeId, StorageId};
+use peer::{Admission, PeerOptions, Peers, Security, Service, Target};
+
+use super::edge;
+use crate::fixtures::{Cluster, run};
+use crate::until;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const SHOP: u16 = 5;
+
+struct Claim(PeerIdentity);
+
+impl Admission for Claim {
+    fn claim(&self) -> PeerIdentity {
+        self.0.clone()
+    }
+
+    fn admit(&self, _: &PeerIdentity) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
+
+/// Calls the hub with the shop's certificate, and returns the response or the error as text.
+async fn call(hubs: &Cluster, (id, is_edge): (u16, bool), service: Service, body: &[u8]) -> String {
+    let boot = catalog::new_boot_id([7; 16], Encryption::Off);
+    let claim = PeerIdentity {
+        cluster: None,
+        id: Some(NodeId(id)),
+        storage: StorageId::from_bytes([7; 16]),
+        boot: match is_edge {
+            true => catalog::edge_boot_id(boot),
+            false => boot,
+        },
+        known_boots: Vec::new(),
+        incarnation: Incarnation(99),
+    };
+    let security = Security::load(&hubs.path("secrets/node-5"), None).unwrap();
+    let peers = Peers::new(PeerOptions::new(security, 1), Arc::new(Claim(claim)));
+    let hub = Target::anybody(hubs.nodes[0].peer.to_string());
+    match peers
+        .call(&hub, service, body.to_vec().into(), TIMEOUT)
+        .await
+    {
+        Ok(response) => String::from_utf8_lossy(&response).into_owned(),
+        Err(error) => error.to_string(),
+    }
+}
+
+/// Encodes the shop's proposal to node 0.
+fn proposal(command: &Command) -> Vec<u8> {
+    let command = command.encode();
+    let ids = [0, u64::from(SHOP)].map(u64::to_be_bytes).concat();
+    let length = u32::try_from(command.len()).unwrap().to_be_bytes();
+    [&ids[..], &[6; 17], &length, &command].concat()
+}
+
+#[tokio::test]
+async fn the_files_of_an_edge_node_give_its_topics_until_it_is_removed() {
+    let mut hubs = Cluster::new(1).with_certificates();
+    hubs.introduce();
+    hubs.node(0).up().await.unwrap();
+    let (hub, secrets) = (hubs.servers(), hubs.path("secrets"));
+    let init = run(&hub, "init --ids 5 --edge");
+    init.env("HARK_INIT_DIR", secrets.to_str().unwrap()).ok();
+    let key = |dir: &str| std::fs::read(secrets.join(dir).join("cluster.key")).unwrap();
+    assert_ne!(key("node-5"), key("node-0"));
+    let mut shop = edge(&hubs, SHOP.into());
+    shop.options([format!("--cluster-dir={}/node-5", secrets.display())]);
+    shop.up().await.unwrap();
+
+    run(&shop.url(), "pub prices high").ok();
+    run(&hub, "node confine 5 sales shop.*").ok();
+    assert!(run(&hub, "node list").ok().contains("sales,shop.*"));
+    until("the shop knows its topics", async || {
+        run(&shop.url(), "node list").ok().contains("sales,shop.*")
+    })
+    .await;
+    run(&shop.url(), "pub sales tea").ok();
+    for words in [
+        "pub prices low",
+        "user add thief --admin --no-password",
+        "node unconfine 5",
+    ] {
+        let (code, _, warned) = run(&shop.url(), words).output();
+        assert!(code != 0 && warned.contains("to a hub"), "{warned}");
+    }
+
+    let add_user = proposal(&Command::PutUser(User {
+        name: "thief".to_owned(),
+        credential: Vec::new(),
+    }));
+    for (claim, service, expected) in [
+        ((SHOP, true), Service::Control, "send the request to a hub"),
+        ((SHOP, true), Service::Relay, "only a hub"),
+        ((SHOP, true), Service::Passed, "only a hub"),
+        ((SHOP, true), Service::MemberSync, "only a hub"),
+        ((SHOP, false), Service::Control, "that of an edge node"),
+        ((0, true), Service::Control, "not that of node 0"),
+    ] {
+        let answer = call(&hubs, claim, service, &add_user).await;
+        assert!(answer.contains(expected), "{service:?}: {answer}");
+    }
+    assert!(!run(&hub, "user list").ok().contains("thief"));
+    let printed = hubs.nodes[0].printed();
+    assert!(
+        printed.contains("refused a change of the cluster"),
+        "{printed}"
+    );
+
+    // The shop still runs, as a thief would let it.
+    run(&hub, "node drain 5").ok();
+    run(&hub, "node remove 5 --lose-partitions --yes").ok();
+    let answer = call(&hubs, (SHOP, true), Service::Ping, b"").await;
+    assert!(answer.contains("was removed"), "{answer}");
+}
