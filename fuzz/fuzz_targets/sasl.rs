@@ -1,4 +1,4 @@
-//! Fuzzes the messages of SASL PLAIN and SCRAM, separated by a line feed. No proof may match a decoy credential.
+//! Fuzzes the messages of SASL PLAIN, OAUTHBEARER and SCRAM, separated by a line feed. No proof may match a decoy credential.
 
 #![no_main]
 
@@ -19,6 +19,7 @@ begin_with!(|| {
     let (nonce, proof) = ("A".repeat(32), "A".repeat(43));
     let inputs = [
         "ann\0ann\0secret".to_owned(),
+        "n,,\x01auth=Bearer eyJhbGciOiJub25lIn0.e30.\x01\x01".to_owned(),
         format!("n,,n=ann,r=x\nc=biws,r=x{nonce},p={proof}="),
         format!("n,a=a=2C,n=a=2C,r=x,tokenauth=false\nc=biws,r=xx{nonce},e=1,p={proof}="),
     ];
@@ -27,6 +28,7 @@ begin_with!(|| {
 
 fuzz_target!(|input: &[u8]| {
     let _ = in_proportion(input, || LoginProof::of_plain(input));
+    let _ = in_proportion(input, || LoginProof::of_oauthbearer(input));
     let mut messages = input.split(|byte| *byte == b'\n');
     let first = messages.next().unwrap_or_default();
     let Ok(start) = in_proportion(input, || ScramStart::parse(first)) else {

@@ -26,7 +26,7 @@ use terminal::advice;
 use terminal::exit::{CODES_HELP, Outcome};
 
 use crate::commands::{
-    acl, completions, group, init, node, ready, subscription, token, topic, user,
+    acl, completions, group, init, issuer, node, ready, subscription, token, topic, user,
 };
 use crate::config::CommonOptions;
 
@@ -108,6 +108,9 @@ pub(crate) enum Command {
     /// Add, list and revoke login tokens for programs.
     #[command(subcommand)]
     Token(token::TokenCommand),
+    /// Manage logins with JWT and OpenID Connect.
+    #[command(subcommand)]
+    Issuer(issuer::IssuerCommand),
     /// Manage the access rules of users.
     #[command(subcommand)]
     Acl(acl::AclCommand),

@@ -4,6 +4,7 @@ pub(crate) mod acl;
 pub(crate) mod completions;
 pub(crate) mod group;
 pub(crate) mod init;
+pub(crate) mod issuer;
 pub(crate) mod mqtt;
 pub(crate) mod node;
 pub(crate) mod ready;
@@ -49,6 +50,7 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ServeOptions) -> 
         Command::Node(command) => node::run(command, &settings, serve.data),
         Command::User(command) => with_client(&settings, |context| user::run(command, context)),
         Command::Token(command) => with_client(&settings, |context| token::run(command, context)),
+        Command::Issuer(command) => with_client(&settings, |context| issuer::run(command, context)),
         Command::Acl(command) => with_client(&settings, |context| acl::run(command, context)),
         Command::Backup(mut args) => {
             let keys = storage_keys(

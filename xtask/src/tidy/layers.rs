@@ -38,6 +38,7 @@ const CONFINED: &[(&str, &str)] = &[
     ("tonic", ""),
     ("proto-kafka", "door-kafka*"),
     ("rmqtt-codec", "door-mqtt"),
+    ("jsonwebtoken", "jwt"),
     ("hyper", "listener-http door-http door-grpc"),
     ("h2", "listener-http"),
     (
@@ -146,7 +147,9 @@ fn may_use(package: &Package<'_>, name: &str, packages: &[Package<'_>]) -> bool 
     };
     find(packages, name).is_none_or(points_down)
         && rule(CONFINED).is_none_or(|(_, users)| contains(users, package.name))
-        && rule(EXCLUDED).is_none_or(|(_, layers)| !contains(layers, package.layer))
+        && (rule(EXCLUDED).is_none_or(|(_, layers)| !contains(layers, package.layer))
+            // Tokens and their keys are JSON.
+            || package.name == "jwt" && name.starts_with("serde"))
 }
 
 /// Returns the direct dependencies of `package`, and those of the workspace crates among them, recursively.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::lists::{Acls, Nodes, Tokens, Users, list, operations};
+use crate::lists::{Acls, Nodes, Roles, Tokens, Users, list, operations};
 
 /// The response header that carries each warning for `POST /admin/acls`. Warnings cannot go in the body, because
 /// released clients reject unknown fields there.
@@ -30,6 +30,13 @@ impl fmt::Debug for SecretText {
 pub struct WhoamiAnswer {
     /// The client's user. Null for an anonymous client, and for one that uses the data directory's token.
     pub user: Option<String>,
+    /// The text for which `{user}` stands in rules for topics, groups and transactional ids, if it differs from `user`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user_in_names: Option<String>,
+    /// The roles in the client's JWT, as rules name them. Omitted if it has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list::<Roles, _, _>")]
+    pub roles: Vec<String>,
     /// True if the client has all rights.
     pub admin: bool,
     /// The login requirement for clients.
@@ -142,7 +149,8 @@ pub struct AclsAnswer {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Acl {
-    /// A user name, `*` for all users, or `anonymous` for clients that have not logged in.
+    /// A user name, `*` for all users, or `anonymous` for clients that have not logged in. For JWTs, `ISSUER:USER`,
+    /// `ISSUER:*` or `role:ISSUER:ROLE`.
     pub principal: String,
     #[serde(default)]
     pub effect: EffectName,
@@ -152,8 +160,8 @@ pub struct Acl {
     /// The resource type.
     #[cfg_attr(feature = "schema", schemars(extend("enum" = ["topic", "group", "cluster", "transactional-id", "mqtt"])))]
     pub resource: String,
-    /// The resource name, or a prefix followed by `*`. Omitted for the cluster. For `mqtt`, an MQTT filter, in which a
-    /// level may be `{user}`.
+    /// The resource name, or a prefix followed by `*`; for `mqtt`, an MQTT filter. Each may contain `{user}`. Omitted
+    /// for the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
 }

@@ -39,6 +39,7 @@ list_fields! {
     Acks, "ack", TAKE_RECORDS_MAX;
     TransactionMessages, "messages", TRANSACTION_MESSAGES_MAX;
     Brokers, "brokers", PEERS_SOUGHT_MAX;
+    Audiences, "audiences", 1 << 10;
     Partitions, "partition", PARTITIONS_PER_TOPIC_MAX as usize;
 }
 
@@ -75,6 +76,9 @@ list_fields! {
     MqttSessions, "sessions", 1 << 16;
     MqttSubscriptions, "subscriptions", 1 << 16;
     Tokens, "tokens", 1 << 16;
+    Issuers, "issuers", 1 << 16;
+    IssuerKeys, "keys", 1 << 10;
+    Roles, "roles", 1 << 16;
     Acls, "acls", 1 << 20;
     Findings, "diagnosis", 1 << 10;
     Operations, "allowed", 1 << 10;

@@ -124,6 +124,7 @@ error_codes! {
     TopicReplaced = "topic_replaced": Conflict,
     Undecodable = "undecodable": Invalid,
     UnknownGroup = "unknown_group": Missing,
+    UnknownIssuer = "unknown_issuer": Missing,
     UnknownMessage = "unknown_message": Missing,
     UnknownNode = "unknown_node": Missing,
     UnknownPartition = "unknown_partition": Missing,

@@ -221,6 +221,11 @@ pub const CREDENTIAL_BYTES_MAX: usize = 16 * KIB;
 pub const PASSWORD_BYTES_MAX: usize = KIB;
 pub const TOKENS_PER_USER_MAX: usize = 128;
 pub const TOKEN_NAME_BYTES_MAX: usize = 64;
+/// Maximum size of a JSON Web Token, which leaves room for the rest of an HTTP request's head.
+pub const JWT_BYTES_MAX: usize = 15 * KIB;
+pub const ISSUERS_MAX: usize = 100;
+pub const KEYS_PER_ISSUER_MAX: usize = 32;
+pub const ROLES_PER_LOGIN_MAX: usize = 256;
 /// Maximum cached successful logins per node, and maximum tracked clients with failed logins.
 pub const LOGINS_REMEMBERED_MAX: usize = 65_536;
 pub const TLS_FILE_BYTES_MAX: usize = MIB;

@@ -24,6 +24,17 @@ const CREDENTIAL_MIN: usize = 40;
 pub fn contains_credential(text: &str) -> bool {
     let mut prefixed = tokens(text).chain(keys(text)).chain(private_keys(text));
     prefixed.any(|secret| secret.len() >= CREDENTIAL_MIN && has_prefix(text, &secret))
+        || contains_jwt(text)
+}
+
+/// Finds a signed JSON Web Token. Its header and its claims begin with `{"`, which is `eyJ` in base64.
+fn contains_jwt(text: &str) -> bool {
+    text.match_indices(".eyJ").any(|(at, _)| {
+        let rest = text.get(at + 1..).unwrap_or_default();
+        let signature = rest.split('.').nth(1).unwrap_or_default().bytes();
+        before(text, at).contains("eyJ")
+            && signature.take_while(|it| is_base64url(*it)).count() >= CREDENTIAL_MIN
+    })
 }
 
 /// Like [`contains_credential`], for the name of a group or consumer. Those may have the shape of a storage key, as a

@@ -32,7 +32,7 @@ impl AccessControl {
             return Ok(None);
         }
         Ok(Some(Box::new(KeyRights {
-            rights: UserRights::new(self.rules(&catalog), principal.user()),
+            rights: UserRights::new(self.rules(&catalog), principal.subject()),
             topic: topic.clone(),
             catalog,
         })))

@@ -3,6 +3,8 @@
 //! The node that a client connects to checks rights against its local catalog; requests between nodes carry no
 //! principal. A change also needs a [`Permit`], which checks the right again when the change is applied.
 
+mod issuers;
+mod jwt_login;
 mod keys;
 mod log_in;
 mod permit;
@@ -18,11 +20,14 @@ use broker_api::{LoginMode, LoginOptions};
 use broker_partitions::node::Node;
 use broker_remote::RpcClient;
 use catalog::Catalog;
-use login::{Denial, Operation, Resource, Rules, Target, UserRights};
+use login::{Denial, Operation, Resource, Rules, Subject, Target, UserRights};
 use parking_lot::RwLock;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
 
+use self::issuers::Fetches;
+pub use self::issuers::{IssuerDescription, KeyFetcher};
+use self::jwt_login::JwtSessions;
 pub use self::keys::KeyRights;
 use self::log_in::Logins;
 pub use self::permit::{Permit, RequiredAccess, Right};
@@ -41,6 +46,8 @@ pub struct AccessControl {
     /// The latest catalog that changed users or rules.
     changes: watch::Sender<Arc<Catalog>>,
     logins: Logins,
+    jwt_sessions: RwLock<JwtSessions>,
+    fetches: Fetches,
     checks: Arc<Semaphore>,
 }
 
@@ -50,6 +57,8 @@ impl AccessControl {
             changes: watch::Sender::new(node.catalog()),
             rules: RwLock::default(),
             logins: Logins::default(),
+            jwt_sessions: RwLock::default(),
+            fetches: Fetches::default(),
             checks: Arc::new(Semaphore::new(CONCURRENT_CHECKS_MAX)),
             node,
             remote,
@@ -87,9 +96,9 @@ impl AccessControl {
         }
     }
 
-    /// Returns whether the rules let a user, or [`login::ANONYMOUS`], read a topic. Needs no login.
+    /// Returns whether the rules let a [`Subject`], given as text, read a topic. Needs no login.
     pub fn rules_allow_reading(&self, user: &str, topic: &model::TopicName) -> bool {
-        let user = Some(user).filter(|it| *it != login::ANONYMOUS);
+        let user = Subject::parse(user);
         let (catalog, topic) = (self.node.catalog(), Resource::Topic(topic));
         decide(self.rules(&catalog), &catalog, user, Operation::Read, topic).is_ok()
     }
@@ -103,9 +112,9 @@ impl AccessControl {
     ) -> bool {
         let catalog = self.node.catalog();
         let (rules, target) = (self.rules(&catalog), Target::Resource(&catalog, resource));
-        rules.has_denials(principal.user())
+        rules.has_denials(principal.subject())
             && self.has_all_rights(options, principal, &catalog) != Ok(true)
-            && UserRights::new(rules, principal.user())
+            && UserRights::new(rules, principal.subject())
                 .check_denials(Operation::Describe, target)
                 .is_err()
     }
@@ -120,7 +129,7 @@ impl AccessControl {
         if self.has_all_rights(options, principal, catalog)? {
             return Ok(());
         }
-        let (rules, user) = (self.rules(catalog), principal.user());
+        let (rules, user) = (self.rules(catalog), principal.subject());
         let (operation, resource) = match right {
             Right::Login => return Ok(()),
             Right::To(operation, resource) => (operation, resource),
@@ -133,7 +142,7 @@ impl AccessControl {
             }
         };
         decide(rules, catalog, user, operation, resource)
-            .map_err(|why| AccessDenied::because(why, user, operation, resource))
+            .map_err(|why| AccessDenied::because(why, user.user(), operation, resource))
     }
 
     /// Returns whether the principal bypasses the access rules. Fails if a login is required or is no longer valid.
@@ -146,6 +155,9 @@ impl AccessControl {
         match &principal.0 {
             Identity::Owner => Ok(true),
             Identity::User(session) => Ok(session.is_admin(catalog, self.node.time())?),
+            Identity::Jwt(session) => {
+                Ok(session.check(catalog, self.node.time()).map(|()| false)?)
+            }
             Identity::Anonymous => match self.mode(options, catalog) {
                 LoginMode::Required => Err(LoginError::Required.into()),
                 mode => Ok(mode == LoginMode::Off),
@@ -217,7 +229,7 @@ impl AccessControl {
 fn decide(
     rules: Arc<Rules>,
     catalog: &Catalog,
-    user: Option<&str>,
+    user: Subject<'_>,
     operation: Operation,
     resource: Resource<'_>,
 ) -> Result<(), Denial> {

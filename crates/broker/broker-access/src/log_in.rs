@@ -17,6 +17,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::AccessControl;
+use super::jwt_login::jwt_in;
 use super::principal::{Identity, LoginMethod, Principal, Session, account_of};
 
 /// Maximum delay of a throttled login. Beyond it, the login fails with `too_many_logins`.
@@ -61,6 +62,11 @@ impl AccessControl {
             return Some(Principal::OWNER);
         }
         let catalog = self.node.catalog();
+        if let Some(token) = jwt_in(proof, &catalog)
+            && self.mode(options, &catalog) != LoginMode::Off
+        {
+            return self.verify_jwt(token).ok();
+        }
         if let Some(session) = self.session(&catalog, proof, address(client)) {
             let is_valid = session.is_admin(&catalog, self.node.time()).is_ok();
             return is_valid.then(|| Principal(Identity::User(Arc::new(session))));
@@ -92,6 +98,9 @@ impl AccessControl {
         }
         let (client, deadline) = (address(client), Instant::now() + THROTTLE_TIMEOUT);
         self.refresh_catalog().await;
+        if let Some(token) = jwt_in(proof, &self.node.catalog()) {
+            return Box::pin(self.log_in_with_jwt(token, client)).await;
+        }
         let permit = loop {
             // A client often opens many connections at once; they all reuse the result of the first check.
             if let Some(outcome) = self.cached_outcome(options, proof, client) {
@@ -183,7 +192,7 @@ impl AccessControl {
                 account.token(&token.hash)?.expires,
             ),
             LoginProof::Certificate { expires, .. } => (LoginMethod::Certificate, Some(*expires)),
-            LoginProof::None | LoginProof::Malformed(_) => return None,
+            LoginProof::None | LoginProof::Jwt(_) | LoginProof::Malformed(_) => return None,
         };
         Some(Session {
             user: Arc::clone(user),
@@ -244,7 +253,7 @@ impl AccessControl {
         Err(AccessError::NoLogin(why))
     }
 
-    fn record_failure(&self, catalog: &Catalog, attempt: LoginAttempt<'_>, why: &str) {
+    pub(super) fn record_failure(&self, catalog: &Catalog, attempt: LoginAttempt<'_>, why: &str) {
         let LoginAttempt { client, proof, .. } = attempt;
         let (now, name) = (self.node.now(), proof.user().unwrap_or_default());
         self.node.counts.logins_failed.add(1);

@@ -11,6 +11,7 @@ use catalog::{AuthorizationBasis, Catalog, Command, CommandOutcome, Refusal};
 use login::{Operation, Resource};
 use model::TopicName;
 
+use super::principal::Identity;
 use super::{AccessControl, Principal};
 
 #[derive(Debug, Clone, Copy)]
@@ -126,6 +127,9 @@ impl RequiredAccess<'_> {
         let has_all_rights = self
             .access
             .has_all_rights(self.options, self.principal, catalog)?;
+        if let Identity::Jwt(session) = &self.principal.0 {
+            return Ok(AuthorizationBasis::Issuer(session.issuer.name.clone()));
+        }
         Ok(match (self.principal.user(), has_all_rights) {
             (None, true) => AuthorizationBasis::Open,
             (None, false) => AuthorizationBasis::Anonymous,

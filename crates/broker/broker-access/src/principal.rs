@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use broker_api::error::{AccessDenied, LoginError, PermissionError};
 use catalog::{Catalog, User};
-use login::{Account, Hash, PasswordKeys};
+use login::{Account, Hash, PasswordKeys, Subject};
 use model::Timestamp;
+
+use super::jwt_login::JwtSession;
 
 /// The authenticated identity of a client. The default is anonymous.
 #[derive(Debug, Clone, Default)]
@@ -18,6 +20,7 @@ pub(super) enum Identity {
     Anonymous,
     Owner,
     User(Arc<Session>),
+    Jwt(Arc<JwtSession>),
 }
 
 /// A user's login. It stays valid as long as the credential that was used for it.
@@ -40,9 +43,16 @@ pub(super) enum LoginMethod {
 impl Principal {
     pub const OWNER: Self = Self(Identity::Owner);
 
-    /// Returns the user name, or `None` for anonymous clients and the owner.
+    /// Returns the user name, or `None` for anonymous clients and the owner. Rules need the [`subject`](Self::subject).
     pub fn user(&self) -> Option<&str> {
-        self.session().map(|session| session.user.name.as_str())
+        self.subject().user()
+    }
+
+    pub fn subject(&self) -> Subject<'_> {
+        match &self.0 {
+            Identity::Jwt(session) => session.subject(),
+            _ => self.session().map(|it| it.user.name.as_str()).into(),
+        }
     }
 
     pub const fn is_owner(&self) -> bool {
@@ -73,14 +83,18 @@ impl Principal {
 
     /// Returns the time until the login expires, or `None` if it never does.
     pub fn time_left(&self, now: Timestamp) -> Option<Duration> {
-        let left = self.session()?.expires?.as_millis() - now.as_millis();
+        let expires = match &self.0 {
+            Identity::Jwt(session) => session.expires,
+            _ => self.session()?.expires?,
+        };
+        let left = expires.as_millis() - now.as_millis();
         Some(Duration::from_millis(left.max(1).unsigned_abs()))
     }
 
     fn session(&self) -> Option<&Session> {
         match &self.0 {
             Identity::User(session) => Some(session),
-            Identity::Anonymous | Identity::Owner => None,
+            Identity::Anonymous | Identity::Owner | Identity::Jwt(_) => None,
         }
     }
 }

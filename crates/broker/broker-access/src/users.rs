@@ -139,6 +139,13 @@ impl AccessControl {
             let known = self.remote.require_version(VERSION_OF_MQTT).await;
             known.map_err(unavailable)?;
         }
+        if login::needs_issuer_version(&rule) {
+            let known = self
+                .remote
+                .require_version(catalog::VERSION_OF_ISSUERS)
+                .await;
+            known.map_err(unavailable)?;
+        }
         Ok(self.propose(Command::PutAcl(rule), permit).await??)
     }
 
@@ -207,7 +214,7 @@ impl AccessControl {
     }
 
     /// Proposes a command so that it also applies on a node that crashes right away and restarts without a majority.
-    async fn propose(
+    pub(super) async fn propose(
         &self,
         command: Command,
         permit: Permit<'_>,

@@ -36,6 +36,10 @@ impl Backups {
         Ok(Response::Access(SavedAccess {
             users: catalog.users().map(|it| catalog::User::clone(it)).collect(),
             rules: catalog.acls().cloned().collect(),
+            issuers: catalog
+                .issuers()
+                .map(|it| catalog::Issuer::clone(it))
+                .collect(),
         }))
     }
 

@@ -104,6 +104,11 @@ impl Backups {
         if has_mqtt_rules || catalog.user_count() + new.len() > EARLIER_USERS_MAX {
             self.remote.require_version(VERSION_OF_MQTT).await?;
         }
+        if !access.issuers.is_empty() || access.rules.iter().any(login::needs_issuer_version) {
+            self.remote
+                .require_version(catalog::VERSION_OF_ISSUERS)
+                .await?;
+        }
         // An interruption must leave a cluster that an administrator can log in to, and no user without its deny rules.
         let is_admin = |user: &catalog::User| {
             login::Account::decode(&user.credential).is_ok_and(|it| it.is_admin)
@@ -115,6 +120,13 @@ impl Backups {
         self.propose_all(admins.into_iter().map(add).collect())
             .await?;
         self.propose_all(others.into_iter().map(add).collect())
+            .await?;
+        // Like a user, an issuer that exists keeps its settings.
+        let add = |issuer| Command::SwapIssuer {
+            issuer: Arc::new(issuer),
+            before: None,
+        };
+        self.propose_all(access.issuers.into_iter().map(add).collect())
             .await?;
         let revealed = stream::iter(topics).map(|id| self.topics.finish_restore(id));
         revealed

@@ -7,7 +7,7 @@ use broker_access::Principal;
 use broker_api::LoginOptions;
 use catalog::Catalog;
 use login::Operation::{Create, Read, Write};
-use login::{Denial, Names, Resource, Target, UserRights};
+use login::{Denial, Names, Resource, Subject, Target, UserRights};
 use model::TopicName;
 use mqtt::{Filter, Refusal, RefusalReason, Routes, SharedSubscription};
 
@@ -44,7 +44,7 @@ impl Mqtt {
         let has_all = (self.access).has_all_rights(&caller.login, principal, &catalog);
         match has_all {
             Ok(true) => Ok(Rights(None)),
-            Ok(false) => Ok(self.limited(&catalog, principal.user())),
+            Ok(false) => Ok(self.limited(&catalog, principal.subject())),
             Err(denied) => Err(Refusal::new(RefusalReason::NotAuthorized, denied)),
         }
     }
@@ -66,8 +66,11 @@ impl Mqtt {
     }
 
     /// Returns the present rights of a will's user, or `None` if the user was deleted.
-    pub(crate) fn rights_by_name(&self, user: Option<&str>) -> Option<Rights> {
+    pub(crate) fn rights_by_name(&self, user: Option<&str>, will: &str) -> Option<Rights> {
         let catalog = self.node.catalog();
+        if let Some(user) = user.filter(|it| it.contains(':')) {
+            return self.rights_of_token_user(&catalog, user, will);
+        }
         let has_all = match user {
             Some(OWNER) => true,
             Some(name) => self.access.user(name)?.is_admin,
@@ -76,11 +79,35 @@ impl Mqtt {
         Some(if has_all {
             Rights(None)
         } else {
-            self.limited(&catalog, user)
+            self.limited(&catalog, user.into())
         })
     }
 
-    fn limited(&self, catalog: &Arc<Catalog>, user: Option<&str>) -> Rights {
+    /// A session does not store its token's roles. They allowed the will at CONNECT, so it holds while the user could still
+    /// publish it with one of its issuer's roles.
+    fn rights_of_token_user(
+        &self,
+        catalog: &Arc<Catalog>,
+        user: &str,
+        will: &str,
+    ) -> Option<Rights> {
+        let issuer = &catalog.issuer(catalog::issuer_of(user)?)?.name;
+        let prefix = format!("{}{issuer}:", catalog::ROLE_PREFIX);
+        let principals = catalog.acls().map(|it| it.principal.as_str());
+        let mut roles = Vec::from_iter(principals.filter(|it| it.starts_with(&prefix)));
+        roles.dedup();
+        let routes = self.routes();
+        std::iter::once("").chain(roles).find_map(|role| {
+            let text = format!("{user}\n{issuer}:*\n{role}");
+            let rights = self.limited(catalog, Subject::parse(&text));
+            rights
+                .check_write(routes.topic_of(will), will)
+                .is_ok()
+                .then_some(rights)
+        })
+    }
+
+    fn limited(&self, catalog: &Arc<Catalog>, user: Subject<'_>) -> Rights {
         let rights = UserRights::new(self.access.rules(catalog), user);
         Rights(Some(Arc::new(rights)))
     }
@@ -102,8 +129,10 @@ impl Rights {
 
     /// Returns true unless a rule denies creating this topic. As for any publish, no allowance is needed.
     pub(crate) fn may_create(&self, topic: &TopicName) -> bool {
-        let is_denied =
-            |it: &UserRights| it.rules().deny(it.user(), Create, Resource::Topic(topic));
+        let is_denied = |it: &UserRights| {
+            it.rules()
+                .deny(it.subject(), Create, Resource::Topic(topic))
+        };
         !self.0.as_deref().is_some_and(is_denied)
     }
 
@@ -135,10 +164,12 @@ impl Rights {
             return Err(lacking(rights, "read", filter.as_str()));
         }
         match share.map(|it| Resource::Group(it.group)) {
-            Some(group) if !rights.rules().allow(rights.user(), Read, group) => Err(Refusal::new(
-                RefusalReason::NotAuthorized,
-                format_args!("{} may not read {group}", subject(rights)),
-            )),
+            Some(group) if !rights.rules().allow(rights.subject(), Read, group) => {
+                Err(Refusal::new(
+                    RefusalReason::NotAuthorized,
+                    format_args!("{} may not read {group}", subject(rights)),
+                ))
+            }
             _ => Ok(()),
         }
     }

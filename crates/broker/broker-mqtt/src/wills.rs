@@ -70,7 +70,7 @@ impl Mqtt {
 
     /// The will's id keeps a new coordinator from storing it again.
     async fn store_will(&self, due: &DueWill, header: &SessionHeader) -> Result<(), Refusal> {
-        let Some(rights) = self.rights_by_name(due.user.as_deref()) else {
+        let Some(rights) = self.rights_by_name(due.user.as_deref(), &due.will.message.name) else {
             return Ok(());
         };
         let publisher = Publisher {

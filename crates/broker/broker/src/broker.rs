@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
 
-use broker_access::Principal;
+use broker_access::{KeyFetcher, Principal};
 use broker_api::environment::{Clock, Cluster, Entropy};
 use broker_api::error::OpenError;
 use broker_api::{BrokerOptions, ClientConnections, LoginOptions};
@@ -168,6 +168,11 @@ impl Broker {
             .admin
             .connections
             .get_or_init(|| Box::new(source));
+    }
+
+    /// Sets the HTTP client for the keys of issuers. Returns the task that fetches them regularly, and never ends.
+    pub fn follow_issuers(&self, fetcher: impl KeyFetcher + 'static) -> BoxFuture<'static, ()> {
+        Arc::clone(&self.services.access).follow_issuers(Box::new(fetcher))
     }
 
     /// Sets the advertised `host:port` of each extra client port, which other nodes fetch once. Call it once, even if the

@@ -15,6 +15,7 @@ mod failed_copies;
 mod gate;
 mod groups;
 mod history;
+mod issuers;
 mod keys;
 mod multi_topic;
 mod publish;

@@ -23,7 +23,7 @@ mod trimming;
 
 pub use admin::nodes::NodeChange;
 pub use broker::Broker;
-pub use broker_access::Principal;
+pub use broker_access::{IssuerDescription, KeyFetcher, Principal};
 pub use broker_api::error::*;
 pub use broker_api::*;
 pub use broker_groups::reread_progress;
@@ -40,7 +40,7 @@ pub use broker_publish::check::check_records;
 pub use broker_schedule::entry::reread_scheduled;
 #[cfg(any(test, feature = "testing"))]
 pub use broker_transactions::{decode_receipts, encode_receipts};
-pub use catalog::{Encryption, NodeState};
+pub use catalog::{Encryption, IssuerKey, IssuerSettings, KeySource, NodeState};
 pub use client::*;
 pub use former::FormerNode;
 pub use login::{Operation, Resource};

@@ -126,7 +126,9 @@ pub fn parts(batches: Vec<Batch>) -> Vec<Vec<Batch>> {
 
 fn to_http(request: &Request) -> hark_client::Request {
     let commands = match request {
-        Request::Finish { access, .. } => access.users.len() + access.rules.len(),
+        Request::Finish { access, .. } => {
+            access.users.len() + access.rules.len() + access.issuers.len()
+        }
         _ => 0,
     };
     let post = hark_client::Request::post(&["admin", "backup"])

@@ -18,8 +18,14 @@ use serde::Deserialize;
 
 pub(crate) async fn whoami(door: Door, _: NoQuery) -> Reply {
     let client = door.client();
+    let subject = client.caller().principal.subject();
+    let in_names = subject
+        .user()
+        .map(|it| login::user_in_names(it).into_owned());
     reply::ok(&WhoamiAnswer {
-        user: client.caller().principal.user().map(str::to_owned),
+        user: subject.user().map(str::to_owned),
+        user_in_names: in_names.filter(|it| Some(it.as_str()) != subject.user()),
+        roles: subject.roles().map(str::to_owned).collect(),
         admin: client.has_all_rights()?,
         login: client.login_mode().as_str().to_owned(),
         cluster: client.cluster().map(|id| id.to_string()),

@@ -7,6 +7,7 @@ mod backup;
 mod convert;
 mod groups;
 mod history;
+mod issuers;
 mod metrics;
 mod mqtt;
 mod nodes;
@@ -125,6 +126,11 @@ static ADMIN_ROUTES: &[Route] = &[
     }),
     route("DELETE", "/admin/users/{user}/tokens", || {
         delete(access::revoke_token)
+    }),
+    route("GET", "/admin/issuers", || get(issuers::list)),
+    route("POST", "/admin/issuers", || post(issuers::set)),
+    route("DELETE", "/admin/issuers/{issuer}", || {
+        delete(issuers::delete)
     }),
     route("GET", "/admin/acls", || get(access::rules)),
     route("POST", "/admin/acls", || post(access::add_rule)),

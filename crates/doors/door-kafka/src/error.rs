@@ -151,9 +151,8 @@ const fn response_error(code: ErrorCode) -> ResponseError {
         WrongGroupKind => Kafka::InconsistentGroupProtocol,
         NotAMember => Kafka::UnknownMemberId,
         Rebalanced | CommitConflict => Kafka::RebalanceInProgress,
-        UnknownUser | UnknownToken | UnknownRule | UnknownNode | UnknownMessage | NotFound => {
-            Kafka::ResourceNotFound
-        }
+        UnknownUser | UnknownIssuer | UnknownToken | UnknownRule | UnknownNode | UnknownMessage
+        | NotFound => Kafka::ResourceNotFound,
         UserExists | TokenExists => Kafka::DuplicateResource,
         InternalError => Kafka::UnknownServerError,
         InvalidRequest

@@ -10,6 +10,8 @@ pub(crate) const REQUESTS_IN_FLIGHT_MAX: u32 = 32;
 pub(crate) const REQUEST_BYTES_BEFORE_LOGIN_MAX: usize = 64 * 1024;
 /// The size of a SASL message. The longest name and password take less than half of it.
 pub(crate) const SASL_MESSAGE_BYTES_MAX: usize = 4096;
+/// The size of a SASL message that may carry a JWT.
+pub(crate) const TOKEN_MESSAGE_BYTES_MAX: usize = model::limits::JWT_BYTES_MAX + 4096;
 /// The ACLs that the filters of one `DeleteAcls` request may match in all, as in Kafka.
 pub const ACLS_DELETED_MAX: usize = 10_000;
 /// The number of fields in a request: enough to fetch 50,000 partitions.

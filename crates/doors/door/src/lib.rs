@@ -246,6 +246,7 @@ impl Door {
         let certificates = self.certificates().flat_map(|it| it.warnings(now));
         let security = exposure.into_iter().chain(certificates);
         let security = security.chain(self.client.encryption_warning());
+        let security = security.chain(self.client.issuer_warnings());
         let restore = self.client.restore_warning();
         security.chain(extra.warnings).chain(restore).collect()
     }

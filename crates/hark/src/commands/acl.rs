@@ -32,13 +32,14 @@ pub(crate) enum AclCommand {
 /// Arguments that expand to one rule per resource and applicable operation.
 #[derive(Debug, Args)]
 pub(crate) struct RuleArgs {
-    /// A user, `*` for all users, or `anonymous` for clients without a login.
+    /// A user, `*` for all users, or `anonymous` for clients without a login. For JWTs: ISSUER:USER, ISSUER:* or
+    /// role:ISSUER:ROLE.
     who: String,
     /// read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write,
     /// admin or all; separate several with commas.
     #[arg(value_name = "OPERATION,…", value_parser = operations)]
     operations: Operations,
-    /// Topics; a name that ends with `*` matches every topic with that prefix.
+    /// Topics; a name that ends with `*` matches every topic with that prefix, and `{user}` is the user's name.
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
     /// A group, or a prefix and `*`; can be repeated.

@@ -8,7 +8,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use catalog::{AclEntry, Effect, Operation, ReplicationSettings, Resource, TopicSettings, User};
+use catalog::{
+    AclEntry, Effect, Issuer, IssuerKey, IssuerSettings, KeyMaterial, KeySource, Operation,
+    ReplicationSettings, Resource, TopicSettings, User,
+};
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Header, Mode, Record};
 use queue::SavedQueue;
@@ -151,7 +154,6 @@ wire::coded! { ArchiveFormat:
     struct Record { key, value, headers, timestamp }
     struct Header { name, value }
     struct SavedSession { 0 }
-    struct SavedAccess { users, rules }
     struct User { name, credential }
     struct AclEntry { principal, operation, resource, effect }
     enum Operation {
@@ -160,6 +162,11 @@ wire::coded! { ArchiveFormat:
     }
     enum Resource { 0 => Cluster, 1 => Topic(name), 2 => Group(name), 3 => TransactionalId(name), 4 => Mqtt(filter) }
     enum Effect { 0 => Allow, 1 => Deny }
+    struct Issuer { name, settings, keys }
+    struct IssuerSettings { identifier, audiences, user_claim, roles_claim, key_source }
+    enum KeySource { 0 => Fixed, 1 => Discovery, 2 => Url(url) }
+    struct IssuerKey { id, algorithm, material }
+    enum KeyMaterial { 0 => Rsa { modulus, exponent }, 1 => P256(point), 2 => P384(point), 3 => Ed25519(point) }
 
     struct CopiedTopic { topic, copied, is_deleted, logs, groups, delayed => Self::is_valid }
     struct CopiedLog { id, since, next, last, chunks }
@@ -213,6 +220,40 @@ wire::coded! { ArchiveFormat:
     struct ReadLogRequest { log, from, holders, ends }
     struct BatchPage { start, end, batches, next, is_damaged }
     struct AppendLogRequest { log, from, batches, until, start }
+}
+
+/// Precedes a [`SavedAccess`] with more than users and rules. Earlier releases read it as too long a list, and refuse it.
+const EXTENDED_ACCESS: [u8; 4] = [0x80, 0x80, 0x80, 0x02];
+
+/// Encoded as users and rules, or if there are issuers as [`EXTENDED_ACCESS`], users, rules and issuers.
+impl Coded<ArchiveFormat> for SavedAccess {
+    fn write(&self, to: &mut Writer) {
+        let is_extended = !self.issuers.is_empty();
+        if is_extended {
+            to.raw(&EXTENDED_ACCESS);
+        }
+        to.put(&self.users).put(&self.rules);
+        if is_extended {
+            to.put(&self.issuers);
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let is_extended = from.remaining().starts_with(&EXTENDED_ACCESS);
+        if is_extended {
+            from.raw(EXTENDED_ACCESS.len())?;
+        }
+        let mut access = Self {
+            users: from.get()?,
+            rules: from.get()?,
+            ..Self::default()
+        };
+        if is_extended {
+            access.issuers = from.get()?;
+            from.check(!access.issuers.is_empty(), "access")?;
+        }
+        Ok(access)
+    }
 }
 
 /// Encoded as milliseconds.

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use catalog::{AclEntry, ReplicationSettings, TopicSettings, User};
+use catalog::{AclEntry, Issuer, ReplicationSettings, TopicSettings, User};
 use model::{
     Mode, NodeId, Offset, PartitionId, PartitionIndex, Record, Timestamp, TopicId, TopicName,
 };
@@ -83,11 +83,12 @@ pub struct DelayedMessage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedSession(pub Bytes);
 
-/// The users, with the hashes of their passwords and tokens, and the rules.
+/// The users, with the hashes of their passwords and tokens, the rules, and the issuers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SavedAccess {
     pub users: Vec<User>,
     pub rules: Vec<AclEntry>,
+    pub issuers: Vec<Issuer>,
 }
 
 impl SavedTopic {

@@ -137,6 +137,8 @@ impl Catalog {
             Command::RemoveUser { name, may_be_last } => self.remove_user(name, *may_be_last),
             Command::PutAcl(entry) => self.put_acl(entry),
             Command::DeleteAcl(entry) => self.delete_acl(entry),
+            Command::SwapIssuer { issuer, before } => self.swap_issuer(issuer, *before),
+            Command::RemoveIssuer { name } => Ok(self.remove_issuer(name)),
             Command::Guarded(guarded) => self.apply_guarded(guarded),
             Command::DefineTopic(definition) => self.define_topic(definition),
             Command::UpdateTopic(update) => self.update_topic(update),

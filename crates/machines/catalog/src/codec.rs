@@ -25,6 +25,7 @@
 //! - 09: as 07, then the last rollback as an option, and the superseded topics whose offsets continue: list of (topic id,
 //!   list of the partitions that jump, ascending), by id.
 //! - 10: as 09, then the confined edge nodes: list of (node id, list of topic name or prefix), by id.
+//! - 11: as 10, then the issuers: list of issuer, by name.
 
 mod snapshot;
 mod tables;
@@ -46,6 +47,7 @@ const FORMAT_PROPERTIES: u8 = 7;
 const FORMAT_ROLLBACK: u8 = 8;
 const FORMAT_DENSE_OFFSETS: u8 = 9;
 const FORMAT_CONFINEMENT: u8 = 10;
+const FORMAT_ISSUERS: u8 = 11;
 
 #[derive(Debug)]
 pub(crate) struct Compact;
@@ -91,7 +93,7 @@ impl Catalog {
 
     /// Decodes a snapshot of at most [`CATALOG_BYTES_MAX`], and checks its invariants.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let later = FORMAT_REPLICATION..=FORMAT_CONFINEMENT;
+        let later = FORMAT_REPLICATION..=FORMAT_ISSUERS;
         let Some(format) = bytes.first().copied().filter(|it| later.contains(it)) else {
             return decode(bytes, CATALOG_BYTES_MAX);
         };

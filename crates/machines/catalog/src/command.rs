@@ -11,8 +11,9 @@ use model::{
 };
 
 use crate::{
-    AclEntry, Addresses, FinalOffset, GuardedCommand, NodeState, Properties, PublicKey, RaftId,
-    ReplicationChanges, ReplicationSettings, Rollback, Topic, TopicChanges, TopicSettings, User,
+    AclEntry, Addresses, FinalOffset, GuardedCommand, Issuer, NodeState, Properties, PublicKey,
+    RaftId, ReplicationChanges, ReplicationSettings, Rollback, Topic, TopicChanges, TopicSettings,
+    User,
 };
 
 /// An entry of the Raft log. It carries all nondeterministic input: timestamps, random ids and observed state.
@@ -167,6 +168,16 @@ pub enum Command {
     },
     PutAcl(AclEntry),
     DeleteAcl(AclEntry),
+    /// Adds or replaces an issuer if the present one has the fingerprint `before` (compare-and-swap).
+    SwapIssuer {
+        issuer: Arc<Issuer>,
+        /// `None` for a new issuer.
+        before: Option<[u8; 32]>,
+    },
+    /// Removes an issuer together with the rules for its users and roles.
+    RemoveIssuer {
+        name: String,
+    },
     /// A client's command, which is refused if the users or rules that authorized it have changed.
     Guarded(GuardedCommand),
     /// Creates a topic with its whole configuration, so that no node sees it half configured.

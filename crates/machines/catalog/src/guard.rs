@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::codec::Writer;
 use crate::{ANONYMOUS, AclEntry, Catalog, Command, EVERYBODY, Effect};
-use crate::{CommandOutcome, Operation, Refusal, Resource};
+use crate::{CommandOutcome, Operation, Refusal, Resource, issuer_of};
 
 /// The part of the users and rules that an authorization depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +24,8 @@ pub enum AuthorizationBasis {
     Account(String),
     /// The credential of this user, its rules, and those for [`EVERYBODY`].
     AccountAndRules(String),
+    /// The settings and keys of this issuer, the rules for its users and roles, and those for [`EVERYBODY`].
+    Issuer(String),
 }
 
 /// A command that applies only while its [`AuthorizationBasis`] is unchanged. See [`Catalog::guard`].
@@ -74,6 +76,14 @@ impl Catalog {
             AuthorizationBasis::Anonymous => (None, &[ANONYMOUS]),
             AuthorizationBasis::Account(user) => (self.user(user), &[]),
             AuthorizationBasis::AccountAndRules(user) => (self.user(user), &[user, EVERYBODY]),
+            AuthorizationBasis::Issuer(name) => {
+                bytes.put(&self.issuer(name).cloned());
+                let is_own = |rule: &&AclEntry| issuer_of(&rule.principal) == Some(name.as_str());
+                for rule in self.acls().filter(is_own) {
+                    bytes.put(rule);
+                }
+                (None, &[EVERYBODY])
+            }
         };
         bytes.put(&user.cloned());
         for rule in principals.iter().flat_map(|name| self.rules_of(name)) {

@@ -19,6 +19,7 @@ mod edge;
 mod encryption;
 mod failed_topics;
 mod guard;
+mod issuers;
 mod load;
 mod mqtt;
 mod node;
@@ -62,6 +63,10 @@ pub use edge::{
 pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
 pub use failed_topics::FAILED_SOURCE_PREFIX;
 pub use guard::{AuthorizationBasis, GuardedCommand};
+pub use issuers::{
+    Issuer, IssuerKey, IssuerSettings, KeyMaterial, KeySource, ROLE_PREFIX, VERSION_OF_ISSUERS,
+    issuer_of,
+};
 pub use links::SuccessorLink;
 pub use load::ReplicaLoad;
 pub use mqtt::{MQTT_CLAIM_PROPERTY, VERSION_OF_MQTT, parse_mqtt_filter};
@@ -103,6 +108,7 @@ pub struct Catalog {
     /// The total [size](User::size) of the users, derived from them.
     user_bytes: usize,
     acls: Arc<SortedSet<AclEntry>>,
+    issuers: Map<Arc<str>, Arc<Issuer>>,
     version: u8,
     /// Replication settings, only for topics that override a default.
     copies: Map<TopicId, ReplicationSettings>,

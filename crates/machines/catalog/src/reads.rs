@@ -155,10 +155,12 @@ impl Catalog {
         self.acls.iter()
     }
 
-    /// Returns true if both catalogs have the same users and rules. Compares pointers only, so it may return false for
+    /// Returns true if both catalogs have the same users, issuers and rules. Compares pointers only, so it may return false for
     /// equal contents.
     pub fn shares_access_with(&self, other: &Self) -> bool {
-        self.users.ptr_eq(&other.users) && self.shares_rules_with(other)
+        self.users.ptr_eq(&other.users)
+            && self.issuers.ptr_eq(&other.issuers)
+            && self.shares_rules_with(other)
     }
 
     /// Like [`Self::shares_access_with`], for the rules alone.

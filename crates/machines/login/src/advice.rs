@@ -1,6 +1,6 @@
 //! Warns about valid rules that will not have their obvious effect.
 
-use catalog::Catalog;
+use catalog::{Catalog, issuer_of};
 use wire::mqtt::Filter;
 
 use crate::Operation::{
@@ -39,6 +39,10 @@ fn about_principal(
             "rules apply only once the cluster has a user; until then every client may do everything"
         }
         ANONYMOUS | EVERYBODY => return None,
+        name if name.contains(':') => match issuer_of(name).and_then(|it| catalog.issuer(it)) {
+            None => "there is no issuer of this name yet; the part before ':' names one",
+            Some(_) => return None,
+        },
         name => match catalog.user(name) {
             None => "there is no user of this name yet; names are case-sensitive",
             Some(user) if is_admin(&user.credential) => {
@@ -202,6 +206,7 @@ mod tests {
             ("deny ann write topic public.news", ""),
             ("deny ann read topic public", ""),
             ("allow Ann read topic t", "no user"),
+            ("allow role:corp:ops read topic t", "no issuer"),
             ("deny root read topic t", "administrator"),
             ("allow ann read topic __groups", "reserved"),
             ("allow ann read group *-workers", "wildcard"),

@@ -15,7 +15,7 @@ use wire::mqtt::{DEFAULT_TOPIC, Filter};
 pub use self::sources::has_mqtt_names;
 use self::sources::{MqttSource, source_groups};
 use crate::Operation::{Read, Write};
-use crate::{Effect, Operation, Resource, Rules};
+use crate::{Effect, Operation, Resource, Rules, Subject};
 
 /// The first level of the names that tools take for the broker's own.
 const SYSTEM_LEVEL: &str = "$SYS";
@@ -23,7 +23,8 @@ const SYSTEM_LEVEL: &str = "$SYS";
 /// The rules of one user who is not an administrator.
 #[derive(Debug)]
 pub struct UserRights {
-    user: Option<Box<str>>,
+    /// The text of the subject, with only the roles that have rules.
+    subject: Box<str>,
     rules: Arc<Rules>,
     read: Filters,
     write: Filters,
@@ -83,14 +84,13 @@ struct Filters {
 }
 
 impl UserRights {
-    /// `None` is a client that has not logged in.
-    pub fn new(rules: Arc<Rules>, user: Option<&str>) -> Self {
+    pub fn new(rules: Arc<Rules>, subject: Subject<'_>) -> Self {
         let filters = |operation| Filters {
-            allowed: rules.mqtt_filters(user, operation, Effect::Allow),
-            denied: rules.mqtt_filters(user, operation, Effect::Deny),
+            allowed: rules.mqtt_filters(subject, operation, Effect::Allow),
+            denied: rules.mqtt_filters(subject, operation, Effect::Deny),
         };
         Self {
-            user: user.map(Box::from),
+            subject: subject.text(|it| rules.name(it)).into(),
             read: filters(Read),
             write: filters(Write),
             rules,
@@ -98,7 +98,11 @@ impl UserRights {
     }
 
     pub fn user(&self) -> Option<&str> {
-        self.user.as_deref()
+        self.subject().user()
+    }
+
+    pub fn subject(&self) -> Subject<'_> {
+        Subject::parse(&self.subject)
     }
 
     pub const fn rules(&self) -> &Arc<Rules> {
@@ -107,7 +111,7 @@ impl UserRights {
 
     /// Succeeds if a rule allows the operation, and none denies it on the target or on its sources.
     pub fn decide(&self, operation: Operation, target: Target<'_>) -> Result<(), Denial> {
-        let allows = |resource| self.rules.allow(self.user(), operation, resource);
+        let allows = |resource| self.rules.allow(self.subject(), operation, resource);
         let is_allowed = match target {
             Target::Resource(_, resource) => allows(resource),
             Target::Records(_, topic, _) => allows(Resource::Topic(topic)),
@@ -122,7 +126,7 @@ impl UserRights {
 
     /// Does the part of [`Self::decide`] that holds whatever is allowed.
     pub fn check_denials(&self, operation: Operation, target: Target<'_>) -> Result<(), Denial> {
-        let permits = |resource| !self.rules.deny(self.user(), operation, resource);
+        let permits = |resource| !self.rules.deny(self.subject(), operation, resource);
         let (catalog, topic, names) = match target {
             Target::Messages(topic, names) => {
                 require(permits(Resource::Topic(topic)), Denial::Direct)?;
@@ -163,8 +167,11 @@ impl UserRights {
         topic: &TopicName,
         names: Option<Names<'_>>,
     ) -> Result<(), Denial> {
-        let permits =
-            |it: &TopicName| !self.rules.deny(self.user(), operation, Resource::Topic(it));
+        let permits = |it: &TopicName| {
+            !self
+                .rules
+                .deny(self.subject(), operation, Resource::Topic(it))
+        };
         require(permits(topic), Denial::Direct)?;
         let Some(source) = MqttSource::of(catalog, topic) else {
             return Ok(());
@@ -226,11 +233,11 @@ impl UserRights {
             Some(source) => self
                 .check_topic(catalog, Read, &source, Some(names))
                 .is_ok(),
-            None => !self.rules.has_denials(self.user()),
+            None => !self.rules.has_denials(self.subject()),
         };
         let is_allowed = catalog.failed_sources(topic).all(is_permitted)
             || has_mqtt_names(catalog, topic)
-            || self.rules.allow_by_name(self.user(), Read, topic);
+            || self.rules.allow_by_name(self.subject(), Read, topic);
         require(is_allowed, Denial::FailedMessages)
     }
 

@@ -15,6 +15,7 @@ mod rejected;
 mod rules;
 mod sasl;
 mod scram;
+mod subject;
 mod throttle;
 mod token;
 mod verified;
@@ -28,11 +29,12 @@ pub use names::{
     check_user_name, operation_name, operations_on, parse_operation, parse_pattern, pattern_parts,
 };
 pub use order::change_order;
-pub use proof::{LoginProof, Secret};
+pub use proof::{LoginProof, Secret, is_jwt};
 pub use rejected::{LoginAttempt, RejectedLogins, RejectionKind};
-pub use rules::{NameScope, Resource, Rules};
+pub use rules::{NameScope, Resource, Rules, needs_issuer_version};
 pub use sasl::{ScramExchange, ScramProof, ScramStart};
 pub use scram::{PasswordKeys, ScramCredential, ScramMechanism};
+pub use subject::{Subject, check_any_user_name, check_issuer_name, user_in_names};
 pub use throttle::Throttle;
 pub use token::Token;
 pub use verified::VerifiedLogins;
@@ -46,7 +48,7 @@ fn array<const N: usize>(digest: impl AsRef<[u8]>) -> [u8; N] {
     bytes
 }
 
-fn sha256(bytes: &[u8]) -> Hash {
+pub fn sha256(bytes: &[u8]) -> Hash {
     array(ring::digest::digest(&ring::digest::SHA256, bytes))
 }
 

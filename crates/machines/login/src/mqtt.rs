@@ -113,7 +113,7 @@ mod tests {
             (None, Write, Deny, "x/+"),
         ];
         for (user, operation, effect, expected) in rows {
-            let filters = rules.mqtt_filters(user, operation, effect);
+            let filters = rules.mqtt_filters(user.into(), operation, effect);
             let filters = Vec::from_iter(filters.iter().map(|it| it.as_str())).join(" ");
             assert_eq!(filters, expected, "{user:?} {operation:?} {effect:?}");
         }
@@ -123,6 +123,6 @@ mod tests {
     fn an_allowance_admits_anonymous_clients_and_grants_no_topic() {
         let rules = Rules::new([&rule("allow anonymous all mqtt #")]);
         assert!(rules.admit_anonymous());
-        assert!(!rules.allow(None, Read, Resource::Topic(&"mqtt".parse().unwrap())));
+        assert!(!rules.allow(None.into(), Read, Resource::Topic(&"mqtt".parse().unwrap())));
     }
 }

@@ -11,7 +11,9 @@ use crate::Operation::{
     Admin, All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
     IdempotentWrite, Read, Write,
 };
-use crate::{ANONYMOUS, AclEntry, EVERYBODY, Operation, Pattern, Resource, Token};
+use crate::rules::example_of;
+use crate::subject::check_principal;
+use crate::{ANONYMOUS, AclEntry, Operation, Pattern, Resource, Token, is_jwt};
 
 const OPERATIONS: [Operation; 12] = [
     Read,
@@ -115,9 +117,7 @@ pub fn check_rule(rule: &AclEntry) -> Result<(), ValidationError> {
     if redact::group_name_contains_credential(name) {
         check_no_credential(name)?;
     }
-    if ![EVERYBODY, ANONYMOUS].contains(&rule.principal.as_str()) {
-        check_user_name(&rule.principal)?;
-    }
+    check_principal(&rule.principal)?;
     if !applies_to(rule.operation, &rule.resource) {
         let (article, kind) = match &rule.resource {
             Pattern::Mqtt(_) => ("an", "MQTT filter"),
@@ -129,11 +129,13 @@ pub fn check_rule(rule: &AclEntry) -> Result<(), ValidationError> {
             listed(|it| applies_to(it, &rule.resource))
         )));
     }
+    let has_user = rule.principal != ANONYMOUS;
     match &rule.resource {
         Pattern::Cluster => Ok(()),
-        Pattern::Topic(pattern) => check_topics(pattern),
+        Pattern::Topic(pattern) => check_topics(&example_of(pattern, has_user)?),
         Pattern::Mqtt(pattern) => crate::mqtt::check_pattern(pattern),
         Pattern::Group(name) | Pattern::TransactionalId(name) => {
+            example_of(name, has_user)?;
             // Allow one extra byte for a prefix's star, or for the backslash of a literal star.
             let max = GROUP_NAME_BYTES_MAX + usize::from(name.ends_with('*'));
             check_length("the name in a rule", name, max)
@@ -159,11 +161,11 @@ pub fn check_user_name(name: &str) -> Result<(), ValidationError> {
 /// Refuses a password that could not be used to log in.
 pub fn check_password(password: &str) -> Result<(), ValidationError> {
     check_length("a password", password, PASSWORD_BYTES_MAX)?;
-    match Token::parse(password.trim()) {
-        Some(_) => Err(ValidationError(
+    match Token::parse(password.trim()).is_some() || is_jwt(password.trim()) {
+        true => Err(ValidationError(
             "a password must not look like a token".to_owned(),
         )),
-        None => Ok(()),
+        false => Ok(()),
     }
 }
 
@@ -193,7 +195,7 @@ fn check_topics(pattern: &str) -> Result<(), ValidationError> {
     example.parse::<TopicName>().map(drop).map_err(invalid)
 }
 
-fn check_length(what: &str, text: &str, max: usize) -> Result<(), ValidationError> {
+pub(crate) fn check_length(what: &str, text: &str, max: usize) -> Result<(), ValidationError> {
     if (1..=max).contains(&text.len()) && !text.chars().any(char::is_control) {
         return Ok(());
     }

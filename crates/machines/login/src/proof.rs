@@ -3,7 +3,7 @@
 use std::fmt;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
+use base64::engine::general_purpose::{STANDARD_PAD_INDIFFERENT, URL_SAFE_NO_PAD};
 use model::Timestamp;
 use zeroize::Zeroizing;
 
@@ -24,6 +24,8 @@ pub enum LoginProof {
     },
     Scram(Box<ScramProof>),
     Token(Token),
+    /// A JSON Web Token.
+    Jwt(Secret),
     /// A certificate that TLS has verified.
     Certificate {
         /// The certificate's common name.
@@ -51,7 +53,11 @@ impl LoginProof {
     }
 
     pub fn of_token(text: &str) -> Self {
-        let why = "this is not a whole token: one begins with 'hark_'";
+        if is_jwt(text) {
+            return Self::Jwt(text.to_owned().into());
+        }
+        let why =
+            "this is not a whole token: one begins with 'hark_', or is a JWT with three parts";
         Token::parse(text).map_or(Self::Malformed(why), Self::Token)
     }
 
@@ -71,7 +77,7 @@ impl LoginProof {
             Self::Password { user, .. } | Self::Certificate { user, .. } => Some(user),
             Self::Scram(proof) => Some(&proof.user),
             Self::Token(token) => Some(&token.user),
-            Self::None | Self::Malformed(_) => None,
+            Self::None | Self::Jwt(_) | Self::Malformed(_) => None,
         }
     }
 
@@ -85,6 +91,16 @@ impl LoginProof {
         let (user, password) = text.split_once(':')?;
         Some(Self::of_password(user, password))
     }
+}
+
+/// Returns true for three parts, of which the first is a header that names an algorithm.
+pub fn is_jwt(text: &str) -> bool {
+    let mut parts = text.split('.');
+    let [Some(header), Some(_), Some(_), None] = [(); 4].map(|()| parts.next()) else {
+        return false;
+    };
+    let header = URL_SAFE_NO_PAD.decode(header).unwrap_or_default();
+    str::from_utf8(&header).is_ok_and(|it| it.contains("\"alg\""))
 }
 
 /// Decodes Windows-1252. It differs from Latin-1 only where that has control characters, which no name or password contains.

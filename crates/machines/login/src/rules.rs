@@ -1,5 +1,6 @@
-//! Evaluates ACL rules. A check costs a few hash lookups, regardless of the number of rules.
+//! Evaluates ACL rules. A check costs a few hash lookups for the user and for each role, regardless of the number of rules.
 
+mod personal;
 mod search;
 
 use std::borrow::Cow;
@@ -9,11 +10,14 @@ use std::fmt;
 use model::TopicName;
 use wire::mqtt::Filter;
 
+use self::personal::ResourceRules;
+pub(crate) use self::personal::example_of;
+pub use self::personal::needs_issuer_version;
 use crate::Operation::{
     Admin, All, Alter, AlterConfigs, Create, Describe, DescribeConfigs, IdempotentWrite, Read,
     Write,
 };
-use crate::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Pattern};
+use crate::{ANONYMOUS, AclEntry, Effect, Operation, Pattern, Subject};
 
 /// The concrete resource of a request. Its name is never a pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,9 +37,9 @@ struct Rights {
     has_allowance: bool,
     has_denial: bool,
     cluster: Verdict,
-    topics: NameIndex,
-    groups: NameIndex,
-    transactional_ids: NameIndex,
+    topics: ResourceRules,
+    groups: ResourceRules,
+    transactional_ids: ResourceRules,
     mqtt: Vec<(Filter, Operation, Effect)>,
 }
 
@@ -85,31 +89,41 @@ impl Rules {
         Self(index)
     }
 
-    /// Returns whether a rule allows this and none denies it. `None` is a client that has not logged in.
+    /// Returns whether a rule allows this and none denies it.
     #[must_use]
-    pub fn allow(&self, user: Option<&str>, operation: Operation, resource: Resource<'_>) -> bool {
-        let verdict = self.verdict_on(user, operation, resource);
+    pub fn allow(
+        &self,
+        subject: Subject<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        let verdict = self.verdict_on(subject, operation, resource);
         verdict.allowed & !verdict.denied & bit(operation) != 0
     }
 
     #[must_use]
-    pub fn deny(&self, user: Option<&str>, operation: Operation, resource: Resource<'_>) -> bool {
-        self.verdict_on(user, operation, resource).denied & bit(operation) != 0
+    pub fn deny(&self, subject: Subject<'_>, operation: Operation, resource: Resource<'_>) -> bool {
+        self.verdict_on(subject, operation, resource).denied & bit(operation) != 0
     }
 
     /// Returns the filters of the MQTT rules with this effect that apply to a user, with `{user}` replaced. If the name
     /// cannot be one literal level, or there is no user, an allowance with `{user}` is omitted and a denial gets `+`.
     pub fn mqtt_filters(
         &self,
-        user: Option<&str>,
+        subject: Subject<'_>,
         operation: Operation,
         effect: Effect,
     ) -> Vec<Filter> {
-        let rules = self.rights_of(user).flat_map(|rights| &rights.mqtt);
+        let rules = self.rights_of(subject).flat_map(|rights| &rights.mqtt);
         rules
             .filter(|(_, named, its)| *its == effect && covered_by(*named) & bit(operation) != 0)
-            .filter_map(|(pattern, ..)| crate::mqtt::filter_for(pattern, user, effect))
+            .filter_map(|(pattern, ..)| crate::mqtt::filter_for(pattern, subject.user(), effect))
             .collect()
+    }
+
+    /// Returns whether any rule has this principal.
+    pub fn name(&self, principal: &str) -> bool {
+        self.0.contains_key(principal)
     }
 
     /// Returns whether any `allow` rule applies to clients that have not logged in.
@@ -122,30 +136,32 @@ impl Rules {
     /// Returns the combined verdict for an operation. A `create` rule on the cluster applies to every topic.
     fn verdict_on(
         &self,
-        user: Option<&str>,
+        subject: Subject<'_>,
         operation: Operation,
         resource: Resource<'_>,
     ) -> Verdict {
-        let verdict = self.verdict(user, resource);
+        let verdict = self.verdict(subject, resource);
         match operation {
-            Create => verdict.and(self.verdict(user, Resource::Cluster)),
+            Create => verdict.and(self.verdict(subject, Resource::Cluster)),
             _ => verdict,
         }
     }
 
-    fn verdict(&self, user: Option<&str>, resource: Resource<'_>) -> Verdict {
-        let verdicts = self.rights_of(user).map(|rights| match resource {
-            Resource::Cluster => rights.cluster,
-            Resource::Topic(name) => rights.topics.verdict(name.as_str()),
-            Resource::Group(name) => rights.groups.verdict(name),
-            Resource::TransactionalId(id) => rights.transactional_ids.verdict(id),
+    fn verdict(&self, subject: Subject<'_>, resource: Resource<'_>) -> Verdict {
+        let verdicts = self.rights_of(subject).map(|rights| {
+            let (rules, name) = match resource {
+                Resource::Cluster => return rights.cluster,
+                Resource::Topic(name) => (&rights.topics, name.as_str()),
+                Resource::Group(name) => (&rights.groups, name),
+                Resource::TransactionalId(id) => (&rights.transactional_ids, id),
+            };
+            rules.verdict(subject.user(), name, NameIndex::verdict)
         });
         verdicts.fold(Verdict::default(), Verdict::and)
     }
 
-    fn rights_of(&self, user: Option<&str>) -> impl Iterator<Item = &Rights> {
-        let principals = [user.or(Some(ANONYMOUS)), user.and(Some(EVERYBODY))];
-        principals.into_iter().filter_map(|name| self.0.get(name?))
+    fn rights_of(&self, subject: Subject<'_>) -> impl Iterator<Item = &Rights> {
+        subject.principals().filter_map(|name| self.0.get(name))
     }
 }
 
@@ -365,7 +381,7 @@ pub(crate) mod tests {
                 Pattern::Cluster => Resource::Cluster,
                 Pattern::Mqtt(_) => panic!("{line}"),
             };
-            let user = Some(&*asked.principal).filter(|name| *name != "-");
+            let user = Subject::from(Some(&*asked.principal).filter(|name| *name != "-"));
             let may = rules.allow(user, asked.operation, resource);
             assert_eq!(may, asked.effect == Effect::Allow, "{line}");
             assert!(!Rules::default().allow(user, asked.operation, resource));

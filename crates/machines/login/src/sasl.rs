@@ -1,4 +1,4 @@
-//! The server's side of the SASL mechanisms PLAIN (RFC 4616) and SCRAM (RFC 5802), without channel binding.
+//! The server's side of the SASL mechanisms PLAIN (RFC 4616), OAUTHBEARER (RFC 7628) and SCRAM (RFC 5802), without channel binding.
 //!
 //! ```text
 //! client-first   n,[a=user],n=user,r=client nonce[,extensions]
@@ -66,6 +66,26 @@ impl LoginProof {
             return Err(OTHER_IDENTITY);
         }
         Ok(Self::of_password(user, password))
+    }
+
+    /// Parses the first message of SASL OAUTHBEARER. Only the token names the user, so an authorization id is ignored, as
+    /// extensions are.
+    pub fn of_oauthbearer(message: &[u8]) -> Result<Self, &'static str> {
+        const SYNTAX: &str = "an OAUTHBEARER message must have the form n,,^Aauth=Bearer TOKEN^A^A";
+        let mut parts = text(message)?
+            .strip_suffix("\x01\x01")
+            .ok_or(SYNTAX)?
+            .split('\x01');
+        let has_header = parts
+            .next()
+            .is_some_and(|it| it.starts_with("n,") || it.starts_with("y,"));
+        let value = parts.find_map(|it| it.strip_prefix("auth="));
+        match value.and_then(|it| it.split_once(' ')) {
+            Some((scheme, token)) if has_header && scheme.eq_ignore_ascii_case("bearer") => {
+                Ok(Self::of_token(token.trim()))
+            }
+            _ => Err(SYNTAX),
+        }
     }
 }
 
@@ -329,6 +349,29 @@ mod tests {
             assert!(
                 LoginProof::of_plain(message.as_bytes()).is_err(),
                 "{message:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn oauthbearer_messages_carry_a_token() {
+        const JWT: &str = "eyJhbGciOiJub25lIn0.e30.";
+        let rows = [
+            ("n,,^auth=Bearer JWT^^", true),
+            ("n,a=ann,^host=h^auth=bearer  JWT^k=v^^", true),
+            ("n,,^auth=Bearer JWT^", false),
+            ("n,,^auth=Basic JWT^^", false),
+            ("p=tls,,^auth=Bearer JWT^^", false),
+            ("n,,^^", false),
+            ("^", false),
+        ];
+        for (message, is_valid) in rows {
+            let bytes = message.replace('^', "\x01").replace("JWT", JWT);
+            let expected = is_valid.then(|| LoginProof::Jwt(JWT.to_owned().into()));
+            assert_eq!(
+                LoginProof::of_oauthbearer(bytes.as_bytes()).ok(),
+                expected,
+                "{message}"
             );
         }
     }

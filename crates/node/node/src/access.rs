@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use broker::{Client, LoginOptions, UserChanges};
+use broker::{Broker, Client, LoginOptions, UserChanges};
 use files::data_directory::ADMIN_TOKEN;
 use login::{Secret, Token};
 use model::Clock as _;
@@ -12,6 +12,7 @@ use tls::ServerTls;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::issuers::HttpKeyFetcher;
 use crate::plan::AccessPlan;
 
 /// Interval between certificate checks, and between attempts to add the first user.
@@ -22,14 +23,15 @@ impl AccessPlan {
     pub(crate) fn spawn_tasks(
         &mut self,
         tasks: &mut JoinSet<()>,
-        client: &Client,
+        broker: &Broker,
         clock: SystemClock,
     ) {
+        tasks.spawn(broker.follow_issuers(HttpKeyFetcher));
         if let Some(tls) = &self.tls {
             tasks.spawn(watch_certificates(tls.server.clone(), clock));
         }
         if let Some(user) = self.first_user.take() {
-            tasks.spawn(add_first_user(client.clone(), user));
+            tasks.spawn(add_first_user(Client::clone(broker), user));
         }
     }
 

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Resolves host names with `peer::names`, so that a slow DNS server blocks no other work.
 #[derive(Debug)]
-struct NodeResolver;
+pub(crate) struct NodeResolver;
 
 impl Resolve for NodeResolver {
     fn resolve(&self, name: Name) -> Resolving {

@@ -17,6 +17,7 @@ mod extra_ports;
 mod fixtures;
 pub mod former;
 mod identity;
+mod issuers;
 mod join;
 mod kafka;
 pub mod listen;

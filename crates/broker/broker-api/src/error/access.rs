@@ -30,6 +30,8 @@ pub enum AccessError {
     UnknownToken { name: String },
     #[error("the user has a token '{name}' already; revoke it, or choose another name")]
     TokenExists { name: String },
+    #[error("there is no issuer '{name}'; list them with `hark issuer list`")]
+    UnknownIssuer { name: String },
     #[error("there is no such rule; list them with `hark acl list`")]
     UnknownRule,
     #[error("{0} (the limit is fixed)")]
@@ -51,6 +53,7 @@ codes!(AccessError {
     Self::LastUser => LastUser;
     Self::UnknownToken { .. } => UnknownToken;
     Self::TokenExists { .. } => TokenExists;
+    Self::UnknownIssuer { .. } => UnknownIssuer;
     Self::UnknownRule => UnknownRule;
     Self::Limit(_) => LimitReached;
     Self::Unavailable(_) => ClusterUnavailable;

@@ -42,6 +42,12 @@ pub enum LoginError {
     /// The explanation from [`login::LoginProof::Malformed`].
     #[error("{0}")]
     Malformed(&'static str),
+    #[error("{0}")]
+    InvalidJwt(&'static str),
+    #[error(
+        "the login has ended: the token's issuer was changed or deleted, or has withdrawn its key"
+    )]
+    IssuerChanged,
     #[error("the login has ended: the certificate has expired")]
     CertificateExpired,
     #[error("the login has ended: the token has expired")]

@@ -33,6 +33,10 @@ pub enum Outage {
     SubscriptionsNotLoaded,
     #[error("the disk does not answer")]
     DiskTimeout,
+    #[error(
+        "the JWT's 'kid' names no known key of its issuer, and this node cannot fetch the issuer's keys"
+    )]
+    IssuerUnreachable,
 
     // The Raft group that replicates the catalog.
     #[error("{NO_MAJORITY}")]

@@ -166,7 +166,7 @@ impl<'a> Client {
         self.log(change, &rule.principal, what);
     }
 
-    fn log(&self, change: &str, user: &str, what: impl Display) {
+    pub(super) fn log(&self, change: &str, user: &str, what: impl Display) {
         let by = self.caller().principal.user();
         let client = self
             .caller()

@@ -18,7 +18,7 @@ use broker_api::{
 };
 use broker_partitions::topic::Topic;
 use futures_util::future::BoxFuture;
-use login::{AclEntry, EVERYBODY, LoginProof, ScramExchange, ScramMechanism, ScramStart};
+use login::{AclEntry, LoginProof, ScramExchange, ScramMechanism, ScramStart};
 use model::TopicName;
 use wire::cursor::Cursor;
 
@@ -164,7 +164,8 @@ impl Client {
             Err(denied) => {
                 self.has_all_rights()?;
                 let rules = self.services.access.rules(&self.services.node.catalog());
-                let writes = rules.allow_some_topic(self.caller.principal.user(), Operation::Write);
+                let writes =
+                    rules.allow_some_topic(self.caller.principal.subject(), Operation::Write);
                 writes.then_some(&self.services).ok_or(denied)
             }
             authorized => authorized,
@@ -173,7 +174,7 @@ impl Client {
 
     pub(super) fn may_on_every_topic(&self, operation: Operation) -> Result<bool, AccessDenied> {
         let rules = || self.services.access.rules(&self.services.node.catalog());
-        let user = self.caller.principal.user();
+        let user = self.caller.principal.subject();
         // The default topic can hold any MQTT name.
         let may_on_names = |it: TopicName| self.check_all_keys(operation, &it).is_ok();
         Ok(self.has_all_rights()?
@@ -367,10 +368,8 @@ impl Client {
     /// Returns all rules, or only those that apply to the caller if the caller may not manage rules.
     pub fn rules(&self) -> Vec<AclEntry> {
         let sees_all = self.may(Operation::Alter, Resource::Cluster);
-        let applies = |rule: &&AclEntry| match self.caller.principal.user() {
-            Some(user) => rule.principal == user || rule.principal == EVERYBODY,
-            None => rule.principal == login::ANONYMOUS,
-        };
+        let own = Vec::from_iter(self.caller.principal.subject().principals());
+        let applies = |rule: &&AclEntry| own.contains(&rule.principal.as_str());
         let catalog = self.services.node.catalog();
         let visible = catalog.acls().filter(|rule| sees_all || applies(rule));
         visible.cloned().collect()

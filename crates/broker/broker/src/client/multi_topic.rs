@@ -13,6 +13,9 @@ use super::Operation::Read;
 use super::Resource::{Group, Topic};
 use super::{Call, Client, call};
 
+/// The roles that a durable subscription stores with its user, in the metadata of a commit.
+const STORED_ROLES_BYTES_MAX: usize = model::limits::COMMIT_METADATA_BYTES_MAX * 3 / 4;
+
 impl Client {
     pub fn poll_topics(
         &self,
@@ -84,8 +87,17 @@ impl Client {
     }
 
     fn patterns_in(&self, topics: &TopicSet) -> Result<Option<Patterns>, AccessDenied> {
-        let user = self.caller().principal.user().unwrap_or(login::ANONYMOUS);
-        let reader = (!self.has_all_rights()?).then(|| user.to_owned());
+        let services = self.authorize_login()?;
+        let reader = (!self.has_all_rights()?).then(|| {
+            let rules = services.access.rules(&services.node.catalog());
+            let mut bytes = 0;
+            self.caller().principal.subject().text(|role| {
+                rules.name(role) && {
+                    bytes += role.len() + 1;
+                    bytes <= STORED_ROLES_BYTES_MAX
+                }
+            })
+        });
         Ok(topics.only_patterns().map(|set| Patterns { set, reader }))
     }
 

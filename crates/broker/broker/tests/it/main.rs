@@ -34,6 +34,7 @@ mod idempotence;
 mod ids;
 mod importing;
 mod interest;
+mod issuers;
 mod listeners;
 mod lists;
 mod load;

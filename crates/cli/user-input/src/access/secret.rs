@@ -5,14 +5,14 @@ use std::io::{IsTerminal as _, Read, stdin};
 use std::path::Path;
 
 use http_api::SecretText;
-use model::limits::PASSWORD_BYTES_MAX;
+use model::limits::JWT_BYTES_MAX;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 
 use crate::prompt::{is_interactive, prompt_password};
 
-/// Room for a name and a password in UTF-16.
-const FILE_BYTES_MAX: u64 = 4 * PASSWORD_BYTES_MAX as u64;
+/// Room for the longest token in UTF-16.
+const FILE_BYTES_MAX: u64 = 2 * JWT_BYTES_MAX as u64 + 16;
 
 /// Reads a new password from a file, or prompts for it twice.
 pub fn new_password(file: Option<&Path>) -> Outcome<SecretText> {
@@ -84,7 +84,7 @@ mod tests {
             (b"\n", Err("empty")),
             (b"a\nb\n", Err("more than one line")),
             (b"p\xe4ss", Err("UTF-8")),
-            (&[b'a'; 5000], Err("too long")),
+            (&[b'a'; FILE_BYTES_MAX as usize + 1], Err("too long")),
         ];
         for (bytes, expected) in rows {
             match (one_line(bytes), expected) {

@@ -299,6 +299,13 @@ fn users(schemas: &mut Components) {
         "name": "alice", "admin": false, "has_password": true, "tokens": [token],
     }));
     schemas.add::<UsersAnswer>(&json!({"users": [user]}));
+    schemas.add::<SetIssuerRequest>(&json!({"name": "corp", "iss": "https://login.example.com", "audiences": ["hark"]}));
+    let key = schemas.add::<IssuerKeyAnswer>(&json!({"id": "2026-01", "kind": "RSA"}));
+    let issuer = schemas.add::<IssuerAnswer>(&json!({
+        "name": "corp", "iss": "https://login.example.com", "audiences": ["hark"], "user_claim": "sub", "roles_claim": "roles",
+        "keys_from": "https://login.example.com/.well-known/openid-configuration", "keys": [key], "fetch_error": null,
+    }));
+    schemas.add::<IssuersAnswer>(&json!({"issuers": [issuer]}));
     let acl = schemas.add::<Acl>(&json!({
         "principal": "alice", "effect": "allow", "operation": "read", "resource": "topic", "name": "orders.*",
     }));

@@ -327,6 +327,11 @@ fn users() -> Vec<Operation> {
             .body::<CreateTokenRequest>().status::<TokenAnswer>(201, "The new token, with its secret."),
         op("DELETE /admin/users/{user}/tokens", "revokeToken", "Revoke a token")
             .query::<TokenQuery>().ok::<DeletedAnswer>("The token is revoked."),
+        op("GET /admin/issuers", "listIssuers", "List the issuers of JSON Web Tokens").ok::<IssuersAnswer>("The issuers."),
+        op("POST /admin/issuers", "setIssuer", "Trust an issuer's tokens, or replace its settings")
+            .body::<SetIssuerRequest>().ok::<IssuerAnswer>("The issuer."),
+        op("DELETE /admin/issuers/{issuer}", "deleteIssuer", "Delete an issuer, including the rules for its users and roles")
+            .ok::<DeletedAnswer>("The issuer is deleted."),
         op("GET /admin/acls", "listAcls", "List access rules").ok::<AclsAnswer>("The rules."),
         op("POST /admin/acls", "addAcl", "Add an access rule").body::<Acl>().ok::<Acl>("The added rule.")
             .response_header(WARNING_HEADER, "A reason why the rule will not work as expected. May be repeated."),

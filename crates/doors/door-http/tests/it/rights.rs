@@ -119,6 +119,9 @@ PATCH /admin/users/{user} | {"password":"mine"} | manage other users
 POST /admin/users/{user}/tokens | {"name":"n","expires_in_ms":null} | manage other users
 DELETE /admin/users/{user}/tokens?name=n | | manage other users
 DELETE /admin/users/{user} | | manage other users
+GET /admin/issuers | | manage other users
+POST /admin/issuers | {"name":"corp","iss":"app","audiences":["hark"],"keys":"{}"} | manage other users
+DELETE /admin/issuers/{issuer} | | manage other users
 POST /admin/acls | {"principal":"eve","operation":"all","resource":"cluster"} | manage other users
 DELETE /admin/acls?principal=eve&operation=all&resource=cluster | | manage other users
 "#;
@@ -161,6 +164,7 @@ fn request(node: &Node, route: &str, body: &str) -> Request {
     let (method, path) = route.split_once(' ').unwrap();
     let path = path.replace("{topic}", "t").replace("{group}", "g");
     let path = path.replace("{node}", "0").replace("{user}", "root");
+    let path = path.replace("{issuer}", "corp");
     let request = node.request(method.parse().unwrap(), &path);
     match body {
         "BATCH" => {

@@ -150,7 +150,7 @@ fn fixed() -> Vec<Row> {
         (
             "sasl.enabled.mechanisms",
             Kind::Text,
-            "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512".to_owned(),
+            "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER".to_owned(),
         ),
         ("log.cleaner.enable", Kind::Boolean, true.to_string()),
     ]

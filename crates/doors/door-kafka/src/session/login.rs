@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use super::Session;
 use crate::error::{Close, KafkaError};
-use crate::limits::SASL_MESSAGE_BYTES_MAX;
+use crate::limits::{SASL_MESSAGE_BYTES_MAX, TOKEN_MESSAGE_BYTES_MAX};
 
 const LOGIN_APIS: [ApiKey; 3] = [
     ApiKey::ApiVersions,
@@ -27,11 +27,14 @@ const LOGIN_APIS: [ApiKey; 3] = [
 ];
 /// The requests with which a client may end its own login. It still gets their response.
 const ACCESS_APIS: [ApiKey; 2] = [ApiKey::DeleteAcls, ApiKey::AlterUserScramCredentials];
+/// The challenge with which OAUTHBEARER announces a refusal (RFC 7628, section 3.2.2).
+const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Mechanism {
     Plain,
     Scram(ScramMechanism),
+    OauthBearer,
 }
 
 #[derive(Debug, Default)]
@@ -49,6 +52,8 @@ enum Step {
     Idle,
     AwaitsFirst(Mechanism),
     AwaitsProof(Box<ScramExchange>),
+    /// The client must answer [`INVALID_TOKEN`] before it gets the error.
+    AwaitsAcknowledgement(Failure),
     /// The connection closes after the response that reports the failure.
     Failed(Failure),
 }
@@ -63,16 +68,18 @@ pub(crate) enum Failure {
 }
 
 impl Mechanism {
-    pub(crate) const ALL: [Self; 3] = [
+    pub(crate) const ALL: [Self; 4] = [
         Self::Plain,
         Self::Scram(ScramMechanism::Sha256),
         Self::Scram(ScramMechanism::Sha512),
+        Self::OauthBearer,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
             Self::Scram(mechanism) => mechanism.name(),
+            Self::OauthBearer => "OAUTHBEARER",
         }
     }
 }
@@ -170,7 +177,7 @@ impl Session {
             }
             (Step::Idle, None) => KafkaError::new(
                 ResponseError::UnsupportedSaslMechanism,
-                "the SASL mechanism is not supported; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
+                "the SASL mechanism is not supported; use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER",
             ),
             _ => illegal_state("a second SaslHandshake request came during a login"),
         };
@@ -181,7 +188,7 @@ impl Session {
     /// Returns true if the next frame is a SASL message without a Kafka header.
     pub(crate) fn expects_raw_sasl(&self) -> bool {
         let login = self.login.lock();
-        login.is_raw && matches!(login.step, Step::AwaitsFirst(_) | Step::AwaitsProof(_))
+        login.is_raw && !matches!(login.step, Step::Idle | Step::Failed(_))
     }
 
     /// Handles the client's next SASL message, and returns the server's.
@@ -200,7 +207,11 @@ impl Session {
     }
 
     async fn next_step(&self, step: Step, message: &[u8]) -> Result<(Step, String), Failure> {
-        if message.len() > SASL_MESSAGE_BYTES_MAX {
+        let bytes_max = match step {
+            Step::AwaitsFirst(Mechanism::Plain | Mechanism::OauthBearer) => TOKEN_MESSAGE_BYTES_MAX,
+            _ => SASL_MESSAGE_BYTES_MAX,
+        };
+        if message.len() > bytes_max {
             return self.parsed(Err("the SASL message is too long")).await;
         }
         match step {
@@ -215,6 +226,17 @@ impl Session {
                 let challenge = exchange.challenge().to_owned();
                 Ok((Step::AwaitsProof(Box::new(exchange)), challenge))
             }
+            Step::AwaitsFirst(Mechanism::OauthBearer) => {
+                let proof = self.parsed(LoginProof::of_oauthbearer(message)).await?;
+                match self.log_in(proof).await {
+                    Err(failure @ (Failure::Rejected(_) | Failure::Refused(_))) => Ok((
+                        Step::AwaitsAcknowledgement(failure),
+                        INVALID_TOKEN.to_owned(),
+                    )),
+                    outcome => outcome.map(|()| (Step::Idle, String::new())),
+                }
+            }
+            Step::AwaitsAcknowledgement(failure) => Err(failure),
             Step::AwaitsProof(exchange) => {
                 let proof = self.parsed(exchange.proof(message)).await?;
                 self.log_in(LoginProof::Scram(Box::new(proof.clone())))

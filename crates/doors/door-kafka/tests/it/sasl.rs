@@ -19,6 +19,7 @@ use crate::server::{Connection, Server, text};
 pub(crate) const PLAIN: &str = "PLAIN";
 pub(crate) const SHA_256: &str = "SCRAM-SHA-256";
 pub(crate) const SHA_512: &str = "SCRAM-SHA-512";
+pub(crate) const OAUTHBEARER: &str = "OAUTHBEARER";
 pub(crate) const PASSWORD: &str = "correct horse";
 pub(crate) const FAILED: i16 = 58;
 
@@ -69,7 +70,10 @@ impl Connection {
     pub(crate) async fn handshake(&mut self, version: i16, mechanism: &str) -> i16 {
         let request = SaslHandshakeRequest::default().with_mechanism(text(mechanism));
         let response = self.call(version, &request).await;
-        assert_eq!(response.mechanisms, [PLAIN, SHA_256, SHA_512].map(text));
+        assert_eq!(
+            response.mechanisms,
+            [PLAIN, SHA_256, SHA_512, OAUTHBEARER].map(text)
+        );
         response.error_code
     }
 

@@ -205,6 +205,7 @@ fn proof(user: Option<&ByteString>, password: Option<&Bytes>) -> Option<LoginPro
     {
         Some(Ok(password)) => Some(LoginProof::of_password(user, password)),
         Some(Err(_)) => Some(LoginProof::Malformed("a password is UTF-8 text")),
+        None if login::is_jwt(user) => Some(LoginProof::of_token(user)),
         None => Token::parse(user).map(LoginProof::Token),
     }
 }

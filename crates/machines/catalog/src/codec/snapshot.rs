@@ -11,16 +11,16 @@ use sorted::SortedSet;
 use wire::codec::{Coded, DecodeError};
 
 use super::{
-    Compact, FORMAT_COMPACTION, FORMAT_CONFINEMENT, FORMAT_DENSE_OFFSETS, FORMAT_MIN_ISR,
-    FORMAT_PROPERTIES, FORMAT_REPLICATION, FORMAT_ROLLBACK, FORMAT_SIGNING, FORMAT_SUCCESSIONS,
-    Reader, VERSION, Writer,
+    Compact, FORMAT_COMPACTION, FORMAT_CONFINEMENT, FORMAT_DENSE_OFFSETS, FORMAT_ISSUERS,
+    FORMAT_MIN_ISR, FORMAT_PROPERTIES, FORMAT_REPLICATION, FORMAT_ROLLBACK, FORMAT_SIGNING,
+    FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
 };
 use crate::load::Loads;
 use crate::properties::PropertyTable;
 use crate::touched::RecentChanges;
 use crate::{
-    Catalog, Map, Node, PartitionState, Properties, ReplicationSettings, Set, SuccessorLink, Topic,
-    User,
+    Catalog, Issuer, Map, Node, PartitionState, Properties, ReplicationSettings, Set,
+    SuccessorLink, Topic, User,
 };
 
 impl Coded<Compact> for Catalog {
@@ -66,6 +66,7 @@ impl Coded<Compact> for Catalog {
             },
             user_bytes: 0,
             acls: Arc::new(read_set(from)?.collect()),
+            issuers: Map::default(),
             version: 0,
             copies: Map::default(),
             successions: Map::default(),
@@ -104,7 +105,9 @@ impl Catalog {
     /// Returns the oldest format that can represent this catalog, so that older releases can read it as long as
     /// possible.
     pub(super) fn format(&self) -> u8 {
-        if !self.confinements.is_empty() {
+        if !self.issuers.is_empty() {
+            FORMAT_ISSUERS
+        } else if !self.confinements.is_empty() {
             FORMAT_CONFINEMENT
         } else if !self.jumps.is_empty() {
             FORMAT_DENSE_OFFSETS
@@ -165,6 +168,9 @@ impl Catalog {
                 to.put(node).put(topics);
             }
         }
+        if format >= FORMAT_ISSUERS {
+            to.list(self.issuers.values());
+        }
     }
 
     pub(super) fn read_additions(
@@ -207,6 +213,10 @@ impl Catalog {
         }
         if format >= FORMAT_CONFINEMENT {
             self.confinements = read_map(from)?.collect();
+        }
+        if format >= FORMAT_ISSUERS {
+            let issuers = ascending(from, |issuer: &Arc<Issuer>| &issuer.name)?;
+            self.issuers = issuers.map(|it| (it.name.as_str().into(), it)).collect();
         }
         let is_explicit = |(id, settings): (&TopicId, &ReplicationSettings)| {
             self.topics_by_id.contains_key(id) && *settings != ReplicationSettings::default()

@@ -11,9 +11,10 @@ use wire::coded;
 use super::{Compact, Reader, Writer};
 use crate::{
     AclEntry, Addresses, AuthorizationBasis, Command, CommandOutcome, Effect, ExceededLimit,
-    FinalOffset, GuardedCommand, Node, NodeState, Operation, PartitionChange, PartitionState,
-    RaftId, Refusal, Registration, ReplicationChanges, ReplicationSettings, Resource, Rollback,
-    SuccessorLink, Topic, TopicChanges, TopicDefinition, TopicSettings, TopicUpdate, User,
+    FinalOffset, GuardedCommand, Issuer, IssuerKey, IssuerSettings, KeyMaterial, KeySource, Node,
+    NodeState, Operation, PartitionChange, PartitionState, RaftId, Refusal, Registration,
+    ReplicationChanges, ReplicationSettings, Resource, Rollback, SuccessorLink, Topic,
+    TopicChanges, TopicDefinition, TopicSettings, TopicUpdate, User,
 };
 
 coded! { Compact:
@@ -52,13 +53,15 @@ coded! { Compact:
         32 => MarkRolledBack(rollback),
         33 => ClosePartitions { topic, ends },
         34 => JumpOffsets { topic, partitions },
+        38 => SwapIssuer { issuer, before },
+        39 => RemoveIssuer { name },
         40 => ConfineNode { id, topics },
     }
     struct FinalOffset { partition, leader_epoch, end, is_proven }
     struct Rollback { at, node, incarnation }
     struct TopicDefinition { id, name, places, mode, created, settings, replication, is_compacted, properties }
     struct TopicUpdate { id, settings, replication, is_compacted, properties }
-    enum AuthorizationBasis { 0 => Open, 1 => Anonymous, 2 => Account(user), 3 => AccountAndRules(user) }
+    enum AuthorizationBasis { 0 => Open, 1 => Anonymous, 2 => Account(user), 3 => AccountAndRules(user), 4 => Issuer(name) }
     struct SuccessorLink { next, since, partitions, ends }
     struct PartitionChange { partition, expected_epoch, replicas, isr, leader }
     struct Registration { id, site, storage, boot, known_boots, addresses, rack, holder_is_alive, at }
@@ -79,6 +82,11 @@ coded! { Compact:
     }
     enum Resource { 0 => Cluster, 1 => Topic(name), 2 => Group(name), 3 => TransactionalId(name), 4 => Mqtt(filter) }
     enum Effect { 0 => Allow, 1 => Deny }
+    struct Issuer { name, settings, keys }
+    struct IssuerSettings { identifier, audiences, user_claim, roles_claim, key_source }
+    enum KeySource { 0 => Fixed, 1 => Discovery, 2 => Url(url) }
+    struct IssuerKey { id, algorithm, material }
+    enum KeyMaterial { 0 => Rsa { modulus, exponent }, 1 => P256(point), 2 => P384(point), 3 => Ed25519(point) }
     enum CommandOutcome {
         0 => Done,
         1 => Registered { cluster, id, raft_id, slot, incarnation },

@@ -227,6 +227,8 @@ impl EdgeRights<'_> {
             | Command::DeleteUser { .. }
             | Command::SwapUser { .. }
             | Command::RemoveUser { .. }
+            | Command::SwapIssuer { .. }
+            | Command::RemoveIssuer { .. }
             | Command::PutAcl(_)
             | Command::DeleteAcl(_) => Err(EdgeRefusal::HubOnly),
         }

@@ -16,6 +16,7 @@ mod encryption;
 mod failed_topics;
 mod guard;
 mod identity;
+mod issuers;
 mod loss;
 mod mqtt;
 mod nodes;

@@ -2,62 +2,84 @@
 
 use model::TopicName;
 
-use super::{Resource, Rules, Verdict, bit};
-use crate::Operation;
+use super::{NameIndex, Resource, Rules, Verdict, bit};
+use crate::{Operation, Subject};
 
 const NAME_CHARACTERS: &str = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
 
 impl Rules {
     /// Returns whether some valid name exists for which [`allow`](Self::allow) is true.
     #[must_use]
-    pub fn allow_some_topic(&self, user: Option<&str>, operation: Operation) -> bool {
-        let indexes = || self.rights_of(user).map(|rights| &rights.topics);
-        let mut exact = indexes().flat_map(|index| index.exact.keys());
-        let prefixes = indexes().flat_map(|index| index.prefixes.keys());
-        let mut prefixes = prefixes.map(String::as_str).chain([""]);
-        exact.any(|name| self.allow_name(user, operation, name))
-            || prefixes.any(|prefix| self.allow_extension(user, operation, prefix))
+    pub fn allow_some_topic(&self, subject: Subject<'_>, operation: Operation) -> bool {
+        let allows = |(start, index): &(String, &NameIndex)| {
+            let mut exact = index.exact.keys().map(|it| format!("{start}{it}"));
+            let mut prefixes = index.prefixes.keys().map(|it| format!("{start}{it}"));
+            exact.any(|name| self.allow_name(subject, operation, &name))
+                || prefixes.any(|prefix| self.allow_extension(subject, operation, &prefix))
+        };
+        self.topic_indexes(subject).iter().any(allows)
+            || self.allow_extension(subject, operation, "")
     }
 
     /// Returns whether a rule allows the operation on `*`, and none denies it on any topic.
     #[must_use]
-    pub fn allow_every_topic(&self, user: Option<&str>, operation: Operation) -> bool {
-        let indexes = || self.rights_of(user).map(|rights| &rights.topics);
-        let mut verdicts = indexes().flat_map(|it| it.exact.values().chain(it.prefixes.values()));
-        indexes().any(|index| index.prefix_verdict("").allowed & bit(operation) != 0)
-            && verdicts.all(|verdict| verdict.denied & bit(operation) == 0)
+    pub fn allow_every_topic(&self, subject: Subject<'_>, operation: Operation) -> bool {
+        let (indexes, mut all) = (self.topic_indexes(subject), self.rights_of(subject));
+        let verdicts = indexes
+            .iter()
+            .map(|(_, it)| it.exact.values().chain(it.prefixes.values()));
+        all.any(|it| it.topics.common.prefix_verdict("").allowed & bit(operation) != 0)
+            && verdicts
+                .flatten()
+                .all(|verdict| verdict.denied & bit(operation) == 0)
     }
 
     /// Returns whether a rule that names the topic without a wildcard allows the operation. Ignores denials.
     pub(crate) fn allow_by_name(
         &self,
-        user: Option<&str>,
+        subject: Subject<'_>,
         operation: Operation,
         topic: &TopicName,
     ) -> bool {
-        let rights = self.rights_of(user);
-        let mut exact = rights.filter_map(|it| it.topics.exact.get(topic.as_str()));
-        exact.any(|verdict| verdict.allowed & bit(operation) != 0)
+        let exact =
+            |index: &NameIndex, name: &str| index.exact.get(name).copied().unwrap_or_default();
+        let mut rights = self.rights_of(subject);
+        rights.any(|it| {
+            it.topics
+                .verdict(subject.user(), topic.as_str(), exact)
+                .allowed
+                & bit(operation)
+                != 0
+        })
     }
 
     /// Returns whether any denial applies to a user. Without one, [`allow`](Self::allow) decides about a whole resource.
     #[must_use]
-    pub fn has_denials(&self, user: Option<&str>) -> bool {
-        self.rights_of(user).any(|rights| rights.has_denial)
+    pub fn has_denials(&self, subject: Subject<'_>) -> bool {
+        self.rights_of(subject).any(|rights| rights.has_denial)
     }
 
-    fn allow_name(&self, user: Option<&str>, operation: Operation, name: &str) -> bool {
-        user_topic(name).is_some_and(|name| self.allow(user, operation, Resource::Topic(&name)))
+    fn topic_indexes(&self, subject: Subject<'_>) -> Vec<(String, &NameIndex)> {
+        let rights = self.rights_of(subject);
+        rights
+            .flat_map(|it| it.topics.indexes(subject.user()))
+            .collect()
+    }
+
+    fn allow_name(&self, subject: Subject<'_>, operation: Operation, name: &str) -> bool {
+        user_topic(name).is_some_and(|name| self.allow(subject, operation, Resource::Topic(&name)))
     }
 
     /// Searches the names that start with `prefix`. It descends only past a name that an exact rule denies, which bounds
     /// the search.
-    fn allow_extension(&self, user: Option<&str>, operation: Operation, prefix: &str) -> bool {
+    fn allow_extension(&self, subject: Subject<'_>, operation: Operation, prefix: &str) -> bool {
         if !matches!(prefix, "" | "." | "..") && user_topic(prefix).is_none() {
             return false;
         }
-        let verdicts = self.rights_of(user).map(|rights| {
-            let verdict = rights.topics.prefix_verdict(prefix);
+        let verdicts = self.rights_of(subject).map(|rights| {
+            let verdict = rights
+                .topics
+                .verdict(subject.user(), prefix, NameIndex::prefix_verdict);
             match operation {
                 Operation::Create => verdict.and(rights.cluster),
                 _ => verdict,
@@ -68,8 +90,8 @@ impl Rules {
             return false;
         }
         let mut longer = NAME_CHARACTERS.chars().map(|it| format!("{prefix}{it}"));
-        self.allow_name(user, operation, prefix)
-            || longer.any(|prefix| self.allow_extension(user, operation, &prefix))
+        self.allow_name(subject, operation, prefix)
+            || longer.any(|prefix| self.allow_extension(subject, operation, &prefix))
     }
 }
 
@@ -85,7 +107,7 @@ mod tests {
 
     fn may_create(rules: &str) -> bool {
         let rules = Vec::from_iter(rules.split(';').map(rule));
-        Rules::new(&rules).allow_some_topic(Some("ann"), Operation::Create)
+        Rules::new(&rules).allow_some_topic(Subject::parse("ann"), Operation::Create)
     }
 
     #[test]
@@ -122,7 +144,7 @@ mod tests {
         ];
         for (text, expected) in cases {
             let rules = Rules::new(&Vec::from_iter(text.split(';').map(rule)));
-            let is_allowed = rules.allow_every_topic(Some("ann"), Operation::Read);
+            let is_allowed = rules.allow_every_topic(Subject::parse("ann"), Operation::Read);
             assert_eq!(is_allowed, expected, "{text}");
         }
     }

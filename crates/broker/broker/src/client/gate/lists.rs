@@ -133,7 +133,7 @@ impl Client {
 
     /// Returns whether there is a name under which the caller may create a topic.
     pub fn can_create_topics(&self) -> Result<bool, AccessDenied> {
-        let user = self.caller.principal.user();
+        let user = self.caller.principal.subject();
         let rules = || self.services.access.rules(&self.services.node.catalog());
         Ok(self.has_all_rights()? || rules().allow_some_topic(user, Create))
     }

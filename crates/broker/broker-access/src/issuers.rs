@@ -1,0 +1,286 @@
+//! Manages the issuers of JSON Web Tokens, and keeps their keys current. See `docs/decisions/2027-01-02-jwt.md`.
+//!
+//! A node that fetches changed keys uses them at once. A hub also proposes them, so that they survive a restart and reach
+//! nodes that cannot ask the issuer.
+
+use std::collections::HashMap;
+use std::fmt::Debug;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use broker_api::environment::ProposeError;
+use broker_api::error::{AccessError, Outage};
+use catalog::{Command, Issuer, IssuerKey, IssuerSettings, KeySource, Refusal, VERSION_OF_ISSUERS};
+use futures_util::future::BoxFuture;
+use login::ValidationError;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::{AccessControl, Permit};
+
+/// The interval of regular fetches, which find the keys that an issuer has withdrawn.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
+/// The shortest interval between two fetches for one issuer. Anybody can cause one, with a token that names an unknown key.
+const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+type Keys = Vec<Arc<IssuerKey>>;
+
+/// The HTTP client for issuers.
+pub trait KeyFetcher: Debug + Send + Sync {
+    /// Returns the body of a successful GET, which must not exceed `bytes_max`.
+    fn get<'a>(&'a self, url: &'a str, bytes_max: usize) -> BoxFuture<'a, Result<Vec<u8>, String>>;
+}
+
+#[derive(Debug, Clone)]
+pub struct IssuerDescription {
+    pub issuer: Arc<Issuer>,
+    /// The reason why this node's last fetch of the keys failed.
+    pub fetch_error: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Fetches {
+    fetcher: OnceLock<Box<dyn KeyFetcher>>,
+    by_issuer: Mutex<HashMap<String, IssuerFetches>>,
+}
+
+#[derive(Debug, Default)]
+struct IssuerFetches {
+    /// The start of the last fetch. Locked until the next one has ended.
+    started: Arc<tokio::sync::Mutex<Option<Instant>>>,
+    /// The catalog's entry at the last fetch. `keys` and `error` apply only while that is unchanged.
+    base: Option<Arc<Issuer>>,
+    /// The fetched keys that the entry lacks.
+    keys: Keys,
+    error: Option<String>,
+}
+
+impl Fetches {
+    /// Returns the issuer's keys in the catalog, and those that this node has fetched since.
+    pub(super) fn keys_of(&self, issuer: &Arc<Issuer>) -> Keys {
+        let fetched = self.read(issuer, |it| Some(it.keys.clone()));
+        [issuer.keys.clone(), fetched.unwrap_or_default()].concat()
+    }
+
+    pub(super) fn error_of(&self, issuer: &Arc<Issuer>) -> Option<String> {
+        self.read(issuer, |it| it.error.clone())
+    }
+
+    fn read<T>(&self, issuer: &Arc<Issuer>, read: fn(&IssuerFetches) -> Option<T>) -> Option<T> {
+        let all = self.by_issuer.lock();
+        let fetches = all.get(&issuer.name);
+        read(fetches.filter(|it| it.base.as_ref() == Some(issuer))?)
+    }
+
+    /// Records the outcome of a fetch. A failure keeps the keys of the last success.
+    fn record(&self, issuer: &Arc<Issuer>, outcome: &Result<Keys, String>) {
+        let mut all = self.by_issuer.lock();
+        let fetches = all.entry(issuer.name.clone()).or_default();
+        if fetches.base.replace(Arc::clone(issuer)).as_ref() != Some(issuer) {
+            fetches.keys.clear();
+        }
+        match outcome {
+            Ok(keys) => {
+                fetches.keys.clone_from(keys);
+                fetches.keys.retain(|key| !issuer.keys.contains(key));
+            }
+            Err(error) if fetches.error.is_none() => {
+                tracing::warn!(issuer = %issuer.name, %error, "could not fetch an issuer's keys; the known keys stay in use");
+            }
+            Err(_) => {}
+        }
+        fetches.error = outcome.as_ref().err().cloned();
+    }
+
+    async fn fetch(&self, settings: &IssuerSettings) -> Result<Keys, String> {
+        let url = match &settings.key_source {
+            KeySource::Fixed => return Err("the issuer needs keys, or their URL".to_owned()),
+            KeySource::Url(url) => url.clone(),
+            KeySource::Discovery => {
+                let url = jwt::discovery_url(&settings.identifier);
+                let found = jwt::keys_url(&settings.identifier, &self.get(&url).await?);
+                found.map_err(|why| about(&url, &why))?
+            }
+        };
+        jwt::parse_keys(&self.get(&url).await?).map_err(|why| about(&url, why))
+    }
+
+    async fn get(&self, url: &str) -> Result<Vec<u8>, String> {
+        let fetcher = self.fetcher.get();
+        let fetcher = fetcher.ok_or_else(|| about(url, "this node cannot fetch keys"))?;
+        match timeout(FETCH_TIMEOUT, fetcher.get(url, jwt::KEYS_BYTES_MAX)).await {
+            Ok(body) => body.map_err(|why| about(url, &why)),
+            Err(_) => Err(about(url, "no answer in time")),
+        }
+    }
+}
+
+impl AccessControl {
+    pub fn issuers(&self) -> Vec<IssuerDescription> {
+        let describe = |issuer: &Arc<Issuer>| IssuerDescription {
+            issuer: Arc::clone(issuer),
+            fetch_error: self.fetches.error_of(issuer),
+        };
+        self.node.catalog().issuers().map(describe).collect()
+    }
+
+    /// Adds an issuer, or replaces its settings and keys. `keys` is the text of the keys of [`KeySource::Fixed`].
+    pub async fn set_issuer(
+        &self,
+        name: &str,
+        settings: IssuerSettings,
+        keys: Option<&str>,
+        permit: Permit<'_>,
+    ) -> Result<IssuerDescription, AccessError> {
+        jwt::check_settings(name, &settings)?;
+        self.refresh_catalog().await;
+        permit.check()?;
+        let catalog = self.node.catalog();
+        if !catalog.has_users() {
+            let why = "a cluster without users ignores all logins; add an administrator first, with `hark user add NAME --admin`";
+            return Err(ValidationError(why.to_owned()).into());
+        }
+        let found = match keys {
+            Some(text) => jwt::parse_keys(text.as_bytes()).map_err(str::to_owned),
+            None => self.fetches.fetch(&settings).await,
+        };
+        // Other settings can be changed while the issuer is down.
+        let same_source = catalog.issuer(name).filter(|it| {
+            let present = &it.settings;
+            present.identifier == settings.identifier && present.key_source == settings.key_source
+        });
+        let (keys, fetch_error) = match (found, same_source) {
+            (Ok(keys), _) => (keys, None),
+            (Err(why), Some(present)) if keys.is_none() => (present.keys.clone(), Some(why)),
+            (Err(why), _) => return Err(ValidationError(why).into()),
+        };
+        let issuer = Arc::new(Issuer {
+            name: name.to_owned(),
+            settings,
+            keys,
+        });
+        let known = self.remote.require_version(VERSION_OF_ISSUERS).await;
+        known.map_err(|why| AccessError::Unavailable(Outage::from(why)))?;
+        loop {
+            let catalog = self.catalog_to_change(permit).await?;
+            let command = Command::SwapIssuer {
+                issuer: Arc::clone(&issuer),
+                before: catalog.issuer(name).map(|it| it.fingerprint()),
+            };
+            match self.propose(command, permit).await? {
+                Err(ProposeError::Refused(Refusal::Stale)) => {}
+                swapped => break swapped?,
+            }
+        }
+        Ok(IssuerDescription {
+            issuer,
+            fetch_error,
+        })
+    }
+
+    pub async fn delete_issuer(&self, name: &str, permit: Permit<'_>) -> Result<(), AccessError> {
+        let name = name.to_owned();
+        if self
+            .catalog_to_change(permit)
+            .await?
+            .issuer(&name)
+            .is_none()
+        {
+            return Err(AccessError::UnknownIssuer { name });
+        }
+        Ok(self
+            .propose(Command::RemoveIssuer { name }, permit)
+            .await??)
+    }
+
+    /// Sets the HTTP client, and returns the task that fetches all keys regularly. An edge node gets them from the hubs.
+    pub fn follow_issuers(self: Arc<Self>, fetcher: Box<dyn KeyFetcher>) -> BoxFuture<'static, ()> {
+        self.fetches.fetcher.get_or_init(|| fetcher);
+        Box::pin(async move {
+            loop {
+                sleep(REFRESH_INTERVAL).await;
+                let catalog = self.node.catalog();
+                let is_present = |name: &String| catalog.issuer(name).is_some();
+                (self.fetches.by_issuer.lock()).retain(|name, _| is_present(name));
+                if !self.node.cluster.is_edge() {
+                    let issuers = Vec::from_iter(catalog.issuers().cloned());
+                    for issuer in &issuers {
+                        self.refresh_keys(issuer, &|| false).await;
+                    }
+                }
+            }
+        })
+    }
+
+    /// Waits for a fetch of the issuer's keys that starts after this call, unless an earlier one makes `is_done` true.
+    pub(super) async fn refresh_keys(
+        self: &Arc<Self>,
+        issuer: &Issuer,
+        is_done: &(dyn Fn() -> bool + Sync),
+    ) {
+        if issuer.settings.key_source == KeySource::Fixed {
+            return;
+        }
+        let (asked, name) = (Instant::now(), issuer.name.clone());
+        let started = {
+            let mut all = self.fetches.by_issuer.lock();
+            Arc::clone(&all.entry(name.clone()).or_default().started)
+        };
+        let mut started = started.lock_owned().await;
+        match *started {
+            Some(last) if last > asked || is_done() => return,
+            Some(last) => sleep_until(last + FETCH_INTERVAL_MIN).await,
+            None => {}
+        }
+        *started = Some(Instant::now());
+        // Other logins wait for this fetch, so it continues if this one's client disconnects.
+        let access = Arc::clone(self);
+        let fetch = tokio::spawn(async move {
+            access.update_keys(&name).await;
+            drop(started);
+        });
+        let _ = fetch.await;
+    }
+
+    async fn update_keys(self: Arc<Self>, name: &str) {
+        let Some(issuer) = self.node.catalog().issuer(name).cloned() else {
+            return;
+        };
+        let outcome = self.fetches.fetch(&issuer.settings).await;
+        self.fetches.record(&issuer, &outcome);
+        // Hubs take no keys from an edge node, which a thief could supply.
+        let can_store = self.node.can_propose() && !self.node.cluster.is_edge();
+        if let Some(keys) = outcome.ok().filter(|it| can_store && *it != issuer.keys) {
+            tokio::spawn(self.store_keys(issuer, keys));
+        }
+    }
+
+    /// After a failure, the next fetch tries again.
+    async fn store_keys(self: Arc<Self>, before: Arc<Issuer>, keys: Keys) {
+        let (name, count) = (&before.name, keys.len());
+        let command = Command::SwapIssuer {
+            issuer: Arc::new(Issuer {
+                name: name.clone(),
+                settings: before.settings.clone(),
+                keys,
+            }),
+            before: Some(before.fingerprint()),
+        };
+        match self.propose(command, Permit::Node).await {
+            Ok(Ok(())) => {
+                tracing::info!(issuer = %name, keys = count, "stored an issuer's changed keys")
+            }
+            Ok(Err(ProposeError::Refused(Refusal::Stale))) | Err(_) => {}
+            Ok(Err(error)) => {
+                let error = AccessError::from(error);
+                tracing::warn!(issuer = %name, %error, "could not store an issuer's changed keys");
+            }
+        }
+    }
+}
+
+/// The URL may come from the issuer, so it is truncated.
+fn about(url: &str, why: &str) -> String {
+    format!("{}: {why}", redact::excerpt(url, 160).escape_debug())
+}

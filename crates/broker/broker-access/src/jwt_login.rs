@@ -1,0 +1,154 @@
+//! Logs clients in with JSON Web Tokens. Their users are not stored, and are never administrators.
+
+use std::collections::{HashMap, HashSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use broker_api::error::{AccessError, LoginError, Outage};
+use catalog::{Catalog, Issuer, IssuerKey};
+use jwt::{Jwt, JwtError};
+use login::{Hash, LoginAttempt, LoginProof, Subject, sha256};
+use model::Timestamp;
+
+use super::AccessControl;
+use super::principal::{Identity, Principal};
+
+/// The size of each of the cache's two generations.
+const CACHE_BYTES_MAX: usize = 1 << 20;
+/// The memory of a cached session, without its subject.
+const SESSION_BYTES: usize = 192;
+
+/// A login with a JWT. It stays valid until the token expires, or the issuer's settings change or its key is withdrawn.
+#[derive(Debug)]
+pub(super) struct JwtSession {
+    subject: Arc<str>,
+    pub(super) expires: Timestamp,
+    /// The issuer's catalog entry at the time of the login.
+    pub(super) issuer: Arc<Issuer>,
+    key: Arc<IssuerKey>,
+}
+
+/// The sessions of recent tokens, so that an HTTP request costs a hash instead of a signature check.
+#[derive(Debug, Default)]
+pub(super) struct JwtSessions {
+    recent: HashMap<Hash, Arc<JwtSession>>,
+    recent_bytes: usize,
+    /// The previous contents of `recent`, dropped when it fills up again.
+    older: HashMap<Hash, Arc<JwtSession>>,
+    /// The subjects in use. A user's connections share one list of roles, however many tokens it gets.
+    subjects: HashSet<Arc<str>>,
+}
+
+impl JwtSession {
+    pub(super) fn subject(&self) -> Subject<'_> {
+        Subject::parse(&self.subject)
+    }
+
+    pub(super) fn check(&self, catalog: &Catalog, now: Timestamp) -> Result<(), LoginError> {
+        if self.expires <= now {
+            return Err(LoginError::TokenExpired);
+        }
+        let accepts = |issuer: &Arc<Issuer>| {
+            *issuer == self.issuer
+                || issuer.settings == self.issuer.settings && issuer.keys.contains(&self.key)
+        };
+        match catalog.issuer(&self.issuer.name).is_some_and(accepts) {
+            true => Ok(()),
+            false => Err(LoginError::IssuerChanged),
+        }
+    }
+}
+
+impl JwtSessions {
+    fn get(&self, hash: &Hash) -> Option<Arc<JwtSession>> {
+        let session = self.recent.get(hash).or_else(|| self.older.get(hash));
+        session.cloned()
+    }
+
+    fn insert(&mut self, hash: Hash, mut session: JwtSession) -> Arc<JwtSession> {
+        if self.recent_bytes > CACHE_BYTES_MAX {
+            self.older = std::mem::take(&mut self.recent);
+            self.recent_bytes = 0;
+            self.subjects.retain(|it| Arc::strong_count(it) > 1);
+        }
+        match self.subjects.get(&session.subject) {
+            Some(shared) => session.subject = Arc::clone(shared),
+            None => drop(self.subjects.insert(Arc::clone(&session.subject))),
+        }
+        self.recent_bytes += SESSION_BYTES + session.subject.len();
+        let session = Arc::new(session);
+        self.recent.insert(hash, Arc::clone(&session));
+        session
+    }
+}
+
+impl AccessControl {
+    /// Verifies a token with the keys that this node has. Signatures cannot be guessed, so there is no throttle.
+    pub(super) fn verify_jwt(&self, token: &str) -> Result<Principal, JwtError> {
+        let (catalog, now) = (self.node.catalog(), self.node.time());
+        let hash = sha256(token.as_bytes());
+        let cached = self.jwt_sessions.read().get(&hash);
+        if let Some(session) = cached.filter(|it| it.check(&catalog, now).is_ok()) {
+            return Ok(Principal(Identity::Jwt(session)));
+        }
+        let jwt = Jwt::parse(token)?;
+        let issuer = issuer_of(&jwt, &catalog)?;
+        let verified = jwt.verify(issuer, &self.fetches.keys_of(issuer), now)?;
+        let session = JwtSession {
+            subject: verified.subject.into(),
+            expires: verified.expires,
+            issuer: Arc::clone(issuer),
+            key: verified.key,
+        };
+        let session = self.jwt_sessions.write().insert(hash, session);
+        Ok(Principal(Identity::Jwt(session)))
+    }
+
+    /// Verifies a token, with the issuer's present keys if it names an unknown one.
+    pub(super) async fn log_in_with_jwt(
+        self: &Arc<Self>,
+        token: &str,
+        client: IpAddr,
+    ) -> Result<Principal, AccessError> {
+        let lacks_key = || matches!(self.verify_jwt(token), Err(JwtError::UnknownKey));
+        let catalog = self.node.catalog();
+        let issuer = Jwt::parse(token).and_then(|jwt| issuer_of(&jwt, &catalog));
+        if let Ok(issuer) = issuer
+            && lacks_key()
+        {
+            self.refresh_keys(issuer, &|| !lacks_key()).await;
+            // The token may be valid, and clients take a refusal as final.
+            if self.fetches.error_of(issuer).is_some() && lacks_key() {
+                self.node.counts.logins_failed.add(1);
+                return Err(AccessError::Unavailable(Outage::IssuerUnreachable));
+            }
+        }
+        self.verify_jwt(token).map_err(|error| {
+            // Repeats are recognised by their reason, so that ever new tokens cannot flood the log.
+            let why = error.message();
+            let attempt = LoginAttempt {
+                client,
+                proof: &LoginProof::Malformed(why),
+                keys: None,
+            };
+            self.record_failure(&catalog, attempt, why);
+            AccessError::NoLogin(LoginError::InvalidJwt(why))
+        })
+    }
+}
+
+/// Returns the JWT in a proof. Without issuers, a password is a password whatever it looks like.
+pub(super) fn jwt_in<'a>(proof: &'a LoginProof, catalog: &Catalog) -> Option<&'a str> {
+    match proof {
+        LoginProof::Jwt(token) => Some(token.exposed()),
+        LoginProof::Password { password, .. } if catalog.issuers().next().is_some() => {
+            Some(password.exposed().trim()).filter(|it| login::is_jwt(it))
+        }
+        _ => None,
+    }
+}
+
+fn issuer_of<'a>(jwt: &Jwt<'_>, catalog: &'a Catalog) -> Result<&'a Arc<Issuer>, JwtError> {
+    let issuer = jwt.issuer().and_then(|it| catalog.issuer_identified_by(it));
+    issuer.ok_or(JwtError::UnknownIssuer)
+}

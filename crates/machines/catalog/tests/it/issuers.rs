@@ -1,0 +1,84 @@
+//! The issuers of tokens.
+
+use std::sync::Arc;
+
+use catalog::{
+    AclEntry, AuthorizationBasis, Catalog, Command, Effect, Issuer, IssuerKey, IssuerSettings,
+    KeyMaterial, KeySource, Operation, Refusal, Resource,
+};
+
+use crate::clusters::{applied, assert_one_encoding, cluster, create, refused};
+
+fn issuer(name: &str, identifier: &str, key: u8) -> Arc<Issuer> {
+    let key = IssuerKey {
+        id: Some("k".to_owned()),
+        algorithm: None,
+        material: KeyMaterial::Ed25519(vec![key]),
+    };
+    Arc::new(Issuer {
+        name: name.to_owned(),
+        settings: IssuerSettings {
+            identifier: identifier.to_owned(),
+            audiences: vec!["hark".to_owned()],
+            user_claim: "sub".to_owned(),
+            roles_claim: "roles".to_owned(),
+            key_source: KeySource::Discovery,
+        },
+        keys: vec![Arc::new(key)],
+    })
+}
+
+fn swap(issuer: Arc<Issuer>, before: Option<Arc<Issuer>>) -> Command {
+    let before = before.map(|it| it.fingerprint());
+    Command::SwapIssuer { issuer, before }
+}
+
+fn rule(principal: &str) -> Command {
+    Command::PutAcl(AclEntry {
+        principal: principal.to_owned(),
+        operation: Operation::Read,
+        resource: Resource::Cluster,
+        effect: Effect::Allow,
+    })
+}
+
+fn with_corp() -> Catalog {
+    let mut catalog = cluster(1);
+    applied(&mut catalog, &swap(issuer("corp", "a", 1), None));
+    catalog
+}
+
+#[test]
+fn an_outdated_fetch_and_a_second_name_are_refused() {
+    let (mut catalog, first) = (with_corp(), issuer("corp", "a", 1));
+    applied(
+        &mut catalog,
+        &swap(issuer("corp", "a", 3), Some(Arc::clone(&first))),
+    );
+    let late = swap(issuer("corp", "a", 2), Some(first));
+    assert_eq!(refused(&mut catalog, &late), Refusal::Stale);
+    let twin = refused(&mut catalog, &swap(issuer("twin", "a", 1), None));
+    assert!(matches!(twin, Refusal::Invalid(_)));
+    assert_eq!(Catalog::decode(&catalog.encode()).as_ref(), Ok(&catalog));
+    assert_one_encoding(&catalog);
+}
+
+#[test]
+fn the_rules_of_an_issuer_guard_its_commands_and_end_with_it() {
+    let rows = [
+        ("corp:ann", true),
+        ("corp:*", true),
+        ("role:corp:ops", true),
+        ("corp", false),
+        ("corp2:ann", false),
+        ("other:corp:ann", false),
+    ];
+    for (principal, is_own) in rows {
+        let (mut catalog, name) = (with_corp(), "corp".to_owned());
+        let guarded = catalog.guard(AuthorizationBasis::Issuer(name.clone()), &create(1, "t", 1));
+        applied(&mut catalog, &rule(principal));
+        assert_eq!(catalog.apply(&guarded).is_err(), is_own, "{principal}");
+        applied(&mut catalog, &Command::RemoveIssuer { name });
+        assert_eq!(catalog.acls().next().is_none(), is_own, "{principal}");
+    }
+}

@@ -1,0 +1,83 @@
+//! Reads the times, the user and the roles of a token.
+
+use std::time::Duration;
+
+use catalog::Issuer;
+use login::Subject;
+use model::Timestamp;
+use model::limits::ROLES_PER_LOGIN_MAX;
+use serde_json::Value;
+
+use crate::{JwtError, Object};
+
+/// The time by which an issuer's clock may be ahead. The expiry has no such allowance.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
+
+pub(crate) struct Claims(pub(crate) Object);
+
+impl Claims {
+    /// Returns the expiry of a token that is valid now.
+    pub(crate) fn check_times(&self, now: Timestamp) -> Result<Timestamp, JwtError> {
+        let expires = self.0.get("exp").and_then(time).ok_or(JwtError::NoExpiry)?;
+        if expires <= now {
+            return Err(JwtError::Expired);
+        }
+        match self.0.get("nbf").map(time) {
+            Some(None) => Err(JwtError::Malformed),
+            Some(Some(start)) if start > now.after(CLOCK_SKEW_MAX) => Err(JwtError::NotYetValid),
+            _ => Ok(expires),
+        }
+    }
+
+    pub(crate) fn subject(&self, issuer: &Issuer) -> Result<String, JwtError> {
+        let settings = &issuer.settings;
+        let user = find(&self.0, &settings.user_claim).and_then(name);
+        let user = user.ok_or(JwtError::NoUser)?;
+        // Some issuers let their users enter any address. Cognito writes the flag as a string.
+        let is_false = |flag: &Value| *flag == false || *flag == "false";
+        if settings.user_claim == "email" && self.0.get("email_verified").is_some_and(is_false) {
+            return Err(JwtError::UnverifiedEmail);
+        }
+        let roles = self.roles(&settings.roles_claim);
+        // Dropping some would drop their denials too.
+        if roles.len() > ROLES_PER_LOGIN_MAX {
+            return Err(JwtError::TooManyRoles);
+        }
+        Subject::text_of_token(&issuer.name, &user, &roles).map_err(|_| JwtError::InvalidUser)
+    }
+
+    /// Only scopes are separated by spaces (RFC 8693): a single group such as `Domain Admins` is one role.
+    fn roles(&self, claim: &str) -> Vec<String> {
+        match find(&self.0, claim) {
+            Some(Value::Array(roles)) => roles.iter().filter_map(name).collect(),
+            Some(Value::String(scopes)) if matches!(claim, "scope" | "scp") => {
+                scopes.split_whitespace().map(str::to_owned).collect()
+            }
+            role => Vec::from_iter(role.and_then(name)),
+        }
+    }
+}
+
+/// Finds a claim by a path such as `realm_access.roles`. Names may contain dots too, as `kubernetes.io` does.
+fn find<'a>(claims: &'a Object, path: &str) -> Option<&'a Value> {
+    claims.get(path).or_else(|| {
+        claims.iter().find_map(|(name, value)| {
+            let rest = path.strip_prefix(name.as_str())?.strip_prefix('.')?;
+            find(value.as_object()?, rest)
+        })
+    })
+}
+
+fn name(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        // A larger number or a fraction may have been rounded to another user's.
+        Value::Number(number) if !number.is_f64() => Some(number.to_string()),
+        _ => None,
+    }
+}
+
+/// Reads a `NumericDate`: seconds, which may have a fraction.
+fn time(value: &Value) -> Option<Timestamp> {
+    Timestamp::from_millis((value.as_f64()?.max(0.0) * 1000.0) as i64)
+}

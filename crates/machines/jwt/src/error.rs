@@ -1,0 +1,57 @@
+//! The reasons to refuse a token.
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JwtError {
+    Malformed,
+    TooLong,
+    UnsupportedAlgorithm,
+    UnknownIssuer,
+    UnknownKey,
+    WrongAlgorithm,
+    WrongSignature,
+    WrongAudience,
+    NoExpiry,
+    Expired,
+    NotYetValid,
+    NoUser,
+    InvalidUser,
+    UnverifiedEmail,
+    TooManyRoles,
+}
+
+impl JwtError {
+    /// Returns the text for the client and the log. It quotes nothing of the token, which anybody may have written.
+    pub const fn message(self) -> &'static str {
+        match self {
+            Self::Malformed => {
+                "the JWT is malformed: it needs a header, claims and a signature in base64url, and no critical extension"
+            }
+            Self::TooLong => "the JWT is longer than 15 KiB; let the issuer include fewer claims",
+            Self::UnsupportedAlgorithm => {
+                "the JWT's algorithm is not accepted; sign with RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 or EdDSA"
+            }
+            Self::UnknownIssuer => {
+                "the JWT's issuer is not trusted: its 'iss' must equal one in `hark issuer list`"
+            }
+            Self::UnknownKey => "the JWT's 'kid' names no key of its issuer",
+            Self::WrongAlgorithm => "the JWT's algorithm is not that of its issuer's key",
+            Self::WrongSignature => "the JWT's signature is wrong",
+            Self::WrongAudience => {
+                "the JWT is for another audience: its 'aud' must contain one in `hark issuer list`"
+            }
+            Self::NoExpiry => "the JWT has no expiry: it needs 'exp', in seconds since 1970",
+            Self::Expired => "the JWT has expired; get a new one",
+            Self::NotYetValid => {
+                "the JWT is not valid yet ('nbf'); check the clocks of the issuer and the nodes"
+            }
+            Self::NoUser => "the JWT lacks the claim that names its user; see `hark issuer list`",
+            Self::InvalidUser => {
+                "the JWT's user name is empty or too long, or has a '*', a control character, a secret, or a space at its end"
+            }
+            Self::UnverifiedEmail => {
+                "the JWT names its user by an email address that the issuer has not verified"
+            }
+            Self::TooManyRoles => "the JWT has more than 256 roles",
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! The names under which rules find a client: its user, and for a JWT also its issuer and its roles.
+//!
+//! The user of a JWT is `ISSUER:USER`. No stored user has a colon in its name, so a token never logs in as one.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+use catalog::{ROLE_PREFIX, issuer_of};
+use model::limits::USER_NAME_BYTES_MAX;
+use sorted::SortedSet;
+
+use crate::names::check_length;
+use crate::{ANONYMOUS, EVERYBODY, ValidationError, check_no_credential, check_user_name};
+
+const ISSUER_NAME_BYTES_MAX: usize = 32;
+
+/// A client as rules see it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Subject<'a> {
+    /// `None` is a client that has not logged in.
+    user: Option<&'a str>,
+    /// Further principals, one on each line.
+    memberships: &'a str,
+}
+
+/// A stored user, or an anonymous client. Neither has roles.
+impl<'a> From<Option<&'a str>> for Subject<'a> {
+    fn from(user: Option<&'a str>) -> Self {
+        let memberships = "";
+        Self { user, memberships }
+    }
+}
+
+impl<'a> Subject<'a> {
+    /// Reads a user or [`ANONYMOUS`], followed by a line for each further principal.
+    pub fn parse(text: &'a str) -> Self {
+        let (user, memberships) = text.split_once('\n').unwrap_or((text, ""));
+        let user = Some(user).filter(|it| *it != ANONYMOUS);
+        Self { user, memberships }
+    }
+
+    /// Returns the text for a token's user and roles. Omits the roles that no rule could name.
+    pub fn text_of_token(
+        issuer: &str,
+        user: &str,
+        roles: &[String],
+    ) -> Result<String, ValidationError> {
+        let user = format!("{issuer}:{user}");
+        check_qualified(&user)?;
+        let roles = roles.iter().map(|it| format!("{ROLE_PREFIX}{issuer}:{it}"));
+        let roles = SortedSet::from_iter(roles.filter(|it| check_qualified(it).is_ok()));
+        let mut text = format!("{user}\n{issuer}:{EVERYBODY}");
+        for role in &roles {
+            text.extend(["\n", role.as_str()]);
+        }
+        Ok(text)
+    }
+
+    pub const fn user(self) -> Option<&'a str> {
+        self.user
+    }
+
+    /// Returns the roles, as rules name them.
+    pub fn roles(self) -> impl Iterator<Item = &'a str> {
+        self.memberships().filter(|it| it.starts_with(ROLE_PREFIX))
+    }
+
+    /// Returns the principals of the rules that apply.
+    pub fn principals(self) -> impl Iterator<Item = &'a str> {
+        let own = [
+            self.user.or(Some(ANONYMOUS)),
+            self.user.and(Some(EVERYBODY)),
+        ];
+        own.into_iter().flatten().chain(self.memberships())
+    }
+
+    /// Returns the text that [`parse`](Self::parse) reads, with the further principals that `keep` accepts.
+    pub fn text(self, mut keep: impl FnMut(&str) -> bool) -> String {
+        let mut text = self.user.unwrap_or(ANONYMOUS).to_owned();
+        for principal in self.memberships().filter(|it| keep(it)) {
+            text.extend(["\n", principal]);
+        }
+        text
+    }
+
+    fn memberships(self) -> impl Iterator<Item = &'a str> {
+        self.memberships.split_terminator('\n')
+    }
+}
+
+/// Returns what `{user}` stands for in the name of a topic, group or transactional id. It is valid in a topic's name, has
+/// no dot, and differs for each user: only an escaped name contains `__`, and escaping can be reversed.
+pub fn user_in_names(user: &str) -> Cow<'_, str> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    if user.bytes().all(|it| is_plain(it) || it == b'_') && !user.contains("__") {
+        return user.into();
+    }
+    // A stored user counts as one of an issuer without a name.
+    let mut escaped = String::from(if user.contains(':') { "" } else { "__" });
+    for byte in user.bytes() {
+        match byte {
+            b':' => escaped.push_str("__"),
+            _ if is_plain(byte) => escaped.push(byte.into()),
+            _ => {
+                let _ = write!(escaped, "_{byte:02X}");
+            }
+        }
+    }
+    escaped.into()
+}
+
+pub fn check_issuer_name(name: &str) -> Result<(), ValidationError> {
+    let is_allowed = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '-';
+    let is_valid = name.len() <= ISSUER_NAME_BYTES_MAX
+        && name.starts_with(|it: char| it.is_ascii_lowercase())
+        && name.chars().all(is_allowed)
+        && ROLE_PREFIX.strip_suffix(':') != Some(name);
+    is_valid.then_some(()).ok_or_else(|| {
+        ValidationError(format!(
+            "an issuer's name has up to {ISSUER_NAME_BYTES_MAX} lower-case letters, digits and '-', begins with a letter, and is not 'role'"
+        ))
+    })
+}
+
+/// Refuses a name that neither a stored user nor the user of a token can have.
+pub fn check_any_user_name(name: &str) -> Result<(), ValidationError> {
+    match name.contains(':') && !name.starts_with(ROLE_PREFIX) {
+        true => check_qualified(name),
+        false => check_user_name(name),
+    }
+}
+
+pub(crate) fn check_principal(principal: &str) -> Result<(), ValidationError> {
+    match principal.split_once(':') {
+        None if [EVERYBODY, ANONYMOUS].contains(&principal) => Ok(()),
+        None => check_user_name(principal),
+        Some((issuer, EVERYBODY)) => check_issuer_name(issuer),
+        Some(_) => check_qualified(principal),
+    }
+}
+
+/// Checks `ISSUER:USER` or `role:ISSUER:ROLE`.
+fn check_qualified(principal: &str) -> Result<(), ValidationError> {
+    check_length("a user's or role's name", principal, USER_NAME_BYTES_MAX)?;
+    check_no_credential(principal)?;
+    let is_issuer = issuer_of(principal).is_some_and(|it| check_issuer_name(it).is_ok());
+    let qualified = principal.strip_prefix(ROLE_PREFIX).unwrap_or(principal);
+    let name = qualified.split_once(':').unwrap_or_default().1;
+    match is_issuer && !name.is_empty() && !name.contains('*') && name.trim_end() == name {
+        true => Ok(()),
+        false => Err(ValidationError(
+            "a name with ':' is ISSUER:USER, ISSUER:* or role:ISSUER:ROLE, with the issuer in lower case and no other '*'".to_owned(),
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashMap;
+
+    use super::*;
+
+    #[test]
+    fn a_name_is_escaped_only_if_it_must_be() {
+        let rows = [
+            ("sensor_1-a", "sensor_1-a"),
+            ("corp:ann", "corp__ann"),
+            ("corp:a@b.c", "corp__a_40b_2Ec"),
+            ("k8s:system:a", "k8s__system__a"),
+            ("ann.lee", "__ann_2Elee"),
+            ("corp__ann", "__corp_5F_5Fann"),
+        ];
+        for (user, expected) in rows {
+            assert_eq!(user_in_names(user), expected);
+        }
+    }
+
+    #[test]
+    fn no_two_users_share_a_name() {
+        let (mut names, mut seen) = (vec![String::new()], HashMap::new());
+        for _ in 0..6 {
+            let longer =
+                |name: &String| ["a", ":", "_", ".", "2E", "5F"].map(|it| format!("{name}{it}"));
+            names = names.iter().flat_map(longer).collect();
+            // An issuer's name is not empty.
+            for name in names.iter().filter(|it| !it.starts_with(':')) {
+                let escaped = user_in_names(name).into_owned();
+                assert!(!escaped.contains('.'));
+                assert_eq!(seen.insert(escaped, name.clone()), None, "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn principals_name_users_issuers_and_roles() {
+        for name in [
+            "*",
+            "ann",
+            "corp:*",
+            "corp:a:b|c",
+            "role:corp:Domain Admins",
+        ] {
+            assert_eq!(check_principal(name), Ok(()));
+        }
+        for name in [
+            "User:ann",
+            "corp:",
+            ":a",
+            "corp:a*",
+            "role:a",
+            "role:*",
+            "role:corp:*",
+            "role:role:a",
+        ] {
+            assert!(check_principal(name).is_err(), "{name}");
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The HTTP client that fetches the keys of token issuers.
+
+use std::error::Error;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use broker::KeyFetcher;
+use futures_util::future::BoxFuture;
+use reqwest::Url;
+use tls::TrustRoots;
+
+use crate::discovery::NodeResolver;
+
+#[derive(Debug)]
+pub(crate) struct HttpKeyFetcher;
+
+impl KeyFetcher for HttpKeyFetcher {
+    fn get<'a>(&'a self, url: &'a str, bytes_max: usize) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(async move {
+            let url = checked(url)?;
+            let request = client(&url).await?.get(url);
+            let request = request.header("accept", "application/json");
+            let mut response = request.send().await.map_err(cause)?;
+            if !response.status().is_success() {
+                return Err(format!("the response is {}", response.status()));
+            }
+            let mut body = Vec::new();
+            while let Some(chunk) = response.chunk().await.map_err(cause)? {
+                body.extend_from_slice(&chunk);
+                if body.len() > bytes_max {
+                    return Err(format!("the response has more than {bytes_max} bytes"));
+                }
+            }
+            Ok(body)
+        })
+    }
+}
+
+/// Refuses a URL on which others could replace the keys, or which would put a password into the catalog.
+fn checked(url: &str) -> Result<Url, String> {
+    let url = Url::parse(url).map_err(|error| error.to_string())?;
+    let why = if url.password().is_some() || !url.username().is_empty() {
+        "the URL must not contain a login"
+    } else if url.scheme() == "https" || url.scheme() == "http" && is_loopback(&url) {
+        return Ok(url);
+    } else {
+        "keys are fetched with https://, or with http:// from a loopback address"
+    };
+    Err(why.to_owned())
+}
+
+fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default();
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || address.is_ok_and(|it| it.is_loopback())
+}
+
+/// Builds a client for one fetch. Fetches are rare, and this way a new authority in the system's store needs no restart.
+#[expect(clippy::disallowed_methods, reason = "it configures TLS")]
+async fn client(url: &Url) -> Result<reqwest::Client, String> {
+    let trust = match url.scheme() {
+        "https" => TrustRoots::System,
+        _ => TrustRoots::Empty,
+    };
+    let config = tokio::task::spawn_blocking(move || tls::client_config(trust, None)).await;
+    let config = config.map_err(cause)?.map_err(cause)?;
+    let builder = reqwest::Client::builder()
+        .tls_backend_preconfigured(config)
+        .dns_resolver(Arc::new(NodeResolver))
+        .user_agent(concat!("hark/", env!("CARGO_PKG_VERSION")))
+        .redirect(reqwest::redirect::Policy::none());
+    let builder = match is_loopback(url) {
+        true => builder.no_proxy(),
+        false => builder,
+    };
+    builder.build().map_err(cause)
+}
+
+/// Returns the innermost error, such as a refused connection. The outer ones only repeat the URL.
+fn cause(error: impl Error) -> String {
+    let mut innermost: &dyn Error = &error;
+    while let Some(source) = innermost.source() {
+        innermost = source;
+    }
+    innermost.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_come_over_tls_or_from_this_machine() {
+        let rows = [
+            ("https://login.example/keys", true),
+            ("http://localhost:1/keys", true),
+            ("http://127.0.0.2/keys", true),
+            ("http://[::1]/keys", true),
+            ("http://login.example/keys", false),
+            ("http://localhost.example/keys", false),
+            ("http://localhost@login.example/keys", false),
+            ("https://ann:secret@login.example/keys", false),
+            ("file:///keys", false),
+            ("keys", false),
+        ];
+        for (url, is_allowed) in rows {
+            assert_eq!(checked(url).is_ok(), is_allowed, "{url}");
+        }
+    }
+}
