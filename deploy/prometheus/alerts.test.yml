@@ -113,6 +113,16 @@ tests:
           - { labels: '{alertname="HarkMessagesDiscarded",instance="a"}', value: 1 }
           - { labels: '{alertname="HarkDamageNotRepaired",instance="b"}', value: 1 }
 
+  - name: a full budget names its largest user
+    interval: 1m
+    input_series:
+      - { series: 'hark_budget_full{job="hark",instance="a",budget="queues",largest_user="ann"}', values: 1x10 }
+      - { series: 'hark_budget_full{job="hark",instance="a",budget="groups"}', values: 0x10 }
+    promql_expr_test:
+      - expr: count by (alertname, budget, largest_user) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{ labels: '{alertname="HarkBudgetIsFull",budget="queues",largest_user="ann"}', value: 1 }]
+
   - name: a clock may be wrong in both directions
     interval: 1m
     input_series:

@@ -128,6 +128,14 @@ groups:
           summary: "{{ $labels.instance }} delivers scheduled messages {{ $value | humanizeDuration }} late"
           description: "Their topic accepts no messages, or more are due than the node can deliver."
 
+      - alert: HarkBudgetIsFull
+        expr: hark_budget_full == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The budget {{ $labels.budget }} of {{ $labels.instance }} is full{{ with $labels.largest_user }}, mostly with user {{ . }}{{ end }}"
+          description: "hark quota usage shows who holds it. Set a quota, delete what is not needed, or give the node more memory."
+
       - alert: HarkDiskAlmostFull
         expr: |
           max by (job, node) (label_replace(

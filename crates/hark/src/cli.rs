@@ -114,6 +114,9 @@ pub(crate) enum Command {
     /// Manage the access rules of users.
     #[command(subcommand)]
     Acl(acl::AclCommand),
+    /// Limit what each user may hold and transfer, and show who holds what.
+    #[command(subcommand)]
+    Quota(crate::commands::quota::QuotaCommand),
     /// Copy a running cluster into a directory, or bring that copy up to date.
     Backup(backup::save::BackupArgs),
     /// Restore a backup, or some of its topics, into a running cluster.

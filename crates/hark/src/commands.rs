@@ -7,6 +7,7 @@ pub(crate) mod init;
 pub(crate) mod issuer;
 pub(crate) mod mqtt;
 pub(crate) mod node;
+pub(crate) mod quota;
 pub(crate) mod ready;
 pub(crate) mod status;
 pub(crate) mod subscription;
@@ -52,6 +53,7 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ServeOptions) -> 
         Command::Token(command) => with_client(&settings, |context| token::run(command, context)),
         Command::Issuer(command) => with_client(&settings, |context| issuer::run(command, context)),
         Command::Acl(command) => with_client(&settings, |context| acl::run(command, context)),
+        Command::Quota(command) => with_client(&settings, |context| quota::run(command, context)),
         Command::Backup(mut args) => {
             let keys = storage_keys(
                 args.encryption_key_file

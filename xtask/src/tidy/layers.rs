@@ -75,7 +75,7 @@ const EXCLUDED: &[(&str, &str)] = &[
 
 /// Crates that cannot use files, sockets, clocks or threads.
 const NO_STD: &str =
-    "model sorted wire links overlay catalog replica groups queue transactions archive mqtt";
+    "model sorted wire quota links overlay catalog replica groups queue transactions archive mqtt";
 
 /// Crates outside the layers. They may use any crate, but only behind a feature that the test build leaves off.
 const OPTIONAL: &str = "hark-beside hark-fuzz";

@@ -80,6 +80,8 @@ list_fields! {
     IssuerKeys, "keys", 1 << 10;
     Roles, "roles", 1 << 16;
     Acls, "acls", 1 << 20;
+    QuotaNames, "remove", 1 << 10;
+    Budgets, "budgets", 1 << 10;
     Findings, "diagnosis", 1 << 10;
     Operations, "allowed", 1 << 10;
     Warnings, "warnings", 1 << 10;

@@ -9,6 +9,7 @@ mod keys;
 mod log_in;
 mod permit;
 mod principal;
+mod quotas;
 mod scram;
 mod users;
 
@@ -205,6 +206,7 @@ impl AccessControl {
 
     /// Wakes the callers of [`until_denied`](Self::until_denied) if users or rules have changed.
     pub fn on_catalog_change(&self, catalog: &Arc<Catalog>) {
+        self.node.tenants.refresh();
         if !self.changes.borrow().shares_access_with(catalog) {
             self.changes.send_replace(Arc::clone(catalog));
         }

@@ -92,6 +92,9 @@ pub enum TopicError {
     TooMany(LimitExceeded),
     #[error("{0} (the limit is fixed)")]
     TooManyTopics(LimitExceeded),
+    /// The text of a [`quota::Shortage`].
+    #[error("{0}")]
+    Quota(String),
     #[error(
         "no node can take new partitions: all are draining or down; `hark node list` shows which"
     )]
@@ -124,7 +127,7 @@ codes!(TopicError {
     Self::Mode => ModeNotAvailable;
     Self::Setting(_) => InvalidSetting;
     Self::TooMany(_) => TooManyPartitions;
-    Self::TooManyTopics(_) => TooManyTopics;
+    Self::TooManyTopics(_) | Self::Quota(_) => TooManyTopics;
     Self::NoPlace => NoPlace;
     Self::Unavailable(_) => ClusterUnavailable;
     Self::NotRegistered(_) => NotRegistered;
@@ -331,6 +334,9 @@ pub enum GroupError {
     SessionTimeout,
     #[error("{0} (the limit is fixed)")]
     Limit(LimitExceeded),
+    /// The text of a [`quota::Shortage`].
+    #[error("{0}")]
+    Quota(String),
     #[error("the group's coordinator does not answer: {}", .0.with_advice())]
     CoordinatorUnavailable(Outage),
     #[error("the commit is not on disk: {0}")]
@@ -362,7 +368,7 @@ codes!(GroupError, Self::Fetch(inner) => inner, Self::InTopic { cause, .. } => c
     Self::Lease(_) => LeaseLost;
     Self::NotEmpty => GroupNotEmpty;
     Self::SessionTimeout => InvalidSessionTimeout;
-    Self::Limit(_) => LimitReached;
+    Self::Limit(_) | Self::Quota(_) => LimitReached;
     Self::CoordinatorUnavailable(_) => CoordinatorUnavailable;
     Self::NotDurable(_) => CommitFailed;
 });

@@ -36,6 +36,10 @@ impl Backups {
         Ok(Response::Access(SavedAccess {
             users: catalog.users().map(|it| catalog::User::clone(it)).collect(),
             rules: catalog.acls().cloned().collect(),
+            quotas: catalog
+                .quotas()
+                .map(|(user, it)| (user.to_owned(), *it))
+                .collect(),
             issuers: catalog
                 .issuers()
                 .map(|it| catalog::Issuer::clone(it))

@@ -109,6 +109,21 @@ impl Backups {
                 .require_version(catalog::VERSION_OF_ISSUERS)
                 .await?;
         }
+        if !access.quotas.is_empty() {
+            self.remote
+                .require_version(catalog::VERSION_OF_QUOTAS)
+                .await?;
+        }
+        // A quota that is set already keeps its value.
+        let quotas = access.quotas.into_iter().map(|(user, saved)| {
+            let present = catalog.own_quotas(&user);
+            let missing = saved
+                .iter()
+                .filter(|(quota, _)| present.get(*quota).is_none());
+            let changes = missing.map(|(quota, value)| (quota, Some(value))).collect();
+            Command::UpdateQuotas(catalog::QuotaUpdate { user, changes })
+        });
+        self.propose_all(quotas.collect()).await?;
         // An interruption must leave a cluster that an administrator can log in to, and no user without its deny rules.
         let is_admin = |user: &catalog::User| {
             login::Account::decode(&user.credential).is_ok_and(|it| it.is_admin)

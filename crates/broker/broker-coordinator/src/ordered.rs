@@ -9,8 +9,10 @@ use std::sync::Arc;
 
 use broker_api::error::PublishError;
 use broker_partitions::node::Node;
+use broker_partitions::node::tenants::with_tenant;
 use model::{Offset, Record};
 use parking_lot::Mutex;
+use quota::Tenant;
 use tokio::sync::mpsc;
 
 use crate::{LogGrowth, PendingAppend, ReplayedState, StateLog, batches};
@@ -51,7 +53,8 @@ enum Purpose {
     Rewrite(Offset),
 }
 
-type Values<'a> = &'a mut dyn Iterator<Item = Vec<u8>>;
+/// The value of each record, and the tenant that its header names.
+type Values<'a> = &'a mut dyn Iterator<Item = (Vec<u8>, Tenant)>;
 
 impl OrderedLog {
     pub fn new<S>(
@@ -113,9 +116,12 @@ impl OrderedLog {
     }
 
     fn append(&self, purpose: Purpose, values: Values<'_>) {
-        let records = values.map(|value| Record {
-            value: Some(value.into()),
-            ..Record::default()
+        let records = values.map(|(value, tenant)| {
+            let record = Record {
+                value: Some(value.into()),
+                ..Record::default()
+            };
+            with_tenant(record, &tenant)
         });
         let mut next = self.next.lock();
         let append = |batch: wire::Batch| {

@@ -10,13 +10,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker_api::error::QueueError;
 use broker_partitions::node::Node;
+use broker_partitions::node::tenants::{current_tenant, with_tenant};
 use broker_partitions::topic::Topic;
 use groups::{
     CallId, Commit, CommitRequest, GroupName, GroupReply, Input, JoinRequest, MemberEpoch,
     MemberFence, Output, Request, StateRecord, WriteId,
 };
-use model::PartitionId;
 use model::limits::COMMIT_POSITIONS_IN_FLIGHT_MAX;
+use model::{PartitionId, Record};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -264,7 +265,8 @@ impl Coordinator {
         let is_new = creates.is_some_and(|group| !machine.coordinator.has_group(group));
         let totals = is_new.then(|| Arc::clone(&machine.usage.node));
         let _creation = totals.as_ref().map(|it| it.creation.lock());
-        let room = machine.usage.room();
+        let tenant = machine.coordinator.set_sender(&request, current_tenant());
+        let room = machine.usage.room(&tenant);
         machine.coordinator.set_room(room);
         machine.last_token += 1;
         let token = CallId(machine.last_token);
@@ -313,11 +315,16 @@ impl Coordinator {
 
     /// Submits a write to the log. Immediate failures are reported through the same queue as later ones.
     pub(super) fn write(&self, machine: &mut Machine, ticket: WriteId, records: Vec<StateRecord>) {
-        let batches = self
-            .log
-            .append(self.node.clock.wall(), records.iter().map(encode));
+        let records = records.iter().map(|it| machine.encode(it));
+        let batches = self.log.append(self.node.clock.wall(), records);
         machine.in_flight += 1;
         let _ = machine.writes.send(SubmittedWrite { ticket, batches });
+    }
+}
+
+impl Machine {
+    pub(super) fn encode(&self, record: &StateRecord) -> Record {
+        with_tenant(encode(record), &self.coordinator.tenant_of(record.group()))
     }
 }
 

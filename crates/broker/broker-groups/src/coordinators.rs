@@ -30,12 +30,15 @@ impl CoordinatedService<Coordinator> for Groups {
     fn load(self: Arc<Self>, log: StateLog) -> LoadFuture<Coordinator> {
         Box::pin(async move {
             let loaders = Loaders::at(self.node.clock.wall());
-            let replayed = log.replay(loaders, |it, _, record| it.apply(&record));
+            let replayed = log.replay(
+                (loaders, Arc::clone(&self.node.tenants)),
+                |(it, tenants), _, record| it.apply(&record, tenants.of_record(&record)),
+            );
             let (replayed, index) = (replayed.await?, log.index());
             // Hold the lock so that no topic is created or deleted before the coordinator can be notified of it.
             let inventory = self.topics.applied.inventory.lock().await;
             let log = Log::new(Some(log), replayed.bytes, self.new_clock());
-            let coordinator = self.restored(replayed.state, &inventory, log);
+            let coordinator = self.restored(replayed.state.0, &inventory, log);
             self.coordinators.insert(index, &coordinator);
             let driver: CoordinatorTask = Box::pin(Arc::clone(&coordinator).drive().map(Ok));
             Ok((coordinator, driver))
@@ -159,6 +162,9 @@ impl Groups {
         let (now, topics) = (log.clock.now(), self.known_topics(inventory));
         let is_deleted = |topic| catalog.is_deleted(topic);
         let mut coordinator = records.start_keeping(now, options, seed, topics, is_deleted);
+        for (group, tenant) in &loaders.tenants {
+            coordinator.adopt(group, tenant);
+        }
         coordinator.set_waiting_topics(self.waiting_topics());
         let log = Arc::new(log);
         let queues = QueueTable::restored(Arc::clone(&self.queues), Arc::clone(&log), queues);

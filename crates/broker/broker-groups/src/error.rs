@@ -1,7 +1,9 @@
 //! Converts the state machine's errors into [`GroupError`]s.
 
 use broker_api::error::{GroupError, LimitExceeded, Outage, QueueError};
+use broker_partitions::node::tenants::current_tenant;
 use groups::Error;
+use quota::Quota;
 
 pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError {
     match error {
@@ -25,7 +27,10 @@ pub(super) fn refused(error: &Error, group: &str, consumer: &str) -> GroupError 
         Error::NotPersisted => GroupError::NotDurable(Outage::CommitNotStored),
         Error::InconsistentProtocol => GroupError::Limit(LimitExceeded::AssignmentProtocols),
         Error::GroupFull => GroupError::Limit(LimitExceeded::GroupMembers),
-        Error::TooManyGroups => GroupError::Limit(LimitExceeded::Groups),
+        Error::TooManyGroups => match current_tenant().check_quota(Quota::Groups, 1) {
+            Err(shortage) => GroupError::Quota(shortage.to_string()),
+            Ok(()) => GroupError::Limit(LimitExceeded::Groups),
+        },
         Error::OutOfMemory => GroupError::Limit(LimitExceeded::GroupMemory),
         Error::TooLarge => GroupError::Limit(LimitExceeded::MemberTopics),
         Error::MetadataTooLarge => GroupError::Limit(LimitExceeded::CommitMetadata),

@@ -8,8 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use broker_api::error::PublishError;
 use broker_coordinator::{LogGrowth, PendingAppend, StateLog, batches};
 use broker_partitions::replica::Replica;
-use groups::{CoordinatorLoader, StateRecord};
+use groups::{CoordinatorLoader, GroupName, StateRecord};
 use model::{Instant, Offset, Record, Timestamp};
+use quota::Tenant;
+use sorted::SortedMap;
 use tokio::sync::Notify;
 
 use super::clock::CoordinatorClock;
@@ -20,6 +22,8 @@ use super::queues::{QueueLoaders, is_queue_record};
 pub(super) struct Loaders {
     pub(super) groups: CoordinatorLoader,
     pub(super) queues: QueueLoaders,
+    /// The tenant that the last record of each group names.
+    pub(super) tenants: SortedMap<GroupName, Tenant>,
     now: Timestamp,
 }
 
@@ -31,11 +35,17 @@ impl Loaders {
         }
     }
 
-    pub(super) fn apply(&mut self, record: &Record) -> Result<(), String> {
-        match is_queue_record(record) {
-            true => self.queues.apply(record, self.now),
-            false => decode(record).map(|it| self.groups.apply(it)),
+    pub(super) fn apply(&mut self, record: &Record, tenant: Tenant) -> Result<(), String> {
+        if is_queue_record(record) {
+            return self.queues.apply(record, tenant, self.now);
         }
+        let record = decode(record)?;
+        match tenant.name() {
+            Some(_) => self.tenants.insert(record.group().clone(), tenant),
+            None => self.tenants.remove(record.group()),
+        };
+        self.groups.apply(record);
+        Ok(())
     }
 }
 

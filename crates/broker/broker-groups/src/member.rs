@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use broker_api::error::GroupError;
 use broker_api::{Assignment, GroupJoinRequest};
+use broker_partitions::node::tenants::{current_tenant, on_behalf_of};
 use groups::{
     Error, GroupName, GroupReply, HeartbeatReply, InstanceId, JoinRequest, LeaveRequest,
     LeavingMember, MemberSubscription, Request,
@@ -182,10 +183,11 @@ impl Coordinator {
     ) -> Result<Arc<Membership>, GroupError> {
         let joining = Arc::clone(&slot.joining).lock_owned().await;
         let (this, slot, topics) = (Arc::clone(self), Arc::clone(slot), topics());
-        let join = tokio::spawn(system::panics::contain(async move {
+        let join = on_behalf_of(current_tenant(), async move {
             let _joining = joining;
             this.join(&slot, topics, session_timeout).await
-        }));
+        });
+        let join = tokio::spawn(system::panics::contain(join));
         join.await.map_err(|_| stopping())?
     }
 }

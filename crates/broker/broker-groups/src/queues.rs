@@ -49,6 +49,7 @@ use groups::GroupName;
 use model::TopicId;
 use parking_lot::{Mutex, RwLock};
 use queue::{Input, Queue, Request};
+use quota::Tenant;
 use sorted::SortedMap;
 use tasks::join_all;
 use tokio::sync::{Semaphore, mpsc};
@@ -108,9 +109,9 @@ impl QueueTable {
             added,
             to_drive: Mutex::new(Some(to_drive)),
         };
-        for (name, loader) in loaders.0 {
+        for (name, (loader, tenant)) in loaders.0 {
             if let Some(queue) = loader.start(this.log.clock.now(), this.new_id()) {
-                this.add(name, queue);
+                this.add(name, queue, tenant);
             }
         }
         this
@@ -184,14 +185,14 @@ impl QueueTable {
     }
 
     /// Returns the queue with this name, which is `queue` unless one exists. `None` if the coordinator has stopped.
-    fn add(&self, name: GroupName, queue: Queue) -> Option<Arc<QueueHost>> {
+    fn add(&self, name: GroupName, queue: Queue, tenant: Tenant) -> Option<Arc<QueueHost>> {
         let mut hosts = self.hosts.write();
         let hosts = hosts.as_mut()?;
         if let Some(existing) = hosts.get(&name).filter(|it| !it.is_stopped()) {
             return Some(Arc::clone(existing));
         }
         let (services, log) = (Arc::clone(&self.services), Arc::clone(&self.log));
-        let host = Arc::new(QueueHost::new(name.clone(), queue, services, log));
+        let host = Arc::new(QueueHost::new(name.clone(), queue, tenant, services, log));
         hosts.insert(name, Arc::clone(&host));
         let _ = self.added.send(Arc::clone(&host));
         Some(host)

@@ -332,9 +332,16 @@ impl Groups {
         let (node, coordinator) = (location.node, location.partition);
         let max_wait =
             request.wait() + COORDINATOR_TIMEOUT.min(self.remote.request_timeout(node) * 2);
-        let request = Request::Group {
-            coordinator,
-            request,
+        let request = match self.remote.user_for(node) {
+            Some(user) => Request::GroupFor {
+                user,
+                coordinator,
+                request,
+            },
+            None => Request::Group {
+                coordinator,
+                request,
+            },
         };
         match location.request(&self.remote, request, max_wait).await? {
             Response::Group(answer) => Ok(Ok(*answer)),

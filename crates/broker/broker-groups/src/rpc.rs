@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use broker_api::GroupDescription;
 use broker_api::error::GroupError;
+use broker_partitions::node::tenants::on_behalf_of;
 use broker_remote::codec::RpcFormat;
 use broker_remote::{
     Destination, EdgeRefusal, EdgeRights, PartitionEpoch, Reply, RpcCall, RpcClient, RpcHandler,
@@ -12,6 +13,7 @@ use broker_remote::{
 };
 use model::NodeId;
 use model::limits::FETCH_BYTES_MAX;
+use quota::TenantRegistry as _;
 
 use crate::message::survey::{SurveyRequest, SurveyResponse};
 use crate::message::{ActivityReport, GroupRequest, GroupResponse};
@@ -24,6 +26,12 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 pub enum Request {
     /// A request to a group coordinator. `coordinator` is the group's partition of `__groups`.
     Group {
+        coordinator: PartitionEpoch,
+        request: GroupRequest,
+    },
+    /// Like `Group`, with the user to whom a new group or queue counts.
+    GroupFor {
+        user: String,
         coordinator: PartitionEpoch,
         request: GroupRequest,
     },
@@ -56,6 +64,7 @@ wire::coded! { RpcFormat:
         8 => Groups { after },
         24 => Activity { group },
         70 => Survey(request),
+        220 => GroupFor { user, coordinator, request },
     }
     enum Response {
         10 => Group(response),
@@ -71,12 +80,14 @@ impl RpcRequest for Request {
 
     /// The caller repeats a group's request itself, at the current coordinator.
     fn is_repeatable(&self) -> bool {
-        !matches!(self, Self::Group { .. })
+        !matches!(self, Self::Group { .. } | Self::GroupFor { .. })
     }
 
     fn destination(&self) -> Destination {
         match self {
-            Self::Group { coordinator, .. } => Destination::Coordinator(GROUPS.id, *coordinator),
+            Self::Group { coordinator, .. } | Self::GroupFor { coordinator, .. } => {
+                Destination::Coordinator(GROUPS.id, *coordinator)
+            }
             _ => Destination::Node,
         }
     }
@@ -91,8 +102,21 @@ impl RpcHandler for Groups {
 
     /// Boxes each arm separately, because a waiting poll would otherwise take the memory of the largest.
     fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
-        let memory = call.memory;
         match request {
+            Request::GroupFor {
+                user,
+                coordinator,
+                request,
+            } => {
+                let served = self.handle(
+                    call,
+                    Request::Group {
+                        coordinator,
+                        request,
+                    },
+                );
+                Box::pin(on_behalf_of(self.node.tenants.of(Some(&user)), served))
+            }
             Request::Group {
                 coordinator,
                 request,
@@ -100,7 +124,9 @@ impl RpcHandler for Groups {
                 if coordinator.index != FALLBACK_PARTITION {
                     GROUPS.check_leader(&self.node, coordinator)?;
                 }
-                let mut response = self.serve_group(coordinator.index, request, memory).await;
+                let mut response = self
+                    .serve_group(coordinator.index, request, call.memory)
+                    .await;
                 if let Ok(GroupResponse::Described(group)) = &mut response {
                     Box::pin(self.add_lags(std::slice::from_mut(group))).await;
                 }

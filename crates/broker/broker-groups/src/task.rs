@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::coordinator::{Coordinator, SubmittedWrite};
-use super::log::{PendingBatch, encode};
+use super::log::PendingBatch;
 
 const IDLE_SLEEP: Duration = Duration::from_secs(3600);
 
@@ -97,7 +97,10 @@ impl Coordinator {
         let mut machine = self.machine.lock();
         let first = self.log.end();
         self.log.growth.begin_rewrite();
-        let live = machine.coordinator.live_records().map(|it| encode(&it));
+        let live = machine
+            .coordinator
+            .live_records()
+            .map(|it| machine.encode(&it));
         let pending = self.log.append(self.node.clock.wall(), live);
         let held: Vec<(WriteId, _)> = machine.held.take().into_iter().flatten().collect();
         for (ticket, records) in held {

@@ -3,10 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use broker_partitions::node::tenants::budget_of;
 use groups::GrowthAllowance;
 use memory::{FairPool, PoolShare};
-use model::limits::GROUPS_MAX;
+use model::limits::{GROUPS_MAX, QUEUES_PER_NODE_MAX};
 use parking_lot::Mutex;
+use quota::{Budget, BudgetUsage, Quota, Tenant};
+
+use crate::Groups;
 
 #[derive(Debug, Default)]
 pub(crate) struct NodeUsage {
@@ -25,6 +29,32 @@ pub(crate) struct Usage {
     groups: usize,
 }
 
+impl Groups {
+    pub fn budgets(&self) -> [BudgetUsage; 3] {
+        let (usage, tenants) = (&self.queues.usage, &*self.node.tenants);
+        let pool = &self.node.budget.groups;
+        [
+            usage
+                .group_budget()
+                .count_usage("groups", Quota::Groups, tenants),
+            budget_of(pool, pool.unreserved()).byte_usage("group_memory", Quota::Groups, tenants),
+            usage
+                .queue_budget()
+                .count_usage("queues", Quota::Queues, tenants),
+        ]
+    }
+}
+
+impl NodeUsage {
+    pub(crate) fn group_budget(&self) -> Budget {
+        Budget::new(GROUPS_MAX, self.groups.load(Relaxed))
+    }
+
+    pub(crate) fn queue_budget(&self) -> Budget {
+        Budget::new(QUEUES_PER_NODE_MAX, self.queues.load(Relaxed))
+    }
+}
+
 impl Usage {
     pub(crate) fn new(node: Arc<NodeUsage>, pool: Arc<FairPool>) -> Self {
         Self {
@@ -35,11 +65,14 @@ impl Usage {
         }
     }
 
-    pub(crate) fn room(&self) -> GrowthAllowance {
+    /// Returns the room for one request.
+    pub(crate) fn room(&self, tenant: &Tenant) -> GrowthAllowance {
+        let memory = budget_of(&self.pool, self.pool.unreserved());
+        let may_create = tenant.check_count(Quota::Groups, self.node.group_budget());
         GrowthAllowance {
-            groups: GROUPS_MAX.saturating_sub(self.node.groups.load(Relaxed)),
-            new_group_bytes: self.pool.unreserved(),
-            bytes: self.pool.capacity().saturating_sub(self.pool.used()),
+            groups: may_create.is_ok().into(),
+            new_group_bytes: tenant.byte_room(Quota::Groups, memory),
+            bytes: tenant.byte_room(Quota::Groups, memory.with_open(memory.free)),
         }
     }
 

@@ -9,13 +9,14 @@ use model::Mode;
 use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request};
 use mqtt::session::Options;
 use mqtt::{ClientId, Refusal, RefusalReason, SessionExpiry, StartCursors, StoredSession, Will};
+use quota::{Quota, TenantRegistry as _};
 use tasks::Backoff;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::lookup::local_end;
 use crate::registry::{Eviction, Handle, Registration};
 use crate::route::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
-use crate::{Mqtt, MqttCaller, MqttConnection, memory_exhausted, unavailable};
+use crate::{Mqtt, MqttCaller, MqttConnection, lacking, memory_exhausted, unavailable};
 
 /// The first pause while the previous connection's will is published.
 const WILL_PAUSE: Duration = Duration::from_millis(2);
@@ -112,7 +113,11 @@ impl Mqtt {
                 }
                 Reply::WillPending => sleep(backoff.next_delay()).await,
                 Reply::OtherUser => return Err(other_user()),
-                Reply::Full => return Err(memory_exhausted()),
+                Reply::Full => {
+                    let tenant = self.node.tenants.of(connect.user.as_deref());
+                    let shortage = tenant.check_quota(Quota::Sessions, 1).err();
+                    return Err(shortage.map_or_else(memory_exhausted, lacking));
+                }
                 _ => return Err(Eviction::Outdated.refusal()),
             }
         }

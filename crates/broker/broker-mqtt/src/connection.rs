@@ -73,15 +73,17 @@ impl MqttConnection {
             true => Home::Node(Slot(slot)),
             false => Home::Cluster,
         };
+        let tenant = service.access.tenant_of(&caller.principal);
         let mut this = Self {
             is_resumed: stored.header.is_resumed,
             session: Session::new(service.node.now(), stored, home, options),
             jobs: Jobs::default(),
-            sources: Sources::new(service, ends),
+            sources: Sources::new(service, tenant.clone(), ends),
             memberships: Memberships::default(),
             publisher: Publisher {
                 client: Bytes::copy_from_slice(handle.client.as_bytes()),
                 rights,
+                tenant,
                 address: caller.address,
                 stops_at_refusal,
             },
@@ -247,6 +249,7 @@ impl MqttConnection {
                 self.start_job(job);
             }
         }
+        self.count_subscriptions();
         Ok(())
     }
 

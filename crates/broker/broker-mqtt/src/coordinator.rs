@@ -10,6 +10,7 @@ use broker_coordinator::{
     PendingWrites, StateLog,
 };
 use broker_partitions::node::Node;
+use broker_partitions::node::tenants::budget_of;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -20,6 +21,7 @@ use mqtt::coordinator::{
 };
 use mqtt::{NodeRun, SessionHeader};
 use parking_lot::Mutex;
+use quota::Tenant;
 use sorted::SortedMap;
 use tokio::sync::{Notify, Semaphore, SetOnce, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
@@ -109,12 +111,15 @@ impl Coordinator {
         log: StateLog,
         own: NodeRun,
     ) -> Result<(Arc<Self>, PendingWrites, Jobs), String> {
-        let replayed = log.replay(SessionTable::default(), |table, _, record| {
-            let record = StateRecord::decode(record.value.as_deref().unwrap_or_default());
-            record
-                .map(|it| table.apply(it))
-                .map_err(|it| it.to_string())
-        });
+        let replayed = log.replay(
+            SessionTable::new(node.tenants.clone()),
+            |table, _, record| {
+                let record = StateRecord::decode(record.value.as_deref().unwrap_or_default());
+                record
+                    .map(|it| table.apply(it))
+                    .map_err(|it| it.to_string())
+            },
+        );
         let replayed = replayed.await?;
         let (log, writes) = OrderedLog::new(Arc::clone(&node), log, &replayed);
         let (jobs, pending_jobs) = mpsc::unbounded_channel();
@@ -143,7 +148,8 @@ impl Coordinator {
             machine.last_call += 1;
             let call = CallId(machine.last_call);
             machine.answers.insert(call, answer);
-            machine.coordinator.set_room(machine.memory.room());
+            let memory = budget_of(&self.node.budget.sessions, machine.memory.room());
+            machine.coordinator.set_memory(memory);
             self.step(machine, Input::Request(call, request));
         }
         receiver
@@ -207,9 +213,9 @@ impl Coordinator {
         machine.coordinator.handle(self.node.time(), input);
         while let Some(output) = machine.coordinator.poll() {
             match output {
-                Output::Persist(write, records) => self
-                    .log
-                    .write(write.0, &mut records.iter().map(StateRecord::encode)),
+                Output::Persist(write, records) => {
+                    self.log.write(write.0, &mut records.iter().map(encode))
+                }
                 Output::Reply(call, reply) => {
                     if let Some(answer) = machine.answers.remove(&call) {
                         let _ = answer.send(reply);
@@ -233,7 +239,7 @@ impl LogOwner for Coordinator {
     fn rewrite(&self) {
         self.query(|table| {
             self.log
-                .rewrite(&mut table.live_records().map(|it| it.encode()));
+                .rewrite(&mut table.live_records().map(|it| encode(&it)));
         });
     }
 }
@@ -249,4 +255,9 @@ impl broker_coordinator::Coordinator for Coordinator {
         machine.answers.clear();
         machine.memory.set(0);
     }
+}
+
+/// A session names its user itself.
+fn encode(record: &StateRecord) -> (Vec<u8>, Tenant) {
+    (record.encode(), Tenant::default())
 }

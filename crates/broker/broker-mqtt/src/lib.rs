@@ -18,6 +18,7 @@ mod edge;
 mod feed;
 mod hand_over;
 mod heartbeats;
+mod large_messages;
 mod lookup;
 mod mirror;
 mod registry;
@@ -37,6 +38,7 @@ use broker_access::AccessControl;
 use broker_coordinator::{CoordinatorHost, StateTopic};
 use broker_groups::{Groups, QueueClient};
 use broker_partitions::node::Node;
+use broker_partitions::node::tenants::budget_of;
 use broker_partitions::revision::RevisionWatcher;
 use broker_publish::PublishService;
 use broker_read::ReadService;
@@ -46,6 +48,7 @@ use broker_topics::internal::MQTT_SESSIONS_ID;
 use memory::FairPool;
 use model::{PartitionId, PartitionIndex, TopicId};
 use mqtt::{MemoryMeter, NodeRun, Refusal, RefusalReason};
+use quota::{BudgetUsage, Quota, Shortage};
 use tokio::sync::Semaphore;
 
 pub use self::admin::{MqttRetainedList, MqttSession, MqttSessionList, MqttStats};
@@ -53,6 +56,7 @@ pub use self::connect::MqttConnect;
 pub use self::connection::MqttConnection;
 use self::coordinator::Coordinator;
 use self::feed::Feeds;
+use self::large_messages::LargeMessages;
 use self::mirror::Mirror;
 use self::registry::Registry;
 use self::retained::RetainedIndexes;
@@ -97,6 +101,9 @@ pub struct Mqtt {
     attachments: Arc<FairPool>,
     /// Limits the reads of single records, so that they cannot overdraw the meter together.
     lookups: Semaphore,
+    /// As many again, so that a small retained message does not wait behind large ones.
+    small_lookups: Semaphore,
+    large_messages: LargeMessages,
     counts: Counts,
     /// Lets one connection create a topic while a fleet arrives.
     creating: tokio::sync::Mutex<()>,
@@ -136,6 +143,8 @@ impl Mqtt {
             meter: MemoryMeter::new(node.options.memory.deliveries),
             attachments: FairPool::new(node.options.memory.sessions),
             lookups: Semaphore::new(CONCURRENT_LOOKUPS_MAX),
+            small_lookups: Semaphore::new(CONCURRENT_LOOKUPS_MAX),
+            large_messages: LargeMessages::default(),
             counts: Counts::default(),
             creating: tokio::sync::Mutex::default(),
             remote: read.remote.clone(),
@@ -167,6 +176,24 @@ impl Mqtt {
         self.coordinators.stop();
     }
 
+    pub fn budgets(&self) -> [BudgetUsage; 2] {
+        let usage = |pool: &FairPool, name, quota| {
+            budget_of(pool, pool.unreserved()).byte_usage(name, quota, &*self.node.tenants)
+        };
+        [
+            usage(
+                &self.node.budget.sessions,
+                "session_memory",
+                Quota::Sessions,
+            ),
+            usage(
+                &self.attachments,
+                "subscription_memory",
+                Quota::Subscriptions,
+            ),
+        ]
+    }
+
     fn owner(&self) -> NodeRun {
         let draw = || u64::from_ne_bytes(self.node.random_bytes());
         NodeRun {
@@ -193,6 +220,13 @@ fn refusal(code: model::ErrorCode, why: impl ToString) -> Refusal {
 }
 
 fn memory_exhausted() -> Refusal {
-    let text = "the node's memory for MQTT sessions and retained messages is used up; delete some, or give the node more memory";
+    let text = "the node's memory for MQTT sessions and retained messages is used up, at least for this user; see `hark quota usage`, delete some, or give the node more memory";
     Refusal::new(RefusalReason::Quota, text)
+}
+
+fn lacking(shortage: Shortage) -> Refusal {
+    match shortage {
+        Shortage::Quota(..) => Refusal::new(RefusalReason::Quota, shortage),
+        Shortage::Budget(_) => memory_exhausted(),
+    }
 }

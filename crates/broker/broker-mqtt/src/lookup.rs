@@ -28,6 +28,8 @@ const READ_BYTES: usize = 1 << 20;
 const SKIPPED_RECORDS_MAX: u64 = 64;
 /// The size at which a lookup of records returns those that it has.
 const LOOKUP_BYTES_MAX: usize = 256 << 10;
+/// The size up to which a lookup does not wait for memory that slow subscribers hold.
+const SMALL_LOOKUP_BYTES: usize = 2 << 10;
 
 /// Returns a read that the broker makes for its sessions, which count their deliveries themselves.
 pub(crate) fn request(topic: &TopicName, from: &Cursor, wait: Duration) -> ReadRequest {
@@ -120,12 +122,33 @@ impl Mqtt {
     }
 
     /// Reads records by position, at least the first. A record that is deleted or compacted has `None`.
+    /// `bytes` is the size of all of them, if it is known.
     pub(crate) async fn read_at(
         &self,
         positions: &[Position],
+        bytes: Option<usize>,
     ) -> Result<SortedMap<Position, Option<Arc<SharedMessage>>>, Refusal> {
-        let _turn = self.lookups.acquire().await;
-        self.until_memory_is_free().await;
+        let shared = || {
+            let message = self.large_messages.get(positions.first()?)?;
+            Some(SortedMap::from([(message.position, Some(message))]))
+        };
+        if let Some(found) = shared() {
+            return Ok(found);
+        }
+        let is_small = bytes.is_some_and(|it| it <= SMALL_LOOKUP_BYTES)
+            && !self.meter.has_twice_its_capacity();
+        let turns = if is_small {
+            &self.small_lookups
+        } else {
+            &self.lookups
+        };
+        let _turn = turns.acquire().await;
+        if !is_small {
+            self.until_memory_is_free().await;
+        }
+        if let Some(found) = shared() {
+            return Ok(found);
+        }
         let mut sorted = positions.to_vec();
         sorted.order();
         let (mut found, mut bytes) = (SortedMap::new(), 0);
@@ -146,6 +169,7 @@ impl Mqtt {
                 let at = Position::of(first.link, record);
                 if run.binary_search(&at).is_ok() && (at == *first || bytes < LOOKUP_BYTES_MAX) {
                     let entry = SharedMessage::of(first.link, record, &self.meter);
+                    let entry = entry.map(|it| self.large_messages.share(it));
                     bytes += entry.as_ref().map_or(0, |it| it.size());
                     found.insert(at, entry);
                 }

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use broker_api::{PollResponse, ReadMode, ReadStart};
+use broker_partitions::node::Node;
+use broker_partitions::node::tenants::budget_of;
 use broker_partitions::topic::Topic;
 use broker_read::UnorderedCursor;
 use memory::PoolShare;
@@ -15,6 +17,7 @@ use mqtt::fanout::has_reached;
 use mqtt::session::Input;
 use mqtt::{Refusal, RetainedIndex, RetainedReplay, RetainedSource, RetainedView};
 use parking_lot::Mutex;
+use quota::Quota;
 use sorted::SortedMap;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
@@ -68,6 +71,7 @@ impl IndexState {
     /// Adds records to the index. Returns the number of those that it has no room for.
     fn apply(
         &mut self,
+        node: &Node,
         polled: &PollResponse,
         cursor: &UnorderedCursor,
         may_reorder: bool,
@@ -79,7 +83,10 @@ impl IndexState {
         };
         let mut skipped = 0;
         for record in &polled.records {
-            if !self.index.apply(source, record, self.memory.room()) {
+            let (tenant, open) = (node.tenants.of_record(&record.record), self.memory.room());
+            let room =
+                tenant.byte_room(Quota::RetainedNames, budget_of(&node.budget.sessions, open));
+            if !self.index.apply(source, record, tenant, room.max(open)) {
                 let name_bytes = record.record.key.as_ref().map_or(0, |it| it.len());
                 self.lacking_bytes += RetainedIndex::cost_of("") + name_bytes;
                 skipped += 1;
@@ -120,9 +127,11 @@ impl Mqtt {
         });
         let page = page.await?;
         let mut entries = Vec::with_capacity(page.items.len());
-        let mut rest = page.items.as_slice();
+        let bytes = page.items.iter().map(|(_, size)| size).sum();
+        let positions = Vec::from_iter(page.items.iter().map(|(at, _)| *at));
+        let mut rest = positions.as_slice();
         while !rest.is_empty() {
-            let mut found = self.read_at(rest).await?;
+            let mut found = self.read_at(rest, Some(bytes)).await?;
             while let Some(entry) = rest.first().and_then(|it| found.remove(it)) {
                 entries.extend(entry);
                 rest.split_off_first();
@@ -243,7 +252,12 @@ impl Mqtt {
             if cursor == state.cursor {
                 return Ok(());
             }
-            let skipped = state.apply(&polled, &cursor, self.read.may_reorder_keys(companion));
+            let skipped = state.apply(
+                &self.node,
+                &polled,
+                &cursor,
+                self.read.may_reorder_keys(companion),
+            );
             if skipped > 0 {
                 let topic = &companion.name;
                 tracing::warn!(%topic, skipped, "no memory is left to index retained MQTT messages; give the node more memory");

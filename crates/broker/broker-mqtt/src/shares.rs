@@ -54,6 +54,7 @@ impl Mqtt {
             match self.groups.call_group(request).await {
                 // An operator has changed its settings.
                 Ok(_) | Err(GroupError::Queue(QueueError::Exists)) => {}
+                Err(GroupError::Quota(why)) => return Err(Refusal::new(RefusalReason::Quota, why)),
                 Err(error) if error.code().is_transient() => {
                     // A node that is cut off can serve only a queue that it knows.
                     let name = queue_name(share, topic);

@@ -8,17 +8,19 @@ use broker_access::Permit;
 use broker_api::error::{PublishError, TopicError};
 use broker_api::{Acks, ID_HEADER, Publish, PublishOutcome};
 use broker_coordinator::Failover;
+use broker_partitions::node::tenants::{budget_of, with_tenant};
 use broker_partitions::topic::Topic;
 use broker_publish::sources::PublishSource;
 use bytes::Bytes;
 use model::{Header, Record, TopicName};
 use mqtt::session::Publication;
 use mqtt::{Qos, Refusal, RefusalReason, RetainedIndex};
+use quota::{Quota, Tenant};
 use sorted::SortedMap;
 
 use crate::rights::Rights;
 use crate::route::FAILOVER_TIMEOUT;
-use crate::{Mqtt, memory_exhausted, refusal, unavailable};
+use crate::{Mqtt, lacking, refusal, unavailable};
 
 /// The size of a batch header, and of the fields of its one record.
 const BATCH_OVERHEAD_BYTES: usize = 96;
@@ -30,6 +32,7 @@ pub(crate) type Outcome = Result<(), Refusal>;
 pub(crate) struct Publisher {
     pub(crate) client: Bytes,
     pub(crate) rights: Rights,
+    pub(crate) tenant: Tenant,
     pub(crate) address: Option<SocketAddr>,
     pub(crate) stops_at_refusal: bool,
 }
@@ -75,7 +78,7 @@ impl Mqtt {
         for (name, messages) in by_topic {
             let indexes = Vec::from_iter(messages.iter().map(|it| it.index));
             match self
-                .store_in(name, &publisher.rights, messages, &mut outcomes)
+                .store_in(name, publisher, messages, &mut outcomes)
                 .await
             {
                 Ok(count) => self.count_stored(publisher, name, count),
@@ -94,17 +97,17 @@ impl Mqtt {
     async fn store_in(
         &self,
         name: &TopicName,
-        rights: &Rights,
+        publisher: &Publisher,
         mut messages: Vec<Pending<'_>>,
         outcomes: &mut [Outcome],
     ) -> Result<usize, Refusal> {
-        let topic = self.topic_to_use(name, rights).await?;
+        let topic = self.topic_to_use(name, &publisher.rights).await?;
         let needs_search = |it: &Pending<'_>| it.publication.search_from.is_some();
         if messages.iter().any(needs_search) {
             Box::pin(self.drop_stored(name, &mut messages)).await?;
         }
         if messages.iter().any(|it| it.publication.message.retain) {
-            Box::pin(self.retain(&topic, &messages, outcomes)).await?;
+            Box::pin(self.retain(&publisher.tenant, &topic, &messages, outcomes)).await?;
             messages.retain(|it| is_ok(outcomes, it.index));
         }
         for message in &mut messages {
@@ -149,6 +152,7 @@ impl Mqtt {
     /// Writes the messages that have the retain flag to the companion.
     async fn retain(
         &self,
+        tenant: &Tenant,
         topic: &Topic,
         messages: &[Pending<'_>],
         outcomes: &mut [Outcome],
@@ -161,13 +165,18 @@ impl Mqtt {
             ))
         })?;
         let state = self.retained_index(&companion).await?;
-        let (mut room, mut accepted) = (state.memory.room(), Vec::new());
+        let memory = budget_of(&self.node.budget.sessions, state.memory.room());
+        let (mut names, mut bytes, mut accepted) = (0, 0, Vec::new());
         for pending in messages.iter().filter(|it| it.publication.message.retain) {
             let (message, mut pending) = (&pending.publication.message, pending.clone());
-            let is_new = !message.payload.is_empty() && !state.index.contains(&message.name);
-            let cost = match is_new {
+            let is_new = !message.payload.is_empty() && !state.index.has_value(&message.name);
+            let cost = match is_new && !state.index.contains(&message.name) {
                 true => RetainedIndex::cost_of(&message.name),
                 false => 0,
+            };
+            let fits = match is_new {
+                true => tenant.check(Quota::RetainedNames, names + 1, bytes + cost, memory),
+                false => Ok(()),
             };
             // A message that its topic will refuse must not be retained.
             let size = pending.record.size() + BATCH_OVERHEAD_BYTES;
@@ -176,10 +185,12 @@ impl Mqtt {
                 let error = PublishError::TooLarge { size, max };
                 let refusal = Refusal::new(RefusalReason::TooLarge, error);
                 refuse(outcomes, pending.index, refusal);
-            } else if cost > room {
-                refuse(outcomes, pending.index, memory_exhausted());
+            } else if let Err(shortage) = fits {
+                refuse(outcomes, pending.index, lacking(shortage));
             } else {
-                room -= cost;
+                names += usize::from(is_new);
+                bytes += cost;
+                pending.record = with_tenant(pending.record, tenant);
                 pending.record.value.take_if(|it| it.is_empty());
                 accepted.push(pending);
             }

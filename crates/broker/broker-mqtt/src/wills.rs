@@ -9,6 +9,7 @@ use bytes::Bytes;
 use mqtt::coordinator::{DueWill, Reply, Request};
 use mqtt::session::Publication;
 use mqtt::{ClientId, Refusal, SessionHeader};
+use quota::TenantRegistry as _;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use wire::Cursor;
@@ -76,6 +77,7 @@ impl Mqtt {
         let publisher = Publisher {
             client: Bytes::copy_from_slice(due.client.as_bytes()),
             rights,
+            tenant: self.node.tenants.of(due.user.as_deref()),
             address: None,
             stops_at_refusal: false,
         };

@@ -7,6 +7,7 @@ pub mod headroom;
 pub mod provisional;
 pub mod rebuild;
 pub mod registration;
+pub mod tenants;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -28,6 +29,7 @@ use self::headroom::DiskHeadroom;
 use self::provisional::ProvisionalTopics;
 use self::rebuild::RebuildState;
 use self::registration::RegistrationState;
+use self::tenants::Tenants;
 use crate::blocking::unblock;
 use crate::metadata::MetadataDb;
 use crate::writes::WriteProgress;
@@ -45,6 +47,7 @@ pub struct Node {
     pub registration: RegistrationState,
     pub provisional: ProvisionalTopics,
     pub budget: NodeBudget,
+    pub tenants: Arc<Tenants>,
     pub counts: Arc<NodeCounters>,
     pub headroom: Arc<DiskHeadroom>,
     pub rebuild: RebuildState,
@@ -79,6 +82,7 @@ impl Node {
         registration: RegistrationState,
     ) -> Arc<Self> {
         Arc::new(Self {
+            tenants: Tenants::new(Arc::clone(&environment.cluster)),
             store: environment.store,
             cluster: environment.cluster,
             clock: environment.clock,

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use broker_api::error::{Outage, TopicError};
+use broker_partitions::node::tenants::current_tenant;
 use catalog::{Command, EdgeRefusal, EdgeRights, NEWEST_VERSION};
 use futures_util::future::BoxFuture;
 
@@ -43,6 +44,8 @@ pub const VERSION_OF_MQTT: u8 = catalog::VERSION_OF_MQTT;
 /// Adds the requests that name the reader of a group's patterns, and uploads of lost records. Neither raises the version.
 pub const VERSION_OF_DURABLE_SUBSCRIPTIONS: u8 = 21;
 pub const VERSION_OF_UPLOADS: u8 = 21;
+/// Adds quotas, and the requests to coordinators that name their user. Those requests raise no version.
+pub const VERSION_OF_QUOTAS: u8 = catalog::VERSION_OF_QUOTAS;
 
 #[derive(Debug)]
 pub enum Request {
@@ -94,6 +97,15 @@ impl RpcClient {
             true => Ok(()),
             false => self.raise_version(version).await,
         }
+    }
+
+    /// Returns the user for whom the running request is made, unless `node` would not understand a request that names one.
+    pub fn user_for(&self, node: model::NodeId) -> Option<String> {
+        let user = current_tenant().name()?.to_owned();
+        let catalog = self.cluster.catalog();
+        let is_known = catalog.version() >= VERSION_OF_QUOTAS
+            || (catalog.nodes_older_than(VERSION_OF_QUOTAS)).all(|it| it.id != node);
+        is_known.then_some(user)
     }
 
     fn raise_version(&self, version: u8) -> BoxFuture<'_, Result<(), TopicError>> {

@@ -133,6 +133,10 @@ impl Topics {
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let partitions = settings::check_new(&new, self.node.options.default_partitions)?;
+        let place = self.check_topic_quota(&new.name, permit)?;
+        if let Some(user) = place.as_ref().and_then(|it| it.tenant().name()) {
+            properties.insert(catalog::CREATOR_PROPERTY.into(), user.into());
+        }
         if new.deletes_consumed {
             self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
             properties.insert(RETENTION_POLICY.into(), CONSUMED.into());

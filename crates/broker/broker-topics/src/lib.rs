@@ -16,6 +16,7 @@ pub mod lookup;
 pub mod matching;
 pub mod placement;
 mod provisional;
+mod quotas;
 pub mod replicas;
 mod restore;
 pub mod retention;

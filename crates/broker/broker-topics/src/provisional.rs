@@ -54,6 +54,7 @@ impl Topics {
             }
         }
         permit.check()?;
+        self.check_topic_quota(name, permit)?;
         let is_new = self.open_provisional(self.derived_id(name), name).await?;
         Ok((self.until_opened(name).await?, is_new))
     }

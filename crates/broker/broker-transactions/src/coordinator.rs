@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use broker_coordinator::{LogOwner, OrderedLog, PendingWrites, StateLog};
 use broker_partitions::node::Node;
+use broker_partitions::node::tenants::{budget_of, current_tenant};
 use broker_remote::PartitionEpoch;
 use memory::PoolShare;
 use model::LeaderEpoch;
 use parking_lot::Mutex;
+use quota::Tenant;
 use sorted::SortedMap;
 use tokio::sync::{Notify, SetOnce, mpsc, oneshot};
 use tokio::time::sleep;
@@ -48,18 +50,19 @@ type Loaded = (
 
 impl Coordinator {
     pub(crate) async fn load(node: Arc<Node>, log: StateLog) -> Result<Loaded, String> {
-        let replayed = log.replay(CoordinatorLoader::default(), |loader, _, record| {
-            let record = StateRecord::decode(record.value.as_deref().unwrap_or_default());
-            record
-                .map(|it| loader.apply(it))
+        let state = (CoordinatorLoader::default(), Arc::clone(&node.tenants));
+        let replayed = log.replay(state, |(loader, tenants), _, record| {
+            let decoded = StateRecord::decode(record.value.as_deref().unwrap_or_default());
+            decoded
+                .map(|it| loader.apply_for(it, tenants.of_record(&record)))
                 .map_err(|it| it.to_string())
         });
         let replayed = replayed.await?;
         let (log, written) = OrderedLog::new(Arc::clone(&node), log, &replayed);
         let seed = u64::from_ne_bytes(node.random_bytes());
-        let coordinator = replayed
-            .state
-            .start(node.now(), Options::new(log.index()), seed);
+        let (loader, tenants) = replayed.state;
+        let mut coordinator = loader.start(node.now(), Options::new(log.index()), seed);
+        coordinator.set_tenants(tenants);
         let (decisions, decided) = mpsc::unbounded_channel();
         let this = Arc::new(Self {
             machine: Mutex::new(Machine {
@@ -118,6 +121,8 @@ impl Coordinator {
                 participants: machine.participant_memory.room(),
             };
             machine.coordinator.set_room(room);
+            let memory = budget_of(&self.node.budget.transactions, room.new_ids);
+            machine.coordinator.set_sender(current_tenant(), memory);
             machine.last_token += 1;
             let (token, time) = (CallId(machine.last_token), self.node.time());
             machine.answers.insert(token, answer);
@@ -174,8 +179,8 @@ impl Coordinator {
                     }
                 }
                 Output::Persist { write, records } => {
-                    self.log
-                        .write(write.0, &mut records.iter().map(StateRecord::encode));
+                    let mut values = records.iter().map(|it| encode(&machine.coordinator, it));
+                    self.log.write(write.0, &mut values);
                 }
                 Output::Mark(decision) => drop(machine.decisions.send(decision)),
             }
@@ -198,8 +203,9 @@ impl LogOwner for Coordinator {
 
     fn rewrite(&self) {
         let machine = self.machine.lock();
+        let records = machine.coordinator.live_records();
         self.log
-            .rewrite(&mut machine.coordinator.live_records().map(|it| it.encode()));
+            .rewrite(&mut records.map(|it| encode(&machine.coordinator, &it)));
     }
 }
 
@@ -215,4 +221,12 @@ impl broker_coordinator::Coordinator for Coordinator {
         machine.id_memory.set(0);
         machine.participant_memory.set(0);
     }
+}
+
+fn encode(coordinator: &transactions::Coordinator, record: &StateRecord) -> (Vec<u8>, Tenant) {
+    let tenant = match record {
+        StateRecord::State { id, .. } => coordinator.tenant_of(id),
+        _ => Tenant::default(),
+    };
+    (record.encode(), tenant)
 }

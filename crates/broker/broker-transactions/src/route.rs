@@ -173,9 +173,16 @@ impl Transactions {
         request: Request,
     ) -> Result<Reply, TransactionError> {
         let coordinator = location.partition;
-        let request = rpc::Request::Coordinator {
-            coordinator,
-            request,
+        let request = match self.remote.user_for(location.node) {
+            Some(user) => rpc::Request::CoordinatorFor {
+                user,
+                coordinator,
+                request,
+            },
+            None => rpc::Request::Coordinator {
+                coordinator,
+                request,
+            },
         };
         match self.request(location, request).await? {
             rpc::Response::Replied(reply) => reply,

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use broker_api::error::TransactionError;
 use broker_api::{ActiveProducer, TransactionContext, TransactionDescription, TransactionList};
+use broker_partitions::node::tenants::on_behalf_of;
 use broker_remote::codec::RpcFormat;
 use broker_remote::{
     Destination, EdgeRefusal, EdgeRights, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler,
     RpcRequest,
 };
 use model::{PartitionIndex, ProducerId, TopicId};
+use quota::TenantRegistry as _;
 use transactions::TransactionalId;
 
 use crate::markers::{MarkedLog, Markers};
@@ -19,6 +21,12 @@ use crate::{TRANSACTIONS, Transactions};
 #[derive(Debug)]
 pub enum Request {
     Coordinator {
+        coordinator: PartitionEpoch,
+        request: transactions::Request,
+    },
+    /// Like `Coordinator`, with the user to whom a new id counts.
+    CoordinatorFor {
+        user: String,
         coordinator: PartitionEpoch,
         request: transactions::Request,
     },
@@ -69,6 +77,7 @@ wire::coded! { RpcFormat:
         185 => Mark(markers),
         186 => Producers { topic, partitions },
         193 => Pause { id, is_paused },
+        221 => CoordinatorFor { user, coordinator, request },
     }
     enum Response {
         181 => Replied(reply),
@@ -92,7 +101,9 @@ impl RpcRequest for Request {
 
     fn destination(&self) -> Destination {
         match self {
-            Self::Coordinator { coordinator, .. } | Self::Describe { coordinator, .. } => {
+            Self::Coordinator { coordinator, .. }
+            | Self::CoordinatorFor { coordinator, .. }
+            | Self::Describe { coordinator, .. } => {
                 Destination::Coordinator(TRANSACTIONS.id, *coordinator)
             }
             Self::Admit {
@@ -112,10 +123,12 @@ impl RpcHandler for Transactions {
     fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
         use transactions::Request::{Abort, Begin, End, Enrol, Finish, Init, Resolve};
         match request {
-            Request::Coordinator { request, .. } => match request {
-                Init { .. } | Enrol(_) | End(_) | Begin(_) | Finish { .. } | Abort(_) => Ok(()),
-                Resolve(_) => Err(EdgeRefusal::HubOnly),
-            },
+            Request::Coordinator { request, .. } | Request::CoordinatorFor { request, .. } => {
+                match request {
+                    Init { .. } | Enrol(_) | End(_) | Begin(_) | Finish { .. } | Abort(_) => Ok(()),
+                    Resolve(_) => Err(EdgeRefusal::HubOnly),
+                }
+            }
             Request::Admit { topic, .. } => edge.check_topic_id(*topic),
             Request::Describe { .. } | Request::Unfinished | Request::Producers { .. } => Ok(()),
             Request::Mark(_) | Request::Pause { .. } => Err(EdgeRefusal::HubOnly),
@@ -131,6 +144,16 @@ impl RpcHandler for Transactions {
                 } => {
                     TRANSACTIONS.check_leader(&self.node, coordinator)?;
                     Response::Replied(self.serve(coordinator.index, request).await)
+                }
+                Request::CoordinatorFor {
+                    user,
+                    coordinator,
+                    request,
+                } => {
+                    TRANSACTIONS.check_leader(&self.node, coordinator)?;
+                    let tenant = self.node.tenants.of(Some(&user));
+                    let served = on_behalf_of(tenant, self.serve(coordinator.index, request));
+                    Response::Replied(served.await)
                 }
                 Request::Describe { coordinator, id } => {
                     TRANSACTIONS.check_leader(&self.node, coordinator)?;

@@ -52,7 +52,8 @@ mod overview;
 pub mod producer;
 mod proxy;
 mod queues;
-pub mod ranges;
+pub mod quotas;
+mod ranges;
 mod request;
 mod response;
 mod scheduled;
@@ -79,16 +80,17 @@ pub use consumer::{
 pub use envelope;
 pub use error::Error;
 pub use http_api::{
-    BrowseAnswer as BrowsePage, CleanupName as Cleanup, ConfigRequest as TopicUpdate,
-    CreateTopicRequest as NewTopic, GapAnswer as Gap, GroupAnswer as GroupDescription,
-    MessagePosition, ModeName as Mode, MqttDeletedAnswer as MqttSessionDeleted,
-    MqttRetainedAnswer as MqttRetainedPage, MqttRetainedRequest, MqttSessionAnswer as MqttSession,
-    MqttSessionsAnswer as MqttSessionPage, MqttSessionsRequest,
-    PartitionAnswer as PartitionDescription, ProgressAnswer as TopicProgress,
-    QueueConfigRequest as QueueSettings, QueueMessagesAnswer as QueueMessagePage, Receipt,
-    RedriveAnswer as Redriven, RetentionPolicyName as RetentionPolicy, ScheduleReceipt,
-    ScheduledAnswer as ScheduledPage, StatsAnswer as ClusterStats, TopicAnswer as TopicDescription,
-    TopicConfig, TopicSummary, TransactAnswer as Transacted,
+    BrowseAnswer as BrowsePage, ChangeQuotasRequest as QuotaChange, CleanupName as Cleanup,
+    ConfigRequest as TopicUpdate, CreateTopicRequest as NewTopic, GapAnswer as Gap,
+    GroupAnswer as GroupDescription, MessagePosition, ModeName as Mode,
+    MqttDeletedAnswer as MqttSessionDeleted, MqttRetainedAnswer as MqttRetainedPage,
+    MqttRetainedRequest, MqttSessionAnswer as MqttSession, MqttSessionsAnswer as MqttSessionPage,
+    MqttSessionsRequest, PartitionAnswer as PartitionDescription, ProgressAnswer as TopicProgress,
+    QUOTA_UNLIMITED, QueueConfigRequest as QueueSettings, QueueMessagesAnswer as QueueMessagePage,
+    QuotaUsageAnswer as QuotaUsage, QuotaValues, Receipt, RedriveAnswer as Redriven,
+    RetentionPolicyName as RetentionPolicy, ScheduleReceipt, ScheduledAnswer as ScheduledPage,
+    StatsAnswer as ClusterStats, TopicAnswer as TopicDescription, TopicConfig, TopicSummary,
+    TransactAnswer as Transacted, UserQuotas,
 };
 pub use message::{Message, ReceivedMessage};
 pub use model::{ErrorCode, Header};

@@ -40,7 +40,7 @@ pub(crate) async fn stream(
     payload: Payload,
     outgoing: Outgoing,
 ) -> Result<(), GrpcError> {
-    let _slot = door.readers().slot()?;
+    let _slot = door.reader_slot()?;
     let wants_heartbeats = payload.wants_heartbeats;
     let mut incoming = payload.read(door.budget(), door.limits().body_bytes_max);
     let is_logged_in = || door.client().has_all_rights().map(drop);

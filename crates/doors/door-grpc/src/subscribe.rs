@@ -135,7 +135,7 @@ async fn alone(
     };
     let prefer = fields::preferred_node(door, request.prefer, &request.prefer_name)?;
     let options = ReadOptions::new(prefer, by_time).map_err(GrpcError::request)?;
-    let (slot, partitions) = (door.readers().slot()?, partitions(request.partitions)?);
+    let (slot, partitions) = (door.reader_slot()?, partitions(request.partitions)?);
     let subscription = match topics.clone() {
         TopicSelection::One(topic) => {
             let cursor = cursor.map(door::parse_cursor).transpose()?;
@@ -203,7 +203,7 @@ fn member(
         group: request.group,
         consumer: request.consumer,
     };
-    let slot = door.readers().slot()?;
+    let slot = door.reader_slot()?;
     let subscription = Subscription::in_group(door, slot, topics.clone(), member);
     Ok((topics, subscription))
 }

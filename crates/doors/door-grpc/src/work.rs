@@ -55,7 +55,7 @@ pub(crate) async fn work(
     payload: Payload,
     outgoing: Outgoing,
 ) -> Result<(), GrpcError> {
-    let _slot = door.readers().slot()?;
+    let _slot = door.reader_slot()?;
     let mut incoming = payload.read(door.budget(), SMALL_BYTES_MAX);
     let Some(first) = door.unless_closing(incoming.next(1, 0)).await?? else {
         return Ok(());

@@ -15,6 +15,7 @@ mod nodes;
 mod openapi;
 mod progress;
 mod queues;
+mod quotas;
 mod stats;
 mod status;
 #[cfg(feature = "testing")]
@@ -113,6 +114,9 @@ static ADMIN_ROUTES: &[Route] = &[
     route("GET", "/admin/rates", || get(history::rates)),
     route("GET", "/admin/connections", || get(history::connections)),
     route("POST", "/admin/backup", || post(backup::call)),
+    route("GET", "/admin/quotas", || get(quotas::list)),
+    route("POST", "/admin/quotas", || post(quotas::change)),
+    route("GET", "/admin/quotas/usage", || get(quotas::usage)),
     route("GET", "/admin/users", || get(access::users)),
     route("POST", "/admin/users", || post(access::add_user)),
     route("PATCH", "/admin/users/{user}", || {

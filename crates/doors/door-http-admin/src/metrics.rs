@@ -1,5 +1,6 @@
 //! `GET /metrics`: the Prometheus metrics of the broker and the doors.
 
+mod budgets;
 mod cluster;
 mod format;
 mod groups;
@@ -46,6 +47,7 @@ async fn metrics(door: Door, headers: HeaderMap, groups: Arc<GroupMetricsCache>)
     scheduled(&mut page, &monitor);
     transactions::write(&mut page, &monitor.transactions(), door.client());
     mqtt::write(&mut page, &monitor.mqtt());
+    budgets::write(&mut page, &door.budgets(&monitor));
     repairs(&mut page, monitor.repairs());
     logins(&mut page, &door, &counters);
     cluster::write(&mut page, &monitor);

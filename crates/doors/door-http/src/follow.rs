@@ -34,7 +34,7 @@ pub(crate) async fn follow(
     topics: TopicSelection,
     query: FollowQuery,
 ) -> Result<Subscription, HttpError> {
-    let (slot, now) = (door.readers().slot()?, door.client().now());
+    let (slot, now) = (door.reader_slot()?, door.client().now());
     let topic = match topics {
         TopicSelection::One(topic) => topic,
         TopicSelection::Several(topics) => {

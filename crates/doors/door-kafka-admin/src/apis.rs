@@ -36,6 +36,7 @@ mod incremental_alter_configs;
 mod list_config_resources;
 
 // Users and rights.
+mod alter_client_quotas;
 mod alter_user_scram_credentials;
 mod create_acls;
 mod delete_acls;
@@ -96,6 +97,7 @@ static ADMIN_APIS: &[Api] = served! {
     CreateAcls 1..=3 => create_acls(CreateAclsRequest) -> CreateAclsResponse,
     DeleteAcls 1..=3 => delete_acls(DeleteAclsRequest) -> DeleteAclsResponse,
     DescribeClientQuotas 0..=1 => describe_client_quotas(DescribeClientQuotasRequest) -> DescribeClientQuotasResponse,
+    AlterClientQuotas 0..=1 => alter_client_quotas(AlterClientQuotasRequest) -> AlterClientQuotasResponse,
     DescribeUserScramCredentials 0..=0 => describe_user_scram_credentials(DescribeUserScramCredentialsRequest) -> DescribeUserScramCredentialsResponse,
     AlterUserScramCredentials 0..=0 => alter_user_scram_credentials(AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse,
 };

@@ -7,5 +7,6 @@ mod apis;
 mod assignment;
 mod configs;
 mod items;
+mod quotas;
 
 pub use apis::APIS;

@@ -20,7 +20,8 @@ mod redirects;
 mod service;
 pub mod session;
 pub mod share;
-pub mod transactional;
+pub mod throttle;
+mod transactional;
 mod waiting;
 
 pub use apis::ApiTable;

@@ -68,6 +68,7 @@ impl Session {
     ) -> Arc<Self> {
         let door = &service.kafka.door;
         connection.activity.set_protocol("kafka");
+        connection.activity.pace_in_service();
         let visitor = door.visitor(&connection, None, None, std::iter::empty());
         let logged_in = door.authenticate_now(&visitor);
         let door = logged_in.unwrap_or_else(|| door.anonymous(&visitor));

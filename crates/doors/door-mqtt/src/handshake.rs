@@ -14,7 +14,9 @@ use tokio::time::timeout;
 use crate::connection::{Established, Transport};
 use crate::decode::{ConnectPacket, Decoder, decode_connect, version_of};
 use crate::encode::{ClientLimits, ConnAck};
-use crate::fault::{BAD_LOGIN, BUSY, Fault, MALFORMED, NOT_AUTHORIZED, SHUTTING_DOWN, UNAVAILABLE};
+use crate::fault::{
+    BAD_LOGIN, BUSY, Fault, MALFORMED, NOT_AUTHORIZED, QUOTA_EXCEEDED, SHUTTING_DOWN, UNAVAILABLE,
+};
 use crate::frame::Version;
 use crate::input::{Input, ReadError};
 
@@ -162,6 +164,7 @@ async fn open_session(
 fn login_fault(error: &AccessError, proof: &LoginProof) -> Fault {
     let code = match (error, proof) {
         (AccessError::TooManyLogins, _) => BUSY,
+        (AccessError::Connections(_), _) => QUOTA_EXCEEDED,
         _ if error.code().class() == ErrorClass::Transient => UNAVAILABLE,
         (_, LoginProof::None | LoginProof::Certificate { .. }) => NOT_AUTHORIZED,
         _ => BAD_LOGIN,

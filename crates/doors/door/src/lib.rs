@@ -11,6 +11,7 @@ mod read_options;
 mod refusal;
 pub mod round;
 mod subscription;
+mod tenants;
 mod transaction;
 mod visitor;
 
@@ -140,14 +141,15 @@ impl Door {
         let principal = self
             .client
             .recognise(&visitor.proof, Some(visitor.address.ip()))?;
-        Some(self.of(visitor, principal))
+        Some(self.of(visitor, principal)).filter(|it| it.admit_now(&visitor.activity))
     }
 
     pub async fn authenticate(&self, visitor: &IncomingClient) -> Result<Self, AccessError> {
         let principal = self
             .client
             .log_in(&visitor.proof, Some(visitor.address.ip()));
-        Ok(self.of(visitor, principal.await?))
+        let door = self.of(visitor, principal.await?);
+        door.admit(&visitor.activity).await.map(|()| door)
     }
 
     /// Returns a door for a client that has not logged in, for protocols that log in after the connection has opened.
@@ -206,10 +208,6 @@ impl Door {
         &self.shared.budget
     }
 
-    pub fn readers(&self) -> &ReaderSlots {
-        &self.shared.readers
-    }
-
     /// Returns the approximate byte limit of one read. It shrinks while many responses wait for slow clients.
     pub fn share(&self) -> &ReadAllowance {
         &self.shared.share
@@ -220,7 +218,7 @@ impl Door {
         Tls::mode(self.listener().tls())
     }
 
-    /// Returns warnings for the operator: an exposed or closed port, problems with certificates, or an unfinished restore.
+    /// Returns warnings for the operator: an exposed or closed port, problems with certificates, a full budget, or an unfinished restore.
     pub fn warnings(&self) -> Vec<String> {
         let extra = self.shared.extra_ports.get().cloned().unwrap_or_default();
         let mut addresses = extra.addresses.iter().chain([&self.shared.address]);
@@ -247,6 +245,7 @@ impl Door {
         let security = exposure.into_iter().chain(certificates);
         let security = security.chain(self.client.encryption_warning());
         let security = security.chain(self.client.issuer_warnings());
+        let security = security.chain(self.budget_warnings());
         let restore = self.client.restore_warning();
         security.chain(extra.warnings).chain(restore).collect()
     }
@@ -289,7 +288,8 @@ impl Door {
 
     /// Runs a long poll, counting it against the limit on waiting readers. Fails if shutdown begins first.
     pub async fn wait_for_records<T>(&self, read: BoxFuture<'_, T>) -> Result<T, LimitError> {
-        self.unless_closing(self.readers().wait(read)).await?
+        let read = self.shared.readers.wait(self.client.tenant(), read);
+        self.unless_closing(read).await?
     }
 
     pub async fn unless_closing<F: Future>(&self, wait: F) -> Result<F::Output, LimitError> {

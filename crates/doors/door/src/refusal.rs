@@ -158,7 +158,7 @@ impl From<LimitError> for Refusal {
             BodyBroken | InvalidGzip => ErrorCode::BodyIncomplete,
             BodyTooLarge(_) | ExpandsTooMuch(_) => ErrorCode::BodyTooLarge,
             DecompressionFailed => ErrorCode::InternalError,
-            Connections(_) | Readers(_) | StreamingCalls | Descriptors => {
+            Connections(_) | Readers(_) | Quota(_) | StreamingCalls | Descriptors => {
                 ErrorCode::TooManyConnections
             }
             PlainText => ErrorCode::TlsRequired,

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::Either;
+use quota::{Budget, Holding, Quota, Shortage, Tenant};
 use system::panics::contain;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -38,6 +39,7 @@ struct ListenerState {
     tls: Option<Tls>,
     slots: Arc<Slots>,
     registry: Registry,
+    started: Instant,
     closing: watch::Sender<bool>,
     cut_off: AtomicU64,
     certificates_refused: AtomicU64,
@@ -58,6 +60,7 @@ impl Listener {
             tls,
             slots: Slots::new(&limits),
             registry: Registry::default(),
+            started: Instant::now(),
             closing: watch::Sender::new(false),
             cut_off: AtomicU64::new(0),
             certificates_refused: AtomicU64::new(0),
@@ -136,6 +139,19 @@ impl Listener {
 
     pub fn connections(&self) -> u64 {
         self.0.slots.connections() as u64
+    }
+
+    /// Returns the state of the limit for MQTT connections, or for the others.
+    pub fn connection_budget(&self, is_mqtt: bool) -> Budget {
+        self.0.slots.budget(is_mqtt)
+    }
+
+    /// Counts a connection and its bytes towards the user who has logged in. Fails if that user may not have another one.
+    pub fn assign(&self, connection: &Activity, tenant: Tenant) -> Result<(), Shortage> {
+        let mut budget = self.connection_budget(connection.is_mqtt.load(Ordering::Relaxed));
+        // The connection has its slot already.
+        budget.release(1);
+        Holding::acquire(tenant, Quota::Connections, budget).map(|it| connection.set_holding(it))
     }
 
     pub fn activities(&self) -> Vec<Arc<Activity>> {
@@ -234,7 +250,10 @@ impl Listener {
             },
             (transport, _) => transport,
         };
-        let activity = self.0.registry.add(client, transport.is_encrypted());
+        let activity = self
+            .0
+            .registry
+            .add(client, transport.is_encrypted(), self.0.started);
         let connection = Connection {
             activity: Arc::clone(&activity),
             listener: self.clone(),

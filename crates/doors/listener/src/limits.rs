@@ -79,6 +79,8 @@ pub enum LimitError {
          use another node, or try again later. Their number depends on the node's memory and on `ulimit -n`"
     )]
     Readers(usize),
+    #[error(transparent)]
+    Quota(quota::Shortage),
     #[error(
         "this connection has {max} streaming calls, and keeps its other streams for short ones (the limit is fixed); end \
          some, or open another channel",

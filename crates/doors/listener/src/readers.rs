@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quota::{Budget, Holding, Quota, Shortage, Tenant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::LimitError;
@@ -21,6 +22,7 @@ pub struct ReaderSlots {
 #[derive(Debug)]
 pub struct ReaderSlot {
     _permit: OwnedSemaphorePermit,
+    _holding: Holding,
 }
 
 impl ReaderSlots {
@@ -33,17 +35,30 @@ impl ReaderSlots {
         }
     }
 
+    pub fn budget(&self) -> Budget {
+        Budget::new(self.max, self.max - self.slots.available_permits())
+    }
+
     /// Acquires a slot without waiting.
-    pub fn slot(&self) -> Result<ReaderSlot, LimitError> {
+    pub fn slot(&self, tenant: Tenant) -> Result<ReaderSlot, LimitError> {
+        let budget = self.budget();
         let permit = Arc::clone(&self.slots).try_acquire_owned();
-        permit
-            .map(|permit| ReaderSlot { _permit: permit })
-            .map_err(|_| LimitError::Readers(self.max))
+        Ok(ReaderSlot {
+            _permit: permit.map_err(|_| LimitError::Readers(self.max))?,
+            _holding: Holding::acquire(tenant, Quota::Readers, budget).map_err(|it| match it {
+                Shortage::Quota(..) => LimitError::Quota(it),
+                Shortage::Budget(_) => LimitError::Readers(self.max),
+            })?,
+        })
     }
 
     /// Runs `read` in a slot. If no slot is free, fails unless `read` completes promptly.
-    pub async fn wait<T>(&self, read: impl Future<Output = T>) -> Result<T, LimitError> {
-        match self.slot() {
+    pub async fn wait<T>(
+        &self,
+        tenant: Tenant,
+        read: impl Future<Output = T>,
+    ) -> Result<T, LimitError> {
+        match self.slot(tenant) {
             Ok(_slot) => Ok(read.await),
             Err(full) => tokio::time::timeout(SLOTLESS_READ_TIMEOUT, pin!(read))
                 .await

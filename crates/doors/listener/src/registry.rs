@@ -2,9 +2,11 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use quota::{Holding, Quota, Tenant};
 use sorted::SortedMap;
 use tokio::time::Instant;
 
@@ -24,6 +26,13 @@ pub struct Activity {
     pub(crate) received: AtomicU64,
     pub(crate) sent: AtomicU64,
     sender: Mutex<Sender>,
+    /// The start of the listener, from which all its connections count the time of their rates.
+    epoch: Instant,
+    pub(crate) is_mqtt: AtomicBool,
+    is_paced_by_service: AtomicBool,
+    /// The connection's place among those of its latest sender.
+    holding: Mutex<Option<Holding>>,
+    tenant_changes: AtomicU32,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -34,7 +43,12 @@ pub struct Sender {
 }
 
 impl Registry {
-    pub(crate) fn add(&self, client: SocketAddr, is_encrypted: bool) -> Arc<Activity> {
+    pub(crate) fn add(
+        &self,
+        client: SocketAddr,
+        is_encrypted: bool,
+        epoch: Instant,
+    ) -> Arc<Activity> {
         let (last_id, all) = &mut *self.0.lock();
         *last_id += 1;
         let activity = Arc::new(Activity {
@@ -45,6 +59,11 @@ impl Registry {
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             sender: Mutex::default(),
+            epoch,
+            is_mqtt: AtomicBool::new(false),
+            is_paced_by_service: AtomicBool::new(false),
+            holding: Mutex::default(),
+            tenant_changes: AtomicU32::new(0),
         });
         all.insert(activity.id, Arc::clone(&activity));
         activity
@@ -52,6 +71,7 @@ impl Registry {
 
     pub(crate) fn remove(&self, activity: &Activity) {
         self.0.lock().1.remove(&activity.id);
+        activity.holding.lock().take();
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Activity>> {
@@ -84,6 +104,60 @@ impl Activity {
         if let Some(agent) = agent {
             self.set_agent(agent);
         }
+    }
+}
+
+impl Activity {
+    pub fn belongs_to(&self, tenant: &Tenant) -> bool {
+        match &*self.holding.lock() {
+            Some(holding) => holding.tenant() == tenant,
+            None => tenant.name().is_none(),
+        }
+    }
+
+    /// Returns the pause after which the bytes of a tenant are within a rate.
+    pub fn delay(&self, tenant: &Tenant, rate: Quota) -> Duration {
+        match tenant.limit(rate) {
+            Some(_) => tenant.delay(rate, self.now()),
+            None => Duration::ZERO,
+        }
+    }
+
+    pub fn tenant(&self) -> Tenant {
+        let holding = self.holding.lock();
+        holding
+            .as_ref()
+            .map(|it| it.tenant().clone())
+            .unwrap_or_default()
+    }
+
+    /// Makes the stream only count its bytes. The service must wait for their [delay](Self::delay) itself.
+    pub fn pace_in_service(&self) {
+        self.is_paced_by_service.store(true, Relaxed);
+    }
+
+    pub(crate) fn is_paced_by_service(&self) -> bool {
+        self.is_paced_by_service.load(Relaxed)
+    }
+
+    pub(crate) fn tenant_changes(&self) -> u32 {
+        self.tenant_changes.load(Relaxed)
+    }
+
+    /// Returns the time by which rates are counted.
+    pub fn now(&self) -> model::Instant {
+        model::Instant::ZERO.after(self.epoch.elapsed())
+    }
+
+    /// The first user also pays for the bytes that came before the login.
+    pub(crate) fn set_holding(&self, holding: Holding) {
+        let mut held = self.holding.lock();
+        if held.is_none() {
+            let received = self.received.load(Relaxed);
+            (holding.tenant()).transfer(Quota::BytesInPerSecond, received, self.now());
+        }
+        *held = Some(holding);
+        self.tenant_changes.fetch_add(1, Relaxed);
     }
 }
 

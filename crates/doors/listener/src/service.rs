@@ -3,6 +3,7 @@
 use std::future::ready;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tls::Subject;
@@ -90,6 +91,7 @@ impl Connection {
             false => SlotKind::Mqtt,
         };
         let full = LimitError::Connections(self.listener.limits().mqtt_connections_max);
+        self.activity.is_mqtt.store(true, Relaxed);
         self.slot.change_to(kind).then_some(()).ok_or(full)
     }
 }

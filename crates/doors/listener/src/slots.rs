@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use model::limits::HTTP_CONNECTIONS_RESERVED;
 use parking_lot::Mutex;
+use quota::Budget;
 use tokio::sync::watch;
 
 use crate::Limits;
@@ -64,6 +65,21 @@ impl Slots {
     /// Returns the number of connections, without those in the reserve.
     pub(crate) fn connections(&self) -> usize {
         self.taken.borrow().connections()
+    }
+
+    /// Returns the state of the limit for MQTT connections, or for the others.
+    pub(crate) fn budget(&self, is_mqtt: bool) -> Budget {
+        let taken = *self.taken.borrow();
+        let (max, used) = match is_mqtt {
+            true => (
+                self.mqtt_max,
+                taken.mqtt + MQTT_TLS_WEIGHT * taken.mqtt_with_tls,
+            ),
+            false => (self.ordinary_max, taken.ordinary),
+        };
+        let sockets = self.sockets_max.saturating_sub(taken.connections());
+        let capacity = max.min(used + sockets);
+        Budget::new(capacity, used)
     }
 
     pub(crate) async fn until_ordinary_is_free(&self) {

@@ -14,10 +14,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use model::limits::HTTP_BODY_BYTES_MAX;
+use quota::Quota;
 use tokio::io::{AsyncBufRead as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Sleep;
 
+use crate::pacing::Pacer;
 use crate::transport::{Io, Transport};
 use crate::{Activity, Listener, Timer};
 
@@ -34,6 +36,8 @@ pub struct Stream {
     listener: Listener,
     activity: Arc<Activity>,
     write_timer: Timer,
+    reads: Pacer,
+    writes: Pacer,
     linger: Option<Box<Linger>>,
 }
 
@@ -55,6 +59,8 @@ impl Stream {
             listener,
             activity,
             write_timer: Timer::default(),
+            reads: Pacer::new(Quota::BytesInPerSecond),
+            writes: Pacer::new(Quota::BytesOutPerSecond),
             linger: None,
         }
     }
@@ -126,9 +132,14 @@ impl Stream {
         }
     }
 
-    fn count_sent(&self, written: &Poll<io::Result<usize>>) {
+    fn poll_write_step(&mut self, cx: &mut Context<'_>) -> Poll<Option<usize>> {
+        self.writes.poll_step(cx, &self.activity)
+    }
+
+    fn count_sent(&mut self, written: &Poll<io::Result<usize>>) {
         if let Poll::Ready(Ok(bytes)) = written {
             self.activity.sent.fetch_add(*bytes as u64, Relaxed);
+            self.writes.count(&self.activity, *bytes);
         }
     }
 
@@ -157,15 +168,24 @@ impl Stream {
 
 impl AsyncRead for Stream {
     fn poll_read(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let before = buf.filled().len();
-        ready!(self.transport.io().poll_read(cx, buf))?;
-        self.activity
-            .received
-            .fetch_add((buf.filled().len() - before) as u64, Relaxed);
+        let (this, before) = (self.get_mut(), buf.filled().len());
+        match ready!(this.reads.poll_step(cx, &this.activity)) {
+            None => ready!(this.transport.io().poll_read(cx, buf))?,
+            Some(step) => {
+                let step = step.min(buf.remaining());
+                let mut part = ReadBuf::new(buf.initialize_unfilled_to(step));
+                ready!(this.transport.io().poll_read(cx, &mut part))?;
+                let bytes = part.filled().len();
+                buf.advance(bytes);
+            }
+        }
+        let bytes = buf.filled().len() - before;
+        this.activity.received.fetch_add(bytes as u64, Relaxed);
+        this.reads.count(&this.activity, bytes);
         Poll::Ready(Ok(()))
     }
 }
@@ -176,6 +196,8 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
+        let step = ready!(self.poll_write_step(cx));
+        let buf = step.and_then(|it| buf.get(..it)).unwrap_or(buf);
         let written = self.transport.io().poll_write(cx, buf);
         self.count_sent(&written);
         self.with_timeout(cx, written)
@@ -186,6 +208,10 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if ready!(self.poll_write_step(cx)).is_some() {
+            let first = bufs.iter().find(|it| !it.is_empty());
+            return self.poll_write(cx, first.map_or(&[][..], |it| &**it));
+        }
         let written = self.transport.io().poll_write_vectored(cx, bufs);
         self.count_sent(&written);
         self.with_timeout(cx, written)

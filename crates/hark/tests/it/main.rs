@@ -44,6 +44,7 @@ mod peers_file;
 mod preflight;
 mod prompts;
 mod queues;
+mod quotas;
 mod reading;
 mod ready;
 mod rebalance;

@@ -225,16 +225,22 @@ wire::coded! { ArchiveFormat:
 /// Precedes a [`SavedAccess`] with more than users and rules. Earlier releases read it as too long a list, and refuse it.
 const EXTENDED_ACCESS: [u8; 4] = [0x80, 0x80, 0x80, 0x02];
 
-/// Encoded as users and rules, or if there are issuers as [`EXTENDED_ACCESS`], users, rules and issuers.
+impl SavedAccess {
+    const fn is_extended(&self) -> bool {
+        !self.issuers.is_empty() || !self.quotas.is_empty()
+    }
+}
+
+/// Encoded as users and rules, or if there is more as [`EXTENDED_ACCESS`], users, rules, issuers and quotas.
 impl Coded<ArchiveFormat> for SavedAccess {
     fn write(&self, to: &mut Writer) {
-        let is_extended = !self.issuers.is_empty();
+        let is_extended = self.is_extended();
         if is_extended {
             to.raw(&EXTENDED_ACCESS);
         }
         to.put(&self.users).put(&self.rules);
         if is_extended {
-            to.put(&self.issuers);
+            to.put(&self.issuers).put(&self.quotas);
         }
     }
 
@@ -250,7 +256,8 @@ impl Coded<ArchiveFormat> for SavedAccess {
         };
         if is_extended {
             access.issuers = from.get()?;
-            from.check(!access.issuers.is_empty(), "access")?;
+            access.quotas = from.get()?;
+            from.check(access.is_extended(), "access")?;
         }
         Ok(access)
     }

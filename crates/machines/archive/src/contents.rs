@@ -83,12 +83,14 @@ pub struct DelayedMessage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedSession(pub Bytes);
 
-/// The users, with the hashes of their passwords and tokens, the rules, and the issuers.
+/// The users, with the hashes of their passwords and tokens, the rules, the issuers, and the quotas.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SavedAccess {
     pub users: Vec<User>,
     pub rules: Vec<AclEntry>,
     pub issuers: Vec<Issuer>,
+    /// By user.
+    pub quotas: Vec<(String, quota::Quotas)>,
 }
 
 impl SavedTopic {

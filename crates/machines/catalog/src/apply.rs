@@ -145,6 +145,7 @@ impl Catalog {
             Command::AddPartitions { id, first, places } => {
                 self.add_partitions(*id, *first, places)
             }
+            Command::UpdateQuotas(update) => self.update_quotas(update),
             Command::MarkRolledBack(rollback) => Ok(self.mark_rolled_back(*rollback)),
         }
     }
@@ -206,14 +207,14 @@ fn set_membership(set: &mut Set<TopicId>, id: TopicId, is_in: bool) {
     }
 }
 
-fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), Refusal> {
+pub(crate) fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), Refusal> {
     if name.is_empty() {
         return Err(Refusal::Invalid(format!("{what} must not be empty")));
     }
     check_text(what, name, bytes_max)
 }
 
-fn check_count(what: &str, count: usize, max: usize) -> Result<(), Refusal> {
+pub(crate) fn check_count(what: &str, count: usize, max: usize) -> Result<(), Refusal> {
     if count < max {
         return Ok(());
     }

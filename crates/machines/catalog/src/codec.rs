@@ -26,6 +26,7 @@
 //!   list of the partitions that jump, ascending), by id.
 //! - 10: as 09, then the confined edge nodes: list of (node id, list of topic name or prefix), by id.
 //! - 11: as 10, then the issuers: list of issuer, by name.
+//! - 12: as 11, then a list of (user name, quotas), by name.
 
 mod snapshot;
 mod tables;
@@ -48,6 +49,7 @@ const FORMAT_ROLLBACK: u8 = 8;
 const FORMAT_DENSE_OFFSETS: u8 = 9;
 const FORMAT_CONFINEMENT: u8 = 10;
 const FORMAT_ISSUERS: u8 = 11;
+const FORMAT_QUOTAS: u8 = 12;
 
 #[derive(Debug)]
 pub(crate) struct Compact;
@@ -93,7 +95,7 @@ impl Catalog {
 
     /// Decodes a snapshot of at most [`CATALOG_BYTES_MAX`], and checks its invariants.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let later = FORMAT_REPLICATION..=FORMAT_ISSUERS;
+        let later = FORMAT_REPLICATION..=FORMAT_QUOTAS;
         let Some(format) = bytes.first().copied().filter(|it| later.contains(it)) else {
             return decode(bytes, CATALOG_BYTES_MAX);
         };

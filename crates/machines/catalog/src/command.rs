@@ -160,7 +160,7 @@ pub enum Command {
         /// The expected credential, or `None` for a new user.
         before: Option<Vec<u8>>,
     },
-    /// Removes a user together with its rules.
+    /// Removes a user together with its rules and quotas.
     RemoveUser {
         name: String,
         /// Allows removing the last user, which opens the cluster to every client.
@@ -178,6 +178,7 @@ pub enum Command {
     RemoveIssuer {
         name: String,
     },
+    UpdateQuotas(crate::QuotaUpdate),
     /// A client's command, which is refused if the users or rules that authorized it have changed.
     Guarded(GuardedCommand),
     /// Creates a topic with its whole configuration, so that no node sees it half configured.

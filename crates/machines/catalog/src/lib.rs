@@ -26,6 +26,7 @@ mod node;
 mod offsets;
 mod properties;
 mod provisional;
+mod quotas;
 mod reads;
 mod recovery;
 mod refusal;
@@ -74,6 +75,7 @@ pub use node::{Addresses, Node, NodeState, RaftId};
 pub use offsets::{FINAL_OFFSETS_MAX, FinalOffset, VERSION_OF_DENSE_OFFSETS};
 pub use properties::Properties;
 pub use provisional::ProvisionalTopic;
+pub use quotas::{CREATOR_PROPERTY, QuotaUpdate, VERSION_OF_QUOTAS};
 pub use refusal::{ExceededLimit, Refusal};
 pub use restore::{OWN_PROPERTY_PREFIX, RESTORED_PROPERTY, RESTORING_PROPERTY, Rollback};
 pub use topic::{
@@ -129,6 +131,8 @@ pub struct Catalog {
     rolled_back: Option<Rollback>,
     /// The names and prefixes of the topics that each confined edge node may use.
     confinements: Map<NodeId, Vec<String>>,
+    /// Has no empty entry.
+    quotas: Map<alloc::string::String, quota::Quotas>,
     touched: RecentChanges,
 }
 

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::{Instant, PartitionId, TopicId, TopicName};
+use quota::Tenant;
 use sorted::{SortedMap, SortedSet};
 
 use crate::group::{Context, Group};
@@ -35,6 +36,8 @@ pub struct Coordinator {
     /// The sum of [`Group::bytes`].
     bytes: usize,
     room: GrowthAllowance,
+    /// The tenant of a group that the next request creates.
+    creator: Tenant,
     timers: SortedSet<(Instant, GroupName)>,
     out: Outbox,
 }
@@ -56,6 +59,7 @@ impl Coordinator {
             groups: SortedMap::new(),
             bytes: 0,
             room: GrowthAllowance::UNLIMITED,
+            creator: Tenant::default(),
             timers: SortedSet::new(),
             out: Outbox::default(),
         };
@@ -112,6 +116,29 @@ impl Coordinator {
 
     pub const fn set_room(&mut self, room: GrowthAllowance) {
         self.room = room;
+    }
+
+    /// Names the sender of the next request. Returns the tenant whose room limits the request: that of its group, or else the
+    /// sender's.
+    pub fn set_sender(&mut self, request: &Request, sender: Tenant) -> Tenant {
+        let grown = request.grown_group();
+        let tenant = grown.and_then(|name| self.adopt(name, &sender));
+        self.creator = sender;
+        tenant.unwrap_or_else(|| self.creator.clone())
+    }
+
+    /// Gives a group to `tenant`, unless it belongs to a user. Returns the group's tenant.
+    pub fn adopt(&mut self, name: &GroupName, tenant: &Tenant) -> Option<Tenant> {
+        let holding = &mut self.groups.get_mut(name)?.holding;
+        holding.adopt(tenant);
+        Some(holding.tenant().clone())
+    }
+
+    pub fn tenant_of(&self, name: &GroupName) -> Tenant {
+        let group = self.groups.get(name);
+        group
+            .map(|it| it.holding.tenant().clone())
+            .unwrap_or_default()
     }
 
     /// Sets the topics that keep records for their groups. A group that reads one of them does not expire.
@@ -412,7 +439,8 @@ impl Coordinator {
             .groups
             .checked_sub(1)
             .ok_or(Error::TooManyGroups)?;
-        let group = Box::new(Group::new(name.clone(), self.now));
+        let mut group = Box::new(Group::new(name.clone(), self.now));
+        group.holding.adopt(&self.creator);
         self.room.bytes = self.room.new_group_bytes;
         self.room.take(group.bytes())?;
         self.groups.insert(name.clone(), group);
@@ -445,7 +473,8 @@ impl Coordinator {
         let wanted = if is_vacant { None } else { group.wake() };
         group.armed = wanted;
         let bytes = if is_vacant { 0 } else { group.bytes() };
-        let counted = core::mem::replace(&mut group.counted_bytes, bytes);
+        let counted = group.holding.bytes();
+        group.holding.set(1, bytes);
         self.bytes = self.bytes + bytes - counted;
         if is_vacant {
             self.groups.remove(name);

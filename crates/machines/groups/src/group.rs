@@ -16,6 +16,7 @@ mod timings;
 use alloc::sync::Arc;
 
 use model::{Instant, TopicId, TopicName};
+use quota::{Holding, Quota, Tenant};
 use sorted::{SortedMap, SortedSet};
 
 use self::expired::ExpiredMembers;
@@ -72,8 +73,8 @@ pub(crate) struct Group {
     wake: Option<Instant>,
     /// This group's current entry in the coordinator's timer set.
     pub(crate) armed: Option<Instant>,
-    /// This group's part of the coordinator's total.
-    pub(crate) counted_bytes: usize,
+    /// This group's part of the coordinator's total, and of its creator's.
+    pub(crate) holding: Holding,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,7 +114,7 @@ impl Group {
             unwritten: None,
             wake: None,
             armed: None,
-            counted_bytes: 0,
+            holding: Holding::new(Tenant::default(), Quota::Groups),
         }
     }
 

@@ -271,3 +271,20 @@ pub struct FetchCommits {
     /// `None` means all partitions that have a commit.
     pub partitions: Option<Vec<PartitionId>>,
 }
+
+impl Request {
+    /// Returns the group whose memory the request may increase.
+    pub(crate) fn grown_group(&self) -> Option<&GroupName> {
+        match self {
+            Self::Join(join) => Some(&join.group),
+            Self::Sync(sync) => Some(&sync.group),
+            Self::Reconcile { heartbeat, .. } => Some(&heartbeat.group),
+            Self::Rematch(update) => Some(&update.group),
+            Self::Commit(it) | Self::Begin(it) | Self::LateCommit(it) | Self::Stage(_, it) => {
+                Some(&it.group)
+            }
+            Self::SetTimings(group, _) | Self::Amend { group, .. } => Some(group),
+            _ => None,
+        }
+    }
+}

@@ -10,12 +10,14 @@ mod listing;
 mod liveness;
 mod protocol;
 mod table;
+mod tenants;
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::Timestamp;
+use quota::Budget;
 use sorted::SortedSet;
 
 use self::connecting::ClosedConnections;
@@ -37,8 +39,8 @@ pub struct Coordinator {
     table: SessionTable,
     liveness: Liveness,
     time: Timestamp,
-    /// The bytes by which the table may grow.
-    room: usize,
+    /// The node's memory for sessions.
+    memory: Budget,
     /// The sessions whose wills were handed to the host.
     publishing: SortedSet<ClientId>,
     closed: ClosedConnections,
@@ -56,7 +58,7 @@ impl Coordinator {
             table,
             liveness: Liveness::new(own),
             time,
-            room: usize::MAX,
+            memory: Budget::UNLIMITED,
             publishing: SortedSet::new(),
             closed: ClosedConnections::default(),
             unwritten: Vec::new(),
@@ -77,8 +79,8 @@ impl Coordinator {
         &self.table
     }
 
-    pub const fn set_room(&mut self, bytes: usize) {
-        self.room = bytes;
+    pub const fn set_memory(&mut self, memory: Budget) {
+        self.memory = memory;
     }
 
     /// Takes wall-clock time, because expiry and will delays continue across restarts.

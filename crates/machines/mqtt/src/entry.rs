@@ -131,6 +131,10 @@ impl MemoryMeter {
         self.used() >= self.capacity
     }
 
+    pub fn has_twice_its_capacity(&self) -> bool {
+        self.used() / 2 >= self.capacity
+    }
+
     /// Returns true if slow subscribers must give their memory back.
     pub fn is_short(&self) -> bool {
         self.used() >= self.capacity / 4 * 3

@@ -5,6 +5,7 @@ mod view;
 use alloc::boxed::Box;
 
 use model::{Delivered, Timestamp, TopicId};
+use quota::{Quota, Tenant};
 use sorted::SortedMap;
 use wire::mqtt::{expiry_of, name_of};
 use wire::{Cursor, RecordVersion};
@@ -45,13 +46,15 @@ struct Totals {
     next_expiry: Option<Timestamp>,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 struct Retained {
     position: Position,
     timestamp: Timestamp,
     expires: Timestamp,
     /// 0 for a deletion, and after expiry.
     size: u32,
+    /// The user who has published the value.
+    tenant: Tenant,
 }
 
 impl RetainedIndex {
@@ -83,6 +86,7 @@ impl RetainedIndex {
         &mut self,
         source: RetainedSource<'_>,
         delivered: &Delivered,
+        tenant: Tenant,
         room: usize,
     ) -> bool {
         let record = &delivered.record;
@@ -98,8 +102,9 @@ impl RetainedIndex {
                 true => 0,
                 false => u32::try_from(record.size()).unwrap_or(u32::MAX),
             },
+            tenant,
         };
-        let old = self.names.get(name).copied();
+        let old = self.names.get(name);
         let is_kept = !is_deletion || source.may_reorder;
         match old {
             Some(old) if old.version(source).supersedes(&new.version(source)) => return true,
@@ -110,8 +115,8 @@ impl RetainedIndex {
             self.totals.remove(name, &old);
         }
         if is_kept {
-            self.names.insert(name.into(), new);
             self.totals.add(name, &new);
+            self.names.insert(name.into(), new);
         }
         true
     }
@@ -124,8 +129,9 @@ impl RetainedIndex {
     /// Turns the messages that have expired into deletions.
     pub fn expire(&mut self, time: Timestamp) {
         if self.totals.next_expiry.is_some_and(|at| at <= time) {
-            self.totals = Totals::default();
+            self.totals.next_expiry = None;
             for (name, it) in &mut self.names {
+                self.totals.remove(name, it);
                 if it.expires <= time {
                     it.size = 0;
                 }
@@ -148,8 +154,21 @@ impl RetainedIndex {
     }
 }
 
+impl Drop for RetainedIndex {
+    fn drop(&mut self) {
+        for (name, it) in &self.names {
+            self.totals.remove(name, it);
+        }
+    }
+}
+
 impl Totals {
     fn add(&mut self, name: &str, it: &Retained) {
+        (it.tenant).hold(
+            Quota::RetainedNames,
+            (it.size > 0).into(),
+            RetainedIndex::cost_of(name),
+        );
         self.bytes += RetainedIndex::cost_of(name);
         if it.size == 0 {
             self.deleted_bytes += RetainedIndex::cost_of(name);
@@ -159,7 +178,12 @@ impl Totals {
         }
     }
 
-    const fn remove(&mut self, name: &str, it: &Retained) {
+    fn remove(&mut self, name: &str, it: &Retained) {
+        (it.tenant).release(
+            Quota::RetainedNames,
+            (it.size > 0).into(),
+            RetainedIndex::cost_of(name),
+        );
         self.bytes -= RetainedIndex::cost_of(name);
         match it.size {
             0 => self.deleted_bytes -= RetainedIndex::cost_of(name),

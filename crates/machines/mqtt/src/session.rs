@@ -180,6 +180,14 @@ impl Session {
         self.subscriptions.values()
     }
 
+    pub const fn subscription_count(&self) -> usize {
+        self.subscriptions.len()
+    }
+
+    pub fn has_subscription(&self, filter: &Filter) -> bool {
+        self.subscriptions.contains_key(filter)
+    }
+
     pub fn cursor(&self, topic: &TopicName) -> Option<&Cursor> {
         self.cursors
             .iter()

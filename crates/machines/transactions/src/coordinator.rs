@@ -2,13 +2,16 @@
 
 mod requests;
 mod single;
+mod tenants;
 #[cfg(test)]
 mod tests;
 
 use alloc::collections::VecDeque;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::{Instant, PartitionIndex, ProducerEpoch, ProducerId, Rng, Timestamp};
+use quota::{Budget, Holding, Quota, Tenant, TenantRegistry};
 use sorted::{SortedMap, SortedSet};
 use wire::transaction::{Outcome, Serial};
 
@@ -59,6 +62,10 @@ pub struct Coordinator {
     id_bytes: usize,
     participant_bytes: usize,
     room: GrowthAllowance,
+    memory: Budget,
+    /// The tenant of the next request.
+    sender: Tenant,
+    tenants: Option<Arc<dyn TenantRegistry>>,
     out: Outbox,
 }
 
@@ -69,6 +76,8 @@ struct Entry {
     timer: Option<Instant>,
     /// The write that holds `state`.
     written: WriteId,
+    /// The id, and the participants of its transaction.
+    holding: Holding,
 }
 
 #[derive(Debug)]
@@ -77,6 +86,7 @@ struct HeldRequest {
     token: CallId,
     request: Request,
     time: Timestamp,
+    sender: Tenant,
 }
 
 impl Options {
@@ -106,6 +116,9 @@ impl Coordinator {
                 new_ids: usize::MAX,
                 participants: usize::MAX,
             },
+            memory: Budget::UNLIMITED,
+            sender: Tenant::default(),
+            tenants: None,
             out: Outbox::default(),
         }
     }
@@ -114,6 +127,7 @@ impl Coordinator {
     pub fn handle(&mut self, now: Instant, input: Input) {
         self.now = self.now.max(now);
         self.fire_due_timers();
+        let sender = core::mem::take(&mut self.sender);
         match input {
             Input::Request {
                 token,
@@ -124,6 +138,7 @@ impl Coordinator {
                 token,
                 request,
                 time,
+                sender,
             }),
             Input::Marked(id) => self.on_marked(&id),
             Input::Persisted(write) => self.out.persisted(write),
@@ -206,7 +221,7 @@ impl Coordinator {
 
     fn serve(&mut self, held: HeldRequest) {
         let id = held.request.id();
-        let result = match self.dispatch(&held.request, held.time) {
+        let result = match self.dispatch(&held.request, held.time, &held.sender) {
             Ok(Handled::Done(reply)) => Ok(reply),
             Ok(Handled::Later) => return self.held.push_back(held),
             Err(error) => Err(error),
@@ -331,10 +346,18 @@ impl Coordinator {
     /// Changes an id's state in memory, and starts the timer of its phase.
     fn set(&mut self, id: &TransactionalId, state: TransactionalIdState) {
         // Share the text of the known key instead of the request's.
-        let (id, written) = match self.remove(id) {
-            Some((known, entry)) => (known, entry.written),
-            None => (id.clone(), WriteId(0)),
+        let (id, written, mut holding) = match self.remove(id) {
+            Some((known, entry)) => (known, entry.written, entry.holding),
+            None => (
+                id.clone(),
+                WriteId(0),
+                Holding::new(Tenant::default(), Quota::TransactionalIds),
+            ),
         };
+        if holding.bytes() == 0 || !state.phase.is_unfinished() {
+            let request = self.requests.get(&id).map_or(0, SingleRequest::bytes);
+            holding.set(usize::from(!id.is_of_request()), bytes_of(&id) + request);
+        }
         if !state.phase.is_unfinished() {
             let participants = self.unfinished.remove(&id).unwrap_or_default();
             self.participant_bytes -= participants.iter().map(Participant::bytes).sum::<usize>();
@@ -351,6 +374,7 @@ impl Coordinator {
             state,
             timer,
             written,
+            holding,
         };
         self.ids.insert(id, entry);
     }
@@ -377,9 +401,14 @@ impl Coordinator {
         new: impl IntoIterator<Item = Participant>,
     ) {
         let known = self.unfinished.entry(id.clone()).or_default();
+        let mut bytes = 0;
         for participant in new {
-            self.participant_bytes += participant.bytes();
+            bytes += participant.bytes();
             known.insert(participant);
+        }
+        self.participant_bytes += bytes;
+        if let Some(entry) = self.ids.get_mut(id) {
+            entry.holding.add_bytes(bytes);
         }
     }
 

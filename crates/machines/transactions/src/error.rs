@@ -18,14 +18,14 @@ pub enum Error {
     /// Carries the serial of the id's latest transaction.
     #[error("the previous transaction has not reached all its partitions yet; try again")]
     Concurrent(Serial),
-    #[error("a transaction's timeout is 1 ms to {} s (the limit is fixed)", TIMEOUT_MAX.as_secs())]
+    #[error("a transaction's timeout is 1 ms to {} s (the limit is fixed), and within the user's quota", TIMEOUT_MAX.as_secs())]
     InvalidTimeout,
     #[error(
         "a transaction has at most {PARTICIPANTS_MAX} partitions and groups (the limit is fixed)"
     )]
     TooManyParticipants,
     #[error(
-        "the node's memory for transactions is full; reuse transactional ids, shorten retention, or give the node more memory"
+        "the node's memory for transactions is full, or the user has its share or quota of them; see `hark quota usage`, reuse transactional ids, shorten retention, or give the node more memory"
     )]
     OutOfMemory,
     #[error("this transactional id has no open transaction")]

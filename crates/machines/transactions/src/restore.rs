@@ -1,6 +1,7 @@
 //! Rebuilds a coordinator from its log.
 
 use model::Instant;
+use quota::Tenant;
 use sorted::{SortedMap, SortedSet};
 
 use crate::{
@@ -13,9 +14,22 @@ use crate::{
 pub struct CoordinatorLoader {
     ids: SortedMap<TransactionalId, (TransactionalIdState, SortedSet<Participant>)>,
     requests: SortedMap<TransactionalId, SingleRequest>,
+    tenants: SortedMap<TransactionalId, Tenant>,
 }
 
 impl CoordinatorLoader {
+    /// Like [`Self::apply`], for a record that was stored with the [tenant](Coordinator::tenant_of) of its id.
+    pub fn apply_for(&mut self, record: StateRecord, tenant: Tenant) {
+        match &record {
+            StateRecord::State { id, .. } if tenant.name().is_some() => {
+                self.tenants.insert(id.clone(), tenant);
+            }
+            StateRecord::Forgotten(id) => drop(self.tenants.remove(id)),
+            _ => {}
+        }
+        self.apply(record);
+    }
+
     pub fn apply(&mut self, record: StateRecord) {
         match record {
             StateRecord::State { id, state } => {
@@ -44,6 +58,9 @@ impl CoordinatorLoader {
         for (id, (state, participants)) in self.ids {
             coordinator.set_request(&id, self.requests.remove(&id));
             coordinator.restore(id, state, participants);
+        }
+        for (id, tenant) in &self.tenants {
+            coordinator.assign(id, tenant);
         }
         coordinator
     }

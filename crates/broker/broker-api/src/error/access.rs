@@ -36,6 +36,9 @@ pub enum AccessError {
     UnknownRule,
     #[error("{0} (the limit is fixed)")]
     Limit(LimitExceeded),
+    /// The user may not have another connection.
+    #[error(transparent)]
+    Connections(quota::Shortage),
     /// The change may still have been applied.
     #[error("{}", .0.with_advice())]
     Unavailable(Outage),
@@ -56,6 +59,7 @@ codes!(AccessError {
     Self::UnknownIssuer { .. } => UnknownIssuer;
     Self::UnknownRule => UnknownRule;
     Self::Limit(_) => LimitReached;
+    Self::Connections(_) => TooManyConnections;
     Self::Unavailable(_) => ClusterUnavailable;
     Self::NotRegistered(_) => NotRegistered;
 });

@@ -1,18 +1,18 @@
 //! Creates, configures, describes, resets and deletes queues at their coordinator.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use broker_api::error::{FetchError, GroupError, Outage, QueueError};
 use broker_api::{
     BlockingMessage, GroupCommit, GroupDescription, GroupReset, LeaseRequest, NewQueue,
     QueueDescription, ReadMode, ReadStart, is_unresolved,
 };
+use broker_partitions::node::tenants::current_tenant;
 use broker_remote::version::VERSION_OF_QUEUES;
 use groups::GroupName;
-use model::limits::QUEUES_PER_NODE_MAX;
 use model::{Offset, PartitionIndex, TopicName};
 use queue::{Queue, Request, Settings, SettingsChange, ShareGroupConfig};
+use quota::Quota;
 use sorted::SortedMap;
 use wire::Cursor;
 
@@ -153,10 +153,14 @@ impl QueueService {
             return Err(QueueError::NotQueue.into());
         }
         let _creation = self.usage.creation.lock();
-        if self.usage.queues.load(Ordering::Relaxed) >= QUEUES_PER_NODE_MAX
+        let (tenant, budget) = (current_tenant(), self.usage.queue_budget());
+        if let Err(shortage) = tenant.check_count(Quota::Queues, budget)
             && queues.get(&group).is_none()
         {
-            return Err(QueueError::TooManyQueues.into());
+            return Err(match budget.free {
+                0 => QueueError::TooManyQueues.into(),
+                _ => GroupError::Quota(shortage.to_string()),
+            });
         }
         if self.progress.queue(&group).is_none() {
             // An expired consumer group of this name may have left offsets, which are not this queue's marks.
@@ -164,7 +168,7 @@ impl QueueService {
         }
         let queue = Queue::new(queues.log.clock.now(), queues.new_id(), settings);
         queues
-            .add(group, queue.with_sharing(sharing))
+            .add(group, queue.with_sharing(sharing), tenant)
             .ok_or_else(stopping)
     }
 

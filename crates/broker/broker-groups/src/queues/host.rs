@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_api::error::{GroupError, QueueError};
+use broker_partitions::node::tenants::{current_tenant, with_tenant};
 use groups::GroupName;
 use memory::PoolShare;
 use model::{Instant, Offset, PartitionId};
@@ -12,6 +13,7 @@ use parking_lot::Mutex;
 use queue::{
     CallId, GrantedLease, Input, Members, Message, Output, Queue, QueueReply, Request, Totals,
 };
+use quota::{Holding, Quota, Tenant};
 use sorted::SortedMap;
 use tokio::sync::{Notify, SetOnce, oneshot};
 use tokio::time::timeout;
@@ -80,6 +82,7 @@ pub(super) struct HostState {
     pub(super) unreadable: SortedMap<PartitionId, Message>,
     /// The estimated memory of the open messages, cached records and members. `None` once the queue has stopped.
     memory: Option<PoolShare>,
+    holding: Holding,
 }
 
 #[derive(Debug)]
@@ -92,10 +95,14 @@ impl QueueHost {
     pub(super) fn new(
         name: GroupName,
         queue: Queue,
+        tenant: Tenant,
         services: Arc<QueueService>,
         log: Arc<Log>,
     ) -> Self {
+        let mut holding = Holding::new(tenant, Quota::Queues);
+        holding.set(1, 0);
         let state = HostState {
+            holding,
             queue,
             members: Members::default(),
             holders: HolderDeadlines::default(),
@@ -132,6 +139,7 @@ impl QueueHost {
         let mut state = self.state.lock();
         let _ = self.signals.stopped.set(());
         state.replies.clear();
+        state.holding.set(0, 0);
         if state.memory.take().is_some() {
             self.services.usage.queues.fetch_sub(1, Ordering::Relaxed);
         }
@@ -163,6 +171,7 @@ impl QueueHost {
 
     pub(super) fn submit(&self, state: &mut HostState, request: Request) -> (CallId, PendingReply) {
         let (sender, receiver) = oneshot::channel();
+        state.holding.adopt(&current_tenant());
         state.last_token += 1;
         let token = CallId(state.last_token);
         state.replies.insert(token, sender);
@@ -195,7 +204,8 @@ impl QueueHost {
         erases: bool,
     ) {
         let node = &self.services.node;
-        let records = records.map(|it| stored::encode(&self.name, it));
+        let tenant = state.holding.tenant();
+        let records = records.map(|it| with_tenant(stored::encode(&self.name, it), tenant));
         let batches = self.log.append(node.clock.wall(), records);
         state.write = Some(SubmittedWrite { batches, erases });
         self.signals.write_submitted.notify_one();

@@ -6,12 +6,13 @@ use std::time::Duration;
 use groups::GroupName;
 use model::{Record, Timestamp};
 use queue::Loader;
+use quota::Tenant;
 use sorted::SortedMap;
 
 const KEY_TAG: u8 = 3;
 
 #[derive(Debug, Default)]
-pub(crate) struct QueueLoaders(pub(super) SortedMap<GroupName, Loader>);
+pub(crate) struct QueueLoaders(pub(super) SortedMap<GroupName, (Loader, Tenant)>);
 
 pub(crate) fn is_queue_record(record: &Record) -> bool {
     matches!(record.key.as_deref(), Some([KEY_TAG, ..]))
@@ -26,7 +27,12 @@ pub(super) fn encode(name: &GroupName, record: Option<&queue::Record>) -> Record
 }
 
 impl QueueLoaders {
-    pub(crate) fn apply(&mut self, record: &Record, now: Timestamp) -> Result<(), String> {
+    pub(crate) fn apply(
+        &mut self,
+        record: &Record,
+        tenant: Tenant,
+        now: Timestamp,
+    ) -> Result<(), String> {
         let key = record.key.as_ref();
         let name = key.and_then(|key| str::from_utf8(key.get(1..)?).ok()?.parse().ok());
         let name: GroupName = name.ok_or("a record has an invalid queue name")?;
@@ -35,7 +41,9 @@ impl QueueLoaders {
                 let decoded = queue::Record::decode(value).map_err(|error| error.to_string())?;
                 let age = now.as_millis() - record.timestamp.unwrap_or(now).min(now).as_millis();
                 let age = Duration::from_millis(age.unsigned_abs());
-                self.0.entry(name).or_default().apply(decoded.aged(age));
+                let stored = self.0.entry(name).or_default();
+                stored.0.apply(decoded.aged(age));
+                stored.1 = tenant;
             }
             None => drop(self.0.remove(&name)),
         }

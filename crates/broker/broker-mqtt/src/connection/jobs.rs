@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use broker_partitions::node::tenants::on_behalf_of;
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use mqtt::coordinator::{Reply, Request};
@@ -12,6 +13,8 @@ use mqtt::{
     ByteString, Filter, PacketId, Position, Refusal, RefusalReason, SessionUpdate, SharedMessage,
     SharedSubscription, StartCursors,
 };
+use quota::{Quota, Tenant};
+use sorted::SortedSet;
 use wire::Cursor;
 
 use super::MqttConnection;
@@ -19,7 +22,7 @@ use super::membership::too_many;
 use super::sources::attached_size;
 use crate::registry::{Eviction, Handle};
 use crate::rights::Rights;
-use crate::{Mqtt, memory_exhausted, unavailable};
+use crate::{Mqtt, lacking, memory_exhausted, unavailable};
 
 type Job = BoxFuture<'static, Result<Input, Refusal>>;
 
@@ -28,8 +31,13 @@ type Job = BoxFuture<'static, Result<Input, Refusal>>;
 pub(super) struct Jobs(Vec<Job>);
 
 /// The limits of one SUBSCRIBE packet.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Room {
+    tenant: Tenant,
+    /// The filters of the packet that the session has already.
+    known: SortedSet<Filter>,
+    /// The number of the other filters that were accepted.
+    added: usize,
     bytes: usize,
     shares: usize,
 }
@@ -64,7 +72,13 @@ impl MqttConnection {
                 Box::pin(async move { service.find_ends(&names).await.map(Input::EndsFound) })
             }
             Output::Locate(filters) => {
+                let known = filters
+                    .iter()
+                    .filter(|it| self.session.has_subscription(it));
                 let room = Room {
+                    tenant: publisher.tenant.clone(),
+                    known: known.cloned().collect(),
+                    added: 0,
                     bytes: self.sources.room(),
                     shares: self.memberships.room(),
                 };
@@ -142,6 +156,13 @@ impl Mqtt {
         let names = share.as_ref().map_or(filter, |it| &it.filter);
         let mut topics = Vec::from_iter(routes.topics_of(names));
         topics.retain(|it| share.is_none() || rights.may_share(it, names));
+        let is_new = !room.known.contains(filter);
+        if is_new {
+            let fits = room
+                .tenant
+                .check_quota(Quota::Subscriptions, room.added + 1);
+            fits.map_err(lacking)?;
+        }
         let bytes = topics.len() * attached_size(filter);
         room.bytes = room.bytes.checked_sub(bytes).ok_or_else(memory_exhausted)?;
         let mut starts = StartCursors::new();
@@ -154,8 +175,13 @@ impl Mqtt {
         }
         if share.is_some() {
             room.shares = room.shares.checked_sub(1).ok_or_else(too_many)?;
-            Box::pin(self.open_share(filter, &starts)).await?;
+            Box::pin(on_behalf_of(
+                room.tenant.clone(),
+                self.open_share(filter, &starts),
+            ))
+            .await?;
         }
+        room.added += usize::from(is_new);
         Ok(starts)
     }
 
@@ -179,7 +205,7 @@ impl Mqtt {
         open: Vec<(PacketId, Position)>,
     ) -> Result<Input, Refusal> {
         let found = self
-            .read_at(&Vec::from_iter(open.iter().map(|(_, at)| *at)))
+            .read_at(&Vec::from_iter(open.iter().map(|(_, at)| *at)), None)
             .await?;
         let routes = self.routes();
         let may_read = |it: &Arc<SharedMessage>| {

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use broker_api::{LeaseAnswer, LeaseRequest, LeasedRecord, ReadStart, Verdict};
+use broker_partitions::node::tenants::on_behalf_of;
 use futures_util::future::BoxFuture;
 use model::limits::TAKE_RECORDS_MAX;
 use model::{Instant, TopicName};
@@ -16,6 +17,7 @@ use mqtt::{
     Delivery, DeliveryOptions, Filter, Refusal, RefusalReason, SharedMessage, SharedSubscription,
     Subscription,
 };
+use quota::Tenant;
 use sorted::SortedMap;
 use tasks::join_all;
 use tokio::time::{sleep, timeout};
@@ -198,7 +200,8 @@ impl MqttConnection {
         let (mut has_progressed, time) = (false, service.node.time());
         for member in &mut all.members {
             if member.taking.is_none() && may_take {
-                member.taking = Some(member.take(service, &self.registration.handle.client, max));
+                let (client, tenant) = (&self.registration.handle.client, &self.publisher.tenant);
+                member.taking = Some(member.take(service, client, tenant.clone(), max));
             }
             let Some(Poll::Ready(records)) = member.taking.as_mut().map(|it| it.as_mut().poll(cx))
             else {
@@ -235,6 +238,7 @@ impl Member {
         &self,
         service: &Arc<Mqtt>,
         client: &str,
+        tenant: Tenant,
         max_records: usize,
     ) -> BoxFuture<'static, Vec<LeasedRecord>> {
         let (service, queue) = (Arc::clone(service), Arc::clone(&self.queue));
@@ -252,7 +256,7 @@ impl Member {
         };
         Box::pin(async move {
             service.until_memory_is_free().await;
-            match service.queues.take(take).await {
+            match on_behalf_of(tenant, service.queues.take(take)).await {
                 Ok(taken) if !taken.records.is_empty() => return taken.records,
                 Ok(_) => {}
                 Err(error) => {

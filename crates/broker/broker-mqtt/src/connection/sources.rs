@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::task::Waker;
 
+use broker_partitions::node::tenants::budget_of;
 use memory::PoolShare;
 use model::TopicName;
 use mqtt::fanout::SubscriberId;
 use mqtt::session::Input;
 use mqtt::{Filter, Routes, StartCursors, Subscription};
+use quota::{Holding, Quota, Tenant};
 use wire::Cursor;
 
 use super::MqttConnection;
@@ -31,6 +33,7 @@ pub(super) struct Sources {
     pub(super) backlog: Backlog,
     memory: PoolShare,
     bytes: usize,
+    holding: Holding,
 }
 
 /// Returns the memory that a subscription takes in one feed.
@@ -45,7 +48,7 @@ pub(super) fn start_of(subscription: &Subscription, topic: &TopicName) -> Cursor
 }
 
 impl Sources {
-    pub(super) fn new(service: &Arc<Mqtt>, online_since: StartCursors) -> Self {
+    pub(super) fn new(service: &Arc<Mqtt>, tenant: Tenant, online_since: StartCursors) -> Self {
         Self {
             service: Arc::clone(service),
             routes: service.routes(),
@@ -54,11 +57,15 @@ impl Sources {
             feeds: Vec::new(),
             memory: service.attachments.share(),
             bytes: 0,
+            holding: Holding::new(tenant, Quota::Subscriptions),
         }
     }
 
     pub(super) fn room(&self) -> usize {
-        self.memory.room()
+        let memory = budget_of(&self.service.attachments, self.memory.room());
+        self.holding
+            .tenant()
+            .byte_room(Quota::Subscriptions, memory)
     }
 
     /// Returns true if the claims have changed.
@@ -111,6 +118,12 @@ impl MqttConnection {
         for subscription in Vec::from_iter(self.session.subscriptions().cloned()) {
             self.attach(&subscription);
         }
+        self.count_subscriptions();
+    }
+
+    pub(super) fn count_subscriptions(&mut self) {
+        let sources = &mut self.sources;
+        (sources.holding).set(self.session.subscription_count(), sources.bytes);
     }
 
     pub(super) fn attach(&mut self, subscription: &Arc<Subscription>) {

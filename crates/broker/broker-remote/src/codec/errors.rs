@@ -25,6 +25,7 @@ wire::coded! { RpcFormat:
         13 => Stopped(why),
         14 => NotRegistered(why),
         15 => TooManyTopics(why),
+        220 => Quota(why),
         16 => Denied(why),
         17 => NoLogin(why),
     }
@@ -90,6 +91,7 @@ wire::coded! { RpcFormat:
         11 => Queue(error),
         12 => CommitConflict,
         13 => Lease(error),
+        220 => Quota(why),
         130 => InTopic { topic, cause },
     }
     enum ScheduleError {

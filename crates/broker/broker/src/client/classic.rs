@@ -248,7 +248,9 @@ impl Client {
     ) -> Result<ClassicResponse, ClassicError> {
         let group = request.group().clone();
         let granted = || self.authorize(Read, Group(group.as_str()));
-        let response = call(granted(), |it| it.groups.call_classic(request));
+        let response = call(granted(), |it| {
+            self.as_tenant(it.groups.call_classic(request))
+        });
         self.while_allowed(response, || granted().map(drop)).await
     }
 

@@ -4,6 +4,7 @@ mod chains;
 mod facts;
 mod lists;
 mod mqtt;
+mod quotas;
 mod routes;
 
 use std::net::IpAddr;

@@ -18,7 +18,11 @@ impl Client {
         let granted = self.authorize_member(&subscribe.group, &subscribe.topics);
         let request = GroupRequest::Subscribe(subscribe);
         call(granted, |services| async {
-            Ok(self.visible_assignment(services.groups.call_group(request).await?.assigned()?))
+            Ok(self.visible_assignment(
+                self.as_tenant(services.groups.call_group(request))
+                    .await?
+                    .assigned()?,
+            ))
         })
     }
 
@@ -55,7 +59,7 @@ impl Client {
                 Box::pin(self.check_cursor(done)).await?;
             }
             let polled = services.groups.poll_for_client(address, poll, options);
-            let mut polled = polled.await?;
+            let mut polled = self.as_tenant(polled).await?;
             polled.assignment = self.visible_assignment(polled.assignment);
             Ok(polled)
         });
@@ -67,7 +71,8 @@ impl Client {
         let granted = self.authorize(Read, Group(&commit.group));
         call(granted, |services| async move {
             self.check_cursor(&commit.cursor).await?;
-            services.groups.commit_for_client(commit).await
+            self.as_tenant(services.groups.commit_for_client(commit))
+                .await
         })
     }
 
@@ -87,7 +92,10 @@ impl Client {
         let request = GroupRequest::ResetWith(Box::new(reset));
         call(visible, |()| async move {
             let services = self.authorize_confirmed(Alter, Group(&name)).await?;
-            Ok(self.visible_group(services.groups.describe_in_full(request).await?))
+            Ok(self.visible_group(
+                self.as_tenant(services.groups.describe_in_full(request))
+                    .await?,
+            ))
         })
     }
 

@@ -46,7 +46,7 @@ impl Client {
             let polled = services
                 .groups
                 .poll_topics_for_client(address, poll, patterns, &may_read);
-            let mut polled = polled.await?;
+            let mut polled = self.as_tenant(polled).await?;
             polled.assignment = polled.assignment.map(|it| self.visible_assignment(it));
             Ok(polled)
         });
@@ -58,10 +58,8 @@ impl Client {
         let granted = self.authorize(Read, Group(&commit.group));
         call(granted, |services| async move {
             let may_read = self.may_read();
-            services
-                .groups
-                .commit_topics_for_client(commit, &may_read)
-                .await
+            let committed = services.groups.commit_topics_for_client(commit, &may_read);
+            self.as_tenant(committed).await
         })
     }
 
@@ -77,7 +75,7 @@ impl Client {
             let joined = services
                 .groups
                 .subscribe_for_client(subscribe, &topics, patterns, &may_read);
-            Ok(self.visible_assignment(joined.await?))
+            Ok(self.visible_assignment(self.as_tenant(joined).await?))
         })
     }
 

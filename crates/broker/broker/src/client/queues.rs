@@ -24,7 +24,9 @@ impl Client {
         take.wait = self.caller().limit(take.wait);
         let (topic, group) = (take.topic.clone(), take.group.clone());
         let granted = move || self.authorize_member(&group, [&topic]);
-        let taken = call(granted(), |services| services.queues.take(take));
+        let taken = call(granted(), |services| {
+            self.as_tenant(services.queues.take(take))
+        });
         Box::pin(self.while_allowed(taken, move || granted().map(drop)))
     }
 
@@ -144,7 +146,10 @@ impl Client {
         request: QueueRequest,
     ) -> Result<GroupDescription, GroupError> {
         let request = GroupRequest::Queue(Box::new(request));
-        Ok(self.visible_group(services.groups.describe_in_full(request).await?))
+        Ok(self.visible_group(
+            self.as_tenant(services.groups.describe_in_full(request))
+                .await?,
+        ))
     }
 
     /// Validates a change, and creates its failed topic as a publish by the caller would.

@@ -124,7 +124,9 @@ impl Client {
             if changes.iter().any(|(_, it)| it.is_some()) {
                 require_version(services).await?;
             }
-            change_timings(services, group, changes).await.map(drop)
+            self.as_tenant(change_timings(services, group, changes))
+                .await
+                .map(drop)
         })
     }
 

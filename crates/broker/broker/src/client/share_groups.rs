@@ -29,7 +29,8 @@ impl Client {
         let group = group.to_owned();
         call(granted, |services| async {
             let request = ShareRequest::Heartbeat { group, beat };
-            let ShareResponse::Assigned(mut assigned) = services.groups.call_share(request).await?
+            let ShareResponse::Assigned(mut assigned) =
+                self.as_tenant(services.groups.call_share(request)).await?
             else {
                 return Err(wrong_response());
             };
@@ -72,7 +73,9 @@ impl Client {
         let topics = Vec::from_iter(fetch.topics.iter().map(|it| it.name.clone()));
         let group = fetch.group.clone();
         let granted = move || self.authorize_member(&group, &topics);
-        let fetched = call(granted(), |services| services.groups.share_fetch(fetch));
+        let fetched = call(granted(), |services| {
+            self.as_tenant(services.groups.share_fetch(fetch))
+        });
         Box::pin(self.while_allowed(fetched, move || granted().map(drop)))
     }
 
@@ -141,7 +144,9 @@ impl Client {
                 topic,
                 offsets,
             };
-            services.groups.call_share(request).await.map(drop)
+            self.as_tenant(services.groups.call_share(request))
+                .await
+                .map(drop)
         })
     }
 
@@ -200,7 +205,9 @@ impl Client {
             self.prepare_settings(services, &change.queues, None)
                 .await?;
             let request = ShareRequest::Configure { group, change };
-            services.groups.call_share(request).await.map(drop)
+            self.as_tenant(services.groups.call_share(request))
+                .await
+                .map(drop)
         })
     }
 

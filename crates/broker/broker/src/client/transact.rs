@@ -50,7 +50,11 @@ impl Client {
             let topics = topics.await;
             let counts = by_topic.into_iter();
             let counts = Vec::from_iter(counts.map(|(name, it)| (name, it.len() as u64)));
-            let transacted = Box::pin(services.transactions.transact(id, request, topics)).await?;
+            let transacted = self
+                .as_tenant(Box::pin(
+                    services.transactions.transact(id, request, topics),
+                ))
+                .await?;
             for (name, count) in counts.iter().filter(|_| !transacted.is_repeat) {
                 self.record_publish(services, name, None, *count);
             }

@@ -276,7 +276,7 @@ impl Client {
         let id = request.id().map_or("", TransactionalId::as_str);
         let granted = self.authorize(Write, Resource::TransactionalId(id));
         call(granted, |services| async move {
-            match services.transactions.call(request).await? {
+            match self.as_tenant(services.transactions.call(request)).await? {
                 Reply::Producer(producer) => Ok(producer),
                 _ => Err(TransactionError::CoordinatorUnavailable(
                     Outage::UnexpectedOutcome,

@@ -52,6 +52,7 @@ mod publish;
 mod publish_remote;
 mod publishers;
 mod queues;
+mod quotas;
 mod receipts;
 mod reconcile;
 mod replication;

@@ -27,6 +27,7 @@ GET /topic-names | |
 GET /admin/users | |
 GET /admin/acls | |
 GET /admin/rates | |
+GET /admin/quotas | |
 GET /whoami | |
 POST /publish | {"topic":"t","message":"m"} | publish
 POST /topics/{topic}/records | m | publish
@@ -101,6 +102,7 @@ GET /admin/stats | | see the status
 GET /admin/history | | see the status
 GET /admin/connections | | see the status
 GET /admin/nodes | | see the status
+GET /admin/quotas/usage | | see the status
 GET /admin/mqtt/sessions | | see MQTT sessions
 POST /admin/mqtt/sessions | {} | see MQTT sessions
 POST /admin/mqtt/sessions/describe | {"client_id":"c"} | see MQTT sessions
@@ -114,6 +116,7 @@ POST /admin/nodes/{node}/unconfine | | drain
 POST /admin/nodes/{node}/replace | | drain
 DELETE /admin/nodes/{node} | | drain
 POST /internal/brokers | {"version":1,"brokers":[]} | announce nodes
+POST /admin/quotas | {"user":"eve","set":{"groups":1}} | set quotas
 POST /admin/users | {"name":"eve","admin":true} | manage other users
 PATCH /admin/users/{user} | {"password":"mine"} | manage other users
 POST /admin/users/{user}/tokens | {"name":"n","expires_in_ms":null} | manage other users

@@ -92,7 +92,16 @@ pub(super) async fn handle(
         }),
         Err(code) => Some((failed(code), Vec::new())),
     });
-    Ok(Some(respond(cx, topics, rows, request.max_bytes)))
+    let mut all = respond(cx, topics, rows, request.max_bytes);
+    let bytes = all
+        .records
+        .iter()
+        .flat_map(|it| &it.batches)
+        .map(|it| it.bytes().len());
+    all.response.throttle_time_ms = cx
+        .session
+        .throttle_time_ms(quota::Quota::BytesOutPerSecond, bytes.sum());
+    Ok(Some(all))
 }
 
 /// Builds the response from one row for each requested partition.

@@ -109,7 +109,12 @@ pub(super) async fn handle(
             .with_partition_responses(rows.by_ref().take(count).collect())
     });
     let response = ProduceResponse::default().with_responses(topics.collect());
-    Ok(Some(AnyProduceResponse(response)))
+    let pause = cx
+        .session
+        .throttle_time_ms(quota::Quota::BytesInPerSecond, 0);
+    Ok(Some(AnyProduceResponse(
+        response.with_throttle_time_ms(pause),
+    )))
 }
 
 fn enqueue(cx: &Context, topic: TopicProduceData) -> (TopicName, Vec<Entry<'_>>) {

@@ -66,6 +66,10 @@ impl<'a> Receiver<'a> {
         while self.has_next_request().await? {
             // Waiting before the frame is read leaves it in the socket, and lets a login take effect first.
             let mut turn = take(&self.turns, 1).await?;
+            if let Some(rate) = self.session.exceeded_rate(self.reader.buffer()) {
+                let throttled = self.kafka.door.unless_closing(self.session.wait_for(rate));
+                Box::pin(throttled).await?;
+            }
             let frame = self.read_frame().await?;
             let prefix = match self.session.expects_raw_sasl() {
                 true => None,

@@ -106,6 +106,9 @@ impl Session {
         } else if is_anonymous && door.client().has_all_rights().is_err() {
             door.count_missing_login();
             return Err(Close::LoginRequired);
+        } else if is_anonymous {
+            let admitted = door.admit(&self.connection.activity).await;
+            admitted.map_err(Failure::from)?;
         }
         self.check_login().map_err(Close::LoginEnded)
     }

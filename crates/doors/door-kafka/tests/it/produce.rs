@@ -2,6 +2,7 @@
 
 mod failed_copies;
 mod idempotence;
+mod quotas;
 mod transactions;
 mod validation;
 

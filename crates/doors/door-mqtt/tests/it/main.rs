@@ -7,6 +7,7 @@
 )]
 
 mod decode;
+mod quotas;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -127,10 +128,14 @@ async fn subscribers_that_do_not_read_give_their_memory_up() {
 
 impl Server {
     async fn start(options: BrokerOptions) -> Self {
+        Self::with_limits(options, Limits::default()).await
+    }
+
+    async fn with_limits(options: BrokerOptions, limits: Limits) -> Self {
         let node = TestBroker::start(options).await;
         let (client, listener) = (
             node.broker.client(LoginOptions::default()),
-            Listener::new(Limits::default(), None),
+            Listener::new(limits, None),
         );
         let door = Door::new("hark".to_owned(), ADDRESS, client, listener);
         let service = MqttDoor::new(door.clone());

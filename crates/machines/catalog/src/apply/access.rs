@@ -88,6 +88,9 @@ impl Catalog {
         if self.rules_of(name).next().is_some() {
             Arc::make_mut(&mut self.acls).retain(|rule| rule.principal != name);
         }
+        if self.quotas.contains_key(name) {
+            self.quotas.remove_mut(name);
+        }
         self.delete_user(name)
     }
 

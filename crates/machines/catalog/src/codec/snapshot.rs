@@ -12,8 +12,8 @@ use wire::codec::{Coded, DecodeError};
 
 use super::{
     Compact, FORMAT_COMPACTION, FORMAT_CONFINEMENT, FORMAT_DENSE_OFFSETS, FORMAT_ISSUERS,
-    FORMAT_MIN_ISR, FORMAT_PROPERTIES, FORMAT_REPLICATION, FORMAT_ROLLBACK, FORMAT_SIGNING,
-    FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
+    FORMAT_MIN_ISR, FORMAT_PROPERTIES, FORMAT_QUOTAS, FORMAT_REPLICATION, FORMAT_ROLLBACK,
+    FORMAT_SIGNING, FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
 };
 use crate::load::Loads;
 use crate::properties::PropertyTable;
@@ -78,6 +78,7 @@ impl Coded<Compact> for Catalog {
             properties: PropertyTable::default(),
             initial_partitions: Map::default(),
             rolled_back: None,
+            quotas: Map::default(),
             confinements: Map::default(),
             touched: RecentChanges::after(revision),
         };
@@ -105,7 +106,9 @@ impl Catalog {
     /// Returns the oldest format that can represent this catalog, so that older releases can read it as long as
     /// possible.
     pub(super) fn format(&self) -> u8 {
-        if !self.issuers.is_empty() {
+        if !self.quotas.is_empty() {
+            FORMAT_QUOTAS
+        } else if !self.issuers.is_empty() {
             FORMAT_ISSUERS
         } else if !self.confinements.is_empty() {
             FORMAT_CONFINEMENT
@@ -171,6 +174,12 @@ impl Catalog {
         if format >= FORMAT_ISSUERS {
             to.list(self.issuers.values());
         }
+        if format >= FORMAT_QUOTAS {
+            self.quotas.size().write(to);
+            for (user, quotas) in &self.quotas {
+                to.put(user).put(quotas);
+            }
+        }
     }
 
     pub(super) fn read_additions(
@@ -218,6 +227,9 @@ impl Catalog {
             let issuers = ascending(from, |issuer: &Arc<Issuer>| &issuer.name)?;
             self.issuers = issuers.map(|it| (it.name.as_str().into(), it)).collect();
         }
+        if format >= FORMAT_QUOTAS {
+            self.quotas = read_map(from)?.collect();
+        }
         let is_explicit = |(id, settings): (&TopicId, &ReplicationSettings)| {
             self.topics_by_id.contains_key(id) && *settings != ReplicationSettings::default()
         };
@@ -235,6 +247,7 @@ impl Catalog {
                 .jumps
                 .keys()
                 .all(|id| self.successions.contains_key(id))
+            && self.quotas.values().all(|it| !it.is_empty())
             && self.signed.iter().all(|id| !self.deleted.contains(id))
             && self.keys.iter().all(|(slot, _)| slot.0 < self.next_slot);
         from.check(is_valid, "catalog")

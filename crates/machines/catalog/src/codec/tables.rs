@@ -12,9 +12,9 @@ use super::{Compact, Reader, Writer};
 use crate::{
     AclEntry, Addresses, AuthorizationBasis, Command, CommandOutcome, Effect, ExceededLimit,
     FinalOffset, GuardedCommand, Issuer, IssuerKey, IssuerSettings, KeyMaterial, KeySource, Node,
-    NodeState, Operation, PartitionChange, PartitionState, RaftId, Refusal, Registration,
-    ReplicationChanges, ReplicationSettings, Resource, Rollback, SuccessorLink, Topic,
-    TopicChanges, TopicDefinition, TopicSettings, TopicUpdate, User,
+    NodeState, Operation, PartitionChange, PartitionState, QuotaUpdate, RaftId, Refusal,
+    Registration, ReplicationChanges, ReplicationSettings, Resource, Rollback, SuccessorLink,
+    Topic, TopicChanges, TopicDefinition, TopicSettings, TopicUpdate, User,
 };
 
 coded! { Compact:
@@ -53,10 +53,12 @@ coded! { Compact:
         32 => MarkRolledBack(rollback),
         33 => ClosePartitions { topic, ends },
         34 => JumpOffsets { topic, partitions },
+        35 => UpdateQuotas(update),
         38 => SwapIssuer { issuer, before },
         39 => RemoveIssuer { name },
         40 => ConfineNode { id, topics },
     }
+    struct QuotaUpdate { user, changes }
     struct FinalOffset { partition, leader_epoch, end, is_proven }
     struct Rollback { at, node, incarnation }
     struct TopicDefinition { id, name, places, mode, created, settings, replication, is_compacted, properties }

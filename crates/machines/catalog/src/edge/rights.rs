@@ -193,7 +193,10 @@ impl EdgeRights<'_> {
             }
             Command::DefineTopic(new) => {
                 // These properties claim MQTT names, or mark a restore.
-                let mut names = new.properties.keys();
+                let mut names = new
+                    .properties
+                    .keys()
+                    .filter(|it| *it != crate::CREATOR_PROPERTY);
                 require(!names.any(|it| it.starts_with(OWN_PROPERTY_PREFIX)))?;
                 self.check_places(&new.places)?;
                 self.check_new_topic(new.id, &new.name)
@@ -229,6 +232,7 @@ impl EdgeRights<'_> {
             | Command::RemoveUser { .. }
             | Command::SwapIssuer { .. }
             | Command::RemoveIssuer { .. }
+            | Command::UpdateQuotas(_)
             | Command::PutAcl(_)
             | Command::DeleteAcl(_) => Err(EdgeRefusal::HubOnly),
         }

@@ -21,6 +21,7 @@ mod loss;
 mod mqtt;
 mod nodes;
 mod provisional;
+mod quotas;
 mod recovery;
 mod replay;
 mod replicas;

@@ -13,7 +13,6 @@ use crate::{
 };
 
 const CLOSED_PER_GENERATION: usize = 4096;
-const SMALL_SESSION_BYTES: usize = 1024;
 
 /// The seeds of the connections that ended last, in two generations. A late repeat of a connect must not revive one.
 ///
@@ -47,7 +46,10 @@ impl Coordinator {
         };
         let client = connect.client;
         let freed = old.map_or(0, |it| header_size(&client, it));
-        if header_size(&client, &header).saturating_sub(freed) > self.room_for(&header) {
+        let bytes = header_size(&client, &header).saturating_sub(freed);
+        let is_counted = old.is_some_and(|it| it.expiry.is_persistent() && it.user == header.user);
+        let count = usize::from(header.expiry.is_persistent() && !is_counted);
+        if !self.admit_session(&client, &header, count, bytes) {
             return Reply::Full;
         }
         self.write(match is_resumed {
@@ -70,7 +72,8 @@ impl Coordinator {
         let mut added = added_by(&update, session);
         // Otherwise it is a repeat, or a request that its retry has overtaken.
         if update.revision > session.header.revision {
-            if added.values().sum::<usize>() <= self.room {
+            let header = session.header.clone();
+            if self.admit(client, &header, 0, added.values().sum()) {
                 added.clear();
             }
             // Progress is never refused: the windows bound it, and a backlog could not be drained without it.
@@ -156,15 +159,6 @@ impl Coordinator {
         let due = self.table.get(client)?.header.will_due_at()?;
         let is_pending = self.publishing.contains(client) || due <= self.time;
         is_pending.then_some(Reply::WillPending)
-    }
-
-    /// A small session that ends with its connection always fits, so that stored ones cannot lock all clients out. The limit of
-    /// connections bounds their number.
-    pub(super) fn room_for(&self, header: &SessionHeader) -> usize {
-        match header.expiry.is_persistent() {
-            true => self.room,
-            false => self.room.max(SMALL_SESSION_BYTES),
-        }
     }
 
     fn session_of(&self, client: &str, connection: ConnectionId) -> Option<&StoredSession> {

@@ -27,10 +27,14 @@ impl Coordinator {
             self.liveness.hear(new.connection.owner);
         }
         let awaits_will = new.is_online() && new.will.is_some();
+        let is_missing = self.table.get(&client).is_none() && !(is_known && awaits_will);
+        // Another coordinator has accepted the session, so no quota refuses it.
+        if is_missing && !self.admit_session(&client, new, 0, size(&client, &copy)) {
+            return Reply::Full;
+        }
         let mut reply = Reply::Done;
         match self.table.get(&client) {
             None if is_known && awaits_will => return Reply::Lost,
-            None if size(&client, &copy) > self.room_for(new) => return Reply::Full,
             None => {}
             Some(old) if old.header.connection == new.connection => {
                 // One of the two copies may have been merged since the last exchange.

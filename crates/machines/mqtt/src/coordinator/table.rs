@@ -6,9 +6,11 @@ use alloc::vec::Vec;
 use core::ops::Bound::{Excluded, Unbounded};
 
 use model::Timestamp;
+use quota::TenantRegistry;
 use sorted::{SortedMap, SortedSet};
 
 use super::StateRecord;
+use super::tenants::SessionHoldings;
 use crate::{
     ClientId, Filter, NodeRun, SessionHeader, SessionUpdate, StoredSession, Subscription,
     SubscriptionChange,
@@ -28,10 +30,25 @@ pub struct SessionTable {
     shares: SortedMap<Filter, usize>,
     vacated: Vec<Filter>,
     bytes: usize,
+    pub(super) holdings: SessionHoldings,
 }
 
 impl SessionTable {
+    /// Returns an empty table whose sessions count towards their users.
+    pub fn new(tenants: Arc<dyn TenantRegistry>) -> Self {
+        let mut this = Self::default();
+        this.holdings.tenants = Some(tenants);
+        this
+    }
+
     pub fn apply(&mut self, record: StateRecord) {
+        let (StateRecord::Session(client, _)
+        | StateRecord::Header(client, _)
+        | StateRecord::Updated(client, _)
+        | StateRecord::Ended(client)) = &record;
+        let (client, before) = (client.clone(), self.bytes);
+        let session = self.sessions.get(&client).map(Box::as_ref);
+        self.holdings.before_change(&client, session);
         match record {
             StateRecord::Session(client, session) => {
                 self.remove(&client);
@@ -41,6 +58,11 @@ impl SessionTable {
             StateRecord::Updated(client, update) => self.update(&client, update),
             StateRecord::Ended(client) => self.remove(&client),
         }
+        // The index shares the text of the known key.
+        let known = self.sessions.get_key_value(&client);
+        let client = known.map_or(client, |it| it.0.clone());
+        let growth = self.bytes.wrapping_sub(before);
+        (self.holdings).after_change(client, known.map(|it| &**it.1), growth);
     }
 
     pub fn get(&self, client: &str) -> Option<&StoredSession> {

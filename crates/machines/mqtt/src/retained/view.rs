@@ -42,14 +42,17 @@ pub struct RetainedSummary {
 }
 
 impl RetainedView<'_> {
-    /// Returns the positions of up to `max` messages, by name.
+    /// Returns the positions and sizes of up to `max` messages, by name.
     pub fn positions(
         &self,
         filter: &Filter,
         after: Option<&str>,
         max: usize,
-    ) -> RetainedPage<Position> {
-        self.page(filter, after, max, |_, it| (it.position, it.size as usize))
+    ) -> RetainedPage<(Position, usize)> {
+        self.page(filter, after, max, |_, it| {
+            let size = it.size as usize;
+            ((it.position, size), size)
+        })
     }
 
     /// Describes up to `max` messages, by name.

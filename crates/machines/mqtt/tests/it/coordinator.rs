@@ -168,7 +168,7 @@ fn a_late_repeat_of_a_connect_does_not_revive_its_connection() {
 fn without_room_only_a_session_that_ends_with_its_connection_begins() {
     for (expiry, is_refused) in [(0, false), (100, true)] {
         let mut host = Host::new(1);
-        host.machine.set_room(0);
+        host.machine.set_memory(quota::Budget::new(0, 0));
         let reply = host.connect(connect(connection(1, 1), expiry, Some(0)));
         assert_eq!(reply == Reply::Full, is_refused, "{expiry}");
     }

@@ -219,9 +219,9 @@ fn an_older_revision_changes_nothing_and_a_new_session_needs_room() {
         visited(connection(EDGE, 1), 0, false, "edge", 9),
     );
     let mut copy = edge.session().unwrap().clone();
-    hub.machine.set_room(100);
+    hub.machine.set_memory(quota::Budget::new(100, 0));
     assert_eq!(import(&mut hub, &copy, false), Reply::Full);
-    hub.machine.set_room(10_000);
+    hub.machine.set_memory(quota::Budget::new(10_000, 0));
     assert_eq!(import(&mut hub, &copy, false), Reply::Done);
     (copy.header.revision, copy.progress) = (0, SessionProgress::default());
     assert_eq!(import(&mut hub, &copy, true), Reply::Done);

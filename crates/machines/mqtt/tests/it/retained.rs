@@ -39,7 +39,12 @@ fn source(generation: usize, may_reorder: bool) -> RetainedSource<'static> {
 fn index_of(records: impl IntoIterator<Item = Delivered>, may_reorder: bool) -> RetainedIndex {
     let mut index = RetainedIndex::default();
     for record in records {
-        assert!(index.apply(source(0, may_reorder), &record, usize::MAX));
+        assert!(index.apply(
+            source(0, may_reorder),
+            &record,
+            Default::default(),
+            usize::MAX
+        ));
     }
     index
 }
@@ -66,7 +71,7 @@ fn pages_of(view: &RetainedView<'_>, filter: &str, max: usize) -> Vec<Vec<u64>> 
     );
     loop {
         let page = view.positions(&filter, after.as_deref(), max);
-        pages.push(page.items.iter().map(|it| it.offset.get()).collect());
+        pages.push(page.items.iter().map(|it| it.0.offset.get()).collect());
         after = page.after;
         if after.is_none() {
             return pages;
@@ -153,7 +158,12 @@ fn a_record_from_after_a_change_wins_in_any_order() {
         for order in [[&before, &after], [&after, &before]] {
             let mut index = RetainedIndex::default();
             for (generation, record) in order {
-                assert!(index.apply(source(*generation, true), record, usize::MAX));
+                assert!(index.apply(
+                    source(*generation, true),
+                    record,
+                    Default::default(),
+                    usize::MAX
+                ));
             }
             assert_eq!(pages(&index, "a", 1, 0).concat(), expected);
         }
@@ -185,7 +195,12 @@ fn only_a_new_name_needs_room() {
         ("a", "", 0, true, 0),
     ];
     for step @ (name, payload, room, is_accepted, bytes) in steps {
-        let applied = index.apply(source(0, false), &record(name, payload, 0, 0, None), room);
+        let applied = index.apply(
+            source(0, false),
+            &record(name, payload, 0, 0, None),
+            Default::default(),
+            room,
+        );
         assert_eq!((applied, index.bytes()), (is_accepted, bytes), "{step:?}");
     }
 }

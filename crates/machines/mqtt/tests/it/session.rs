@@ -173,7 +173,7 @@ fn a_subscription_without_room_is_refused_in_its_suback() {
         };
         let packet = InboundPacket::Subscribe(id(1), filters.iter().map(request).collect());
         session.handle(Instant::ZERO, Input::Packet(packet));
-        host.machine.set_room(room);
+        host.machine.set_memory(quota::Budget::new(room, 0));
         while let Some(output) = session.poll() {
             let input = match output {
                 Output::Locate(filters) => Input::Located(vec![Ok(Vec::new()); filters.len()]),

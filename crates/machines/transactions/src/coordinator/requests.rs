@@ -4,10 +4,11 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::Timestamp;
+use quota::{Quota, Tenant};
 use sorted::{Order as _, SortedSet};
 use wire::transaction::{Outcome, Serial};
 
-use super::{Coordinator, bytes_of};
+use super::Coordinator;
 use crate::limits::{PARTICIPANTS_MAX, TIMEOUT_MAX};
 use crate::{
     EndProtocol, EndRequest, EnrolMode, EnrolRequest, Error, Participant, ParticipantTarget, Phase,
@@ -25,16 +26,17 @@ impl Coordinator {
         &mut self,
         request: &Request,
         time: Timestamp,
+        sender: &Tenant,
     ) -> Result<Handled, Error> {
         match request {
             Request::Init {
                 id,
                 timeout,
                 current,
-            } => self.init(id, *timeout, *current),
+            } => self.init(id, *timeout, *current, sender),
             Request::Enrol(enrol) => self.enrol(enrol, time),
             Request::End(end) => self.end(end),
-            Request::Begin(begin) => self.begin(begin, time),
+            Request::Begin(begin) => self.begin(begin, time, sender),
             Request::Finish {
                 id,
                 attempt,
@@ -50,12 +52,15 @@ impl Coordinator {
         id: &TransactionalId,
         timeout: Duration,
         current: Option<Producer>,
+        sender: &Tenant,
     ) -> Result<Handled, Error> {
-        if timeout.is_zero() || timeout > TIMEOUT_MAX {
+        let quota = sender.limit(Quota::TransactionTimeoutMs);
+        let max = quota.map_or(TIMEOUT_MAX, Duration::from_millis);
+        if timeout.is_zero() || timeout > max.min(TIMEOUT_MAX) {
             return Err(Error::InvalidTimeout);
         }
         let Some(state) = self.state_of(id) else {
-            return self.create(id, timeout);
+            return self.create(id, timeout, sender);
         };
         // The epoch has changed without the producer's knowledge: a reply was lost, or its transaction timed out.
         let is_behind = current.is_some() && current == state.previous;
@@ -80,13 +85,17 @@ impl Coordinator {
             ..state
         };
         self.store(id, state, &[]);
+        self.assign(id, sender);
         Ok(Handled::Done(Reply::Producer(producer)))
     }
 
-    fn create(&mut self, id: &TransactionalId, timeout: Duration) -> Result<Handled, Error> {
-        if bytes_of(id) > self.room.new_ids {
-            return Err(Error::OutOfMemory);
-        }
+    fn create(
+        &mut self,
+        id: &TransactionalId,
+        timeout: Duration,
+        sender: &Tenant,
+    ) -> Result<Handled, Error> {
+        self.admit(id, sender)?;
         let state = TransactionalIdState {
             producer: self.new_producer(),
             previous: None,
@@ -96,6 +105,7 @@ impl Coordinator {
             started: Timestamp::default(),
         };
         self.store(id, state, &[]);
+        self.assign(id, sender);
         Ok(Handled::Done(Reply::Producer(state.producer)))
     }
 
@@ -136,7 +146,9 @@ impl Coordinator {
         if known.len() + added.len() > PARTICIPANTS_MAX {
             return Err(Error::TooManyParticipants);
         }
-        match added.iter().map(Participant::bytes).sum::<usize>() <= self.room.participants {
+        match added.iter().map(Participant::bytes).sum::<usize>()
+            <= self.participant_room(&enrol.id)
+        {
             true => Ok(added),
             false => Err(Error::OutOfMemory),
         }

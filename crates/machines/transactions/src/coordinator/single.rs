@@ -6,10 +6,11 @@
 use alloc::vec::Vec;
 
 use model::Timestamp;
+use quota::Tenant;
 use wire::transaction::{Outcome, Serial};
 
+use super::Coordinator;
 use super::requests::Handled;
-use super::{Coordinator, bytes_of};
 use crate::limits::{PARTICIPANTS_MAX, REQUEST_TIMEOUT};
 use crate::{
     BeginRequest, Error, Participant, Phase, Reply, SingleRequest, StateRecord, TransactionalId,
@@ -21,10 +22,11 @@ impl Coordinator {
         &mut self,
         begin: &BeginRequest,
         time: Timestamp,
+        sender: &Tenant,
     ) -> Result<Handled, Error> {
         let Some((state, known)) = self.state_of(&begin.id).zip(self.requests.get(&begin.id))
         else {
-            return self.open_for(begin, time);
+            return self.open_for(begin, time, sender);
         };
         Ok(match state.phase {
             Phase::Open if known.attempt == begin.attempt => {
@@ -79,13 +81,16 @@ impl Coordinator {
         self.id_bytes -= before.as_ref().map_or(0, SingleRequest::bytes);
     }
 
-    fn open_for(&mut self, begin: &BeginRequest, time: Timestamp) -> Result<Handled, Error> {
+    fn open_for(
+        &mut self,
+        begin: &BeginRequest,
+        time: Timestamp,
+        sender: &Tenant,
+    ) -> Result<Handled, Error> {
         if begin.targets.len() > PARTICIPANTS_MAX {
             return Err(Error::TooManyParticipants);
         }
-        if bytes_of(&begin.id) > self.room.new_ids {
-            return Err(Error::OutOfMemory);
-        }
+        self.admit(&begin.id, sender)?;
         let (producer, last) = self
             .spare
             .pop()
@@ -109,6 +114,7 @@ impl Coordinator {
         };
         self.store_request(&begin.id, request);
         self.store(&begin.id, state, &Vec::from_iter(participants));
+        self.assign(&begin.id, sender);
         Ok(Handled::Done(Reply::Begun(producer, state.serial)))
     }
 

@@ -1,0 +1,206 @@
+//! One user's totals and limits on a node.
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use core::fmt;
+use core::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use core::time::Duration;
+
+use model::Instant;
+
+use crate::{Budget, Quota, Quotas, Shortage, UNLIMITED};
+
+/// A user who has been idle can transfer the bytes of this time at once.
+const BURST: Duration = Duration::from_secs(1);
+
+/// A user as the holder of resources. Cheap to clone.
+///
+/// The default stands for the node itself, the holder of its token, and the clients of a cluster without logins. It has no
+/// limits, and nothing is counted for it.
+#[derive(Clone, Default)]
+pub struct Tenant(Option<Arc<Totals>>);
+
+struct Totals {
+    name: Box<str>,
+    counts: [AtomicUsize; Quota::COUNT],
+    bytes: [AtomicUsize; Quota::COUNT],
+    limits: [AtomicU64; Quota::COUNT],
+    /// The times until which the bytes received and sent so far use up their rates (GCRA), in nanoseconds.
+    busy_until: [AtomicU64; 2],
+}
+
+/// The tenants of a node.
+pub trait TenantRegistry: fmt::Debug + Send + Sync {
+    /// Returns the tenant of a user, or with `None` that of the clients without a login. An empty name has the default one.
+    fn of(&self, user: Option<&str>) -> Tenant;
+
+    /// Returns the tenant with the largest amount, or the default one if all have none.
+    fn largest(&self, amount: &dyn Fn(&Tenant) -> usize) -> Tenant;
+}
+
+impl Tenant {
+    pub fn new(name: &str, quotas: &Quotas) -> Self {
+        let this = Self(Some(Arc::new(Totals {
+            name: name.into(),
+            counts: Default::default(),
+            bytes: Default::default(),
+            limits: Default::default(),
+            busy_until: Default::default(),
+        })));
+        this.set_quotas(quotas);
+        this
+    }
+
+    #[inline]
+    pub fn name(&self) -> Option<&str> {
+        self.0.as_ref().map(|it| &*it.name)
+    }
+
+    /// Returns true if nothing else refers to the tenant.
+    pub fn is_unused(&self) -> bool {
+        self.0.as_ref().is_none_or(|it| Arc::strong_count(it) == 1)
+    }
+
+    pub fn set_quotas(&self, quotas: &Quotas) {
+        let Some(totals) = &self.0 else { return };
+        for quota in Quota::ALL {
+            let limit = quotas.get(quota).unwrap_or(UNLIMITED);
+            if quota.of(&totals.limits).swap(limit, Relaxed) != limit
+                && let Some(until) = totals.busy_until(quota)
+            {
+                until.store(0, Relaxed);
+            }
+        }
+    }
+
+    #[inline]
+    pub fn limit(&self, quota: Quota) -> Option<u64> {
+        let limit = quota.of(&self.0.as_ref()?.limits).load(Relaxed);
+        (limit != UNLIMITED).then_some(limit)
+    }
+
+    pub fn count(&self, quota: Quota) -> usize {
+        (self.0.as_ref()).map_or(0, |it| quota.of(&it.counts).load(Relaxed))
+    }
+
+    /// Returns the memory that the tenant holds of the pool for these objects.
+    pub fn bytes(&self, quota: Quota) -> usize {
+        (self.0.as_ref()).map_or(0, |it| pool_of(quota).of(&it.bytes).load(Relaxed))
+    }
+
+    /// Checks that the quota allows `more` objects.
+    pub fn check_quota(&self, quota: Quota, more: usize) -> Result<(), Shortage> {
+        match self.limit(quota) {
+            Some(limit) if more > 0 && (self.count(quota) + more) as u64 > limit => {
+                Err(Shortage::Quota(quota, limit))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the quota and a budget of objects allow another one.
+    pub fn check_count(&self, quota: Quota, budget: Budget) -> Result<(), Shortage> {
+        self.check_quota(quota, 1)?;
+        match self.room(budget, self.count(quota)) {
+            0 => Err(Shortage::Budget(quota)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the bytes that the tenant may add in a budget of memory.
+    pub fn byte_room(&self, quota: Quota, budget: Budget) -> usize {
+        self.room(budget, self.bytes(quota))
+    }
+
+    /// Checks that the quota allows `more` objects, and a budget of memory their `bytes`.
+    pub fn check(
+        &self,
+        quota: Quota,
+        more: usize,
+        bytes: usize,
+        budget: Budget,
+    ) -> Result<(), Shortage> {
+        self.check_quota(quota, more)?;
+        match bytes <= self.byte_room(quota, budget) {
+            true => Ok(()),
+            false => Err(Shortage::Budget(quota)),
+        }
+    }
+
+    /// Counts bytes against a rate.
+    pub fn transfer(&self, rate: Quota, bytes: u64, now: Instant) {
+        if let Some((until, nanos)) = self.cost(rate, bytes) {
+            until.fetch_max(now.as_nanos(), Relaxed);
+            until.fetch_add(nanos, Relaxed);
+        }
+    }
+
+    /// Returns the pause after which the bytes so far are within a rate.
+    pub fn delay(&self, rate: Quota, now: Instant) -> Duration {
+        self.delay_after(rate, 0, now)
+    }
+
+    /// Returns the delay that a transfer of `bytes` would leave.
+    pub fn delay_after(&self, rate: Quota, bytes: u64, now: Instant) -> Duration {
+        self.cost(rate, bytes)
+            .map_or(Duration::ZERO, |(until, nanos)| {
+                let so_far = Instant::from_nanos(until.load(Relaxed)).since(now);
+                (so_far + Duration::from_nanos(nanos)).saturating_sub(BURST)
+            })
+    }
+
+    /// Returns the state of a rate, and the nanoseconds that `bytes` take at it.
+    fn cost(&self, rate: Quota, bytes: u64) -> Option<(&AtomicU64, u64)> {
+        let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(self.limit(rate)?.max(1));
+        let until = self.0.as_ref()?.busy_until(rate)?;
+        Some((until, u64::try_from(nanos).unwrap_or(u64::MAX)))
+    }
+
+    pub(crate) fn room(&self, budget: Budget, held: usize) -> usize {
+        match self.0 {
+            Some(_) => budget.room(held),
+            None => budget.open,
+        }
+    }
+
+    /// Adds to the totals, with wrapping so that a difference can be negative. Returns the count before.
+    pub(crate) fn add(&self, quota: Quota, count: usize, bytes: usize) -> usize {
+        self.0.as_ref().map_or(0, |it| {
+            pool_of(quota).of(&it.bytes).fetch_add(bytes, Relaxed);
+            quota.of(&it.counts).fetch_add(count, Relaxed)
+        })
+    }
+}
+
+impl Totals {
+    const fn busy_until(&self, rate: Quota) -> Option<&AtomicU64> {
+        let [received, sent] = &self.busy_until;
+        match rate {
+            Quota::BytesInPerSecond => Some(received),
+            Quota::BytesOutPerSecond => Some(sent),
+            _ => None,
+        }
+    }
+}
+
+impl PartialEq for Tenant {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.as_ref().map(Arc::as_ptr) == other.0.as_ref().map(Arc::as_ptr)
+    }
+}
+
+impl Eq for Tenant {}
+
+impl fmt::Debug for Tenant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Tenant").field(&self.name()).finish()
+    }
+}
+
+/// Sessions and retained names share their memory.
+const fn pool_of(quota: Quota) -> Quota {
+    match quota {
+        Quota::RetainedNames => Quota::Sessions,
+        other => other,
+    }
+}

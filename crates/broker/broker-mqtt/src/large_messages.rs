@@ -1,0 +1,34 @@
+//! Lets the sessions that look up the same large message share one copy, as those of a feed do.
+
+use std::sync::{Arc, Weak};
+
+use mqtt::{Position, SharedMessage};
+use parking_lot::Mutex;
+use sorted::SortedMap;
+
+const LARGE_BYTES: usize = 16 << 10;
+
+/// The large messages that are on their way to a session.
+#[derive(Debug, Default)]
+pub(crate) struct LargeMessages(Mutex<SortedMap<Position, Weak<SharedMessage>>>);
+
+impl LargeMessages {
+    pub(crate) fn get(&self, position: &Position) -> Option<Arc<SharedMessage>> {
+        self.0.lock().get(position)?.upgrade()
+    }
+
+    /// Returns the copy that other sessions have, if there is one.
+    pub(crate) fn share(&self, message: Arc<SharedMessage>) -> Arc<SharedMessage> {
+        if message.size() < LARGE_BYTES {
+            return message;
+        }
+        let mut all = self.0.lock();
+        // The memory for deliveries bounds the number of entries.
+        all.retain(|_, it| it.strong_count() > 0);
+        let known = all.get(&message.position).and_then(Weak::upgrade);
+        known.unwrap_or_else(|| {
+            all.insert(message.position, Arc::downgrade(&message));
+            message
+        })
+    }
+}

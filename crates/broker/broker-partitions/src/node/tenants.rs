@@ -1,0 +1,132 @@
+//! The users that hold something on this node, and the one for whom the running request is made.
+
+use std::sync::Arc;
+
+use broker_api::environment::Cluster;
+use catalog::{ANONYMOUS, Catalog};
+use memory::FairPool;
+use model::{Header, Record};
+use parking_lot::RwLock;
+use quota::{Budget, Tenant, TenantRegistry};
+use sorted::SortedMap;
+use tokio::task::futures::TaskLocalFuture;
+
+/// Names the tenant of a record of state. Release 0.3.0 ignores it.
+const TENANT_HEADER: &[u8] = b"hark-user";
+/// The number of tenants below which unused ones are kept. They remember how much of their rates they have used.
+const KEPT_MIN: usize = 1024;
+
+tokio::task_local! {
+    static CURRENT: Tenant;
+}
+
+#[derive(Debug)]
+pub struct Tenants {
+    cluster: Arc<dyn Cluster>,
+    table: RwLock<Table>,
+}
+
+#[derive(Debug)]
+struct Table {
+    by_name: SortedMap<Box<str>, Tenant>,
+    /// The catalog whose quotas the tenants have.
+    catalog: Arc<Catalog>,
+    /// The size at which unused tenants are dropped.
+    prune_at: usize,
+}
+
+/// Runs a request so that the groups, queues and transactional ids that it creates count towards `tenant`. Calls to their
+/// coordinators on other nodes carry its name.
+pub fn on_behalf_of<F: Future>(tenant: Tenant, request: F) -> TaskLocalFuture<Tenant, F> {
+    CURRENT.scope(tenant, request)
+}
+
+pub fn current_tenant() -> Tenant {
+    CURRENT.try_with(Tenant::clone).unwrap_or_default()
+}
+
+/// Returns a pool as a budget, of which any request may take `open` bytes.
+pub fn budget_of(pool: &FairPool, open: usize) -> Budget {
+    Budget::new(pool.capacity(), pool.used()).with_open(open)
+}
+
+pub fn with_tenant(mut record: Record, tenant: &Tenant) -> Record {
+    record.headers.extend(tenant.name().map(|name| Header {
+        name: TENANT_HEADER.into(),
+        value: Some(name.as_bytes().to_vec().into()),
+    }));
+    record
+}
+
+impl Tenants {
+    pub(crate) fn new(cluster: Arc<dyn Cluster>) -> Arc<Self> {
+        let table = RwLock::new(Table {
+            by_name: SortedMap::new(),
+            catalog: cluster.catalog(),
+            prune_at: KEPT_MIN,
+        });
+        Arc::new(Self { cluster, table })
+    }
+
+    /// Returns the tenant that [`with_tenant`] has named in a record.
+    pub fn of_record(&self, record: &Record) -> Tenant {
+        let header = record.headers.iter().find(|it| it.name == TENANT_HEADER);
+        let name = header.and_then(|it| str::from_utf8(it.value.as_deref()?).ok());
+        let name = name.filter(|it| it.len() <= model::limits::USER_NAME_BYTES_MAX);
+        self.named(name.unwrap_or_default())
+    }
+
+    /// Returns the tenants that hold anything.
+    pub fn all(&self) -> Vec<Tenant> {
+        let table = self.table.read();
+        let used = table.by_name.values().filter(|it| !it.is_unused());
+        used.cloned().collect()
+    }
+
+    /// Gives all tenants the quotas of the newest catalog.
+    pub fn refresh(&self) {
+        let mut table = self.table.write();
+        let catalog = self.cluster.catalog();
+        if !catalog.shares_quotas_with(&table.catalog) {
+            for (name, tenant) in &table.by_name {
+                tenant.set_quotas(&catalog.quotas_of(name));
+            }
+        }
+        table.catalog = catalog;
+    }
+
+    fn named(&self, name: &str) -> Tenant {
+        if name.is_empty() {
+            return Tenant::default();
+        }
+        if let Some(tenant) = self.table.read().by_name.get(name) {
+            return tenant.clone();
+        }
+        let table = &mut *self.table.write();
+        if table.by_name.len() >= table.prune_at {
+            table.by_name.retain(|_, it| !it.is_unused());
+            table.prune_at = KEPT_MIN.max(2 * table.by_name.len());
+        }
+        let new = || Tenant::new(name, &table.catalog.quotas_of(name));
+        table.by_name.entry(name.into()).or_insert_with(new).clone()
+    }
+}
+
+impl TenantRegistry for Tenants {
+    fn of(&self, user: Option<&str>) -> Tenant {
+        match user {
+            Some(name) => self.named(name),
+            None if self.cluster.catalog().has_users() => self.named(ANONYMOUS),
+            None => Tenant::default(),
+        }
+    }
+
+    fn largest(&self, amount: &dyn Fn(&Tenant) -> usize) -> Tenant {
+        let table = self.table.read();
+        let largest = table.by_name.values().max_by_key(|it| amount(it));
+        largest
+            .filter(|it| amount(it) > 0)
+            .cloned()
+            .unwrap_or_default()
+    }
+}

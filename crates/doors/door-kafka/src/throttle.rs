@@ -1,0 +1,62 @@
+//! Keeps a connection within its user's rates, as in KIP-219: a response names a pause, and the next request that transfers
+//! records is not read before its end. Other requests, such as heartbeats, do not wait.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::ApiKey;
+use listener::PAUSE_MAX;
+use quota::Quota::{self, BytesInPerSecond, BytesOutPerSecond};
+use tokio::time::sleep;
+
+use crate::session::Session;
+
+impl Session {
+    /// Returns the `throttle_time_ms` of a response, which is counted only when it is sent, and has about `unsent_bytes`.
+    pub(crate) fn throttle_time_ms(&self, rate: Quota, unsent_bytes: usize) -> i32 {
+        let activity = &self.connection.activity;
+        let tenant = activity.tenant();
+        let delay = tenant
+            .limit(rate)
+            .map(|_| tenant.delay_after(rate, unsent_bytes as u64, activity.now()));
+        delay
+            .unwrap_or_default()
+            .as_millis()
+            .try_into()
+            .unwrap_or(i32::MAX)
+    }
+
+    /// Returns the rate that the request must wait for, which begins with these bytes.
+    pub(crate) fn exceeded_rate(&self, frame: &[u8]) -> Option<Quota> {
+        let key = frame
+            .get(4..)
+            .and_then(<[u8]>::first_chunk)
+            .copied()
+            .map(i16::from_be_bytes);
+        let is = |api: ApiKey| key.is_none_or(|it| it == api as i16);
+        let reads = is(ApiKey::Fetch) || is(ApiKey::ShareFetch);
+        let rates = [
+            (BytesInPerSecond, is(ApiKey::Produce)),
+            (BytesOutPerSecond, reads),
+        ];
+        let mut applying = rates
+            .into_iter()
+            .filter_map(|(rate, applies)| applies.then_some(rate));
+        applying.find(|it| !self.delay(*it).is_zero())
+    }
+
+    /// Waits for the bytes so far, but not for those of other connections in the meantime, which could starve this one.
+    pub(crate) async fn wait_for(&self, rate: Quota) {
+        let mut left = self.delay(rate);
+        while !left.is_zero() {
+            let pause = left.min(PAUSE_MAX);
+            sleep(pause).await;
+            // The quota may have been raised.
+            left = (left - pause).min(self.delay(rate));
+        }
+    }
+
+    fn delay(&self, rate: Quota) -> Duration {
+        let activity = &self.connection.activity;
+        activity.delay(&activity.tenant(), rate)
+    }
+}

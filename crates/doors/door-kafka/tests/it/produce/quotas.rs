@@ -1,0 +1,132 @@
+//! The quotas that `kafka-configs` sets, and their effect on producers and consumers.
+
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{
+    AlterClientQuotasRequest, DescribeClientQuotasRequest, FetchRequest,
+};
+use tokio::time::Instant;
+
+use super::*;
+use crate::sasl::{PASSWORD, PLAIN};
+use crate::server::text;
+
+const INVALID: i16 = 42;
+
+/// Sets a quota, or removes it without a value. Returns the error code.
+async fn alter(
+    client: &mut Connection,
+    (kind, name): (&str, Option<&str>),
+    key: &str,
+    value: Option<f64>,
+) -> i16 {
+    let entity = EntityData::default()
+        .with_entity_type(text(kind))
+        .with_entity_name(name.map(text));
+    let op = OpData::default()
+        .with_key(text(key))
+        .with_remove(value.is_none());
+    let ops = vec![op.with_value(value.unwrap_or_default())];
+    let entry = EntryData::default().with_entity(vec![entity]).with_ops(ops);
+    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+    client.call(1, &request).await.entries[0].error_code
+}
+
+async fn describe(client: &mut Connection, match_type: i8, name: Option<&str>) -> Vec<String> {
+    let mut filter = ComponentData::default()
+        .with_entity_type(text("user"))
+        .with_match_type(match_type);
+    filter._match = name.map(text);
+    let request = DescribeClientQuotasRequest::default().with_components(vec![filter]);
+    let entries = client.call(1, &request).await.entries.unwrap();
+    let lines = entries.iter().flat_map(|entry| {
+        let name = entry.entity[0].entity_name.as_deref().unwrap_or("default");
+        (entry.values.iter()).map(move |it| format!("{name} {}={}", it.key, it.value))
+    });
+    lines.collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn quotas_of_users_are_set_described_and_removed() {
+    let server = Server::start().await.with_users().await;
+    let (root, ann) = (&mut server.connect_as("root").await, ("user", Some("ann")));
+    let rows = [
+        (ann, "producer_byte_rate", Some(2048.0), 0),
+        (ann, "connections", Some(1.0), 0),
+        (ann, "groups", Some(3.0), 0),
+        (ann, "groups", None, 0),
+        (("user", None), "consumer_byte_rate", Some(1e9), 0),
+        (ann, "producer_byte_rate", Some(1.0), INVALID),
+        (ann, "groups", Some(1.5), INVALID),
+        (ann, "groups", Some(f64::NAN), INVALID),
+        (ann, "request_percentage", Some(1.0), INVALID),
+        (
+            ("client-id", Some("app")),
+            "producer_byte_rate",
+            Some(2048.0),
+            INVALID,
+        ),
+    ];
+    for (entity, key, value, code) in rows {
+        assert_eq!(
+            alter(root, entity, key, value).await,
+            code,
+            "{key} {value:?}"
+        );
+    }
+    let all = [
+        "default consumer_byte_rate=1000000000",
+        "ann connections=1",
+        "ann producer_byte_rate=2048",
+    ];
+    assert_eq!(describe(root, 2, None).await, all);
+    assert_eq!(describe(root, 1, None).await, all[..1]);
+    assert_eq!(describe(root, 0, Some("ann")).await, all[1..]);
+    let only = &mut server.connect_as("ann").await;
+    assert_eq!(alter(only, ann, "connections", None).await, 31);
+    assert_ne!(server.try_login(PLAIN, "ann", PASSWORD).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_names_the_pause_that_the_next_request_waits_for() {
+    let server = Server::start().await.with_users().await;
+    server.create_topic("t", 1).await;
+    let root = &mut server.connect_as("root").await;
+    for key in ["producer_byte_rate", "consumer_byte_rate"] {
+        assert_eq!(
+            alter(root, ("user", Some("root")), key, Some(10_000.0)).await,
+            0
+        );
+    }
+    let (produce, began) = (
+        request("t", [(0, batch(&[&"x".repeat(50_000)]))]),
+        Instant::now(),
+    );
+    for (offset, seconds, pause) in [(0, 0, 4), (1, 4, 5)] {
+        let response = root.call(VERSION, &produce).await;
+        assert_eq!((response.throttle_time_ms + 100) / 1000, pause);
+        assert_eq!(outcomes(response), [Ok(offset)]);
+        root.call(3, &ApiVersionsRequest::default()).await;
+        assert_eq!(began.elapsed().as_secs(), seconds);
+    }
+
+    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
+    let wanted = FetchTopic::default()
+        .with_topic(topic("t"))
+        .with_partitions(vec![partition]);
+    let (fetch, began) = (
+        FetchRequest::default().with_topics(vec![wanted]),
+        Instant::now(),
+    );
+    for (seconds, pause) in [(0, 9), (9, 10)] {
+        let response = root.call(11, &fetch).await;
+        assert_eq!(
+            (
+                began.elapsed().as_secs(),
+                (response.throttle_time_ms + 100) / 1000
+            ),
+            (seconds, pause)
+        );
+    }
+}

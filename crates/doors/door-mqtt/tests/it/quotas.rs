@@ -1,0 +1,242 @@
+//! Connections, sessions, subscriptions, retained names and bytes count towards their users.
+
+use broker::{QuotaUpdate, UserChanges};
+use quota::Quota;
+use rmqtt_codec::v3::SubscribeReturnCode;
+
+use super::*;
+
+struct User<'a> {
+    server: &'a Server,
+    token: String,
+}
+
+impl Server {
+    async fn user(&self, name: &str, quotas: &[(Quota, u64)]) -> User<'_> {
+        let broker = &self.node.broker;
+        let admin = UserChanges {
+            password: None,
+            is_admin: Some(true),
+        };
+        broker.add_user(name, admin).await.unwrap();
+        let update = QuotaUpdate {
+            user: name.to_owned(),
+            changes: quotas
+                .iter()
+                .map(|(quota, it)| (*quota, Some(*it)))
+                .collect(),
+        };
+        broker.update_quotas(update).await.unwrap();
+        let (_, token) = broker.add_token(name, "test", None).await.unwrap();
+        let token = token.exposed().to_owned();
+        User {
+            server: self,
+            token,
+        }
+    }
+}
+
+impl User<'_> {
+    /// Returns `None` if the node refuses the client.
+    async fn connect(&self, id: &str, clean_session: bool) -> Option<Device> {
+        let connect = Connect {
+            clean_session,
+            keep_alive: 2,
+            username: Some(self.token.as_str().into()),
+            ..Connect::default()
+        };
+        let mut device = self.server.open();
+        device.send(connect.client_id(id).into()).await;
+        let ack = device.receive().await;
+        matches!(ack, Some(Packet::ConnectAck(it)) if u8::from(it.return_code) == 0)
+            .then_some(device)
+    }
+
+    /// Leaves a session behind, and returns false if it or its subscription is refused.
+    async fn store_session(&self, id: &str, filter: Option<&str>) -> bool {
+        let Some(mut device) = self.connect(id, false).await else {
+            return false;
+        };
+        let is_stored = match filter {
+            Some(filter) => device.subscribe(filter).await,
+            None => true,
+        };
+        device.send(Packet::Disconnect).await;
+        assert_eq!(device.receive().await, None);
+        sleep(Duration::from_millis(10)).await;
+        is_stored
+    }
+
+    /// Retains messages under new names until one is refused, and returns their number.
+    async fn retain_up_to(&self, prefix: &str, max: usize) -> usize {
+        let mut device = self.connect(prefix, true).await.unwrap();
+        for count in 0..max {
+            if !device.retain(&format!("{prefix}/{count}"), vec![1]).await {
+                return count;
+            }
+        }
+        max
+    }
+}
+
+impl Device {
+    async fn subscribe(&mut self, filter: &str) -> bool {
+        let (packet_id, topic_filters) = (PacketId::MIN, vec![(filter.into(), QoS::AtLeastOnce)]);
+        self.send(Packet::Subscribe {
+            packet_id,
+            topic_filters,
+        })
+        .await;
+        matches!(self.receive().await, Some(Packet::SubscribeAck { status, .. }) if status != [SubscribeReturnCode::Failure])
+    }
+
+    async fn retain(&mut self, name: &str, payload: Vec<u8>) -> bool {
+        let packet_id = PacketId::MIN;
+        let publish = Publish {
+            dup: false,
+            retain: true,
+            qos: QoS::AtLeastOnce,
+            topic: name.into(),
+            packet_id: Some(packet_id),
+            payload: payload.into(),
+            properties: None,
+        };
+        self.send(publish.into()).await;
+        self.receive().await == Some(Packet::PublishAck { packet_id })
+    }
+}
+
+async fn with_session_memory(bytes: usize) -> Server {
+    let mut options = options();
+    options.memory.sessions = bytes;
+    Server::start(options).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_quota_refuses_only_what_is_new() {
+    let server = Server::start(options()).await;
+    let quotas = [
+        Quota::Connections,
+        Quota::Sessions,
+        Quota::Subscriptions,
+        Quota::RetainedNames,
+    ];
+    let ann = server.user("ann", &quotas.map(|it| (it, 2))).await;
+    for (id, is_stored) in [("a", true), ("b", true), ("c", false), ("a", true)] {
+        assert_eq!(ann.store_session(id, Some("f")).await, is_stored, "{id}");
+    }
+    for _ in 0..2 {
+        assert_eq!(ann.retain_up_to("r", 3).await, 2);
+        sleep(Duration::from_secs(5)).await;
+    }
+    let mut first = ann.connect("1", true).await.unwrap();
+    assert!(first.retain("r/0", Vec::new()).await && first.retain("other", vec![1]).await);
+    for (filter, is_granted) in [("x", true), ("y", true), ("z", false), ("x", true)] {
+        assert_eq!(first.subscribe(filter).await, is_granted, "{filter}");
+    }
+    let second = ann.connect("2", true).await;
+    assert!(second.is_some() && ann.connect("3", true).await.is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_user_cannot_take_the_last_connections() {
+    let limits = Limits {
+        mqtt_connections_max: 100,
+        ..Limits::default()
+    };
+    let server = Server::with_limits(options(), limits).await;
+    let (ann, bob) = (server.user("ann", &[]).await, server.user("bob", &[]).await);
+    let mut open = Vec::new();
+    while let Some(device) = ann.connect(&open.len().to_string(), true).await {
+        open.push(device);
+    }
+    assert_eq!(open.len(), 97);
+    assert!(bob.connect("bob", true).await.is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_user_cannot_take_the_last_memory_for_sessions_and_retained_names() {
+    let server = with_session_memory(128 << 10).await;
+    let (ann, bob) = (server.user("ann", &[]).await, server.user("bob", &[]).await);
+    assert!((700..800).contains(&ann.retain_up_to("ann", 800).await));
+    let mut refused = 0;
+    for number in 0..60 {
+        refused += usize::from(!ann.store_session(&format!("ann-{number}"), Some("f")).await);
+    }
+    assert!(refused > 0);
+    for id in ["bob-1", "bob-2", "bob-3"] {
+        assert!(bob.store_session(id, Some("f")).await, "{id}");
+    }
+    assert_eq!(bob.retain_up_to("bob", 5).await, 5);
+    let mut reader = bob.connect("reader", true).await.unwrap();
+    assert!(reader.subscribe("bob/4").await);
+    assert!(matches!(reader.receive().await, Some(Packet::Publish(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_sessions_that_store_nothing_are_ended_to_make_room() {
+    let server = with_session_memory(128 << 10).await;
+    let ann = server.user("ann", &[]).await;
+    assert!(ann.store_session("a-subscriber", Some("f")).await);
+    for number in 0..300 {
+        assert!(
+            ann.store_session(&format!("empty-{number}"), None).await,
+            "{number}"
+        );
+    }
+    let broker = &server.node.broker;
+    assert!(broker.describe_cluster().unwrap().mqtt().sessions < 250);
+    assert!(broker.mqtt_session("a-subscriber").await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn rates_slow_a_client_down_and_drop_nothing() {
+    const RATE: u64 = 20_000;
+    let server = Server::start(options()).await;
+    let ann = server.user("ann", &[(Quota::BytesInPerSecond, RATE)]).await;
+    let bob = server
+        .user("bob", &[(Quota::BytesOutPerSecond, 10 * RATE)])
+        .await;
+    let (mut publisher, began) = (ann.connect("ann", true).await.unwrap(), Instant::now());
+    assert!(publisher.retain("large", vec![7; 510_000]).await);
+    assert_eq!(began.elapsed().as_secs(), 24);
+
+    let (mut reader, began) = (bob.connect("bob", true).await.unwrap(), Instant::now());
+    assert!(reader.subscribe("large").await);
+    assert!(
+        matches!(reader.receive().await, Some(Packet::Publish(it)) if it.payload == vec![7; 510_000])
+    );
+    assert!((1400..1700).contains(&began.elapsed().as_millis()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_readers_of_large_retained_messages_delay_no_small_one() {
+    const PAYLOAD_BYTES: usize = 400 << 10;
+    let mut options = options();
+    options.memory.deliveries = 4 * PAYLOAD_BYTES;
+    let server = Server::start(options).await;
+    let (mut publisher, _) = server.connect("publisher", true, 0).await;
+    assert!(publisher.retain("small", vec![1]).await);
+    let mut stalled = Vec::new();
+    for (name, readers, copies) in [
+        ("a", 20, 1),
+        ("b", 1, 2),
+        ("c", 1, 3),
+        ("d", 1, 4),
+        ("e", 1, 4),
+    ] {
+        assert!(publisher.retain(name, vec![0; PAYLOAD_BYTES]).await);
+        for number in 0..readers {
+            let (mut device, _) = server.connect(&format!("{name}{number}"), true, 0).await;
+            assert!(device.subscribe(name).await);
+            stalled.push(device);
+        }
+        sleep(Duration::from_millis(10)).await;
+        let stats = server.node.broker.describe_cluster().unwrap().mqtt();
+        assert_eq!(stats.delivery_bytes / PAYLOAD_BYTES, copies, "{name}");
+    }
+    let began = Instant::now();
+    let mut reader = server.subscriber("small").await;
+    assert!(matches!(reader.receive().await, Some(Packet::Publish(_))));
+    assert!(began.elapsed() < Duration::from_secs(1));
+}

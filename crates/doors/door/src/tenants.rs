@@ -1,0 +1,71 @@
+//! Counts connections and readers towards their users, and reports the node's budgets.
+
+use broker::{AccessError, Monitor};
+use listener::{Activity, LimitError, PAUSE_MAX, ReaderSlot};
+use quota::{BudgetUsage, Quota};
+use tokio::time::sleep;
+
+use crate::Door;
+
+impl Door {
+    pub fn reader_slot(&self) -> Result<ReaderSlot, LimitError> {
+        self.shared.readers.slot(self.client.tenant())
+    }
+
+    /// Describes the budgets that this node's users share.
+    pub fn budgets(&self, monitor: &Monitor) -> Vec<BudgetUsage> {
+        let (listener, tenants) = (self.listener(), monitor.tenants());
+        let connections = |name, is_mqtt| {
+            (listener.connection_budget(is_mqtt)).count_usage(name, Quota::Connections, tenants)
+        };
+        let mut budgets = vec![
+            connections("connections", false),
+            connections("mqtt_connections", true),
+            (self.shared.readers.budget()).count_usage("readers", Quota::Readers, tenants),
+        ];
+        budgets.extend(monitor.budgets());
+        budgets
+    }
+
+    /// Counts a connection towards this door's user. Fails if that user may not have another one.
+    pub async fn admit(&self, connection: &Activity) -> Result<(), AccessError> {
+        let tenant = self.client.tenant();
+        if !connection.belongs_to(&tenant) {
+            // Otherwise a client could avoid its rate with a new connection for each request.
+            let delay = connection.delay(&tenant, Quota::BytesInPerSecond);
+            let assigned = self.listener().assign(connection, tenant);
+            assigned.map_err(AccessError::Connections)?;
+            if !delay.is_zero() {
+                Box::pin(sleep(delay.min(PAUSE_MAX))).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if [`Self::admit`] has nothing left to do.
+    pub(crate) fn admit_now(&self, connection: &Activity) -> bool {
+        let tenant = self.client.tenant();
+        connection.belongs_to(&tenant)
+            || connection.delay(&tenant, Quota::BytesInPerSecond).is_zero()
+                && self.listener().assign(connection, tenant).is_ok()
+    }
+
+    /// Names the budgets that are full, to a client who may describe the cluster.
+    pub(crate) fn budget_warnings(&self) -> Vec<String> {
+        let Ok(monitor) = self.client.describe_cluster() else {
+            return Vec::new();
+        };
+        let full = self.budgets(&monitor).into_iter().filter(|it| it.is_full);
+        full.map(|it| {
+            let percent = it.held * 100 / it.used.max(1);
+            let user = (it.largest.name())
+                .map(|name| format!(", and user '{name}' holds {percent} % of it"));
+            format!(
+                "the node's budget for {} is full{}. See `hark quota usage`",
+                it.name.replace('_', " "),
+                user.unwrap_or_default()
+            )
+        })
+        .collect()
+    }
+}

@@ -1,0 +1,86 @@
+//! Keeps a connection within its user's rates, by pauses between small reads and writes. TCP passes them on to the client.
+
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use quota::{Quota, Tenant};
+
+use crate::{Activity, Timer};
+
+/// Shorter than every timeout of a protocol.
+pub const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A connection can transfer this after each pause, however many others its user has.
+const STEP_BYTES_MIN: usize = 1024;
+const STEPS_PER_SECOND: u64 = 16;
+
+/// One direction of a connection.
+#[derive(Debug)]
+pub(crate) struct Pacer {
+    rate: Quota,
+    /// A copy of the connection's tenant, which saves a lock for each read and write.
+    tenant: Tenant,
+    tenant_changes: u32,
+    pause: Timer,
+}
+
+impl Pacer {
+    pub(crate) fn new(rate: Quota) -> Self {
+        Self {
+            rate,
+            tenant: Tenant::default(),
+            tenant_changes: 0,
+            pause: Timer::default(),
+        }
+    }
+
+    /// Waits for the end of a pause. Returns the bytes that may be transferred at once, or `None` for any number.
+    #[inline]
+    pub(crate) fn poll_step(
+        &mut self,
+        cx: &mut Context<'_>,
+        activity: &Activity,
+    ) -> Poll<Option<usize>> {
+        let changes = activity.tenant_changes();
+        if changes != self.tenant_changes {
+            self.tenant_changes = changes;
+            self.tenant = activity.tenant();
+        }
+        match self.tenant.limit(self.rate) {
+            Some(limit) if !activity.is_paced_by_service() => {
+                self.poll_limited(cx, activity, limit).map(Some)
+            }
+            _ => Poll::Ready(None),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn count(&mut self, activity: &Activity, bytes: usize) {
+        if self.tenant.limit(self.rate).is_some() {
+            let now = activity.now();
+            self.tenant.transfer(self.rate, bytes as u64, now);
+            let delay = self.tenant.delay(self.rate, now);
+            if !delay.is_zero() && !activity.is_paced_by_service() {
+                self.pause.start(delay.min(PAUSE_MAX));
+            }
+        }
+    }
+
+    fn poll_limited(
+        &mut self,
+        cx: &mut Context<'_>,
+        activity: &Activity,
+        limit: u64,
+    ) -> Poll<usize> {
+        if self.pause.is_running() && self.pause.poll(cx).is_pending() {
+            return Poll::Pending;
+        }
+        self.pause.stop();
+        let is_crowded = self.tenant.delay(self.rate, activity.now()) >= PAUSE_MAX;
+        let step = usize::try_from(limit / STEPS_PER_SECOND).unwrap_or(usize::MAX);
+        Poll::Ready(if is_crowded {
+            STEP_BYTES_MIN
+        } else {
+            step.max(STEP_BYTES_MIN)
+        })
+    }
+}

@@ -1,0 +1,94 @@
+//! The quotas that an operator has set, by user name. [`EVERYBODY`] has the defaults.
+//!
+//! A name need not be that of a stored user.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use model::limits::USER_NAME_BYTES_MAX;
+use quota::{Quota, Quotas};
+
+use crate::apply::{check_count, check_name};
+use crate::{Catalog, CommandOutcome, EVERYBODY, Refusal};
+
+pub const VERSION_OF_QUOTAS: u8 = 21;
+/// The user who has created a topic under a quota for topics.
+pub const CREATOR_PROPERTY: &str = "hark.creator";
+/// The number of users with quotas of their own.
+const ENTRIES_MAX: usize = 10_000;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuotaUpdate {
+    pub user: String,
+    /// The quotas to set, or with `None` to remove.
+    pub changes: Vec<(Quota, Option<u64>)>,
+}
+
+impl QuotaUpdate {
+    pub fn check(&self) -> Result<(), Refusal> {
+        check_name("the user of a quota", &self.user, USER_NAME_BYTES_MAX)?;
+        for (quota, value) in &self.changes {
+            let minimum = quota.minimum();
+            if value.is_some_and(|it| it < minimum) {
+                return Err(Refusal::Invalid(format!(
+                    "the quota {quota} is at least {minimum}"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Catalog {
+    /// Returns the quotas as they were set, by name.
+    pub fn quotas(&self) -> impl Iterator<Item = (&str, &Quotas)> {
+        self.quotas.iter().map(|(user, it)| (user.as_str(), it))
+    }
+
+    /// Returns the quotas that were set under this name.
+    pub fn own_quotas(&self, user: &str) -> Quotas {
+        self.quotas.get(user).copied().unwrap_or_default()
+    }
+
+    /// Returns the quotas that apply to a user: its own, and the defaults for the rest.
+    pub fn quotas_of(&self, user: &str) -> Quotas {
+        self.own_quotas(user).or(&self.own_quotas(EVERYBODY))
+    }
+
+    pub fn topics_created_by(&self, user: &str) -> usize {
+        let all = self.properties.by_topic.values();
+        all.filter(|it| it.get(CREATOR_PROPERTY).is_some_and(|it| it == user))
+            .count()
+    }
+
+    /// Like [`Self::shares_access_with`], for the quotas.
+    pub fn shares_quotas_with(&self, other: &Self) -> bool {
+        self.quotas.ptr_eq(&other.quotas)
+    }
+
+    pub(crate) fn update_quotas(
+        &mut self,
+        update: &QuotaUpdate,
+    ) -> Result<CommandOutcome, Refusal> {
+        update.check()?;
+        let before = self.own_quotas(&update.user);
+        let mut quotas = before;
+        for (quota, value) in &update.changes {
+            quotas.set(*quota, *value);
+        }
+        if quotas == before {
+            return Ok(CommandOutcome::Done);
+        }
+        if before.is_empty() {
+            check_count("users with quotas", self.quotas.size(), ENTRIES_MAX)?;
+        }
+        if quotas.is_empty() {
+            self.quotas.remove_mut(&update.user);
+        } else {
+            self.quotas.insert_mut(update.user.clone(), quotas);
+        }
+        self.revision = self.revision.saturating_add(1);
+        Ok(CommandOutcome::Done)
+    }
+}

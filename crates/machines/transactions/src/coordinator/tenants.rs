@@ -1,0 +1,79 @@
+//! Counts transactional ids towards their users, and forgets idle ones to make room.
+
+use alloc::sync::Arc;
+
+use quota::Quota::TransactionalIds;
+use quota::{Budget, Shortage, Tenant, TenantRegistry};
+
+use super::{Coordinator, bytes_of};
+use crate::limits::{ID_IDLE_MIN, ID_RETENTION, TIMEOUT_MAX};
+use crate::{Error, TransactionalId};
+
+/// The number of the oldest idle ids among which one is chosen.
+const CANDIDATES_MAX: usize = 4096;
+
+impl Coordinator {
+    /// Names the sender of the next request, and the state of the node's memory for transactions.
+    pub fn set_sender(&mut self, sender: Tenant, memory: Budget) {
+        self.sender = sender;
+        self.memory = memory;
+    }
+
+    /// Lets the coordinator forget the idle ids of the node's largest user in favour of others.
+    pub fn set_tenants(&mut self, tenants: Arc<dyn TenantRegistry>) {
+        self.tenants = Some(tenants);
+    }
+
+    /// Returns the user who has last started a producer with this id.
+    pub fn tenant_of(&self, id: &TransactionalId) -> Tenant {
+        let entry = self.ids.get(id);
+        entry
+            .map(|it| it.holding.tenant().clone())
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn assign(&mut self, id: &TransactionalId, tenant: &Tenant) {
+        if let Some(entry) = self.ids.get_mut(id) {
+            entry.holding.assign(tenant);
+        }
+    }
+
+    /// Checks that `sender` may have a new id. Forgets idle ones if that helps.
+    pub(super) fn admit(&mut self, id: &TransactionalId, sender: &Tenant) -> Result<(), Error> {
+        let mut memory = self.memory.with_open(self.room.new_ids);
+        let count = usize::from(!id.is_of_request());
+        while let Err(shortage) = sender.check(TransactionalIds, count, bytes_of(id), memory) {
+            let idle = match shortage {
+                Shortage::Quota(..) => self.longest_idle(sender),
+                Shortage::Budget(_) => {
+                    let tenants = self.tenants.as_ref();
+                    let largest = tenants.map(|it| it.largest(&|it| it.bytes(TransactionalIds)));
+                    let mut victims = largest
+                        .into_iter()
+                        .chain([Tenant::default(), sender.clone()]);
+                    victims.find_map(|it| self.longest_idle(&it))
+                }
+            };
+            let idle = idle.ok_or(Error::OutOfMemory)?;
+            memory.release(bytes_of(&idle));
+            self.forget(&idle);
+        }
+        Ok(())
+    }
+
+    /// Returns the bytes of participants that an id's transaction may add.
+    pub(super) fn participant_room(&self, id: &TransactionalId) -> usize {
+        let memory = self.memory.with_open(self.room.participants);
+        self.tenant_of(id).byte_room(TransactionalIds, memory)
+    }
+
+    fn longest_idle(&self, tenant: &Tenant) -> Option<TransactionalId> {
+        // The timers of open transactions and of single requests are all earlier.
+        let first = self.now.after(TIMEOUT_MAX + ID_IDLE_MIN);
+        let last = self.now.after(ID_RETENTION - ID_IDLE_MIN);
+        let timers = self.timers.range((first, TransactionalId("".into()))..);
+        let idle = timers.take_while(|(at, _)| *at <= last).map(|(_, id)| id);
+        let mut candidates = idle.take(CANDIDATES_MAX);
+        candidates.find(|id| self.tenant_of(id) == *tenant).cloned()
+    }
+}
