@@ -34,6 +34,8 @@ pub struct Options {
     pub window: u16,
     /// The number of QoS 2 publishes that the client may have open, if it was given a limit.
     pub receive_max: Option<u16>,
+    /// The length of the client id, which the record of each publish repeats.
+    pub client_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -68,12 +70,7 @@ impl Session {
         for subscription in stored.subscriptions.values() {
             window.prepare_for(subscription.options.qos);
         }
-        let mut receiver = Receiver::new(
-            progress.received,
-            progress.intents,
-            seed,
-            options.receive_max,
-        );
+        let mut receiver = Receiver::new(progress.received, progress.intents, seed, options);
         if home != Home::Cluster || !home.knows_held_ids(progress.last_packet_id) {
             receiver.distrust_stored_ids();
         }

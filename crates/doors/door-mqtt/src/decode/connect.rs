@@ -190,6 +190,7 @@ fn convert(
             options: Options {
                 window: (connect.receive_max).map_or(WINDOW_MAX, |it| it.get().min(WINDOW_MAX)),
                 receive_max: is_version_5.then_some(RECEIVE_MAX),
+                client_bytes: connect.client_id.len(),
             },
         },
     })

@@ -18,7 +18,7 @@ use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
 
 use super::saving::{Revision, Saver, Urgency};
-use super::{InboundPacket, OutboundPacket, Output, Publication, SubscriptionRequest};
+use super::{InboundPacket, Options, OutboundPacket, Output, Publication, SubscriptionRequest};
 use crate::{Filter, Message, MessageId, PacketId, PublishIntent, Qos, Refusal, RefusalReason};
 
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub(super) struct Receiver {
     intents: SortedMap<PacketId, PublishIntent>,
     /// The open ids from earlier connections whose exchanges the client may have completed at another coordinator.
     unverified: SortedSet<PacketId>,
-    receive_max: Option<u16>,
+    options: Options,
     last_message: MessageId,
 }
 
@@ -72,7 +72,7 @@ impl Receiver {
         received: Vec<PacketId>,
         intents: Vec<PublishIntent>,
         seed: u64,
-        receive_max: Option<u16>,
+        options: Options,
     ) -> Self {
         Self {
             queue: VecDeque::new(),
@@ -83,7 +83,7 @@ impl Receiver {
             received: received.into_iter().collect(),
             intents: intents.into_iter().map(|it| (it.packet, it)).collect(),
             unverified: SortedSet::new(),
-            receive_max,
+            options,
             last_message: MessageId(seed, 0),
         }
     }
@@ -119,6 +119,7 @@ impl Receiver {
                 }
                 let is_new = !self.received.contains(id) && !self.unanswered.contains_key(id);
                 if let Some(max) = self
+                    .options
                     .receive_max
                     .filter(|max| is_new && self.has_open(usize::from(*max)))
                 {
@@ -133,7 +134,7 @@ impl Receiver {
             }
             _ => {}
         }
-        self.queued_bytes += size(&request);
+        self.queued_bytes += size(&request, self.options.client_bytes);
         self.queue.push_back(request);
     }
 
@@ -300,7 +301,7 @@ impl Receiver {
 
     fn pop_if(&mut self, is_wanted: impl FnOnce(&InboundPacket) -> bool) -> Option<InboundPacket> {
         let request = self.queue.pop_front_if(|it| is_wanted(it))?;
-        self.step_bytes += size(&request);
+        self.step_bytes += size(&request, self.options.client_bytes);
         if self.queue.is_empty() {
             self.queue = VecDeque::new();
         }
@@ -318,11 +319,11 @@ fn lacking_intents(round: &mut Round) -> impl Iterator<Item = (PacketId, &mut Pu
 }
 
 /// Returns the memory of a request while it is handled. A message then also exists as a record, with its headers.
-fn size(request: &InboundPacket) -> usize {
+fn size(request: &InboundPacket, client_bytes: usize) -> usize {
     const OVERHEAD_BYTES: usize = 384;
     let filter = |it: &Filter| OVERHEAD_BYTES + it.as_str().len();
     match request {
-        InboundPacket::Publish(_, message) => OVERHEAD_BYTES + message.size(),
+        InboundPacket::Publish(_, message) => OVERHEAD_BYTES + client_bytes + message.size(),
         InboundPacket::Subscribe(_, requests) => requests.iter().map(|it| filter(&it.filter)).sum(),
         InboundPacket::Unsubscribe(_, filters) => filters.iter().map(filter).sum(),
         _ => size_of::<InboundPacket>(),

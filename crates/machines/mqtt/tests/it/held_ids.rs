@@ -95,6 +95,7 @@ impl Client {
         let options = Options {
             window: 256,
             receive_max: None,
+            client_bytes: 0,
         };
         let stored = site.host.session().unwrap().clone();
         let mut session = Session::new(Instant::ZERO, stored, site.home, options);

@@ -14,6 +14,8 @@ use mqtt::{
 use crate::fixtures::{CLIENT, Host, connect, connection, message};
 use crate::log::{cursor, link_id};
 
+const CLIENT_BYTES: usize = 65_000;
+
 fn resume(progress: SessionProgress) -> Session {
     resume_at(Home::Cluster, progress)
 }
@@ -30,6 +32,7 @@ fn resume_at(home: Home, progress: SessionProgress) -> Session {
         Options {
             window: 2,
             receive_max: Some(2),
+            client_bytes: CLIENT_BYTES,
         },
     )
 }
@@ -115,6 +118,16 @@ fn an_id_whose_release_went_to_another_coordinator_does_not_hide_a_new_message()
         session.handle(Instant::ZERO, Input::Packet(packet));
         let begins_to_store = matches!(session.poll(), Some(Output::FindEnds(_)));
         assert_eq!(begins_to_store, is_new, "{home:?} {is_resend}");
+    }
+}
+
+#[test]
+fn each_queued_publish_counts_the_client_id_that_its_record_repeats() {
+    let mut session = resume(SessionProgress::default());
+    for count in 1..=3 {
+        let packet = InboundPacket::Publish(None, message("a"));
+        session.handle(Instant::ZERO, Input::Packet(packet));
+        assert!(session.queued_bytes() > count * CLIENT_BYTES);
     }
 }
 

@@ -78,6 +78,7 @@ impl Client {
             options: Options {
                 window: 1 + rng.below(6) as u16,
                 receive_max: Some(1 + rng.below(5) as u16),
+                client_bytes: 0,
             },
             qos: QOS[2 + rng.index(3)],
             will_delay: [None, Some(0), Some(0), Some(1)][rng.index(4)],

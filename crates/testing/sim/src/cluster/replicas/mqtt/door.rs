@@ -46,6 +46,7 @@ impl Socket {
             options: Options {
                 window: 1 + world.below(16) as u16,
                 receive_max: None,
+                client_bytes: 0,
             },
             stops_at_refusal: true,
         };
