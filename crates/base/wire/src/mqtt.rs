@@ -35,6 +35,8 @@ pub enum NameError {
     Length,
     #[error("an MQTT topic cannot contain the character U+0000")]
     Null,
+    #[error("an MQTT topic name cannot contain control characters or Unicode noncharacters")]
+    Disallowed,
     #[error("an MQTT topic has at most {LEVELS_MAX} levels (the limit is fixed)")]
     Levels,
     #[error("an MQTT topic name cannot contain the wildcards '+' and '#'")]
@@ -46,11 +48,30 @@ pub enum NameError {
 }
 
 pub fn check_name(name: &str) -> Result<(), NameError> {
+    check_stored_name(name)?;
+    match has_disallowed(name) {
+        true => Err(NameError::Disallowed),
+        false => Ok(()),
+    }
+}
+
+/// Like [`check_name`], but accepts the [disallowed](is_disallowed) characters, which release 0.3.0 has stored in wills.
+pub fn check_stored_name(name: &str) -> Result<(), NameError> {
     check_text(name)?;
     match name.bytes().any(|it| matches!(it, b'+' | b'#')) {
         true => Err(NameError::WildcardInName),
         false => Ok(()),
     }
+}
+
+/// Returns true for the characters at which a client may close its connection (section 1.5.4), as libmosquitto and Paho do.
+pub const fn is_disallowed(character: char) -> bool {
+    matches!(character, '\0'..='\x1F' | '\x7F'..='\u{9F}' | '\u{FDD0}'..='\u{FDEF}')
+        || character as u32 & 0xFFFE == 0xFFFE
+}
+
+pub fn has_disallowed(text: &str) -> bool {
+    !text.bytes().all(|it| matches!(it, b' '..=b'~')) && text.contains(is_disallowed)
 }
 
 /// Returns a record's key as a name, if it is a valid one.
@@ -213,6 +234,12 @@ mod tests {
             ),
             ("", Err(NameError::Length), Err(NameError::Length)),
             ("a\0", Err(NameError::Null), Err(NameError::Null)),
+            ("a\r", Err(NameError::Disallowed), Ok(())),
+            ("\x7F", Err(NameError::Disallowed), Ok(())),
+            ("\u{85}", Err(NameError::Disallowed), Ok(())),
+            ("\u{FDD0}", Err(NameError::Disallowed), Ok(())),
+            ("\u{1FFFF}", Err(NameError::Disallowed), Ok(())),
+            ("\u{FEFF}é\u{A0}\u{FFFD}", Ok(()), Ok(())),
             (&deep, Err(NameError::Levels), Err(NameError::Levels)),
         ];
         for (text, as_name, as_filter) in rows {

@@ -13,7 +13,7 @@ use model::{Offset, PartitionIndex};
 use sorted::SortedMap;
 use wire::Cursor;
 use wire::codec::{Coded, DecodeError, Format};
-use wire::mqtt::check_name;
+use wire::mqtt::check_stored_name;
 
 use crate::coordinator::{
     ConnectRequest, Disconnection, Reply, Request, SessionSummary, StateRecord,
@@ -82,7 +82,7 @@ wire::coded! { SessionFormat:
     struct NodeRun { node, boot }
     struct SessionExpiry { 0 }
     struct Will { message, delay_seconds }
-    struct Message { name, payload, qos, retain, expiry_seconds, properties => |it| check_name(&it.name).is_ok() }
+    struct Message { name, payload, qos, retain, expiry_seconds, properties => |it| check_stored_name(&it.name).is_ok() }
     struct Properties { content_type, response_topic, correlation_data, is_utf8, user }
     enum Qos { 0 => AtMostOnce, 1 => AtLeastOnce, 2 => ExactlyOnce }
     struct Subscription { filter, options, starts }

@@ -21,7 +21,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use bytestring::ByteString;
 use model::{Header, Record, Timestamp};
-use wire::mqtt::{EXPIRES_HEADER, expiry_of, name_of};
+use wire::mqtt::{EXPIRES_HEADER, expiry_of, has_disallowed, is_disallowed, name_of};
 
 const QOS: &[u8] = b"mqtt-qos";
 const CLIENT: &[u8] = b"mqtt-client";
@@ -193,7 +193,10 @@ impl ParsedRecord {
                 (CONTENT_TYPE, _) => properties.content_type = text(value),
                 (RESPONSE_TOPIC, _) => properties.response_topic = name_of(value).map(Into::into),
                 (CORRELATION_DATA, _) => properties.correlation_data = copy(),
-                (PAYLOAD_FORMAT, UTF8) => properties.is_utf8 = true,
+                // A client may verify the claim, and disconnect (section 3.3.2.3.2).
+                (PAYLOAD_FORMAT, UTF8) => {
+                    properties.is_utf8 = str::from_utf8(&message.payload).is_ok()
+                }
                 (name, _) => {
                     let name = name
                         .strip_prefix(ESCAPE)
@@ -226,13 +229,14 @@ fn is_reserved(header: &[u8]) -> bool {
     header.starts_with(b"mqtt-") || header.starts_with(b"hark-")
 }
 
-/// Section 1.5.4 lets a receiver refuse control characters. Only U+0000 is left out here, so that user properties arrive whole.
+/// Returns a header as a string that no client refuses. One with U+0000 is taken for binary data.
 fn text(bytes: &[u8]) -> Option<ByteString> {
-    let is_valid = bytes.len() <= FIELD_BYTES_MAX && !bytes.contains(&0);
-    str::from_utf8(bytes)
-        .ok()
-        .filter(|_| is_valid)
-        .map(Into::into)
+    let text = str::from_utf8(bytes).ok().filter(|it| !it.contains('\0'))?;
+    let text: ByteString = match has_disallowed(text) {
+        true => text.replace(is_disallowed, "\u{FFFD}").into(),
+        false => text.into(),
+    };
+    Some(text).filter(|it| it.len() <= FIELD_BYTES_MAX)
 }
 
 #[cfg(test)]
@@ -290,18 +294,25 @@ mod tests {
                 header(b"long", Some(&[b'a'; FIELD_BYTES_MAX + 1])),
                 header(b"mqtt-response-topic", Some(b"a/#")),
                 header(b"empty", None),
+                header(b"trace\t", Some(b"1\r\n2")),
+                header(b"grown", Some(&[b'\n'; FIELD_BYTES_MAX / 2])),
+                header(PAYLOAD_FORMAT, Some(UTF8)),
             ],
+            value: Some([255].as_slice().into()),
             ..Record::default()
         };
         let message = ParsedRecord::of(&record).unwrap().message;
         assert_eq!((message.qos, message.retain), (Qos::AtLeastOnce, false));
-        let user = vec![("empty".into(), "".into())];
+        let user = vec![
+            ("empty".into(), "".into()),
+            ("trace\u{FFFD}".into(), "1\u{FFFD}\u{FFFD}2".into()),
+        ];
         let expected = Properties {
             user,
             ..Properties::default()
         };
         assert_eq!(message.properties, expected.boxed());
-        for key in [None, Some(""), Some("a/+")] {
+        for key in [None, Some(""), Some("a/+"), Some("a\r")] {
             record.key = key.map(Bytes::from);
             assert!(ParsedRecord::of(&record).is_none(), "{key:?}");
         }
