@@ -40,7 +40,7 @@ fn contains_jwt(text: &str) -> bool {
 /// Like [`contains_credential`], for the name of a group or consumer. Those may have the shape of a storage key, as a
 /// process id and a container id with a colon between them do.
 pub fn group_name_contains_credential(name: &str) -> bool {
-    name.split(':').any(contains_credential)
+    name.len() >= CREDENTIAL_MIN && name.split(':').any(contains_credential)
 }
 
 /// Returns the positions of everything that may be a token or a key.

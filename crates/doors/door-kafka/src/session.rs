@@ -107,7 +107,9 @@ impl Session {
     pub fn context(self: &Arc<Self>, version: i16, client_id: &str) -> Context {
         let mut identity = self.identity.lock();
         if identity.client_id != *client_id {
-            let printable = client_id.chars().filter(|it| !it.is_control());
+            let printable = door::listed_name(client_id)
+                .chars()
+                .filter(|it| !it.is_control());
             let agent: String = printable.take(CLIENT_ID_CHARS_MAX).collect();
             self.connection.activity.set_agent(&agent);
             identity.door = identity.door.with_agent(Some(agent.into()));

@@ -40,7 +40,15 @@ impl KnownSerials {
 }
 
 pub fn transactional_id(id: &str) -> Result<TransactionalId, ResponseError> {
-    id.parse().map_err(|_| ResponseError::InvalidRequest)
+    new_id(id).map_err(|_| ResponseError::InvalidRequest)
+}
+
+/// Parses a transactional id that lists and metrics may show.
+pub(crate) fn new_id(id: &str) -> Result<TransactionalId, transactions::InvalidId> {
+    match door::listed_name(id) == id {
+        true => id.parse(),
+        false => Err(transactions::InvalidId),
+    }
 }
 
 /// Runs a request to the coordinator of a transactional id, unless this node is cut off.

@@ -38,7 +38,7 @@ pub use read_options::ReadOptions;
 pub use refusal::{Refusal, RefusalDetails};
 pub use subscription::{Delivery, Encoding, MemberSettings, Subscription, memory_cost};
 pub use transaction::{RequestedMessage, TransactionReceipts};
-pub use visitor::IncomingClient;
+pub use visitor::{IncomingClient, listed_name};
 
 /// A handle to the node, with the rights of one client. Cheap to clone.
 #[derive(Debug, Clone)]

@@ -44,8 +44,16 @@ impl Door {
         IncomingClient {
             proof,
             address: forwarded_client(trusted, peer.ip(), forwarded_for).unwrap_or(peer),
-            agent: agent.map(Arc::from),
+            agent: agent.map(|it| listed_name(it).into()),
             activity: Arc::clone(&connection.activity),
         }
+    }
+}
+
+/// Returns a name that a client has chosen for itself as lists may show it.
+pub fn listed_name(name: &str) -> &str {
+    match redact::group_name_contains_credential(name) {
+        true => redact::MASK,
+        false => name,
     }
 }

@@ -24,7 +24,7 @@ pub struct TransactionalId(pub(crate) Arc<str>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error(
-    "a transactional id has 1 to {ID_BYTES_MAX} bytes (the limit is fixed), and does not begin with a zero byte"
+    "a transactional id has 1 to {ID_BYTES_MAX} bytes (the limit is fixed), does not begin with a zero byte, and contains no token or secret key"
 )]
 pub struct InvalidId;
 

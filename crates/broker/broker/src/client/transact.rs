@@ -17,6 +17,7 @@ impl Client {
     /// Publishes messages and finishes their input, all or nothing. Needs the rights of the same plain requests.
     pub fn transact(&self, request: TransactRequest) -> Call<'_, TransactResponse, TransactError> {
         call(self.authorize_login(), |services| async move {
+            login::check_no_credential(&request.id).map_err(|_| transactions::InvalidId)?;
             let id = TransactionalId::of_request(self.caller().principal.user(), &request.id)?;
             if let Some(input) = &request.input {
                 self.check_input(input)?;

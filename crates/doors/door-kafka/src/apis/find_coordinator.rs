@@ -5,7 +5,6 @@ use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 use model::NodeId;
-use transactions::InvalidId;
 
 use crate::brokers::{brokers, live};
 use crate::convert::broker_id;
@@ -74,9 +73,8 @@ async fn find_groups(cx: &Context, keys: &[StrBytes]) -> Vec<Result<NodeId, Kafk
 }
 
 fn find_transaction(cx: &Context, key: &str) -> Result<NodeId, KafkaError> {
-    let id = key
-        .parse()
-        .map_err(|error: InvalidId| KafkaError::new(ResponseError::InvalidRequest, error))?;
+    let id = crate::transactional::new_id(key)
+        .map_err(|error| KafkaError::new(ResponseError::InvalidRequest, error))?;
     let node = cx.client().transaction_coordinator(&id);
     node.map_err(|error| KafkaError::new(transaction_code(&error, true), error))
 }

@@ -169,6 +169,11 @@ fn convert(
         INVALID_CLIENT_ID,
         "this session needs a client id",
     )?;
+    Fault::unless(
+        door::listed_name(&connect.client_id) == &*connect.client_id,
+        INVALID_CLIENT_ID,
+        "a client id must not contain a token or a secret key, because lists and records show it",
+    )?;
     Ok(ConnectPacket {
         limits: ClientLimits {
             version,

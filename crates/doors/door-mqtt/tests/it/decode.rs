@@ -29,6 +29,20 @@ fn the_checks_beside_the_codec_accept_and_refuse() {
     }
 }
 
+#[test]
+fn a_client_id_may_be_a_hash_but_no_token() {
+    let token = "hark_Zk3vQ9xW1rT7bN5mL0pYc8HdJ2sGfA6uEoK4iXwVqRz";
+    for (id, is_valid) in [(&*"7e".repeat(32), true), (&format!("pump:{token}"), false)] {
+        let head = [
+            &[0x10, 12 + id.len() as u8],
+            &b"\0\x04MQTT\x04\x02\0\0\0"[..],
+            &[id.len() as u8],
+        ];
+        let connect = [&head.concat(), id.as_bytes()].concat();
+        assert_eq!(decode_stream(&connect), usize::from(is_valid), "{id}");
+    }
+}
+
 proptest! {
     #[test]
     fn no_packet_panics(connect in 0..3_usize, first: u8, body in vec(prop_oneof![0..4_u8, any::<u8>()], 0..24)) {
