@@ -7,6 +7,7 @@
 //! Their callers are the `door-*-admin` crates, which release builds do not optimise.
 
 mod access;
+mod audit;
 mod backup;
 mod classic;
 mod cluster;

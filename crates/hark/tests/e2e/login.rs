@@ -1,5 +1,6 @@
 //! Users, tokens, rules and TLS, as an operator sets them up.
 
+mod audit;
 mod refusals;
 mod renewal;
 mod rights;

@@ -21,6 +21,17 @@ pub enum NodeChange {
     },
 }
 
+impl NodeChange {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::State(NodeState::Draining) => "drain",
+            Self::State(NodeState::Active) => "activate",
+            Self::Remove { .. } => "remove",
+            Self::ForgetDisk { .. } => "replace",
+        }
+    }
+}
+
 impl Admin {
     pub(crate) fn free_id(&self) -> Option<NodeId> {
         let catalog = self.node.catalog();

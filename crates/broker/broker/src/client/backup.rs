@@ -4,9 +4,12 @@ use archive::{Request, Response};
 use broker_access::Right;
 use broker_api::error::BackupError;
 use bytes::Bytes;
+use catalog::Catalog;
 
 use super::Operation::Alter;
 use super::Resource::Cluster;
+use super::access::describe_rule;
+use super::audit::AuditEntry;
 use super::{Call, Client};
 
 impl Client {
@@ -29,12 +32,49 @@ impl Client {
                 self.check_backup()?;
             }
             let (services, permit) = self.authorize_change(Right::To(Alter, Cluster))?;
-            let response: Response = Box::pin(services.backups.call(request, permit)).await?;
+            let mut entries = self.audit_restore(&services.node.catalog(), &request);
+            entries.iter_mut().for_each(AuditEntry::begin);
+            let response = Box::pin(services.backups.call(request, permit)).await;
+            // A restore that is refused may have applied its first steps.
+            let failure = response.is_err().then_some(true);
+            entries.iter_mut().for_each(|it| it.end(failure));
+            let response: Response = response?;
             // The call has refreshed the catalog, which may have revoked the login.
             if matches!(response, Response::Access(_)) {
                 self.check_backup()?;
             }
             Ok(archive::encode(&response))
         })
+    }
+
+    fn audit_restore(&self, catalog: &Catalog, request: &Request) -> Vec<AuditEntry<'_>> {
+        match request {
+            Request::ReadAccess => vec![self.audit("read all credentials", "for a backup")],
+            Request::BeginTopic { topic, .. } => {
+                vec![self.audit("began to restore a topic", &topic.name)]
+            }
+            Request::PutGroup(group) => vec![self.audit("restored a group", &group.name)],
+            Request::PutSessions(sessions) => {
+                vec![self.audit("restored MQTT sessions", sessions.len())]
+            }
+            Request::Finish { access, .. } => {
+                let users = access
+                    .users
+                    .iter()
+                    .filter(|it| catalog.user(&it.name).is_none());
+                let users = users.map(|user| {
+                    let is_admin =
+                        login::Account::decode(&user.credential).is_ok_and(|it| it.is_admin);
+                    let role = if is_admin { ", administrator" } else { "" };
+                    self.audit("restored a user", format_args!("{}{role}", user.name))
+                });
+                let rules = access
+                    .rules
+                    .iter()
+                    .map(|it| self.audit("restored a rule", describe_rule(it)));
+                users.chain(rules).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 }

@@ -208,7 +208,8 @@ impl Client {
         group: GroupName,
         mut partitions: PartitionSet,
     ) -> ClassicCall<'_, PartitionMap<OffsetError>> {
-        Box::pin(async move {
+        let entry = self.audit("deleted a group's offsets", group.as_str());
+        entry.around(Box::pin(async move {
             let granted = self
                 .authorize_confirmed(Delete, Group(group.as_str()))
                 .await;
@@ -221,7 +222,7 @@ impl Client {
             };
             failures.0.extend(failed.0);
             Ok(failures)
-        })
+        }))
     }
 
     /// Describes a group with every member's subscription and assignment as a classic member would have them.

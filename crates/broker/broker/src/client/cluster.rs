@@ -39,11 +39,15 @@ impl Client {
     /// Changes a node of the cluster. Returns a [`Monitor`], so that the caller can report the result.
     #[inline]
     pub fn change_node(&self, id: NodeId, change: NodeChange) -> Call<'_, Monitor, NodeError> {
+        let entry = self.audit(
+            "changed a node",
+            format_args!("node {id}, {}", change.name()),
+        );
         let granted = self.authorize_change(Right::To(Alter, Cluster));
-        call(granted, |(services, permit)| async move {
+        entry.around(call(granted, |(services, permit)| async move {
             services.admin.change_node(id, change, permit).await?;
             Ok(Monitor(Arc::clone(services)))
-        })
+        }))
     }
 
     /// Confines an edge node to these topics and prefixes (`orders.*`), or with `None` lets it use all topics again.
@@ -53,16 +57,18 @@ impl Client {
         id: NodeId,
         topics: Option<Vec<String>>,
     ) -> Call<'_, Monitor, NodeError> {
+        let names = topics
+            .as_ref()
+            .map_or_else(|| "*".to_owned(), |it| it.join(","));
+        let entry = self.audit(
+            "confined an edge node",
+            format_args!("node {id}, to {names}"),
+        );
         let granted = self.authorize_change(Right::To(Alter, Cluster));
-        call(granted, move |(services, permit)| async move {
-            let names = topics
-                .as_ref()
-                .map_or_else(|| "*".to_owned(), |it| it.join(","));
+        entry.around(call(granted, move |(services, permit)| async move {
             services.admin.confine_node(id, topics, permit).await?;
-            let by = self.caller().principal.user();
-            tracing::info!(topics = names, by, "changed the topics of edge node {id}");
             Ok(Monitor(Arc::clone(services)))
-        })
+        }))
     }
 }
 

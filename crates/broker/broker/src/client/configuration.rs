@@ -19,14 +19,17 @@ impl<'a> Client {
         definition: TopicDefinition,
         intent: ChangeMode,
     ) -> Call<'a, ConfiguredTopic, TopicError> {
-        Box::pin(async move {
+        let entry = self
+            .audit("created a topic", &definition.name)
+            .with_mode(intent);
+        entry.around(Box::pin(async move {
             let name = definition.name.clone();
             let (services, permit) = self.authorize_change(Right::To(Create, Topic(&name)))?;
             services
                 .topics
                 .define_topic(definition, intent, permit)
                 .await
-        })
+        }))
     }
 
     /// Reads a topic's configuration from this node's local state.
@@ -43,8 +46,9 @@ impl<'a> Client {
         edit: ConfigurationEdit<'a>,
         intent: ChangeMode,
     ) -> Call<'a, (), TopicError> {
+        let entry = self.audit("configured a topic", name).with_mode(intent);
         let granted = self.authorize_change(Right::To(AlterConfigs, Topic(name)));
-        call(granted, |(services, permit)| async move {
+        entry.around(call(granted, |(services, permit)| async move {
             let plan = services.topics.plan_update(name, edit).await?;
             if plan.starts_compaction() {
                 services.check_compactable(name).await?;
@@ -62,7 +66,7 @@ impl<'a> Client {
                 ChangeMode::Apply => services.topics.apply_update(name, plan, permit).await,
                 ChangeMode::Validate => Ok(()),
             }
-        })
+        }))
     }
 
     /// Grows a topic to `count` partitions in place. Unlike [`Self::repartition`], this keeps all offsets, and does not
@@ -75,12 +79,15 @@ impl<'a> Client {
         assignment: &'a [Vec<NodeId>],
         intent: ChangeMode,
     ) -> Call<'a, (), TopicError> {
+        let entry = self
+            .audit("added partitions", format_args!("{name}, {count} in all"))
+            .with_mode(intent);
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
-        call(granted, |(services, permit)| {
+        entry.around(call(granted, |(services, permit)| {
             services
                 .topics
                 .add_partitions(name, count, assignment, intent, permit)
-        })
+        }))
     }
 
     /// Deletes a topic, unless its name has passed to a topic with another [`TopicRoute::id`](crate::TopicRoute::id).
@@ -90,10 +97,11 @@ impl<'a> Client {
         name: &'a TopicName,
         id: TopicId,
     ) -> Call<'a, (), TopicError> {
+        let entry = self.audit("deleted a topic", name);
         let granted = self.authorize_change(Right::To(Delete, Topic(name)));
-        call(granted, |(services, permit)| {
+        entry.around(call(granted, |(services, permit)| {
             services.topics.delete_topic(name, Some(id), permit)
-        })
+        }))
     }
 
     /// Deletes each partition's records before an offset, or with `None` all of them. Returns the new start offsets, in
@@ -104,10 +112,11 @@ impl<'a> Client {
         name: &'a TopicName,
         partitions: &'a [(PartitionIndex, Option<Offset>)],
     ) -> Call<'a, Vec<Result<Offset, FetchError>>, TrimError> {
-        Box::pin(async move {
+        let entry = self.audit("deleted records", name);
+        entry.around(Box::pin(async move {
             let services = self.authorize_confirmed(Delete, Topic(name)).await?;
             services.admin.trim(name, partitions).await
-        })
+        }))
     }
 
     pub fn node_options(&self) -> Result<&BrokerOptions, AccessDenied> {

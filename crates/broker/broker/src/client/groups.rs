@@ -87,25 +87,30 @@ impl Client {
     /// Resets an empty group's offsets in one topic.
     #[inline]
     pub fn reset_group_with(&self, reset: GroupReset) -> GroupCall<'_, GroupDescription> {
+        let entry = self.audit(
+            "reset a group",
+            format_args!("{}, topic {}", reset.group, reset.topic),
+        );
         let visible = self.check(Describe, Topic(&reset.topic));
         let name = reset.group.clone();
         let request = GroupRequest::ResetWith(Box::new(reset));
-        call(visible, |()| async move {
+        entry.around(call(visible, |()| async move {
             let services = self.authorize_confirmed(Alter, Group(&name)).await?;
             Ok(self.visible_group(
                 self.as_tenant(services.groups.describe_in_full(request))
                     .await?,
             ))
-        })
+        }))
     }
 
     #[inline]
     pub fn delete_group(&self, name: &str) -> GroupCall<'_, ()> {
+        let entry = self.audit("deleted a group", name);
         let group = name.to_owned();
-        Box::pin(async move {
+        entry.around(Box::pin(async move {
             let services = self.authorize_confirmed(Delete, Group(&group)).await?;
             let request = GroupRequest::Delete { group };
             services.groups.call_group(request).await?.done()
-        })
+        }))
     }
 }

@@ -22,25 +22,27 @@ impl<'a> Client {
         settings: IssuerSettings,
         keys: Option<&'a str>,
     ) -> Call<'a, IssuerDescription, AccessError> {
+        let entry = self.audit(
+            "set an issuer",
+            format_args!("{name}, {}", settings.identifier),
+        );
         let granted = self.authorize_change(Right::To(Alter, Cluster));
-        call(granted, move |(services, permit)| async move {
-            let set = services.access.set_issuer(name, settings, keys, permit);
-            let set = set.await?;
-            let what = &set.issuer.settings.identifier;
-            self.log("set an issuer", &format!("{name}:*"), what);
-            Ok(set)
-        })
+        entry.around(call(granted, move |(services, permit)| async move {
+            services
+                .access
+                .set_issuer(name, settings, keys, permit)
+                .await
+        }))
     }
 
     /// Removes an issuer with the rules for its users and roles, and ends their logins.
     #[inline]
     pub fn delete_issuer(&'a self, name: &'a str) -> Call<'a, (), AccessError> {
+        let entry = self.audit("deleted an issuer", name);
         let granted = self.authorize_change(Right::To(Alter, Cluster));
-        call(granted, move |(services, permit)| async move {
-            services.access.delete_issuer(name, permit).await?;
-            self.log("deleted an issuer", &format!("{name}:*"), "with its rules");
-            Ok(())
-        })
+        entry.around(call(granted, move |(services, permit)| async move {
+            services.access.delete_issuer(name, permit).await
+        }))
     }
 
     /// Returns a warning for each issuer whose keys this node cannot fetch. Only callers who manage issuers get them.

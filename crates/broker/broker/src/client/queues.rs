@@ -39,7 +39,8 @@ impl Client {
 
     #[inline]
     pub fn create_queue(&self, new: NewQueue) -> QueueCall<'_, GroupDescription> {
-        Box::pin(async move {
+        let entry = self.audit("created a queue", &new.name);
+        entry.around(Box::pin(async move {
             let services = self.authorize_new_queue(&new.name).await?;
             let topic = new.topic.as_ref().map(|(topic, _)| topic);
             topic.map_or(Ok(()), |topic| self.check(Read, Topic(topic)))?;
@@ -47,7 +48,7 @@ impl Client {
                 .await?;
             self.changed_queue(services, QueueRequest::Create(new))
                 .await
-        })
+        }))
     }
 
     #[inline]
@@ -56,8 +57,9 @@ impl Client {
         name: &str,
         change: QueueSettingsChange,
     ) -> QueueCall<'_, GroupDescription> {
+        let entry = self.audit("configured a queue", name);
         let group = name.to_owned();
-        Box::pin(async move {
+        entry.around(Box::pin(async move {
             let services = self.authorize_confirmed(Alter, Group(&group)).await?;
             if matches!(change.failed_topic, Some(Some(_))) {
                 let queue = services.queues.describe(&group).await?;
@@ -68,7 +70,7 @@ impl Client {
             }
             self.changed_queue(services, QueueRequest::Configure { group, change })
                 .await
-        })
+        }))
     }
 
     /// Lists open and failed messages with their contents, which needs the right to read the queue's topic.
@@ -85,16 +87,18 @@ impl Client {
     /// Delivers up to `max` failed messages again, to this queue only.
     #[inline]
     pub fn redrive(&self, name: &str, max: Option<u64>) -> QueueCall<'_, RedriveOutcome> {
+        let entry = self.audit("redrove failed messages", name);
         let (group, max) = (name.to_owned(), max.unwrap_or(u64::MAX));
-        self.clear_failed(QueueRequest::Redrive { group, max })
+        entry.around(self.clear_failed(QueueRequest::Redrive { group, max }))
     }
 
     /// Gives up all failed messages. Their records, and their copies in the failed topic, are not deleted.
     #[inline]
     pub fn discard_failed(&self, name: &str) -> QueueCall<'_, RedriveOutcome> {
-        self.clear_failed(QueueRequest::Discard {
+        let entry = self.audit("discarded failed messages", name);
+        entry.around(self.clear_failed(QueueRequest::Discard {
             group: name.to_owned(),
-        })
+        }))
     }
 
     /// Redrives or discards the messages at these positions of the queue's topic. Skips those that are leased or not open.
@@ -105,8 +109,15 @@ impl Client {
         disposal: Disposal,
         messages: Vec<(PartitionIndex, Offset)>,
     ) -> QueueCall<'_, RedriveOutcome> {
+        let entry = self.audit(
+            match disposal {
+                Disposal::Redrive => "redrove messages",
+                Disposal::Discard => "discarded messages",
+            },
+            name,
+        );
         let (group, after) = (name.to_owned(), None);
-        Box::pin(async move {
+        entry.around(Box::pin(async move {
             let services = self.authorize_confirmed(Alter, Group(&group)).await?;
             services
                 .queues
@@ -117,18 +128,19 @@ impl Client {
                     after,
                 })
                 .await
-        })
+        }))
     }
 
     /// Gives up the messages that are neither leased nor failed, while the workers continue.
     #[inline]
     pub fn purge_queue(&self, name: &str) -> QueueCall<'_, GroupDescription> {
+        let entry = self.audit("purged a queue", name);
         let group = name.to_owned();
-        Box::pin(async move {
+        entry.around(Box::pin(async move {
             let services = self.authorize_confirmed(Alter, Group(&group)).await?;
             self.changed_queue(services, QueueRequest::Purge { group })
                 .await
-        })
+        }))
     }
 
     fn clear_failed(&self, request: QueueRequest) -> QueueCall<'_, RedriveOutcome> {

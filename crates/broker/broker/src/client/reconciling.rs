@@ -116,7 +116,8 @@ impl Client {
         group: GroupName,
         changes: Vec<(TimingSetting, Option<Duration>)>,
     ) -> ReconcilingCall<'_, ()> {
-        Box::pin(async move {
+        let entry = self.audit("configured a group", group.as_str());
+        entry.around(Box::pin(async move {
             let granted = self
                 .authorize_confirmed(AlterConfigs, Group(group.as_str()))
                 .await;
@@ -127,7 +128,7 @@ impl Client {
             self.as_tenant(change_timings(services, group, changes))
                 .await
                 .map(drop)
-        })
+        }))
     }
 
     /// The coordinator must neither reveal nor assign a topic that the member cannot read.

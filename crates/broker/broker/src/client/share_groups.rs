@@ -136,8 +136,9 @@ impl Client {
         topic: TopicName,
         offsets: Vec<(PartitionIndex, Offset)>,
     ) -> ShareCall<'_, ()> {
+        let entry = self.audit("reset a group", format_args!("{group}, topic {topic}"));
         let group = group.to_owned();
-        call(self.check(Read, Topic(&topic)), |()| async {
+        entry.around(call(self.check(Read, Topic(&topic)), |()| async {
             let services = self.authorize_share_change(Read, &group).await?;
             let request = ShareRequest::Seek {
                 group,
@@ -147,21 +148,25 @@ impl Client {
             self.as_tenant(services.groups.call_share(request))
                 .await
                 .map(drop)
-        })
+        }))
     }
 
     /// Deletes the progress of a share group without members in a topic. Returns false if it has none.
     #[inline]
     pub fn share_forget(&self, group: &str, topic: TopicName) -> ShareCall<'_, bool> {
+        let entry = self.audit(
+            "deleted a group's offsets",
+            format_args!("{group}, topic {topic}"),
+        );
         let group = group.to_owned();
-        call(self.check(Read, Topic(&topic)), |()| async {
+        entry.around(call(self.check(Read, Topic(&topic)), |()| async {
             let services = self.authorize_confirmed(Delete, Group(&group)).await?;
             let request = ShareRequest::Forget { group, topic };
             match services.groups.call_share(request).await? {
                 ShareResponse::Forgotten(was_known) => Ok(was_known),
                 _ => Err(wrong_response()),
             }
-        })
+        }))
     }
 
     /// Returns the settings of a share group, or the defaults if there is none of this name.
@@ -196,8 +201,9 @@ impl Client {
         change: ShareGroupConfigChange,
         mode: ChangeMode,
     ) -> ShareCall<'_, ()> {
+        let entry = self.audit("configured a group", group).with_mode(mode);
         let group = group.to_owned();
-        Box::pin(async move {
+        entry.around(Box::pin(async move {
             let services = self.authorize_share_change(AlterConfigs, &group).await?;
             if mode == ChangeMode::Validate {
                 return Ok(());
@@ -208,7 +214,7 @@ impl Client {
             self.as_tenant(services.groups.call_share(request))
                 .await
                 .map(drop)
-        })
+        }))
     }
 
     /// Authorizes a change for which Kafka demands `operation`. It needs `alter` too, as through the other doors, unless a share

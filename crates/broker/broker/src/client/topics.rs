@@ -20,7 +20,8 @@ type TopicCall<'a> = Call<'a, TopicDescription, TopicError>;
 impl<'a> Client {
     #[inline]
     pub fn create_topic(&'a self, topic: NewTopic) -> TopicCall<'a> {
-        Box::pin(async move {
+        let entry = self.audit("created a topic", &topic.name);
+        entry.around(Box::pin(async move {
             let name = topic.name.clone();
             let (services, permit) = self.authorize_change(Right::To(Create, Topic(&name)))?;
             // A claim diverts the messages of other users.
@@ -29,7 +30,7 @@ impl<'a> Client {
                 None => permit,
             };
             services.topics.create_topic(topic, permit).await
-        })
+        }))
     }
 
     /// Describes a topic from this node's local state.
@@ -58,6 +59,7 @@ impl<'a> Client {
     /// Applies several changes in sequence, not atomically.
     #[inline]
     pub fn reconfigure(&'a self, name: &'a TopicName, changes: Reconfiguration) -> TopicCall<'a> {
+        let entry = self.audit("configured a topic", name);
         let alters = changes.partitions.is_some() || changes.copies.copies.is_some();
         let has_settings = changes.deletes_consumed.is_some()
             || changes.is_compacted.is_some()
@@ -68,7 +70,7 @@ impl<'a> Client {
         let granted = needed
             .filter(|(is_needed, _)| *is_needed)
             .try_for_each(|(_, operation)| self.check(operation, Topic(name)));
-        call(granted, |()| async move {
+        entry.around(call(granted, |()| async move {
             let needed = if alters { Alter } else { AlterConfigs };
             let services = self.authorize(needed, Topic(name))?;
             services.check_changes(name, &changes).await?;
@@ -96,7 +98,7 @@ impl<'a> Client {
                 Some(topic) => Ok(topic),
                 None => self.configure_topic(name, changes.settings).await,
             }
-        })
+        }))
     }
 
     #[inline]
@@ -125,14 +127,15 @@ impl<'a> Client {
     /// Deletes all records of a topic, and its retained MQTT messages. Its settings, offsets and groups stay.
     #[inline]
     pub fn empty_topic(&'a self, name: &'a TopicName) -> Call<'a, EmptyTopicOutcome, FetchError> {
-        Box::pin(async move {
+        let entry = self.audit("emptied a topic", name);
+        entry.around(Box::pin(async move {
             let services = self.authorize_confirmed(Delete, Topic(name)).await?;
             let emptied = services.admin.empty(name).await?;
             if let Some(companion) = services.topics.find_companion(name).await? {
                 services.admin.empty(&companion.name).await?;
             }
             Ok(emptied)
-        })
+        }))
     }
 
     /// Changes the mode of a live topic. `partitions` defaults to the count that Kafka clients see.
@@ -143,11 +146,12 @@ impl<'a> Client {
         mode: Mode,
         partitions: Option<u32>,
     ) -> TopicCall<'a> {
+        let entry = self.audit("changed a topic's mode", name);
         let granted = self.authorize_change(Right::To(Alter, Topic(name)));
-        call(granted, |(services, permit)| async move {
+        entry.around(call(granted, |(services, permit)| async move {
             let switched = services.topics.switch_mode(name, mode, partitions, permit);
             Ok(services.admin.with_offsets(switched.await?).await)
-        })
+        }))
     }
 
     #[inline]
@@ -195,18 +199,23 @@ impl<'a> Client {
         index: PartitionIndex,
         before: Offset,
     ) -> Call<'a, PartitionDescription, FetchError> {
-        Box::pin(async move {
+        let entry = self.audit(
+            "deleted records",
+            format_args!("{name}, partition {index}, before {before}"),
+        );
+        entry.around(Box::pin(async move {
             let services = self.authorize_confirmed(Delete, Topic(name)).await?;
             services.admin.delete_records(name, index, before).await
-        })
+        }))
     }
 
     #[inline]
     pub fn delete_topic(&'a self, name: &'a TopicName) -> Call<'a, (), TopicError> {
+        let entry = self.audit("deleted a topic", name);
         let granted = self.authorize_change(Right::To(Delete, Topic(name)));
-        call(granted, |(services, permit)| {
+        entry.around(call(granted, |(services, permit)| {
             services.topics.delete_topic(name, None, permit)
-        })
+        }))
     }
 }
 

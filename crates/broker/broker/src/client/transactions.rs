@@ -76,14 +76,15 @@ impl Client {
     /// Aborts an id's open transaction, as its timeout would.
     #[inline]
     pub fn abort_transaction(&self, id: TransactionalId) -> TransactionCall<'_, ()> {
-        Box::pin(async {
+        let entry = self.audit("aborted a transaction", &id);
+        entry.around(Box::pin(async {
             match self.call_for_producer(Request::Abort(id)).await {
                 Err(TransactionError::Refused(Error::UnknownProducer)) => {
                     Err(Error::NotOpen.into())
                 }
                 aborted => aborted.map(drop),
             }
-        })
+        }))
     }
 
     /// Adds partitions to a producer's transaction, and begins one if none is open.

@@ -44,11 +44,12 @@ impl Client {
     /// copy of the session did not confirm that.
     #[inline]
     pub fn delete_mqtt_session(&self, client: &str) -> Call<'_, bool, MqttError> {
+        let entry = self.audit("deleted an MQTT session", client);
         let client = ClientId::from(client);
-        Box::pin(async move {
+        entry.around(Box::pin(async move {
             let services = self.authorize_confirmed(Alter, Cluster).await?;
             services.mqtt.delete_session(client).await
-        })
+        }))
     }
 
     /// Returns up to `max` of the retained messages that match `filter`, follow `after`, and the caller may read.
