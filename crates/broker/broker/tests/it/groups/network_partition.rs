@@ -147,7 +147,8 @@ async fn the_first_commits_of_a_cluster_survive_a_restart_without_a_majority() {
     node.send_texts(&name, &["a"]).await;
     let mut members = [Member::new(&node, &name, "one")];
     read_until(&mut members, &mut SortedMap::new(), 1).await;
-    node.close().await;
+    // A stop writes the latest progress.
+    node.leave().await;
 
     let node = hub.restart(hub.crash(node), test_broker::options()).await;
     node.send_texts(&name, &["b"]).await;
