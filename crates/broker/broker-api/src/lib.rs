@@ -104,6 +104,8 @@ pub struct BrokerOptions {
     /// out of a default retention, a topic sets [`UNLIMITED`].
     pub topic_defaults: TopicSettings,
     pub memory: MemoryPlan,
+    /// True on an edge node that has yet to upload the records that its hubs have lost.
+    pub has_lost_records: bool,
 }
 
 /// The defaults of `hark serve`, on a machine with ample memory.
@@ -125,6 +127,7 @@ impl Default for BrokerOptions {
             scrub_rate: 4 << 20,
             topic_defaults: TopicSettings::default(),
             memory: MemoryPlan::default(),
+            has_lost_records: false,
         }
     }
 }

@@ -63,6 +63,8 @@ pub struct PublishService {
     lanes: Lanes,
     /// Held while an upload is compared with the earlier ones, and appended.
     upload_lock: tokio::sync::Mutex<()>,
+    /// Set once this node has uploaded the records that its hubs have lost.
+    pub has_uploaded: std::sync::OnceLock<()>,
     this: Weak<Self>,
     topics: Arc<Topics>,
     gossip: Arc<Gossip>,
@@ -86,6 +88,7 @@ impl PublishService {
             this: this.clone(),
             lanes: Lanes::default(),
             upload_lock: tokio::sync::Mutex::default(),
+            has_uploaded: std::sync::OnceLock::new(),
             producer_ids: ProducerIds::new(Arc::clone(&node.cluster), node.metadata.clone()),
             publishers: Publishers::default(),
             forwarder: Forwarder::new(remote.clone(), node.counts.clone()),

@@ -4,12 +4,16 @@
 //! run's first offset, and whose sequence numbers count from there. So its producer table shows which offsets it has.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use broker_api::Acks;
 use broker_api::error::{Outage, PublishError, TopicError, TopicRef};
+use broker_partitions::replica::Replica;
 use broker_partitions::topic::GossipTopic;
 use broker_remote::version::VERSION_OF_UPLOADS;
 use broker_remote::{CALL_TIMEOUT, unexpected};
+use catalog::NodeState;
+use links::prelude::*;
 use model::{
     Delivered, OFFSETS_PER_EPOCH, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence,
     Timestamp, TopicId,
@@ -41,7 +45,9 @@ impl PublishService {
         if let Some(older) = catalog.nodes_older_than(VERSION_OF_UPLOADS).next() {
             return Err(TopicError::Unavailable(Outage::OlderRelease(older.id)).into());
         }
-        let hub = self.topics.assigned_replicas(target).into_iter().min();
+        // Not one of the topic's replicas, which a change of mode chooses anew.
+        let hubs = catalog.hubs().filter(|it| it.state == NodeState::Active);
+        let hub = hubs.map(|it| it.id).min();
         let hub = hub.ok_or(PublishError::LeaderUnavailable(Outage::Isolated))?;
         let batch_bytes = BATCH_BYTES.min(target.max_message_bytes() / 2);
         // The offsets that the hub has last reported.
@@ -80,18 +86,24 @@ impl PublishService {
         let block = block_of(part.first);
         let drawn = ProducerId::drawn(overlay::draw(part.log, block.get())).0;
         let first_id = drawn - drawn % OFFSETS_PER_EPOCH;
-        let runs = own.active_producers().into_iter().filter_map(|it| {
-            let place = it.id.0.checked_sub(first_id);
-            let first = block.saturating_add(place.filter(|it| *it < OFFSETS_PER_EPOCH)?);
-            Some(first..first.saturating_add(it.next_sequence.to_wire().unsigned_abs().into()))
-        });
-        let mut first = part.first;
-        for run in runs.filter(|it| it.start < part.end && it.end >= part.first) {
-            if run.end > part.first {
-                return Ok((run.start, run.end));
-            }
-            first = run.start;
+        let runs_in = |log: &Replica| {
+            let producers = log.active_producers();
+            producers.into_iter().filter_map(move |it| {
+                let place = it.id.0.checked_sub(first_id);
+                let first = block.saturating_add(place.filter(|it| *it < OFFSETS_PER_EPOCH)?);
+                Some(first..first.saturating_add(it.next_sequence.to_wire().unsigned_abs().into()))
+            })
+        };
+        let earlier = self.topics.predecessors_of(&target);
+        let earlier = earlier.iter().filter_map(|it| it.replica(own.id.index));
+        let mut runs = earlier
+            .chain([Arc::clone(&own)])
+            .flat_map(|it| runs_in(&it));
+        if let Some(run) = runs.find(|it| it.start < part.end && it.end > part.first) {
+            return Ok((run.start, run.end));
         }
+        let continued = runs_in(&own).find(|it| it.end == part.first);
+        let first = continued.map_or(part.first, |it| it.start);
         let count = part.batch.header().record_count;
         let skipped = (part.end.since(first) as u32).saturating_sub(count);
         let batch = part.batch.produced_by(Producer {

@@ -58,11 +58,15 @@ pub fn mark_rejoined(data: &Path) -> io::Result<()> {
     files::durable::replace(&data.join(REJOINED), &[], 0o600)
 }
 
+pub(crate) fn has_rejoined(data: &Path) -> bool {
+    data.join(REJOINED).exists()
+}
+
 /// Fails if the node has rejoined with its data, but the hubs have never known it. Its slot may be another node's by now, so
 /// the next start sets the data aside. Never returns otherwise.
 pub(crate) async fn until_forgotten(data: &Path, join: &Join) -> StartError {
     let member = join.control.identity().member;
-    match member.filter(|_| data.join(REJOINED).exists()) {
+    match member.filter(|_| has_rejoined(data)) {
         Some(member) if !join.is_known().await => match begin_setting_aside(data, member.cluster) {
             Ok(()) => StartError::Forgotten,
             Err(error) => StartError::during("set the node's data aside")(error),

@@ -196,7 +196,8 @@ pub(crate) async fn open_broker(
     cluster: Arc<dyn Cluster>,
     clock: SystemClock,
 ) -> Result<Broker> {
-    let options = plan.broker.clone();
+    let mut options = plan.broker.clone();
+    options.has_lost_records = crate::former::has_rejoined(&plan.data);
     let (clock, entropy) = (Arc::new(clock), Arc::new(OsEntropy));
     Broker::open(&plan.data, store, cluster, options, clock, entropy)
         .await

@@ -63,13 +63,20 @@ impl TopicSwitcher {
         log: &Arc<Replica>,
         end: Offset,
     ) -> Result<(), WaitingFor> {
+        // The origin may lack these records because it has lost them, and not because it has republished them.
+        let may_be_lost =
+            self.node.options.has_lost_records && self.publish.has_uploaded.get().is_none();
+        let origin = origin_of(&self.node.catalog(), log.id.index);
+        if may_be_lost && origin.is_some_and(|it| !self.node.catalog().is_edge(it)) {
+            return Err(WaitingFor::Others);
+        }
         // Until the truncation, a reader would get a republished message from both logs.
         log.hide_from(end);
         if !log.is_written() {
             return Err(WaitingFor::ThisNode);
         }
         let catalog = self.node.catalog();
-        let must_republish = match origin_of(&catalog, log.id.index) {
+        let must_republish = match origin {
             _ if !catalog.is_continued(topic.id) => false,
             Some(origin) if origin != self.node.id() => {
                 let logs = self.gossip.logs_on(origin, topic).await;

@@ -11,6 +11,7 @@ use broker_api::error::PublishError;
 use broker_partitions::metadata::TopicRow;
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::GossipTopic;
+use broker_partitions::topic::gossiped::origin_of;
 use broker_publish::StoredRange;
 use broker_topics::log_extent::LogExtent;
 use model::Offset;
@@ -40,6 +41,7 @@ impl Services {
             }
             self.until_next_round(round, failure).await;
         }
+        self.publish.has_uploaded.get_or_init(|| ());
         self.finish_upload();
     }
 
@@ -83,8 +85,12 @@ impl Services {
             &local,
         );
         let (end, mut lost) = (lacking.last().map(|it| it.0), Vec::new());
+        let catalog = self.node.catalog();
+        let writer = origin_of(&catalog, log.id.index);
+        // After a change of mode, the end of any log but a hub's is republished like other late messages.
+        let is_late = topic.is_closed() && writer.is_none_or(|it| catalog.is_edge(it));
         for (from, range) in lacking {
-            if self.has_records(range.clone()).await? {
+            if !(is_late && Some(from) == end) && self.has_records(range.clone()).await? {
                 lost.push((from, range));
             }
         }
@@ -92,18 +98,17 @@ impl Services {
             return Ok(());
         };
         // A hub that is down may have them. An edge node sends its own log when it has rejoined.
-        let catalog = self.node.catalog();
         let silent = hubs.iter().zip(&answers).find(|(_, it)| it.is_none());
-        let writer = catalog.nodes().find(|it| it.slot.0 == log.id.index.0);
-        let sender = writer.filter(|it| Some(last) == end && catalog.is_edge(it.id));
-        if let Some(node) = silent.map(|(hub, _)| *hub).or(sender.map(|it| it.id)) {
+        let sender = writer.filter(|it| Some(last) == end && catalog.is_edge(*it));
+        if let Some(node) = silent.map(|(hub, _)| *hub).or(sender) {
             return Err(format!("node {node} may still have them; start or remove it").into());
         }
         let ranges = lost.into_iter().map(|(_, range)| range).collect();
         let target = self.topics.topic(&topic.name)?;
         self.upload_ranges(ranges, None, &target).await?;
         // Local readers would get these records twice.
-        let truncated = self.node.change_store(move |store| log.end_at(store, fork));
+        log.until(|| log.is_written()).await;
+        let truncated = self.node.try_on_disk(move |store| log.end_at(store, fork));
         truncated.await?;
         self.gossip.attach_again(topic.id);
         Ok(())

@@ -266,3 +266,35 @@ async fn edge_nodes_that_are_newer_than_the_copied_directories_upload_once() {
         assert_numbered(node, "sales", 7).await;
     }
 }
+
+#[tokio::test]
+async fn lost_messages_are_uploaded_once_although_their_topic_has_changed_its_mode() {
+    let mut hubs = Cluster::form(1).await;
+    let server = hubs.nodes[0].url();
+    let topics = ["before", "between"];
+    for topic in topics {
+        run(&server, &format!("topic create {topic} --mode gossip")).ok();
+    }
+    let mut sites = start_sites(&hubs, 1..3).await;
+    while_stopped(&mut hubs.nodes, false).await;
+    for topic in topics {
+        publish(&hubs.nodes[0], topic, 0..3).await;
+        publish(&sites[0], topic, 3..5).await;
+        for site in &sites {
+            records(site, topic, 5).await;
+        }
+    }
+
+    while_stopped(&mut hubs.nodes, true).await;
+    for (at, topic) in topics.into_iter().enumerate() {
+        for mode in ["leader", "gossip"] {
+            run(&server, &format!("topic mode {topic} {mode}")).ok();
+        }
+        rejoin_all(&mut sites[at..=at], &hubs.nodes[0]).await;
+    }
+    for node in hubs.nodes.iter().chain(&sites) {
+        for topic in topics {
+            assert_numbered(node, topic, 5).await;
+        }
+    }
+}
