@@ -22,8 +22,8 @@ fn selector_of(copied: &CopiedTopic) -> String {
     format!("{}@{time}", copied.topic.name)
 }
 
-/// Warns of each problem of a backup run, and fails if there is one. `rest` says what that means for the other contents.
-fn fail_for(problems: &[String], out: &mut Out, rest: &str) -> Outcome {
+/// Warns of each problem of a backup run, and fails if there is one.
+fn fail_for(problems: &[String], out: &mut Out) -> Outcome {
     if problems.is_empty() {
         return Ok(());
     }
@@ -33,6 +33,6 @@ fn fail_for(problems: &[String], out: &mut Out, rest: &str) -> Outcome {
     }
     Err(Failure::new(
         Exit::Incomplete,
-        format!("the backup is incomplete or inconsistent, as the warnings of its run say; {rest}"),
+        "the backup is incomplete or inconsistent, as the warnings of its run say; all the rest can be restored",
     ))
 }

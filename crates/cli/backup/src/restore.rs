@@ -155,8 +155,12 @@ pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome 
     let summary = run.meter.during(restored).await.inspect_err(|_| {
         note("hark: the restore is not finished, and its topics stay hidden; the same command continues it");
     })?;
-    out.show_text(&summary, || summary.text())?;
-    fail_for(&summary.problems, &mut out, "the restore is finished")
+    for problem in &summary.problems {
+        note(&format!(
+            "hark: warning: the backup's run has reported: {problem}"
+        ));
+    }
+    out.show_text(&summary, || summary.text())
 }
 
 /// Checks the files of the `wanted` topics, and shows the contents.
@@ -178,7 +182,7 @@ async fn list(
         &topics,
         &mut out,
     )?;
-    fail_for(&problems, &mut out, "all the rest can be restored")
+    fail_for(&problems, &mut out)
 }
 
 fn read_manifest(directory: &Directory) -> Outcome<Opened<Manifest>> {

@@ -25,7 +25,7 @@ pub enum Exit {
     Timeout = 7,
     /// `hark status`: the node reaches no majority of the voters.
     NoMajority = 8,
-    /// `hark backup` and `hark restore`: the backup is usable, but lacks a part of the cluster or is not consistent.
+    /// `hark backup` and `hark restore --check`: the backup is usable, but lacks a part of the cluster or is not consistent.
     Incomplete = 9,
     /// The login failed, a permission is missing, or the connection is not trusted.
     Denied = 77,
@@ -46,7 +46,7 @@ Exit codes:
     6  the server cannot do this now (disk full, limit reached); try again later
     7  the time given with --timeout ran out
     8  no majority of the voters answers (hark status)
-    9  the backup is usable, but incomplete or inconsistent (hark backup, hark restore)
+    9  the backup is usable, but incomplete or inconsistent (hark backup, restore --check)
    77  the login has failed, a right is lacking, or TLS is refused or missing
    78  the configuration is invalid
   130  interrupted with Ctrl-C";

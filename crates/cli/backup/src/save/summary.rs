@@ -61,7 +61,7 @@ impl Summary {
     /// Prints the summary. Fails if the backup has problems.
     pub(super) fn show(&self, out: &mut Out) -> Outcome {
         out.show_text(self, || self.text())?;
-        crate::fail_for(&self.problems, out, "all the rest can be restored")
+        crate::fail_for(&self.problems, out)
     }
 
     fn text(&self) -> String {

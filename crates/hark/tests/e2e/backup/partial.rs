@@ -115,13 +115,13 @@ async fn an_unavailable_partition_keeps_its_earlier_records_and_stops_no_other()
         .fails(9, &format!("topic 'split', partition {}", 1 - kept));
 
     let (_temp, target) = single(&[]).await;
-    for options in [" --check", ""] {
-        run(
-            &target.url(),
-            &format!("restore {}{options}", dir.display()),
-        )
-        .fails(9, &format!("topic 'split', partition {}", 1 - kept));
-    }
+    let problem = format!("topic 'split', partition {}", 1 - kept);
+    run(&target.url(), &format!("restore {} --check", dir.display())).fails(9, &problem);
+    let restored = summary(&target, "restore", &dir, "");
+    assert!(
+        restored["problems"].to_string().contains(&problem),
+        "{restored}"
+    );
     assert_eq!(
         messages(&records(&target, "split", 3).await),
         numbered(0..3)
@@ -165,7 +165,11 @@ async fn a_node_without_a_majority_saves_what_it_has() {
         .fails(9, "no majority of its voters");
 
     let (_temp, target) = single(&[]).await;
-    run(&target.url(), &format!("restore {}", dir.display())).fails(9, "no leader answers");
+    let (code, _, warnings) = run(&target.url(), &format!("restore {}", dir.display())).output();
+    assert!(
+        code == 0 && warnings.contains("no leader answers"),
+        "{warnings}"
+    );
     assert_eq!(
         messages(&records(&target, "sales", 5).await),
         numbered(0..5)

@@ -205,5 +205,5 @@ async fn a_run_keeps_the_delayed_messages_of_a_node_that_is_down() {
     let restore = format!("restore {} --output json", dir.display());
     let (code, printed, _) = run(&target.url(), &restore).output();
     let restored: Value = serde_json::from_str(&printed).unwrap();
-    assert_eq!((code, &restored["delayed_messages"]), (9, &json!(2)));
+    assert_eq!((code, &restored["delayed_messages"]), (0, &json!(2)));
 }
