@@ -229,13 +229,11 @@ impl Run {
         let is_same_cluster = manifest.cluster.lineage(cluster.id) != ClusterLineage::Unrelated;
         let relocation = Relocation::new(&topics, is_same_cluster);
         let mut groups = Vec::from_iter(topics.iter().flat_map(|it| relocation.groups_of(it)));
-        groups.extend(
-            manifest
-                .queues
-                .iter()
-                .filter(|_| is_whole)
-                .map(|it| relocation.relocated(it, None)),
-        );
+        let names = Vec::from_iter(topics.iter().map(|it| &it.selected.name));
+        groups.extend(manifest.queues.iter().filter_map(|it| match is_whole {
+            true => Some(relocation.relocated(it, None)),
+            false => groups::subscriptions_to(&names, it),
+        }));
         let groups = groups::restore(&self.client, groups).await?;
         let sessions = self.restore_sessions(&manifest.sessions, &topics, is_whole);
         let sessions = sessions.await?;

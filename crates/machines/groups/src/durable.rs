@@ -62,7 +62,11 @@ impl DurableSubscription {
     }
 
     pub(crate) fn from_commit(commit: &Commit) -> Option<Self> {
-        let mut parts = commit.metadata.splitn(2, ' ');
+        Self::parse(&commit.metadata)
+    }
+
+    pub fn parse(metadata: &str) -> Option<Self> {
+        let mut parts = metadata.splitn(2, ' ');
         let mut selectors = parts.next()?.split(',').map(|it| it.parse().ok());
         Some(Self {
             selector: selectors.next()??,

@@ -4,6 +4,7 @@ use archive::Request;
 use archive::contents::{GroupState, SavedCommit, SavedGroup};
 use backup_records::calls::call;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use groups::DurableSubscription;
 use hark_client::Client;
 use model::{ErrorCode, Mode, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
@@ -20,6 +21,23 @@ pub(super) struct Relocation {
     links: SortedMap<TopicId, NewLink>,
     /// True if the other topics of the backup may exist under their old ids.
     is_same_cluster: bool,
+}
+
+/// Returns a group with only its durable subscriptions that cover one of these topics, unless it has none.
+pub(super) fn subscriptions_to(topics: &[&TopicName], group: &SavedGroup) -> Option<SavedGroup> {
+    let GroupState::Commits(commits) = &group.state else {
+        return None;
+    };
+    let covers = |commit: &&SavedCommit| {
+        let subscription = DurableSubscription::parse(&commit.metadata);
+        commit.is_subscription()
+            && subscription.is_some_and(|it| topics.iter().any(|name| it.matches(name)))
+    };
+    let commits = Vec::from_iter(commits.iter().filter(covers).cloned());
+    (!commits.is_empty()).then(|| SavedGroup {
+        name: group.name.clone(),
+        state: GroupState::Commits(commits),
+    })
 }
 
 impl Relocation {

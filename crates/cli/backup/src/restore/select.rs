@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use archive::contents::SavedTopic;
 use archive::{ClusterSummary, CopiedTopic, Manifest};
+use catalog::MQTT_CLAIM_PROPERTY;
 use model::TopicName;
 use sorted::{SortedMap, SortedSet};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 use terminal::text::joined;
+use wire::mqtt::{DEFAULT_TOPIC, RETAINED_SUFFIX};
 
 use crate::selector_of;
 
@@ -43,7 +46,12 @@ pub(super) fn for_restore<'a>(
         return Err(Failure::usage("--as renames one topic; give --topic once"));
     }
     let mut by_name = SortedMap::new();
-    for copied in for_check(manifest, wanted)?
+    let mut chosen = for_check(manifest, wanted)?;
+    if !wanted.is_empty() && new_name.is_none() {
+        let companions = Vec::from_iter(chosen.iter().filter_map(|it| companion_of(manifest, it)));
+        chosen.extend(companions);
+    }
+    for copied in chosen
         .into_iter()
         .filter(|it| !it.is_deleted || !wanted.is_empty())
     {
@@ -73,6 +81,20 @@ pub(super) fn for_restore<'a>(
         }
     }
     Ok(by_name.into_values().collect())
+}
+
+/// Returns the topic with the retained MQTT messages of a current or deleted topic, which a deletion removes too.
+fn companion_of<'a>(manifest: &'a Manifest, of: &CopiedTopic) -> Option<&'a CopiedTopic> {
+    let SavedTopic {
+        name, properties, ..
+    } = &of.topic;
+    let has_claim = properties.iter().any(|it| it.0 == MQTT_CLAIM_PROPERTY);
+    let companions = manifest.topics.iter().filter(|it| {
+        (has_claim || name.as_str() == DEFAULT_TOPIC)
+            && it.topic.name.as_str().strip_suffix(RETAINED_SUFFIX) == Some(name.as_str())
+    });
+    // A name may have been deleted and used again.
+    companions.min_by_key(|it| it.copied.as_millis().abs_diff(of.copied.as_millis()))
 }
 
 /// Refuses topics that the cluster has. Leaves out those that an interrupted run has completed.

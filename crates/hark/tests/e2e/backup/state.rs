@@ -207,3 +207,29 @@ async fn a_run_keeps_the_delayed_messages_of_a_node_that_is_down() {
     let restored: Value = serde_json::from_str(&printed).unwrap();
     assert_eq!((code, &restored["delayed_messages"]), (0, &json!(2)));
 }
+
+#[tokio::test]
+async fn a_single_topic_comes_back_with_its_subscriptions_and_retained_messages() {
+    let (temp, node) = single(&[]).await;
+    let (server, dir) = (node.url(), temp.path().join("backup"));
+    run(
+        &server,
+        "topic create t --retention-policy consumed --mqtt-filter t/#",
+    )
+    .ok();
+    run(&server, "topic create t.retained --cleanup compact").ok();
+    for (group, topic) in [("slow", "t"), ("other", "absent")] {
+        let subscribe = json!({"group": group, "consumer": "c", "topics": [topic]});
+        node.post("/subscribe", Some(subscribe)).await.unwrap();
+    }
+    publish(&node, "t", 0..3).await;
+    summary(&node, "backup", &dir, "");
+
+    let (_temp, target) = single(&[]).await;
+    let restored = summary(&target, "restore", &dir, "--topic t");
+    assert_eq!(
+        (&restored["topics"], &restored["groups"]),
+        (&json!(2), &json!(1))
+    );
+    assert_eq!(target.get("/admin/groups/slow").await.unwrap()["lag"], 3);
+}
