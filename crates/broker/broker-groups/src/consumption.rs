@@ -94,8 +94,10 @@ impl Groups {
             else {
                 continue;
             };
-            let positions = self.positions_of(coordinator.commits(&group, Some(chain.log_ids())));
-            consumption.add_reader(positions.into_iter().map(|it| (it.partition, it.offset)));
+            let commits = coordinator.commits(&group, Some(chain.log_ids()));
+            let passed = Vec::from_iter(chain.with_commits(&commits).ends_of_passed());
+            let positions = self.positions_of(commits).into_iter();
+            consumption.add_reader(positions.map(|it| (it.partition, it.offset)).chain(passed));
         }
     }
 

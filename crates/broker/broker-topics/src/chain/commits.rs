@@ -71,6 +71,17 @@ impl ChainCommits<'_> {
         found
     }
 
+    /// Returns the ends of the partitions that were gone when the group began, and that it will never read.
+    pub fn ends_of_passed(&self) -> impl Iterator<Item = (PartitionIndex, Offset)> {
+        (0..self.chain.partitions())
+            .map(PartitionIndex)
+            .filter_map(|index| {
+                let (position, link) = self.chain.links_with(index).next_back()?;
+                let end = self.chain.end_of(link, index)?;
+                (position < self.first_link?).then_some((index, end))
+            })
+    }
+
     /// Returns the start of a partition that was added after the group's oldest commit. Without it, a client that starts at
     /// the end by default would skip the partition's first records.
     pub fn start_of_added(&self, index: PartitionIndex) -> Option<Offset> {

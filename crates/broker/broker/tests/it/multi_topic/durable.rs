@@ -109,3 +109,26 @@ async fn a_pattern_keeps_nothing_that_its_user_may_not_read() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_starts_at_the_end_keeps_nothing_in_partitions_that_are_gone() {
+    let (node, _store) = Node::in_memory().await;
+    let new = NewTopic {
+        deletes_consumed: true,
+        partitions: Some(2),
+        ..topic_in_mode("t", Mode::Leader, None)
+    };
+    let name = node.create(new).await.name;
+    for text in ["a", "b", "c", "d"] {
+        put(&node, "t", text).await;
+    }
+    node.switch(&name, Mode::Gossip, None).await;
+    sleep(Duration::from_secs(5)).await;
+    let poll = GroupPollRequest {
+        start: broker::ReadStart::Latest,
+        ..group_poll(&name, "one")
+    };
+    node.poll_group(poll).await;
+    sleep(PAUSE).await;
+    assert!(node.read_all(&name).await.is_empty());
+}
