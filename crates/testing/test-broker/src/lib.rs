@@ -106,7 +106,7 @@ pub fn data_dir() -> TempDir {
 /// Opens a log with a small journal.
 pub fn open_log(dir: &Path) -> Arc<FaultyStore<LogStore>> {
     let options = LogOptions {
-        journal_file_bytes: 4 << 20,
+        journal_file_bytes: 5 << 20,
         journal_files_max: 4,
         reserve_bytes: 0,
         ..LogOptions::default()
