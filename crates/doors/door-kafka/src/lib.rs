@@ -20,8 +20,8 @@ mod redirects;
 mod service;
 pub mod session;
 pub mod share;
-pub mod throttle;
-mod transactional;
+mod throttle;
+pub mod transactional;
 mod waiting;
 
 pub use apis::ApiTable;

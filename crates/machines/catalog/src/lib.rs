@@ -132,7 +132,7 @@ pub struct Catalog {
     /// The names and prefixes of the topics that each confined edge node may use.
     confinements: Map<NodeId, Vec<String>>,
     /// Has no empty entry.
-    quotas: Map<alloc::string::String, quota::Quotas>,
+    quotas: Map<String, quota::Quotas>,
     touched: RecentChanges,
 }
 
