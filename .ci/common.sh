@@ -57,6 +57,7 @@ install_tools() {
     npm --prefix crates/doors/console ci --ignore-scripts --no-audit --no-fund
     tests/kafka/install
     tests/mqtt/install
+    tests/jwt/install
     if docker info; then
         crates/hark/tests/e2e/deploy/make-base-image
     fi

@@ -20,6 +20,7 @@ mod examples;
 mod fixtures;
 mod full_disk;
 mod grpc;
+mod jwt;
 mod kafka_clients;
 mod library;
 mod login;

@@ -56,7 +56,17 @@ final class Job {
         if ("cooperative".equals(options.get("assignor"))) {
             settings.put("partition.assignment.strategy", "org.apache.kafka.clients.consumer.CooperativeStickyAssignor");
         }
-        if (options.containsKey("mechanism")) {
+        if (options.containsKey("token_url")) {
+            String names = "org.apache.kafka.common.security.oauthbearer.";
+            System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls", options.get("token_url"));
+            settings.put("security.protocol", "SASL_PLAINTEXT");
+            // The clients of one process share a login if this text is equal.
+            settings.put("sasl.jaas.config", names + "OAuthBearerLoginModule required owner=\"" + options.get("user") + "\";");
+            settings.put("sasl.login.callback.handler.class", names + "OAuthBearerLoginCallbackHandler");
+            settings.put("sasl.oauthbearer.token.endpoint.url", options.get("token_url"));
+            settings.put("sasl.oauthbearer.client.credentials.client.id", options.get("user"));
+            settings.put("sasl.oauthbearer.client.credentials.client.secret", options.get("password"));
+        } else if (options.containsKey("mechanism")) {
             String module = options.get("mechanism").equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
             settings.put("security.protocol", "SASL_PLAINTEXT");
             settings.put("sasl.jaas.config", "org.apache.kafka.common.security.%s required username=\"%s\" password=\"%s\";"

@@ -97,6 +97,11 @@ def librdkafka_settings(job: Job) -> dict[str, Any]:
     )
     if "mechanism" in job.options:
         settings["security.protocol"] = "SASL_PLAINTEXT"
+    if "token_url" in job.options:
+        settings["sasl.oauthbearer.method"] = "oidc"
+        settings["sasl.oauthbearer.token.endpoint.url"] = job.options["token_url"]
+        settings["sasl.oauthbearer.client.id"] = settings.pop("sasl.username")
+        settings["sasl.oauthbearer.client.secret"] = settings.pop("sasl.password")
     if "ca" in job.options:
         settings["security.protocol"] = "SSL"
     if "refresh" in job.options:
