@@ -126,7 +126,10 @@ fn of_der(der: &[u8]) -> Option<KeyMaterial> {
     let (algorithm, curve) = info.algorithm.oids().ok()?;
     let key = info.subject_public_key.as_bytes()?;
     if algorithm == RSA {
-        let [modulus, exponent] = <[UintRef<'_>; 2]>::from_der(key).ok()?;
+        let numbers = Vec::<UintRef<'_>>::from_der(key).ok()?;
+        let [modulus, exponent] = numbers.as_slice() else {
+            return None;
+        };
         Some(rsa(modulus.as_bytes(), exponent.as_bytes()))
     } else if algorithm == ED25519 {
         Some(KeyMaterial::Ed25519(key.to_vec()))
