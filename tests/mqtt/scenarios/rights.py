@@ -9,7 +9,7 @@ from records import expect_refusal
 from scene import BOTH, Scene, scenario
 from servers import CERTIFIED_USER
 from transports import Stream, WebSocket
-from waiting import Failure, NotYet, expect
+from waiting import Failure, NotYet, eventually, expect
 
 GROUP = "model/rights"
 
@@ -197,3 +197,48 @@ def a_shared_subscription_needs_its_group_and_no_denial(scene: Scene) -> None:
     expect_refused_filters(device, f"{shared}/b/#")
     device.publish(f"{user.home}/a", "work")
     device.expect_next("work")
+
+
+@scenario(GROUP)
+def a_client_that_loses_both_rights_at_once_leaves_no_will(scene: Scene) -> None:
+    watcher = administrator(scene).subscribe(scene.name())
+    for command in "remove", "deny":
+        user = User(scene)
+        user.rule("allow", "read,write", "--mqtt", scene.name())
+        device = user.connect(will=Will(scene.name())).subscribe(scene.name())
+        # The will rarely wins the race, so check the order of the changes too.
+        table = user.server.hark("acl", command, user.name, "read,write", "--mqtt", scene.name())
+        expect([it for it in table.split() if it in ("read", "write")], ["write", "read"], "the order of the changes")
+        device.expect_closed(NOT_AUTHORIZED)
+        # A clean start ends the session, so the will is due before CONNACK.
+        user.connect(device.id)
+    watcher.expect_only()
+
+
+@scenario(GROUP)
+def a_denial_of_create_holds_for_the_default_topic(scene: Scene) -> None:
+    server, name = scene.own_node(), scene.name()
+    server.node.token = (server.node.data / "admin.token").read_text().strip()
+    server.hark("user", "add", "root", "--admin", "--no-password")
+    server.hark("acl", "allow", "anonymous", "read,write", "--mqtt", "#")
+    server.hark("acl", "deny", "anonymous", "create", "*")
+    device = scene.connect()
+    expect_refusal(device, name, 1, (NOT_AUTHORIZED,))
+    expect_refused_filters(device, name)
+    expect(server.node.topics(), [], "the topics")
+    server.hark("topic", "create", "mqtt")
+    device.publish(name, "kept", retain=True)
+    device.subscribe(name).expect_only("kept")
+    server.hark("topic", "empty", "mqtt", "--yes")
+    eventually(lambda: expect(server.node.get("/admin/mqtt/retained")["messages"], [], "the retained messages"))
+
+
+@scenario(GROUP)
+def a_shared_subscription_gets_no_record_outside_the_claim(scene: Scene) -> None:
+    """Otherwise the writer of a claiming topic could send any name."""
+    server = scene.servers.open
+    server.hark("topic", "create", scene.prefix, "--partitions=1", "--mqtt-filter", scene.name("cmd/#"))
+    device = scene.connect().subscribe(f"$share/{scene.prefix}/{scene.name('#')}")
+    for level in "other", "cmd":
+        request(server.address, "/publish", {"topic": scene.prefix, "key": scene.name(level), "message": level})
+    device.expect_next("cmd")
