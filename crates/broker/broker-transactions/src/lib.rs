@@ -87,6 +87,13 @@ impl Transactions {
         self.coordinators.run(self.clone(), stopped).await;
     }
 
+    /// Aborts the transactions of deleted users that this node coordinates, and forgets their ids.
+    pub fn release_users(&self, users: &sorted::SortedSet<String>) {
+        for coordinator in self.coordinators.all() {
+            coordinator.feed(transactions::Input::UsersDeleted(users.clone()));
+        }
+    }
+
     pub fn stop_coordinators(&self) {
         self.coordinators.stop();
     }

@@ -11,6 +11,7 @@
 mod admin;
 mod broker;
 mod client;
+mod deleted_users;
 mod former;
 mod open;
 mod predecessors;

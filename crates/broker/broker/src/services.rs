@@ -254,6 +254,7 @@ impl Services {
         tasks.spawn_graceful(&self.scheduler, Scheduler::run_shards);
         tasks.spawn_graceful(&self.mqtt, Mqtt::run_coordinators);
         tasks.spawn(&self.mqtt, Mqtt::maintain);
+        tasks.spawn(self, Self::release_deleted_users);
         tasks.spawn(&self.admin, Admin::record_history);
         tasks.spawn(&self.backups, Backups::check_copy);
         tasks

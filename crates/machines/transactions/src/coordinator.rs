@@ -142,6 +142,7 @@ impl Coordinator {
             }),
             Input::Marked(id) => self.on_marked(&id),
             Input::Persisted(write) => self.out.persisted(write),
+            Input::UsersDeleted(users) => self.release_ids_of(&users),
             Input::Tick => {}
         }
     }

@@ -24,6 +24,8 @@ pub enum Input {
     Marked(TransactionalId),
     /// This write and all earlier ones are on disk.
     Persisted(WriteId),
+    /// Aborts the open transactions of these users, and forgets their other ids. Those that are ending need another such input.
+    UsersDeleted(sorted::SortedSet<alloc::string::String>),
     /// Fires the timers that are due. Every other input does this first, too.
     Tick,
 }

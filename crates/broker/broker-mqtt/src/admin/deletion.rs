@@ -6,6 +6,8 @@ use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::BoxFuture;
 use mqtt::coordinator::Reply;
 use mqtt::{ClientId, ConnectionId};
+use sorted::SortedSet;
+use tasks::join_all;
 
 use super::{REQUEST_TIMEOUT, SessionCopy, check_length, missing};
 use crate::registry::Eviction;
@@ -14,6 +16,7 @@ use crate::{Mqtt, rpc};
 
 /// A client may resume its session between the lookup and the deletion.
 const ATTEMPTS_MAX: usize = 3;
+const DELETIONS_AT_ONCE: usize = 64;
 
 impl Mqtt {
     /// Ends a session without its will. Returns false if a node that may have its connection or a copy did not confirm that.
@@ -41,6 +44,30 @@ impl Mqtt {
                 }
             }
             Err(MqttError::Resumed)
+        })
+    }
+
+    /// Ends the sessions of deleted users that this node coordinates. The caller repeats that for those that remain.
+    pub fn release_users<'a>(&'a self, users: &'a SortedSet<String>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let mut clients = Vec::new();
+            for coordinator in self.coordinators.all() {
+                coordinator.query(|table| {
+                    let held = table.sessions(None).filter(|(_, session)| {
+                        let user = session.header.user.as_deref();
+                        user.is_some_and(|it| users.contains(it))
+                    });
+                    clients.extend(held.map(|(client, it)| (client.clone(), it.header.connection)));
+                });
+            }
+            for part in clients.chunks(DELETIONS_AT_ONCE) {
+                // By connection, so that a new session of another user with the same client id stays.
+                join_all(
+                    part.iter()
+                        .map(|(client, id)| self.delete_stored(client, *id)),
+                )
+                .await;
+            }
         })
     }
 

@@ -195,3 +195,37 @@ async fn a_producer_cannot_choose_a_longer_timeout_than_its_quota() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn deleting_a_user_aborts_its_transactions_and_frees_its_ids() {
+    let (hub, nodes) = Hub::of(3).await;
+    let node = &nodes[0].broker;
+    prepare(node).await;
+    for user in ["ann", "bob"] {
+        let client = log_in(node, user).await;
+        for number in 0..8 {
+            let id: transactions::TransactionalId = format!("{user}-{number}").parse().unwrap();
+            let started = client.init_transactions(id.clone(), 60 * MINUTE, None);
+            let producer = started.await.unwrap();
+            if number % 2 == 0 {
+                let mut partitions = broker::PartitionSet::default();
+                partitions.insert(&topic("t"), model::PartitionIndex(0), ());
+                client
+                    .enrol_partitions(id, producer, partitions)
+                    .await
+                    .unwrap();
+            }
+        }
+    }
+    node.delete_user("bob", false).await.unwrap();
+    crate::cluster::until_applied(&hub, &nodes).await;
+    sleep(MINUTE).await;
+
+    let open = node.transactions().await.unwrap().transactions;
+    let open = sorted::SortedSet::from_iter(open.iter().map(|it| it.id.as_str()));
+    assert_eq!(Vec::from_iter(open), ["ann-0", "ann-2", "ann-4", "ann-6"]);
+    for (id, is_known) in [("ann-1", true), ("bob-0", false), ("bob-1", false)] {
+        let found = node.transaction(&id.parse().unwrap()).await.unwrap();
+        assert_eq!(found.is_some(), is_known, "{id}");
+    }
+}

@@ -240,3 +240,22 @@ async fn slow_readers_of_large_retained_messages_delay_no_small_one() {
     assert!(matches!(reader.receive().await, Some(Packet::Publish(_))));
     assert!(began.elapsed() < Duration::from_secs(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn deleting_a_user_ends_its_sessions_and_their_shared_subscriptions() {
+    let server = Server::start(options()).await;
+    let (ann, bob) = (server.user("ann", &[]).await, server.user("bob", &[]).await);
+    assert!(ann.store_session("kept", Some("a/#")).await);
+    assert!(bob.store_session("stored", Some("$share/g/a/#")).await);
+    let _online = bob.connect("online", false).await.unwrap();
+    let broker = &server.node.broker;
+    assert_eq!(broker.groups().await.groups.len(), 1);
+
+    broker.delete_user("bob", false).await.unwrap();
+    sleep(Duration::from_secs(60)).await;
+    let listed = broker.mqtt_sessions(String::new(), None, 10).await.unwrap();
+    let clients = Vec::from_iter(listed.sessions.iter().map(|it| &*it.client));
+    assert_eq!(clients, ["kept"]);
+    assert!(broker.groups().await.groups.is_empty());
+    assert!(ann.connect("stored", false).await.is_some());
+}

@@ -1,13 +1,16 @@
 //! Counts transactional ids towards their users, and forgets idle ones to make room.
 
+use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use quota::Quota::TransactionalIds;
 use quota::{Budget, Shortage, Tenant, TenantRegistry};
+use sorted::SortedSet;
 
 use super::{Coordinator, bytes_of};
 use crate::limits::{ID_IDLE_MIN, ID_RETENTION, TIMEOUT_MAX};
-use crate::{Error, TransactionalId};
+use crate::{Error, Phase, TransactionalId};
 
 /// The number of the oldest idle ids among which one is chosen.
 const CANDIDATES_MAX: usize = 4096;
@@ -35,6 +38,20 @@ impl Coordinator {
     pub(crate) fn assign(&mut self, id: &TransactionalId, tenant: &Tenant) {
         if let Some(entry) = self.ids.get_mut(id) {
             entry.holding.assign(tenant);
+        }
+    }
+
+    pub(super) fn release_ids_of(&mut self, users: &SortedSet<String>) {
+        let held = self.ids.iter().filter(|(_, entry)| {
+            let user = entry.holding.tenant().name();
+            user.is_some_and(|it| users.contains(it))
+        });
+        for (id, state) in Vec::from_iter(held.map(|(id, entry)| (id.clone(), entry.state))) {
+            match state.phase {
+                Phase::Open => self.abort_and_fence(&id, state, false),
+                Phase::Ending(_) => {}
+                Phase::Empty | Phase::Ended(_) => self.forget(&id),
+            }
         }
     }
 
