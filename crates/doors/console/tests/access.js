@@ -87,6 +87,18 @@ scenario(
 		await press(page, "Remove rule");
 		await eventually(async () => assert.equal((await column(page, "Rules", "On")).length, 2));
 
+		await follow(page, "Quotas");
+		await press(page, "New quota");
+		await fill(page, { Who: "reader", Limit: "unlimited" });
+		assert.match(await command(page, "hark"), /^hark quota set reader '?connections=unlimited/);
+		await press(page, "Set quota");
+		await seesColumn(page, "Quotas", "Limit", ["unlimited"]);
+		await seesColumn(page, "Largest users on this node", "User", ["root"]);
+		await audit(page);
+		await press(page, "Remove");
+		await press(page, "Remove quota");
+		await sees(page, "No quotas to show");
+
 		await follow(page, "Tokens");
 		await press(page, "New token");
 		await fill(page, { Name: "deploy", Lifetime: "1h", "Your current password": PASSWORD });

@@ -70,4 +70,7 @@ declare namespace Api {
 	type Token = Schemas["Token"];
 	type Rules = Schemas["AclsAnswer"];
 	type Rule = Schemas["Acl"];
+	type Quotas = Schemas["QuotasAnswer"];
+	type QuotaValues = Schemas["QuotaValues"];
+	type QuotaUsage = Schemas["QuotaUsageAnswer"];
 }

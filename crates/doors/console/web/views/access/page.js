@@ -1,6 +1,7 @@
-// Users, tokens and rules.
+// Users, tokens, rules and quotas.
 
 import { listRules, listUsers } from "../../api/calls/access.js";
+import { listQuotas } from "../../api/calls/quotas.js";
 import { useQuery } from "../../api/query.js";
 import { useStore } from "../../api/store.js";
 import { REFRESH_MS, denial, useShared } from "../../app/context.js";
@@ -11,6 +12,7 @@ import { box, notice } from "../../ui/elements.js";
 import { Filter } from "../../ui/fields.js";
 import { NotFound, Page, loaded, tabs } from "../../ui/page.js";
 import { h } from "../../vendor/preact.js";
+import { SetQuota, Usage, quotaTable } from "./quotas.js";
 import { AddRule, ruleTable } from "./rules.js";
 import { AddToken, tokenTable } from "./tokens.js";
 import { AddUser, userTable } from "./users.js";
@@ -28,6 +30,7 @@ export function AccessPage({ tab = "users" }) {
 	const { q = "" } = useStore(route).query;
 	const users = useQuery(listUsers(), 2 * REFRESH_MS);
 	const rules = useQuery(tab === "rules" ? listRules() : null, 2 * REFRESH_MS);
+	const quotas = useQuery(tab === "quotas" ? listQuotas() : null, 2 * REFRESH_MS);
 	const denied = denial(identity, "alter", "the cluster");
 	/** @type {Viewer} */
 	const viewer = {
@@ -56,7 +59,7 @@ export function AccessPage({ tab = "users" }) {
 					"Everyone who can reach this cluster may do everything.",
 					"Add a first user, and every client needs a login from then on.",
 				),
-			tabs(["access"], { users: "Users", tokens: "Tokens", rules: "Rules" }, tab),
+			tabs(["access"], { users: "Users", tokens: "Tokens", rules: "Rules", quotas: "Quotas" }, tab),
 			box(
 				"card",
 				box(
@@ -65,6 +68,7 @@ export function AccessPage({ tab = "users" }) {
 				),
 				list,
 			),
+			tab === "quotas" && !denial(identity, "describe", "the cluster") && h(Usage, { viewer }),
 		);
 	switch (tab) {
 		case "users":
@@ -92,6 +96,14 @@ export function AccessPage({ tab = "users" }) {
 				denied,
 				listRules(),
 				loaded(rules, ({ acls }) => ruleTable(acls, viewer)),
+			);
+		case "quotas":
+			return page(
+				"New quota",
+				h(SetQuota, null),
+				denied,
+				listQuotas(),
+				loaded(quotas, (answer) => quotaTable(answer.quotas, viewer)),
 			);
 		default:
 			return h(NotFound, null);
