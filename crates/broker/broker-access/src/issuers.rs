@@ -269,7 +269,7 @@ impl AccessControl {
         };
         match self.propose(command, Permit::Node).await {
             Ok(Ok(())) => {
-                tracing::info!(issuer = %name, keys = count, "stored an issuer's changed keys")
+                tracing::info!(issuer = %name, keys = count, "stored an issuer's changed keys");
             }
             Ok(Err(ProposeError::Refused(Refusal::Stale))) | Err(_) => {}
             Ok(Err(error)) => {

@@ -139,8 +139,12 @@ impl Catalog {
     pub(crate) fn remove_issuer(&mut self, name: &str) -> CommandOutcome {
         if self.issuer(name).is_some() {
             self.issuers.remove_mut(name);
-            // A later issuer of the same name must not inherit these rules.
+            // A later issuer of the same name must not inherit these rules and quotas.
             Arc::make_mut(&mut self.acls).retain(|rule| issuer_of(&rule.principal) != Some(name));
+            let quotas = self.quotas.clone();
+            for user in quotas.keys().filter(|it| issuer_of(it) == Some(name)) {
+                self.quotas.remove_mut(user);
+            }
             self.changed();
         }
         CommandOutcome::Done

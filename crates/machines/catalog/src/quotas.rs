@@ -51,9 +51,12 @@ impl Catalog {
         self.quotas.get(user).copied().unwrap_or_default()
     }
 
-    /// Returns the quotas that apply to a user: its own, and the defaults for the rest.
+    /// Returns the quotas that apply to a user: its own, then those of `ISSUER:*` for the user of a JWT, then the defaults.
     pub fn quotas_of(&self, user: &str) -> Quotas {
-        self.own_quotas(user).or(&self.own_quotas(EVERYBODY))
+        let of_issuer =
+            crate::issuer_of(user).map(|it| self.own_quotas(&format!("{it}:{EVERYBODY}")));
+        let own = self.own_quotas(user).or(&of_issuer.unwrap_or_default());
+        own.or(&self.own_quotas(EVERYBODY))
     }
 
     pub fn topics_created_by(&self, user: &str) -> usize {

@@ -34,7 +34,7 @@ pub use rejected::{LoginAttempt, RejectedLogins, RejectionKind};
 pub use rules::{NameScope, Resource, Rules, needs_issuer_version};
 pub use sasl::{ScramExchange, ScramProof, ScramStart};
 pub use scram::{PasswordKeys, ScramCredential, ScramMechanism};
-pub use subject::{Subject, check_any_user_name, check_issuer_name, user_in_names};
+pub use subject::{Subject, check_issuer_name, user_in_names};
 pub use throttle::Throttle;
 pub use token::Token;
 pub use verified::VerifiedLogins;

@@ -122,14 +122,6 @@ pub fn check_issuer_name(name: &str) -> Result<(), ValidationError> {
     })
 }
 
-/// Refuses a name that neither a stored user nor the user of a token can have.
-pub fn check_any_user_name(name: &str) -> Result<(), ValidationError> {
-    match name.contains(':') && !name.starts_with(ROLE_PREFIX) {
-        true => check_qualified(name),
-        false => check_user_name(name),
-    }
-}
-
 pub(crate) fn check_principal(principal: &str) -> Result<(), ValidationError> {
     match principal.split_once(':') {
         None if [EVERYBODY, ANONYMOUS].contains(&principal) => Ok(()),

@@ -72,7 +72,12 @@ impl Client {
                     .rules
                     .iter()
                     .map(|it| self.audit("restored a rule", describe_rule(it)));
-                users.chain(rules).collect()
+                let issuers = access
+                    .issuers
+                    .iter()
+                    .filter(|it| catalog.issuer(&it.name).is_none());
+                let issuers = issuers.map(|it| self.audit("restored an issuer", &it.name));
+                users.chain(rules).chain(issuers).collect()
             }
             _ => Vec::new(),
         }

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use catalog::{
     AclEntry, AuthorizationBasis, Catalog, Command, Effect, Issuer, IssuerKey, IssuerSettings,
-    KeyMaterial, KeySource, Operation, Refusal, Resource,
+    KeyMaterial, KeySource, Operation, QuotaUpdate, Refusal, Resource,
 };
+use quota::Quota::{Sessions, TransactionalIds};
 
 use crate::clusters::{applied, assert_one_encoding, cluster, create, refused};
 
@@ -81,4 +82,29 @@ fn the_rules_of_an_issuer_guard_its_commands_and_end_with_it() {
         applied(&mut catalog, &Command::RemoveIssuer { name });
         assert_eq!(catalog.acls().next().is_none(), is_own, "{principal}");
     }
+}
+
+#[test]
+fn an_issuer_has_default_quotas_until_it_is_removed() {
+    let mut catalog = with_corp();
+    for (user, quota, value) in [
+        ("*", Sessions, 1),
+        ("corp:*", Sessions, 2),
+        ("corp:ann", TransactionalIds, 3),
+    ] {
+        let (user, changes) = (user.to_owned(), vec![(quota, Some(value))]);
+        applied(
+            &mut catalog,
+            &Command::UpdateQuotas(QuotaUpdate { user, changes }),
+        );
+    }
+    let of_ann = catalog.quotas_of("corp:ann");
+    assert_eq!(
+        [Sessions, TransactionalIds].map(|it| of_ann.get(it)),
+        [Some(2), Some(3)]
+    );
+    assert_eq!(catalog.quotas_of("ann").get(Sessions), Some(1));
+    let name = "corp".to_owned();
+    applied(&mut catalog, &Command::RemoveIssuer { name });
+    assert_eq!(catalog.quotas().count(), 1);
 }

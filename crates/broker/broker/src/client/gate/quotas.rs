@@ -3,7 +3,7 @@
 use broker_access::Right;
 use broker_api::error::AccessError;
 use broker_partitions::node::tenants::{budget_of, on_behalf_of};
-use catalog::{ANONYMOUS, EVERYBODY, QuotaUpdate};
+use catalog::{EVERYBODY, QuotaUpdate};
 use quota::{BudgetUsage, Quota, Quotas, Tenant, TenantRegistry};
 use tokio::task::futures::TaskLocalFuture;
 
@@ -25,10 +25,11 @@ impl Client {
     /// Returns all quotas by name, or only those that apply to a caller who may not describe the cluster.
     pub fn quotas(&self) -> Vec<(String, Quotas)> {
         let sees_all = self.may(Describe, Cluster);
-        let own = self.caller.principal.user().unwrap_or(ANONYMOUS);
+        let subject = self.caller.principal.subject();
         let catalog = self.services.node.catalog();
         let all = catalog.quotas();
-        let visible = all.filter(|(user, _)| sees_all || [own, EVERYBODY].contains(user));
+        let applies = |name: &str| name == EVERYBODY || subject.principals().any(|it| it == name);
+        let visible = all.filter(|(user, _)| sees_all || applies(user));
         visible.map(|(user, it)| (user.to_owned(), *it)).collect()
     }
 
