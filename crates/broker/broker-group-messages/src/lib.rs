@@ -182,7 +182,7 @@ impl GroupRequest {
                 poll.wait = poll.wait.saturating_sub(waited);
             }
             Self::PollTopics(poll) | Self::PollPatterns(poll, _) => {
-                poll.wait = poll.wait.saturating_sub(waited)
+                poll.wait = poll.wait.saturating_sub(waited);
             }
             Self::Share(request) => request.prepare_retry(waited),
             Self::Queue(request) => {

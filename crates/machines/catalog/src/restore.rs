@@ -58,7 +58,7 @@ impl Catalog {
     }
 
     /// Returns true if a node that the last rollback has forgotten may have had this node's slot, in a topic created at `since`.
-    pub fn may_reuse_slot(&self, node: model::NodeId, since: Timestamp) -> bool {
+    pub fn may_reuse_slot(&self, node: NodeId, since: Timestamp) -> bool {
         let joined = self.node(node).map(|it| it.joined);
         self.rolled_back_at()
             .is_some_and(|at| since < at && Some(at) <= joined)

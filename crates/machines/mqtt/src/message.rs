@@ -195,7 +195,7 @@ impl ParsedRecord {
                 (CORRELATION_DATA, _) => properties.correlation_data = copy(),
                 // A client may verify the claim, and disconnect (section 3.3.2.3.2).
                 (PAYLOAD_FORMAT, UTF8) => {
-                    properties.is_utf8 = str::from_utf8(&message.payload).is_ok()
+                    properties.is_utf8 = str::from_utf8(&message.payload).is_ok();
                 }
                 (name, _) => {
                     let name = name

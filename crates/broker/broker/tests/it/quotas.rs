@@ -198,7 +198,7 @@ async fn a_producer_cannot_choose_a_longer_timeout_than_its_quota() {
 
 #[tokio::test(start_paused = true)]
 async fn deleting_a_user_aborts_its_transactions_and_frees_its_ids() {
-    let (hub, nodes) = Hub::of(3).await;
+    let (_hub, nodes) = Hub::of(3).await;
     let node = &nodes[0].broker;
     prepare(node).await;
     for user in ["ann", "bob"] {
@@ -218,7 +218,7 @@ async fn deleting_a_user_aborts_its_transactions_and_frees_its_ids() {
         }
     }
     node.delete_user("bob", false).await.unwrap();
-    crate::cluster::until_applied(&hub, &nodes).await;
+    crate::cluster::until_applied(&nodes).await;
     sleep(MINUTE).await;
 
     let open = node.transactions().await.unwrap().transactions;
