@@ -316,7 +316,7 @@ impl ProgressExchange {
             let catalog = self.node.catalog();
             let writer = catalog.confined_writer(Slot(index.0));
             let learn = move |batch: &Batch| {
-                progress.learn(batch, writer.map(|it| catalog.edge_rights(it)))
+                progress.learn(batch, writer.map(|it| catalog.edge_rights(it)));
             };
             let learnt = self.node.on_disk(move |store| {
                 LogReader::new(store, log.id, offsets, BatchVisibility::Published).replay(learn)

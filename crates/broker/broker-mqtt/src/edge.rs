@@ -29,7 +29,8 @@ impl Mqtt {
     pub(crate) fn check_own_confinement(&self, will: Option<&Will>) -> Result<(), Refusal> {
         let catalog = self.node.catalog();
         let edge = catalog.edge_rights(self.node.id());
-        let checked = self.check_sessions(edge).and(self.check_will(edge, will));
+        let checked = self.check_sessions(edge);
+        let checked = checked.and_then(|()| self.check_will(edge, will));
         checked.map_err(|why| Refusal::new(RefusalReason::NotAuthorized, why))
     }
 

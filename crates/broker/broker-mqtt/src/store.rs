@@ -63,7 +63,7 @@ impl Mqtt {
                 None => publisher.rights.check_write(topic, &message.name),
             };
             if let Err(why) = self.access.check_confinement(topic) {
-                *outcome = Err(Refusal::new(mqtt::RefusalReason::NotAuthorized, why));
+                *outcome = Err(Refusal::new(RefusalReason::NotAuthorized, why));
             }
             stopped = outcome.clone().err().filter(|_| publisher.stops_at_refusal);
             if outcome.is_ok() {
