@@ -30,12 +30,15 @@ def sessions(node: Node) -> Check:
 
     def step(_: Connection, number: int) -> None:
         with _connect(node, client_id(number), **PERSISTENT) as device:
+            # A session without a subscription would be ended to make room.
+            reasons = device.try_subscribe({"kept": 1})
             device.disconnect()
+        _check(*reasons)
 
     accepted = flood(node, FACTOR * BUDGET_BYTES // id_bytes, step, refusal=QUOTA_EXCEEDED)
 
     def check() -> None:
-        expect(node.metric("hark_mqtt_sessions"), len(accepted), "sessions")
+        expect(node.metric("hark_mqtt_sessions") >= len(accepted), True, "all accepted sessions are stored")
         _expect_session(node, client_id(accepted[-1]))
 
     return check

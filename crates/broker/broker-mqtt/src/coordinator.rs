@@ -214,7 +214,7 @@ impl Coordinator {
         while let Some(output) = machine.coordinator.poll() {
             match output {
                 Output::Persist(write, records) => {
-                    self.log.write(write.0, &mut records.iter().map(encode))
+                    self.log.write(write.0, &mut records.iter().map(encode));
                 }
                 Output::Reply(call, reply) => {
                     if let Some(answer) = machine.answers.remove(&call) {

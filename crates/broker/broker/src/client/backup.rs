@@ -77,7 +77,11 @@ impl Client {
                     .iter()
                     .filter(|it| catalog.issuer(&it.name).is_none());
                 let issuers = issuers.map(|it| self.audit("restored an issuer", &it.name));
-                users.chain(rules).chain(issuers).collect()
+                let quotas = access
+                    .quotas
+                    .iter()
+                    .map(|(user, _)| self.audit("restored quotas", user));
+                users.chain(rules).chain(issuers).chain(quotas).collect()
             }
             _ => Vec::new(),
         }

@@ -36,18 +36,16 @@ impl Client {
     /// Returns the quotas that the user has of its own afterwards.
     #[inline]
     pub fn update_quotas(&self, update: QuotaUpdate) -> Call<'_, Quotas, AccessError> {
+        let changes = update.changes.iter().map(|(quota, value)| match value {
+            Some(value) => format!("{quota}={value}"),
+            None => format!("no {quota}"),
+        });
+        let changes = Vec::from_iter(changes).join(", ");
+        let entry = self.audit("changed quotas", format_args!("{}: {changes}", update.user));
         let granted = self.authorize_change(Right::To(Alter, Cluster));
-        call(granted, |(services, permit)| async move {
-            let user = update.user.clone();
-            let changes = update.changes.iter().map(|(quota, value)| match value {
-                Some(value) => format!("{quota}={value}"),
-                None => format!("no {quota}"),
-            });
-            let changes = Vec::from_iter(changes).join(", ");
-            let quotas = services.access.update_quotas(update, permit).await?;
-            self.log("changed quotas", &user, changes);
-            Ok(quotas)
-        })
+        entry.around(call(granted, |(services, permit)| {
+            services.access.update_quotas(update, permit)
+        }))
     }
 }
 
