@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
+use hark_client::Request;
 use http_api::{
     ChangeQuotasRequest, QUOTA_UNLIMITED, QuotaUsageAnswer, QuotaValues, QuotasAnswer, UserQuotas,
 };
@@ -62,16 +63,18 @@ pub(crate) async fn run(command: QuotaCommand, mut context: Context) -> Outcome 
             };
         }
         QuotaCommand::List => {
-            let quotas = context.client.quotas().await?;
-            let answer = QuotasAnswer { quotas };
+            let request = Request::get(&["admin", "quotas"]);
+            let answer: QuotasAnswer = context.client.call(&request).await?;
             return context.out.show(&answer, || table(&answer.quotas));
         }
         QuotaCommand::Usage { name } => {
-            let usage = context.client.quota_usage(name.as_deref()).await?;
+            let request = Request::get(&["admin", "quotas", "usage"]).query_opt("user", name);
+            let usage: QuotaUsageAnswer = context.client.call(&request).await?;
             return context.out.show_text(&usage, || usage_text(&usage));
         }
     }
-    let changed = context.client.change_quotas(&change).await?;
+    let request = Request::post(&["admin", "quotas"]).json(&change);
+    let changed: UserQuotas = context.client.call(&request).await?;
     context
         .out
         .show(&changed, || table(std::slice::from_ref(&changed)))

@@ -306,17 +306,17 @@ fn users(schemas: &mut Components) {
         "keys_from": "https://login.example.com/.well-known/openid-configuration", "keys": [key], "fetch_error": null,
     }));
     schemas.add::<IssuersAnswer>(&json!({"issuers": [issuer]}));
-    let limits = schemas.add::<http_api::QuotaValues>(&json!({"connections": 100, "bytes_in_per_second": 1_000_000}));
-    let quotas = schemas.add::<http_api::UserQuotas>(&json!({"user": "alice", "limits": limits}));
-    schemas.add::<http_api::QuotasAnswer>(&json!({"quotas": [quotas]}));
-    schemas.add::<http_api::ChangeQuotasRequest>(&json!({"user": "alice", "set": limits, "remove": ["groups"]}));
-    let budget = schemas.add::<http_api::BudgetAnswer>(&json!({
+    let limits = schemas.add::<QuotaValues>(&json!({"connections": 100, "bytes_in_per_second": 1_000_000}));
+    let quotas = schemas.add::<UserQuotas>(&json!({"user": "alice", "limits": limits}));
+    schemas.add::<QuotasAnswer>(&json!({"quotas": [quotas]}));
+    schemas.add::<ChangeQuotasRequest>(&json!({"user": "alice", "set": limits, "remove": ["groups"]}));
+    let budget = schemas.add::<BudgetAnswer>(&json!({
         "name": "connections", "in_bytes": false, "capacity": 2000, "used": 12, "full": false, "largest_user": "alice", "largest_used": 9,
     }));
-    let usage = schemas.add::<http_api::UserUsage>(&json!({
+    let usage = schemas.add::<UserUsage>(&json!({
         "user": "alice", "held": {"connections": 9}, "memory_bytes": 0, "limits": limits,
     }));
-    schemas.add::<http_api::QuotaUsageAnswer>(&json!({"budgets": [budget], "users": [usage]}));
+    schemas.add::<QuotaUsageAnswer>(&json!({"budgets": [budget], "users": [usage]}));
     let acl = schemas.add::<Acl>(&json!({
         "principal": "alice", "effect": "allow", "operation": "read", "resource": "topic", "name": "orders.*",
     }));

@@ -332,11 +332,11 @@ fn users() -> Vec<Operation> {
             .body::<SetIssuerRequest>().ok::<IssuerAnswer>("The issuer."),
         op("DELETE /admin/issuers/{issuer}", "deleteIssuer", "Delete an issuer, including the rules for its users and roles")
             .ok::<DeletedAnswer>("The issuer is deleted."),
-        op("GET /admin/quotas", "listQuotas", "List quotas").ok::<http_api::QuotasAnswer>("The quotas that were set."),
+        op("GET /admin/quotas", "listQuotas", "List quotas").ok::<QuotasAnswer>("The quotas that were set."),
         op("POST /admin/quotas", "changeQuotas", "Set or remove quotas of a user")
-            .body::<http_api::ChangeQuotasRequest>().ok::<http_api::UserQuotas>("The user's own quotas."),
+            .body::<ChangeQuotasRequest>().ok::<UserQuotas>("The user's own quotas."),
         op("GET /admin/quotas/usage", "describeQuotaUsage", "Show who holds the node's budgets")
-            .query::<crate::quotas::UsageQuery>().ok::<http_api::QuotaUsageAnswer>("The budgets, and the largest users."),
+            .query::<crate::quotas::UsageQuery>().ok::<QuotaUsageAnswer>("The budgets, and the largest users."),
         op("GET /admin/acls", "listAcls", "List access rules").ok::<AclsAnswer>("The rules."),
         op("POST /admin/acls", "addAcl", "Add an access rule").body::<Acl>().ok::<Acl>("The added rule.")
             .response_header(WARNING_HEADER, "A reason why the rule will not work as expected. May be repeated."),
