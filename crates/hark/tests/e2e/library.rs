@@ -2,6 +2,7 @@
 
 mod multi_topic;
 mod queues;
+mod quotas;
 mod transactions;
 
 use std::time::Duration;
