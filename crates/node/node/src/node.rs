@@ -122,12 +122,7 @@ impl Node {
         });
         let mut registration = Registration::spawn(Arc::clone(&join), membership);
         tasks.spawn(stay_reachable(Arc::clone(&join), own.peer.clone()));
-        let readable = async {
-            tokio::select! {
-                readable = registration.unless_failed(join.progress.wait_until_readable()) => readable,
-                forgotten = former::until_forgotten(&plan.data, &join) => Err(forgotten),
-            }
-        };
+        let readable = registration.until_readable(plan, &join);
         let (readable, http) = ports.http.until(plan, &join, readable).await?;
         readable?;
         plan.cluster.record_name(&plan.data);
@@ -298,6 +293,13 @@ impl Registration {
     }
 
     /// Reports the progress of the registration. Breaks if it fails, or if `on_event` breaks.
+    async fn until_readable(&mut self, plan: &NodePlan, join: &Join) -> Result {
+        tokio::select! {
+            readable = self.unless_failed(join.progress.wait_until_readable()) => readable,
+            forgotten = former::until_forgotten(&plan.data, join) => Err(forgotten),
+        }
+    }
+
     async fn report(
         mut self,
         broker: &Broker,

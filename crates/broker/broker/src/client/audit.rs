@@ -82,13 +82,11 @@ impl Drop for AuditEntry<'_> {
             return;
         };
         let caller = self.client.caller();
-        let by = caller
-            .principal
-            .user()
-            .unwrap_or(match caller.principal.is_owner() {
-                true => "admin.token",
-                false => login::ANONYMOUS,
-            });
+        let by = match caller.principal.user() {
+            Some(user) => user,
+            None if caller.principal.is_owner() => "admin.token",
+            None => login::ANONYMOUS,
+        };
         let client = caller.address.map(describe).map(tracing::field::display);
         tracing::info!(what = self.what, by, client, outcome, "{}", self.change);
     }
