@@ -292,7 +292,6 @@ impl Registration {
         }
     }
 
-    /// Reports the progress of the registration. Breaks if it fails, or if `on_event` breaks.
     async fn until_readable(&mut self, plan: &NodePlan, join: &Join) -> Result {
         tokio::select! {
             readable = self.unless_failed(join.progress.wait_until_readable()) => readable,
@@ -300,6 +299,7 @@ impl Registration {
         }
     }
 
+    /// Reports the progress of the registration. Breaks if it fails, or if `on_event` breaks.
     async fn report(
         mut self,
         broker: &Broker,
