@@ -15,6 +15,7 @@ mod groups;
 mod list_offsets;
 mod logins;
 mod metadata;
+mod oauthbearer;
 mod produce;
 mod sasl;
 mod scram_credentials;
