@@ -164,9 +164,8 @@ async fn one_user_cannot_take_the_last_memory_for_sessions_and_retained_names() 
         refused += usize::from(!ann.store_session(&format!("ann-{number}"), Some("f")).await);
     }
     assert!(refused > 0);
-    for id in ["bob-1", "bob-2", "bob-3"] {
-        assert!(bob.store_session(id, Some("f")).await, "{id}");
-    }
+    // A thirty-second of the memory is left, which is 4 KiB.
+    assert!(bob.store_session("bob-1", Some("f")).await);
     assert_eq!(bob.retain_up_to("bob", 5).await, 5);
     let mut reader = bob.connect("reader", true).await.unwrap();
     assert!(reader.subscribe("bob/4").await);

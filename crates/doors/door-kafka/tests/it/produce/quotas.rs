@@ -85,13 +85,23 @@ async fn quotas_of_users_are_set_described_and_removed() {
     assert_eq!(describe(root, 0, Some("ann")).await, all[1..]);
     let only = &mut server.connect_as("ann").await;
     assert_eq!(alter(only, ann, "connections", None).await, 31);
-    assert_ne!(server.try_login(PLAIN, "ann", PASSWORD).await, 0);
+    // The second connection ends without a response, since clients take an error in a login as final.
+    let second = &mut server.connect();
+    assert!(
+        second
+            .log_in_with(None, PLAIN, "ann", PASSWORD)
+            .await
+            .is_err()
+    );
+    assert_eq!(alter(root, ann, "connections", None).await, 0);
+    assert_eq!(server.try_login(PLAIN, "ann", PASSWORD).await, 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_response_names_the_pause_that_the_next_request_waits_for() {
-    let server = Server::start().await.with_users().await;
+    let server = Server::start().await;
     server.create_topic("t", 1).await;
+    let server = server.with_users().await;
     let root = &mut server.connect_as("root").await;
     for key in ["producer_byte_rate", "consumer_byte_rate"] {
         assert_eq!(
