@@ -48,9 +48,9 @@ async fn changes_are_logged_with_their_author_and_refusals_are_not() {
         ),
         ("group purge jobs", "purged a queue", "jobs"),
         (
-            "group reset g t --from earliest",
+            "group reset jobs t --from earliest",
             "reset a group",
-            "g, topic t",
+            "jobs, topic t",
         ),
         (
             "acl deny bob read t",
@@ -58,7 +58,7 @@ async fn changes_are_logged_with_their_author_and_refusals_are_not() {
             "deny bob read topic 't'",
         ),
         ("backup saved", "read all credentials", "backup"),
-        ("group delete g", "deleted a group", "\"g\""),
+        ("group delete jobs", "deleted a group", "jobs"),
         ("topic empty t --yes", "emptied a topic", "\"t\""),
         ("topic delete t --yes", "deleted a topic", "\"t\""),
         ("user delete bob", "deleted a user", "bob"),
