@@ -20,7 +20,7 @@ use broker_partitions::topic::{GossipTopic, Topic};
 use broker_topics::Topics;
 use catalog::{Command, FINAL_OFFSETS_MAX, FinalOffset, SuccessorLink};
 use links::prelude::*;
-use model::{LeaderEpoch, PartitionIndex, TopicId};
+use model::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use sorted::SortedMap;
 use tokio::time::{Instant, sleep};
 
@@ -124,6 +124,10 @@ impl TopicSwitcher {
             None => Some(self.gossip.recover_own_log(topic, &log).await),
             Some(_) => None,
         };
+        // The hubs accept no end of a log that they do not take, so the controller closes it.
+        if log.end() > Offset::ZERO && !self.gossip.may_exchange(self.node.id(), topic.id) {
+            return Err(WaitingFor::Others);
+        }
         if !log.is_drained() {
             return Err(WaitingFor::ThisNode);
         }

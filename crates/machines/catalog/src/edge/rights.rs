@@ -43,9 +43,7 @@ pub struct EdgeRights<'a> {
 pub enum EdgeRefusal {
     #[error("an edge node may not do this; send the request to a hub")]
     HubOnly,
-    #[error(
-        "the edge node is confined to other topics than '{0}'; send the request to a hub, or change that there with `hark node confine`"
-    )]
+    #[error("the edge node is confined to other topics than '{0}'; send the request to a hub")]
     Topic(Box<TopicName>),
     /// The request does not show its topic, or the hub does not know that yet.
     #[error("the edge node is confined to other topics; send the request to a hub")]

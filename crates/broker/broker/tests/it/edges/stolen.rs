@@ -195,3 +195,16 @@ async fn the_commits_of_a_confined_node_move_no_group_in_other_topics() {
     let poll = async || hub.poll_group(group_poll(&it.name, "c")).await.polled;
     test_broker::until(poll, |it| texts(&it.records) == ["a"]).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_lost_a_topic_does_not_hold_up_its_change_of_mode() {
+    let it = Sites::new().await;
+    it.publish(EDGE, 1).await;
+    it.until_read(NodeId(0), 1).await;
+    it.confine(Some(&["shop.*"])).await;
+    it.nodes[0].switch(&it.name, Mode::Leader, Some(1)).await;
+    let switched = timeout(Duration::from_secs(10), it.hub.until_switched(&it.nodes));
+    switched.await.unwrap();
+    it.publish(NodeId(0), 1).await;
+    it.until_read(NodeId(0), 2).await;
+}
