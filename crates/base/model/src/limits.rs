@@ -116,8 +116,6 @@ pub const REBALANCE_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 pub const HANDOVER_TIMEOUT: Duration = Duration::from_secs(300);
 /// The time after its last request during which a consumer with an expired session can still commit.
 pub const LATE_COMMIT_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Maximum consumers per group that are remembered for late commits beyond [`SESSION_TIMEOUT_MAX`].
-pub const LATE_CONSUMERS_MAX: usize = 1_000;
 pub const GROUP_PROTOCOLS_PER_MEMBER_MAX: usize = 64;
 /// Maximum size of one member's subscription and protocols.
 pub const GROUP_MEMBER_BYTES_MAX: usize = 256 * KIB;
@@ -221,11 +219,7 @@ pub const CREDENTIAL_BYTES_MAX: usize = 16 * KIB;
 pub const PASSWORD_BYTES_MAX: usize = KIB;
 pub const TOKENS_PER_USER_MAX: usize = 128;
 pub const TOKEN_NAME_BYTES_MAX: usize = 64;
-/// Maximum size of a JSON Web Token, which leaves room for the rest of an HTTP request's head.
 pub const JWT_BYTES_MAX: usize = 15 * KIB;
-pub const ISSUERS_MAX: usize = 100;
-pub const KEYS_PER_ISSUER_MAX: usize = 32;
-pub const ROLES_PER_LOGIN_MAX: usize = 256;
 /// Maximum cached successful logins per node, and maximum tracked clients with failed logins.
 pub const LOGINS_REMEMBERED_MAX: usize = 65_536;
 pub const TLS_FILE_BYTES_MAX: usize = MIB;

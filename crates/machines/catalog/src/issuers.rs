@@ -5,7 +5,6 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use model::limits::ISSUERS_MAX;
 use sha2::{Digest as _, Sha256};
 
 use crate::codec::Writer;
@@ -16,6 +15,7 @@ pub const VERSION_OF_ISSUERS: u8 = 21;
 /// Begins the principal of a role, which is `role:ISSUER:ROLE`.
 pub const ROLE_PREFIX: &str = "role:";
 
+const ISSUERS_MAX: usize = 100;
 /// The size of an issuer's encoding. Its command, with a guard, must fit the Raft log.
 const ISSUER_BYTES_MAX: usize = 48 << 10;
 

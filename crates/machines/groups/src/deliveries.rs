@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use model::limits::{LATE_COMMIT_MAX, LATE_CONSUMERS_MAX, SESSION_TIMEOUT_MAX};
+use model::limits::{LATE_COMMIT_MAX, SESSION_TIMEOUT_MAX};
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
 use sorted::{Order as _, SortedMap};
 use wire::cursor::Cursor;
@@ -25,6 +25,9 @@ use self::pace::{Batch, Pace};
 pub use self::stall::PartitionStall;
 use crate::InstanceId;
 use crate::topics::partitions_of;
+
+/// Maximum consumers per group that are remembered for late commits beyond [`SESSION_TIMEOUT_MAX`].
+const LATE_CONSUMERS_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub struct DeliveryTracker {

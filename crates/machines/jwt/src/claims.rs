@@ -5,11 +5,11 @@ use std::time::Duration;
 use catalog::Issuer;
 use login::Subject;
 use model::Timestamp;
-use model::limits::ROLES_PER_LOGIN_MAX;
 use serde_json::Value;
 
 use crate::{JwtError, Object};
 
+const ROLES_PER_LOGIN_MAX: usize = 256;
 /// The time by which an issuer's clock may be ahead. The expiry has no such allowance.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 

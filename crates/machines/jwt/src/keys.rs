@@ -8,7 +8,6 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD_INDIFFERENT;
 use catalog::{IssuerKey, KeyMaterial};
 use der::Decode as _;
 use der::asn1::{ObjectIdentifier, UintRef};
-use model::limits::KEYS_PER_ISSUER_MAX;
 use rustls_pki_types::SubjectPublicKeyInfoDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde_json::Value;
@@ -19,6 +18,7 @@ use crate::{Object, provider, text_of};
 
 /// The size of a file or response with keys. Key sets are large if they include certificates.
 pub const KEYS_BYTES_MAX: usize = 256 << 10;
+const KEYS_PER_ISSUER_MAX: usize = 32;
 const KEY_ID_BYTES_MAX: usize = 256;
 const RSA_MODULUS_BYTES: RangeInclusive<usize> = 256..=1024;
 
