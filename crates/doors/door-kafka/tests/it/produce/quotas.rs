@@ -113,9 +113,10 @@ async fn a_response_names_the_pause_that_the_next_request_waits_for() {
         request("t", [(0, batch(&[&"x".repeat(50_000)]))]),
         Instant::now(),
     );
-    for (offset, seconds, pause) in [(0, 0, 4), (1, 4, 5)] {
+    for (offset, seconds, paused_until) in [(0, 0, 4), (1, 4, 9)] {
         let response = root.call(VERSION, &produce).await;
-        assert_eq!((response.throttle_time_ms + 100) / 1000, pause);
+        let pause = u128::try_from(response.throttle_time_ms).unwrap();
+        assert_eq!((began.elapsed().as_millis() + pause) / 1000, paused_until);
         assert_eq!(outcomes(response), [Ok(offset)]);
         root.call(3, &ApiVersionsRequest::default()).await;
         assert_eq!(began.elapsed().as_secs(), seconds);
