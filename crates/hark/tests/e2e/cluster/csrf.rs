@@ -270,7 +270,7 @@ fn query_parameter(name: &str, cursor: &str) -> String {
         "id" => "m",
         "state" => "failed",
         "lose_partitions" | "last" | "in_sync" => "true",
-        "principal" => "anonymous",
+        "principal" | "user" => "anonymous",
         "effect" => "allow",
         "operation" => "all",
         "resource" => "topic",
