@@ -102,8 +102,11 @@ impl Mqtt {
         created.map_err(|error| refusal(error.code(), error))
     }
 
+    /// Returns `None` also on an edge node that is confined to other topics, because the hubs would never answer its reads.
     pub(crate) fn companion(&self, topic: &TopicName) -> Option<Arc<Topic>> {
-        self.topics.by_name(&companion_of(topic)?)
+        let name = companion_of(topic)?;
+        self.access.check_confinement(&name).ok()?;
+        self.topics.by_name(&name)
     }
 
     /// Subscribes this node to a gossip topic and its companion for good, so that it has their messages when it is cut off.
