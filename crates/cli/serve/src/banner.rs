@@ -216,9 +216,9 @@ Hark {version}{name}
         }
     }
 
-    /// Explains how to add a user, if login is required.
+    /// Explains how to add a user, if login is required. An edge node cannot.
     fn advice(&self) -> String {
-        if self.login != "required" {
+        if self.login != "required" || self.peer.is_none() {
             return String::new();
         }
         let token = quoted(&self.data.join(ADMIN_TOKEN).to_string_lossy());
