@@ -2,6 +2,7 @@
 
 import signal
 import time
+from typing import Any
 
 import packets
 import processes
@@ -187,6 +188,32 @@ def an_edge_node_serves_its_devices_without_the_hub(scene: Scene) -> None:
     # The coordinator may have an earlier cursor.
     while (text := resumed.receive().text) != "from the hub":
         expect(text in texts, True, f"a repeat in {text!r}")
+
+
+@scenario(GROUP)
+def a_confined_edge_node_serves_its_claim_and_forgets_a_user_deleted_while_it_was_down(scene: Scene) -> None:
+    hub = scene.own_node(role="hub")
+    scene.connect().publish("elsewhere", "in the default topic", retain=True)
+    hub.hark("topic", "create", "shop", "--mode=gossip", "--mqtt-filter", scene.name("#"))
+    edge = scene.own_node("--edge", "--id=1", "--peers", hub.node.peer_address, role="edge")
+    hub.node.token = (hub.node.data / "admin.token").read_text().strip()
+    hub.hark("node", "confine", "1", "shop")
+    logins: dict[str, dict[str, Any]] = {}
+    for user in "ann", "bob":
+        hub.hark("user", "add", user, "--admin", "--no-password")
+        logins[user] = {"user": user, "password": hub.hark("token", "add", "device", "--for", user).strip()}
+    edge.node.token = (edge.node.data / "admin.token").read_text().strip()
+    until("the edge node knows both users", lambda: "device" in edge.hark("token", "list", "--for", "bob"))
+
+    device = scene.persistent("till", **logins["ann"])
+    device.publish(scene.name(), "kept", retain=True)
+    expect(device.subscribe(scene.name()).receive().text, "kept", "the retained message")
+    device.disconnect()
+
+    edge.kill()
+    hub.hark("user", "delete", "ann")
+    edge.restart()
+    eventually(lambda: scene.persistent("till", **logins["bob"]))
 
 
 def roles(cluster: Cluster) -> tuple[Node, list[Node]]:
