@@ -15,12 +15,13 @@ import groups
 import lists
 import outsiders
 import processes
+import tenants
 import topics
 from flood import Case, expect_between
 from node import MIB, QUICK_S, LightClient, Node, memory_limit
 from waiting import Failure, eventually
 
-CASES = lists.CASES | groups.CASES | topics.CASES | outsiders.CASES | devices.CASES
+CASES = lists.CASES | groups.CASES | topics.CASES | outsiders.CASES | devices.CASES | tenants.CASES
 
 
 def main() -> int:

@@ -21,6 +21,8 @@ class Connection:
         host, port = address.split(":")
         self.address = (host, int(port))
         self.receive_buffer_bytes = receive_buffer_bytes
+        # Sent with `get` and `post`.
+        self.headers: list[str] = []
         self._open()
 
     def __enter__(self) -> Self:
@@ -34,10 +36,10 @@ class Connection:
         self.socket.close()
 
     def get(self, path: str) -> Any:
-        return json.loads(self.http(http_request("GET", path)))
+        return json.loads(self.http(http_request("GET", path, b"", *self.headers)))
 
     def post(self, path: str, **fields: object) -> Any:
-        return json.loads(self.http(http_request("POST", path, json.dumps(fields).encode())) or "null")
+        return json.loads(self.http(http_request("POST", path, json.dumps(fields).encode(), *self.headers)) or "null")
 
     def http(self, request: bytes) -> bytes:
         """Returns the body of a successful response."""
@@ -47,28 +49,40 @@ class Connection:
             raise Refused(f"{status} {body.decode()}")
         return body
 
+    def open_stream(self, request: bytes) -> None:
+        """Reads only the status of a successful response."""
+        self.socket.sendall(request)
+        if (status := int(self._line().split()[1])) >= 300:
+            raise Refused(f"{status} {self._body().decode()}")
+
     def http_response(self) -> tuple[int, bytes]:
-        status, headers = int(self._line().split()[1]), {}
+        return int(self._line().split()[1]), self._body()
+
+    def _body(self) -> bytes:
+        headers = {}
         while line := self._line():
             name, _, value = line.lower().partition(b": ")
             headers[name] = value
         if headers.get(b"transfer-encoding") == b"chunked":
             chunks = []
             while size := int(self._line(), 16):
-                chunks.append(self._read(size + 2)[:-2])
+                chunks.append(self.read(size + 2)[:-2])
             self._line()
             body = b"".join(chunks)
         else:
-            body = self._read(int(headers.get(b"content-length", 0)))
+            body = self.read(int(headers.get(b"content-length", 0)))
         if headers.get(b"connection") == b"close":
             self.close()
             self._open()
-        return status, body
+        return body
 
     def kafka(self, request: bytes) -> bytes:
         """Returns the response without its correlation id."""
         self.socket.sendall(request)
-        return self._read(int.from_bytes(self._read(4)))[4:]
+        return self.kafka_response()
+
+    def kafka_response(self) -> bytes:
+        return self.read(int.from_bytes(self.read(4)))[4:]
 
     def _open(self) -> None:
         self.socket = socket.socket()
@@ -83,7 +97,7 @@ class Connection:
             raise ConnectionError("the node closed the connection")
         return line.rstrip()
 
-    def _read(self, size: int) -> bytes:
+    def read(self, size: int) -> bytes:
         if len(data := self.input.read(size)) < size:
             raise ConnectionError("the node closed the connection")
         return data
@@ -96,78 +110,85 @@ def http_request(method: str, path: str, body: bytes = b"", *headers: str) -> by
 
 def metadata_request() -> bytes:
     """Asks for all topics."""
-    return _kafka_request(3, 1, struct.pack(">i", -1))
+    return kafka_request(3, 1, struct.pack(">i", -1))
 
 
 def list_groups_request() -> bytes:
-    return _kafka_request(16, 0, b"")
+    return kafka_request(16, 0, b"")
 
 
 def offsets(topics: Iterable[str], partitions: int, offset: int) -> bytes:
     """Encodes the topics of an OffsetCommit."""
-    positions = _array([struct.pack(">iq", it, offset) + _string("") for it in range(partitions)])
-    return _array([_string(topic) + positions for topic in topics])
+    positions = array([struct.pack(">iq", it, offset) + string("") for it in range(partitions)])
+    return array([string(topic) + positions for topic in topics])
 
 
 def commit(connection: Connection, group: str, positions: bytes) -> None:
     """Commits the result of `offsets` from outside the group."""
-    head = _string(group) + struct.pack(">i", -1) + _string("") + struct.pack(">q", -1)
-    _check(connection.kafka(_kafka_request(8, 2, head + positions))[-2:])
+    head = string(group) + struct.pack(">i", -1) + string("") + struct.pack(">q", -1)
+    check_code(connection.kafka(kafka_request(8, 2, head + positions))[-2:])
 
 
 def delete_group(connection: Connection, group: str) -> None:
-    _check(connection.kafka(_kafka_request(42, 0, _array([_string(group)])))[-2:])
+    check_code(connection.kafka(kafka_request(42, 0, array([string(group)])))[-2:])
 
 
-def join(connection: Connection, group: str, topic: str, user_data: bytes) -> None:
-    protocols = _array([_string("range") + _bytes(b"\0\0" + _array([_string(topic)]) + _bytes(user_data))])
-    body = _string(group) + struct.pack(">ii", 600_000, 600_000) + _string("") + _string("consumer") + protocols
-    response = connection.kafka(_kafka_request(11, 1, body))
-    _check(response[:2])
+def join(connection: Connection, group: str, topic: str, user_data: bytes) -> bytes:
+    """Returns the encoded id of the member."""
+    protocols = array([string("range") + sized(b"\0\0" + array([string(topic)]) + sized(user_data))])
+    body = string(group) + struct.pack(">ii", 600_000, 600_000) + string("") + string("consumer") + protocols
+    response = connection.kafka(kafka_request(11, 1, body))
+    check_code(response[:2])
     # The only member is the leader, whose id follows the protocol's name. The node stores it with its assignment.
-    generation, leader = response[2:6], response[6 + len(_string("range")) :]
+    generation, leader = response[2:6], response[6 + len(string("range")) :]
     member = leader[: 2 + int.from_bytes(leader[:2])]
-    _check(connection.kafka(_kafka_request(14, 0, _string(group) + generation + member + _array([member + _bytes(b"")])))[:2])
+    check_code(connection.kafka(kafka_request(14, 0, string(group) + generation + member + array([member + sized(b"")])))[:2])
+    return member
 
 
 def new_producer(connection: Connection) -> int:
-    response = connection.kafka(_kafka_request(22, 0, struct.pack(">hi", -1, 60_000)))
-    _check(response[4:6])
+    response = connection.kafka(kafka_request(22, 0, struct.pack(">hi", -1, 60_000)))
+    check_code(response[4:6])
     return int.from_bytes(response[6:14])
 
 
 def produce(connection: Connection, topic: str, partitions: int, producer: int) -> None:
     """Writes the producer's first batch to each partition. Raises Refused if the last partition refuses it."""
-    batch = _bytes(first_batch(producer))
-    data = _array([_string(topic) + _array([it.to_bytes(4) + batch for it in range(partitions)])])
-    _check(connection.kafka(_kafka_request(0, 3, struct.pack(">hhi", -1, -1, 30_000) + data))[-22:-20])
+    batch = sized(first_batch(producer))
+    data = array([string(topic) + array([it.to_bytes(4) + batch for it in range(partitions)])])
+    check_code(connection.kafka(kafka_request(0, 3, struct.pack(">hhi", -1, -1, 30_000) + data))[-22:-20])
 
 
-def first_batch(producer: int) -> bytes:
-    """Returns a record batch with sequence 0, and one record with the value `x`."""
+def first_batch(producer: int, value: bytes = b"x", *, epoch: int = 0, transactional: bool = False) -> bytes:
+    """Returns a record batch with sequence 0, and one record."""
     now = int(time.time() * 1000)
-    checked = struct.pack(">hiqqqhii", 0, 0, now, now, producer, 0, 0, 1) + b"\x0e\0\0\0\x01\x02x\0"
+    record = b"\0\0\0\x01" + varint(2 * len(value)) + value + b"\0"
+    checked = struct.pack(">hiqqqhii", transactional << 4, 0, now, now, producer, epoch, 0, 1) + varint(2 * len(record)) + record
     return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, _crc32c(checked)) + checked
 
 
-def _check(error_code: bytes) -> None:
+def varint(number: int) -> bytes:
+    return bytes([number]) if number < 0x80 else bytes([number & 0x7F | 0x80]) + varint(number >> 7)
+
+
+def check_code(error_code: bytes) -> None:
     if code := int.from_bytes(error_code, signed=True):
         raise Refused(f"Kafka error {code}")
 
 
-def _kafka_request(key: int, version: int, body: bytes) -> bytes:
-    return _bytes(struct.pack(">hhi", key, version, 1) + _string("flood") + body)
+def kafka_request(key: int, version: int, body: bytes, client_id: str = "flood") -> bytes:
+    return sized(struct.pack(">hhi", key, version, 1) + string(client_id) + body)
 
 
-def _string(text: str) -> bytes:
+def string(text: str) -> bytes:
     return len(text).to_bytes(2) + text.encode()
 
 
-def _bytes(data: bytes) -> bytes:
+def sized(data: bytes) -> bytes:
     return len(data).to_bytes(4) + data
 
 
-def _array(items: list[bytes]) -> bytes:
+def array(items: list[bytes]) -> bytes:
     return len(items).to_bytes(4) + b"".join(items)
 
 

@@ -29,11 +29,11 @@ def sessions(node: Node) -> Check:
         return f"{number:07}".ljust(id_bytes, "x")
 
     def step(_: Connection, number: int) -> None:
-        with _connect(node, client_id(number), **PERSISTENT) as device:
+        with connect(node, client_id(number), **PERSISTENT) as device:
             # A session without a subscription would be ended to make room.
             reasons = device.try_subscribe({"kept": 1})
             device.disconnect()
-        _check(*reasons)
+        check_reasons(*reasons)
 
     accepted = flood(node, FACTOR * BUDGET_BYTES // id_bytes, step, refusal=QUOTA_EXCEEDED)
 
@@ -49,10 +49,10 @@ def stored_subscriptions(node: Node) -> Check:
     each = 500
 
     def step(_: Connection, number: int) -> None:
-        with _connect(node, f"s{number}", **PERSISTENT) as device:
+        with connect(node, f"s{number}", **PERSISTENT) as device:
             reasons = device.try_subscribe({long_name(device.id, it): 1 for it in range(each)})
             device.disconnect()
-        _check(*reasons)
+        check_reasons(*reasons)
 
     accepted = flood(node, FACTOR * BUDGET_BYTES // (512 * each), step, refusal=QUOTA_EXCEEDED, connections=8)
 
@@ -74,13 +74,13 @@ def connected_subscriptions(levels: int, node: Node) -> Check:
         return f"{client}-{number}" + "/x" * (levels - 1)
 
     with ExitStack() as stack:
-        devices = [stack.enter_context(_connect(node, f"c{it}")) for it in range(clients)]
+        devices = [stack.enter_context(connect(node, f"c{it}")) for it in range(clients)]
 
         def step(_: Connection, number: int) -> None:
-            _check(*devices[number].try_subscribe({name(number, it): 1 for it in range(each)}))
+            check_reasons(*devices[number].try_subscribe({name(number, it): 1 for it in range(each)}))
 
         first = flood(node, clients, step, refusal=QUOTA_EXCEEDED, connections=8)[0]
-        with _connect(node, "publisher") as publisher:
+        with connect(node, "publisher") as publisher:
             publisher.publish(name(first, 0), "still served")
         devices[first].expect_next("still served")
     return partial(_round_trip, node)
@@ -93,14 +93,14 @@ def retained_names(node: Node) -> Check:
         return f"{batch}/{number}/".ljust(name_bytes, "x")
 
     def step(_: Connection, batch: int) -> None:
-        with _connect(node, f"p{batch}") as device:
+        with connect(node, f"p{batch}") as device:
             device.send(*(packets.publish(V5, name(batch, it), "x", 1, it + 1, retain=True) for it in range(each)))
-            _check(*(device.take(Kind.PUBACK).reason for _ in range(each)))
+            check_reasons(*(device.take(Kind.PUBACK).reason for _ in range(each)))
 
     accepted = flood(node, FACTOR * BUDGET_BYTES // (name_bytes * each), step, refusal=QUOTA_EXCEEDED, connections=8)
 
     def check() -> None:
-        with _connect(node, "reader") as device:
+        with connect(node, "reader") as device:
             for batch in accepted[0], accepted[-1]:
                 device.subscribe(f"{batch}/#").expect_next(*"x" * each)
         expect_between(node.metric("hark_mqtt_retained_messages"), len(accepted) * each, BUDGET_BYTES // name_bytes, "names")
@@ -114,20 +114,20 @@ def stalled_subscribers(node: Node) -> Check:
     each = FACTOR * BUDGET_BYTES // (clients * len(payload))
 
     def step(_: Connection, number: int) -> None:
-        with _connect(node, f"p{number}") as device:
+        with connect(node, f"p{number}") as device:
             device.publish_all([(f"own/{number}", payload)] * each + [("all", payload[:1024])])
 
     with ExitStack() as stack:
         for number in range(clients):
-            device = stack.enter_context(_connect(node, f"s{number}", **PERSISTENT))
+            device = stack.enter_context(connect(node, f"s{number}", **PERSISTENT))
             device.stream.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-            _check(*device.try_subscribe({f"own/{number}": 1, "all": number % 2}))
+            check_reasons(*device.try_subscribe({f"own/{number}": 1, "all": number % 2}))
         flood(node, clients, step, connections=4)
         expect_between(node.metric("hark_mqtt_connections"), clients, clients + 4, "connections")
         _round_trip(node)
 
     def check() -> None:
-        with _connect(node, f"s{clients - 1}", **PERSISTENT) as device:
+        with connect(node, f"s{clients - 1}", **PERSISTENT) as device:
             names = [device.receive().name for _ in range(each + clients)]
         expect(names.count("all"), clients, "messages for all")
 
@@ -139,7 +139,7 @@ def connections(node: Node) -> Check:
     with ExitStack() as stack:
 
         def step(_: Connection, number: int) -> None:
-            stack.enter_context(_connect(node, f"c{number}")).subscribe(f"own/{number}")
+            stack.enter_context(connect(node, f"c{number}")).subscribe(f"own/{number}")
 
         accepted = flood(node, FACTOR * CONNECTIONS_MAX, step, refusal="MQTT reason 0x88$")
         expect_between(len(accepted), 0.9 * CONNECTIONS_MAX, CONNECTIONS_MAX, "connections")
@@ -147,28 +147,28 @@ def connections(node: Node) -> Check:
 
 
 @contextmanager
-def _connect(node: Node, client_id: str, **options: Any) -> Iterator[Device]:
+def connect(node: Node, client_id: str, **options: Any) -> Iterator[Device]:
     """Raises Refused for a reason in CONNACK."""
     with closing(Stream(node.address)) as stream:
         device = Device(stream, V5, client_id)
         device.send(packets.connect(V5, client_id, keep_alive=0, **options))
         device.connack = device.take(Kind.CONNACK)
-        _check(device.connack.reason)
+        check_reasons(device.connack.reason)
         yield device
 
 
-def _check(*reasons: int) -> None:
+def check_reasons(*reasons: int) -> None:
     if (reason := max(reasons, default=0)) >= 0x80:
         raise Refused(f"MQTT reason {reason:#x}")
 
 
 def _expect_session(node: Node, client_id: str) -> None:
-    with _connect(node, client_id, **PERSISTENT) as device:
+    with connect(node, client_id, **PERSISTENT) as device:
         expect(device.connack.session_present, True, "the session is present")
 
 
 def _round_trip(node: Node) -> None:
-    with _connect(node, "light") as device:
+    with connect(node, "light") as device:
         device.drain()
 
 

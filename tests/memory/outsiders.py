@@ -35,7 +35,9 @@ def provisional_topics(node: Node) -> Check:
         for name in "ab"
     ]
     node.companions = [processes.start(it, directory / "others") for it in commands]
-    eventually(lambda: expect(sum(it["role"] in ("voter", "controller") for it in node.get("/admin/nodes")["nodes"]), 3, "voters"))
+    eventually(
+        lambda: expect(sum(it["role"] in ("voter", "controller") for it in node.get("/admin/nodes")["nodes"]), 3, "voters")
+    )
     for other in node.companions:
         processes.kill(other)
     while node.is_ready():
@@ -48,7 +50,9 @@ def provisional_topics(node: Node) -> Check:
     expect(len(accepted), 1000, "provisional topics")
     node.companions = [processes.start(it, directory / "others") for it in commands]
     names = [long_name("new", it) for it in accepted]
-    return lambda: expect([it["name"] for it in node.get("/admin/topics?contains=new-")["topics"] if it["records"]], names, "topics")
+    return lambda: expect(
+        [it["name"] for it in node.get("/admin/topics?contains=new-")["topics"] if it["records"]], names, "topics"
+    )
 
 
 CASES: dict[str, Case] = {"failed-logins": failed_logins, "provisional-topics": provisional_topics}
