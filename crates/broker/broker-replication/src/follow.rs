@@ -19,7 +19,7 @@ use model::{LeaderEpoch, NodeId, Offset};
 use seglog::StoreError;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use wire::Batch;
 
 use self::extents::{listed, moved};
@@ -33,7 +33,7 @@ const WAIT: Duration = Duration::from_millis(150);
 /// A response that is this much overdue triggers a liveness check of the leader.
 const LATE: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-const EXTEND_RETRY_INTERVAL: Duration = Duration::from_millis(10);
+const QUICK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The retry interval while the local store rejects appends.
 const FULL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause between two large catch-up fetches.
@@ -108,7 +108,7 @@ impl Replication {
                 .await?
                 .is_none()
             {
-                sleep(EXTEND_RETRY_INTERVAL).await;
+                sleep(QUICK_RETRY_INTERVAL).await;
             }
             first += replicas.len();
         }
@@ -151,6 +151,10 @@ impl Replication {
             let Some(parts) = self.or_check_alive(leader, answer).await? else {
                 return Ok(());
             };
+            if parts.is_empty() {
+                // A leader that is stopping does not hold a fetch.
+                sleep_until(asked + QUICK_RETRY_INTERVAL).await;
+            }
             let replicas = &list.all();
             if lane == FetchLane::CatchUp {
                 self.pace_rebuild(replicas, &parts, &mut backlogs).await;
