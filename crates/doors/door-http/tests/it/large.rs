@@ -19,7 +19,7 @@ const MANY_HEADERS: &str = r#"{"topic":"t","message":1,"headers":{"h":["h","h","
 type Case = (&'static str, [&'static str; 3]);
 
 #[rustfmt::skip]
-const CASES: [Case; 70] = [
+const CASES: [Case; 78] = [
     ("POST /subscribe", [r#"{"topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"group":"g","consumer":"c","topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"consumer":"c","topic":"t","group":""#, "g", r#""}"#]),
@@ -90,6 +90,14 @@ const CASES: [Case; 70] = [
     ("PATCH /admin/users/{user}", [r#"{"password":""#, "p", r#""}"#]),
     ("POST /admin/users/{user}/tokens", [r#"{"expires_in_ms":1,"name":""#, "n", r#""}"#]),
     ("POST /admin/acls", [r#"{"principal":"p","resource":"cluster","operation":""#, "o", r#""}"#]),
+    ("POST /admin/issuers", [r#"{"name":"n","iss":"i","audiences":["a""#, r#","a""#, "]}"]),
+    ("POST /admin/issuers", [r#"{"name":"n","iss":"i","audiences":["a"],"keys":""#, "k", r#""}"#]),
+    ("POST /admin/issuers", [r#"{"name":"n","iss":"i","audiences":["a"],"keys":"{\"keys\":[{}"#, ",{}", r#"]}"}"#]),
+    ("POST /admin/nodes/0/confine", [r#"{"topics":["t""#, r#","t""#, "]}"]),
+    ("POST /admin/nodes/0/confine", [r#"{"topics":[""#, "t", r#""]}"#]),
+    ("POST /admin/quotas", [r#"{"user":""#, "u", r#""}"#]),
+    ("POST /admin/quotas", [r#"{"user":"u","remove":["groups""#, r#","groups""#, "]}"]),
+    ("POST /admin/quotas", [r#"{"user":"u","set":{""#, "q", r#"":1}}"#]),
     ("POST /admin/acls", [r#"{"principal":"p","operation":"all","resource":"topic","name":""#, "n", r#"*"}"#]),
 ];
 
@@ -122,6 +130,7 @@ async fn check_routes(node: &Node) {
         for (method, described) in methods.as_object().unwrap() {
             let body = &described["requestBody"]["content"]["application/json"];
             let path = path.replace("{topic}", "t").replace("{group}", "g");
+            let path = path.replace("{node}", "0");
             let route = format!("{} {path}", method.to_uppercase());
             let is_measured = CASES.iter().any(|(measured, _)| *measured == route);
             assert!(body.is_null() || is_measured, "{route}");
