@@ -145,36 +145,25 @@ async fn a_node_that_lags_accepts_a_batch_for_an_added_partition() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_new_formats_raise_the_version() {
+async fn a_change_of_a_topic_raises_the_version_only_to_that_of_its_format() {
     let (hub, nodes) = Hub::of(1).await;
-    let (broker, name, plain) = (&nodes[0].broker, topic("t"), TopicConfiguration::default());
-    broker
-        .define_topic(definition("t", plain.clone()), ChangeMode::Apply)
-        .await
-        .unwrap();
-    let update = async |configuration: TopicConfiguration| {
-        let edit = Box::new(move |_: &broker::ConfiguredTopic| Ok(configuration));
-        broker
-            .update_configuration(&name, edit, ChangeMode::Apply)
-            .await
-    };
-    let settings = TopicSettings {
-        retention_bytes: Some(broker::UNLIMITED),
-        ..TopicSettings::default()
-    };
-    update(TopicConfiguration {
-        settings,
-        ..plain.clone()
-    })
-    .await
-    .unwrap();
-    let properties = Properties::from([("a".to_owned(), "1".to_owned())]);
-    let further = TopicConfiguration {
-        properties,
+    let (broker, plain) = (&nodes[0].broker, TopicConfiguration::default());
+    let defined = broker.define_topic(definition("t", plain.clone()), ChangeMode::Apply);
+    defined.await.unwrap();
+    assert!(hub.catalog().version() <= 1);
+
+    let changed = TopicConfiguration {
+        settings: TopicSettings {
+            retention_bytes: Some(broker::UNLIMITED),
+            ..TopicSettings::default()
+        },
+        properties: Properties::from([("a".to_owned(), "1".to_owned())]),
         ..plain
     };
-    assert!(hub.catalog().version() <= 1);
-    update(further).await.unwrap();
+    let edit = Box::new(move |_: &broker::ConfiguredTopic| Ok(changed));
+    let name = topic("t");
+    let updated = broker.update_configuration(&name, edit, ChangeMode::Apply);
+    updated.await.unwrap();
     assert_eq!(hub.catalog().version(), 13);
 }
 
