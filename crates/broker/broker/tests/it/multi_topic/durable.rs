@@ -27,18 +27,26 @@ async fn create(broker: &Broker, name: &str, mode: Mode) {
     broker.create_topic(new).await.unwrap();
 }
 
-/// Publishes a message, and lets another group finish it. Returns true if the topic still has it after a while.
-async fn is_kept(broker: &Broker, name: &str) -> bool {
-    put(broker, name, "job").await;
-    let poll = GroupPollRequest {
-        group: "other".to_owned(),
-        auto_commit: true,
-        ..group_poll(&topic(name), name)
-    };
-    let finish = async || broker.poll_group(poll.clone()).await;
-    until(finish, |it| !it.polled.records.is_empty()).await;
+/// Publishes a message to each topic, and lets another group finish it. Returns the topics that still have it after a while.
+async fn kept<'a>(broker: &Broker, names: &[&'a str]) -> Vec<&'a str> {
+    for name in names {
+        put(broker, name, "job").await;
+        let poll = GroupPollRequest {
+            group: "other".to_owned(),
+            auto_commit: true,
+            ..group_poll(&topic(name), name)
+        };
+        let finish = async || broker.poll_group(poll.clone()).await;
+        until(finish, |it| !it.polled.records.is_empty()).await;
+    }
     sleep(PAUSE).await;
-    !broker.read_all(&topic(name)).await.is_empty()
+    let mut kept = Vec::new();
+    for name in names {
+        if !broker.read_all(&topic(name)).await.is_empty() {
+            kept.push(*name);
+        }
+    }
+    kept
 }
 
 /// Starts the group "g" with a member that then dies.
@@ -49,7 +57,6 @@ async fn start_group(client: &Client, topics: &str, by_poll: bool) {
         let joined = client.group_subscribe_topics(subscription("g", &[]), set(topics));
         joined.await.unwrap();
     }
-    sleep(PAUSE).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -60,11 +67,13 @@ async fn a_pattern_keeps_the_messages_of_a_later_topic() {
         for node in &nodes {
             start_group(&node.broker, "t.*,!t.excluded", by_poll).await;
         }
-        for name in ["t.new", "t.excluded", "unrelated"] {
+        sleep(PAUSE).await;
+        let names = ["t.new", "t.excluded", "unrelated"];
+        for name in names {
             create(broker, name, mode).await;
-            until_applied(&nodes).await;
-            assert_eq!(is_kept(broker, name).await, name == "t.new", "{name}");
         }
+        until_applied(&nodes).await;
+        assert_eq!(kept(broker, &names).await, ["t.new"]);
         let described = broker.group("g").await.unwrap();
         assert_eq!(Vec::from_iter(described.topics()), [topic("t.new")]);
         assert_eq!(described.lag(), Some(1));
@@ -87,11 +96,11 @@ async fn a_name_keeps_messages_until_its_topic_or_the_group_is_deleted() {
     broker.group_subscribe(subscribe).await.unwrap();
     sleep(PAUSE).await;
     create(broker, "new", Mode::Leader).await;
-    assert!(is_kept(broker, "old").await && is_kept(broker, "new").await);
+    assert_eq!(kept(broker, &["old", "new"]).await, ["old", "new"]);
 
     broker.delete_topic(&names[0]).await.unwrap();
     create(broker, "old", Mode::Leader).await;
-    assert!(!is_kept(broker, "old").await);
+    assert!(kept(broker, &["old"]).await.is_empty());
     broker.delete_group("g").await.unwrap();
     until(async || broker.read_all(&names[1]).await, Vec::is_empty).await;
 }
@@ -103,10 +112,12 @@ async fn a_pattern_keeps_nothing_that_its_user_may_not_read() {
         let broker = &node.broker;
         let rules = ["allow ann read group g", "allow ann read topic ann.*"];
         start_group(&ann(broker, broker, &rules).await, "*", by_poll).await;
-        for name in ["ann.jobs", "bob.jobs"] {
+        sleep(PAUSE).await;
+        let names = ["ann.jobs", "bob.jobs"];
+        for name in names {
             create(broker, name, Mode::Leader).await;
-            assert_eq!(is_kept(broker, name).await, name == "ann.jobs", "{name}");
         }
+        assert_eq!(kept(broker, &names).await, ["ann.jobs"]);
     }
 }
 
