@@ -85,6 +85,9 @@ impl Client {
     }
 
     fn patterns_in(&self, topics: &TopicSet) -> Result<Option<Patterns>, AccessDenied> {
+        let Some(set) = topics.only_patterns() else {
+            return Ok(None);
+        };
         let services = self.authorize_login()?;
         let reader = (!self.has_all_rights()?).then(|| {
             let rules = services.access.rules(&services.node.catalog());
@@ -96,7 +99,7 @@ impl Client {
                 }
             })
         });
-        Ok(topics.only_patterns().map(|set| Patterns { set, reader }))
+        Ok(Some(Patterns { set, reader }))
     }
 
     fn may_read(&self) -> impl Fn(&TopicName) -> bool + Sync {
