@@ -110,20 +110,22 @@ impl AccessControl {
         token: &str,
         client: IpAddr,
     ) -> Result<Principal, AccessError> {
-        let lacks_key = || matches!(self.verify_jwt(token), Err(JwtError::UnknownKey));
+        let lacks_key = |verified: &Result<_, _>| matches!(verified, Err(JwtError::UnknownKey));
         let catalog = self.node.catalog();
-        let issuer = Jwt::parse(token).and_then(|jwt| issuer_of(&jwt, &catalog));
-        if let Ok(issuer) = issuer
-            && lacks_key()
+        let mut verified = self.verify_jwt(token);
+        if lacks_key(&verified)
+            && let Ok(issuer) = Jwt::parse(token).and_then(|jwt| issuer_of(&jwt, &catalog))
         {
-            self.refresh_keys(issuer, &|| !lacks_key()).await;
+            let has_key = || !lacks_key(&self.verify_jwt(token));
+            self.refresh_keys(issuer, &has_key).await;
+            verified = self.verify_jwt(token);
             // The token may be valid, and clients take a refusal as final.
-            if self.fetches.error_of(issuer).is_some() && lacks_key() {
+            if self.fetches.error_of(issuer).is_some() && lacks_key(&verified) {
                 self.node.counts.logins_failed.add(1);
                 return Err(AccessError::Unavailable(Outage::IssuerUnreachable));
             }
         }
-        self.verify_jwt(token).map_err(|error| {
+        verified.map_err(|error| {
             // Repeats are recognised by their reason, so that ever new tokens cannot flood the log.
             let why = error.message();
             let attempt = LoginAttempt {
