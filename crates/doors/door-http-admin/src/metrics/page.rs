@@ -64,12 +64,12 @@ impl Page {
         let Some(reader) = &self.reader else {
             return false;
         };
-        let name = value.to_string();
         match label {
-            "topic" => name
-                .parse()
-                .is_ok_and(|it| reader.is_hidden(Resource::Topic(&it))),
-            "group" | "queue" => reader.is_hidden(Resource::Group(&name)),
+            "topic" => {
+                let topic = value.to_string().parse();
+                topic.is_ok_and(|it| reader.is_hidden(Resource::Topic(&it)))
+            }
+            "group" | "queue" => reader.is_hidden(Resource::Group(&value.to_string())),
             _ => false,
         }
     }
