@@ -1,7 +1,7 @@
 //! Validates the settings of an issuer.
 
 use catalog::{IssuerSettings, KeySource};
-use login::{ValidationError, check_issuer_name, check_no_credential};
+use login::{ValidationError, check_issuer_name, check_length, check_no_credential};
 
 const TEXT_BYTES_MAX: usize = 1024;
 const AUDIENCES_MAX: usize = 16;
@@ -29,9 +29,6 @@ pub fn check_settings(name: &str, settings: &IssuerSettings) -> Result<(), Valid
 }
 
 fn check_text(what: &str, text: &str) -> Result<(), ValidationError> {
-    if (1..=TEXT_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control) {
-        return check_no_credential(text);
-    }
-    let why = format!("{what} has 1 to {TEXT_BYTES_MAX} bytes, without control characters");
-    Err(ValidationError(why))
+    check_length(what, text, TEXT_BYTES_MAX)?;
+    check_no_credential(text)
 }

@@ -25,8 +25,9 @@ pub use advice::rule_warnings;
 pub use catalog::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource as Pattern};
 pub use decision::{Denial, Names, Target, UserRights, has_mqtt_names};
 pub use names::{
-    ValidationError, applies_to, check_no_credential, check_password, check_rule, check_token_name,
-    check_user_name, operation_name, operations_on, parse_operation, parse_pattern, pattern_parts,
+    ValidationError, applies_to, check_length, check_no_credential, check_password, check_rule,
+    check_token_name, check_user_name, operation_name, operations_on, parse_operation,
+    parse_pattern, pattern_parts,
 };
 pub use order::change_order;
 pub use proof::{LoginProof, Secret, is_jwt};

@@ -195,7 +195,8 @@ fn check_topics(pattern: &str) -> Result<(), ValidationError> {
     example.parse::<TopicName>().map(drop).map_err(invalid)
 }
 
-pub(crate) fn check_length(what: &str, text: &str, max: usize) -> Result<(), ValidationError> {
+/// Checks that a text is one line of 1 to `max` bytes. The error calls it `what`.
+pub fn check_length(what: &str, text: &str, max: usize) -> Result<(), ValidationError> {
     if (1..=max).contains(&text.len()) && !text.chars().any(char::is_control) {
         return Ok(());
     }
