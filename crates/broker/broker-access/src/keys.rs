@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use broker_api::LoginOptions;
-use broker_api::error::AccessDenied;
+use broker_api::error::{AccessDenied, PermissionError};
+use broker_partitions::node::tenants::TENANT_HEADER;
 use catalog::Catalog;
 use login::{Names, Operation, Resource, Target, UserRights, has_mqtt_names};
-use model::TopicName;
-use wire::mqtt::name_of;
+use model::{Record, TopicName};
+use wire::mqtt::{RETAINED_SUFFIX, name_of};
 
 use super::{AccessControl, Principal};
 
@@ -40,6 +41,22 @@ impl AccessControl {
 }
 
 impl KeyRights {
+    pub fn check_write(&self, record: &Record) -> Result<(), AccessDenied> {
+        if record.headers.iter().any(|it| it.name == TENANT_HEADER) {
+            self.check_user_header()?;
+        }
+        let key = record.key.as_deref();
+        key.map_or(Ok(()), |key| self.check_key(Operation::Write, key))
+    }
+
+    /// Checks a right on records with any key and headers.
+    pub fn check_all(&self, operation: Operation) -> Result<(), AccessDenied> {
+        if operation == Operation::Write {
+            self.check_user_header()?;
+        }
+        self.check(operation, Names::All)
+    }
+
     /// A key that is no valid name reaches no subscriber, so any writer of the topic may use it.
     pub fn check_key(&self, operation: Operation, key: &[u8]) -> Result<(), AccessDenied> {
         let names = match name_of(key) {
@@ -50,7 +67,15 @@ impl KeyRights {
         self.check(operation, names)
     }
 
-    pub fn check(&self, operation: Operation, names: Names<'_>) -> Result<(), AccessDenied> {
+    /// In a companion, the header charges a name to another user's quota.
+    fn check_user_header(&self) -> Result<(), PermissionError> {
+        match self.topic.as_str().ends_with(RETAINED_SUFFIX) {
+            true => Err(PermissionError::UserHeader),
+            false => Ok(()),
+        }
+    }
+
+    fn check(&self, operation: Operation, names: Names<'_>) -> Result<(), AccessDenied> {
         let target = Target::Records(&self.catalog, &self.topic, names);
         let (user, topic) = (self.rights.user(), Resource::Topic(&self.topic));
         let decided = self.rights.decide(operation, target);

@@ -199,15 +199,15 @@ pub fn check_records(batch: &Batch) -> Result<FailedCopies, PublishError> {
     fault.map_or(Ok(copies), |error| Err(undecodable(error.to_string())))
 }
 
-/// Checks each key of a batch. Costs as much as decompressing it.
-pub fn try_keys(
+/// Checks each record of a batch. Costs as much as decompressing it.
+pub fn try_records(
     batch: &Batch,
-    check: &dyn Fn(&[u8]) -> Result<(), PublishError>,
+    check: &dyn Fn(&model::Record) -> Result<(), PublishError>,
 ) -> Result<(), PublishError> {
     let undecodable = |why: String| PublishError::Undecodable { why };
     for record in compress::records(batch).map_err(|error| undecodable(error.to_string()))? {
         let (_, record) = record.map_err(|error| undecodable(error.to_string()))?;
-        record.key.as_deref().map_or(Ok(()), check)?;
+        check(&record)?;
     }
     Ok(())
 }

@@ -91,6 +91,10 @@ pub enum PermissionError {
     )]
     TooManyFailedCopies,
     #[error(
+        "only an administrator may write the header hark-user to a .retained topic, or let a queue copy messages there"
+    )]
+    UserHeader,
+    #[error(
         "a token cannot set the password of its own user; log in with the password, or ask another administrator"
     )]
     PasswordByToken,

@@ -12,7 +12,7 @@ use sorted::SortedMap;
 use tokio::task::futures::TaskLocalFuture;
 
 /// Names the tenant of a record of state. Release 0.3.0 ignores it.
-const TENANT_HEADER: &[u8] = b"hark-user";
+pub const TENANT_HEADER: &[u8] = b"hark-user";
 /// The number of tenants below which unused ones are kept. They remember how much of their rates they have used.
 const KEPT_MIN: usize = 1024;
 

@@ -1,8 +1,7 @@
 //! Applies the rules for MQTT names to the keys of the records that other doors publish.
 
 use broker_api::error::{AccessDenied, PublishError};
-use broker_publish::check::try_keys;
-use login::Names;
+use broker_publish::check::try_records;
 use model::{Record, TopicName};
 use wire::{Batch, Compression};
 
@@ -19,8 +18,7 @@ impl Client {
         let Some(rights) = self.key_rights(topic)? else {
             return Ok(());
         };
-        let mut keys = records.into_iter().filter_map(|it| it.key.as_deref());
-        keys.try_for_each(|key| rights.check_key(Write, key))
+        (records.into_iter()).try_for_each(|it| rights.check_write(it))
     }
 
     /// Decodes the batch only if its keys are MQTT names, and rules apply to the caller.
@@ -34,7 +32,7 @@ impl Client {
         };
         let is_compressed = batch.header().compression != Compression::None;
         let batch = batch.clone();
-        let check = move || try_keys(&batch, &|key| Ok(rights.check_key(Write, key)?));
+        let check = move || try_records(&batch, &|it| Ok(rights.check_write(it)?));
         if !is_compressed {
             return check();
         }
@@ -51,6 +49,6 @@ impl Client {
     ) -> Result<(), AccessDenied> {
         self.check(operation, Topic(topic))?;
         let rights = self.key_rights(topic)?;
-        rights.map_or(Ok(()), |it| it.check(operation, Names::All))
+        rights.map_or(Ok(()), |it| it.check_all(operation))
     }
 }
