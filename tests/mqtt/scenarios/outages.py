@@ -209,11 +209,16 @@ def a_confined_edge_node_serves_its_claim_and_forgets_a_user_deleted_while_it_wa
     device.publish(scene.name(), "kept", retain=True)
     expect(device.subscribe(scene.name()).receive().text, "kept", "the retained message")
     device.disconnect()
+    status = scene.name("status")
+    for user, login in logins.items():
+        scene.connect(will=Will(status, user), **login)
 
     edge.kill()
     hub.hark("user", "delete", "ann")
     edge.restart()
     eventually(lambda: scene.persistent("till", **logins["bob"]))
+    until("the hub has a will", lambda: bool(stored(hub, "shop", status)))
+    expect({it for _, it in stored(edge, "shop", status)}, {"bob"}, "the wills")
 
 
 def roles(cluster: Cluster) -> tuple[Node, list[Node]]:

@@ -20,7 +20,7 @@ use crate::route::RETRY_INTERVAL;
 use crate::store::Publisher;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The time for which a restarted node waits for its cluster, to learn which of its clients moved while it was down.
+/// The time for which a restarted node waits for its cluster, to learn which clients moved and which rights changed while it was down.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Mqtt {
@@ -33,15 +33,19 @@ impl Mqtt {
     ) {
         let rejoined_by = Instant::now() + REJOIN_TIMEOUT;
         let is_local = coordinator.index() == LOCAL_PARTITION;
-        while is_local
-            && due.connection.owner != self.owner()
-            && !self.node.cluster.has_majority()
+        let is_inherited = due.connection.owner != self.owner();
+        // A catalog that lists this boot has every change from before it.
+        let is_outdated = || is_inherited && self.node.registration.check_boot().is_err();
+        while (is_outdated() || is_inherited && is_local && !self.node.cluster.has_majority())
             && Instant::now() < rejoined_by
         {
             sleep(RETRY_INTERVAL).await;
         }
         loop {
             let attempt = attempts.acquire().await;
+            if is_outdated() {
+                Box::pin(self.access.refresh_catalog()).await;
+            }
             let header = coordinator.header_of(&due.client);
             let Some(header) =
                 header.filter(|it| it.connection == due.connection && it.will.is_some())
