@@ -21,6 +21,7 @@ use crate::fault::{BUSY, Fault, KEEP_ALIVE_TIMEOUT, SHUTTING_DOWN, TAKEN_OVER};
 use crate::handshake;
 use crate::input::{Input, ReadError};
 use crate::output::Output;
+use crate::throttling::Throttling;
 
 /// The number of buffers that a connection writes before it lets other tasks run.
 const WRITES_PER_TURN: usize = 16;
@@ -59,6 +60,7 @@ struct Sending<'a> {
     output: Output,
     limits: ClientLimits,
     unanswered_pings: usize,
+    throttling: Throttling<'a>,
     /// False once a write has failed, or a refusal has gone unanswered.
     may_send: bool,
 }
@@ -73,7 +75,7 @@ enum End {
 pub(crate) async fn serve<'a>(
     door: &'a Door,
     stream: &'a mut dyn Transport,
-    connection: &Connection,
+    connection: &'a Connection,
     forwarded_for: &[Vec<u8>],
 ) {
     connection.activity.set_protocol("mqtt");
@@ -104,6 +106,7 @@ pub(crate) async fn serve<'a>(
             output,
             limits: it.limits,
             unanswered_pings: 0,
+            throttling: Throttling::new(&connection.activity),
             may_send: true,
         };
         (receiving, sending, it.keep_alive)
@@ -166,7 +169,10 @@ async fn run(
             end = pump => if let Some(end) = end { return end },
             () = &mut closing => return End::Fault(Fault::new(SHUTTING_DOWN, LimitError::Closing)),
             read = receiving.input.fill(door, &mut receiving.stream), if may_read => match read {
-                Ok(()) => heard = Instant::now(),
+                Ok(()) => {
+                    heard = Instant::now();
+                    sending.unanswered_pings += usize::from(sending.throttling.needs_pong(heard, keep_alive));
+                }
                 Err(ReadError::Gone) => return End::Lost,
                 Err(ReadError::Fault(fault)) => return End::Fault(fault),
             },
@@ -244,6 +250,7 @@ impl Sending<'_> {
 
     /// Drives the session and writes its packets, until either must wait.
     fn pump(&mut self, cx: &mut Context<'_>) -> Result<(), End> {
+        self.output.step = self.throttling.output_step();
         for _ in 0..WRITES_PER_TURN {
             self.session.drive(cx).map_err(|it| End::Fault(it.into()))?;
             if !self.may_send {

@@ -15,6 +15,7 @@ mod handshake;
 mod input;
 mod output;
 mod service;
+mod throttling;
 
 #[doc(hidden)]
 pub use decode::decode_stream;

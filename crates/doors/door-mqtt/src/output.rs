@@ -20,13 +20,16 @@ pub(crate) struct Output {
     pub(crate) buffer: BytesMut,
     /// The message whose payload follows the buffer, and the bytes of it that are written.
     payload: Option<(Arc<SharedMessage>, usize)>,
+    /// A lower limit than [`BUFFER_BYTES`], for a client with a rate.
+    pub(crate) step: Option<usize>,
     needs_flush: bool,
     blocked_since: Option<Instant>,
 }
 
 impl Output {
     pub(crate) fn has_room(&self) -> bool {
-        self.payload.is_none() && self.buffer.len() < BUFFER_BYTES
+        let max = self.step.map_or(BUFFER_BYTES, |it| it.min(BUFFER_BYTES));
+        self.payload.is_none() && self.buffer.len() < max
     }
 
     /// Returns the time since which the bytes have been waiting for the client.

@@ -46,9 +46,7 @@ impl Pacer {
             self.tenant = activity.tenant();
         }
         match self.tenant.limit(self.rate) {
-            Some(limit) if !activity.is_paced_by_service() => {
-                self.poll_limited(cx, activity, limit).map(Some)
-            }
+            Some(_) if !activity.is_paced_by_service() => self.poll_limited(cx, activity),
             _ => Poll::Ready(None),
         }
     }
@@ -65,19 +63,22 @@ impl Pacer {
         }
     }
 
-    fn poll_limited(
-        &mut self,
-        cx: &mut Context<'_>,
-        activity: &Activity,
-        limit: u64,
-    ) -> Poll<usize> {
+    fn poll_limited(&mut self, cx: &mut Context<'_>, activity: &Activity) -> Poll<Option<usize>> {
         if self.pause.is_running() && self.pause.poll(cx).is_pending() {
             return Poll::Pending;
         }
         self.pause.stop();
-        let is_crowded = self.tenant.delay(self.rate, activity.now()) >= PAUSE_MAX;
-        let step = usize::try_from(limit / STEPS_PER_SECOND).unwrap_or(usize::MAX);
-        Poll::Ready(if is_crowded {
+        Poll::Ready(activity.step(&self.tenant, self.rate))
+    }
+}
+
+impl Activity {
+    /// Returns the bytes that the connection transfers between two pauses, or `None` if the tenant has no such rate.
+    #[inline]
+    pub fn step(&self, tenant: &Tenant, rate: Quota) -> Option<usize> {
+        let step = usize::try_from(tenant.limit(rate)? / STEPS_PER_SECOND).unwrap_or(usize::MAX);
+        let is_crowded = tenant.delay(rate, self.now()) >= PAUSE_MAX;
+        Some(if is_crowded {
             STEP_BYTES_MIN
         } else {
             step.max(STEP_BYTES_MIN)

@@ -102,7 +102,35 @@ impl Device {
             properties: None,
         };
         self.send(publish.into()).await;
-        self.receive().await == Some(Packet::PublishAck { packet_id })
+        let mut answer = self.receive().await;
+        while answer == Some(Packet::PingResponse) {
+            answer = self.receive().await;
+        }
+        answer == Some(Packet::PublishAck { packet_id })
+    }
+
+    /// Sends 100 kB in small messages with QoS 0.
+    async fn flood(&mut self, name: &str) {
+        for _ in 0..500 {
+            let publish = Publish {
+                dup: false,
+                retain: false,
+                qos: QoS::AtMostOnce,
+                topic: name.into(),
+                packet_id: None,
+                payload: vec![0; 200].into(),
+                properties: None,
+            };
+            self.send(publish.into()).await;
+        }
+    }
+
+    /// Sends a ping, and returns the time until the next PINGRESP.
+    async fn ping(&mut self) -> Duration {
+        let began = Instant::now();
+        self.send(Packet::PingRequest).await;
+        while self.receive().await.unwrap() != Packet::PingResponse {}
+        began.elapsed()
     }
 }
 
@@ -206,6 +234,29 @@ async fn rates_slow_a_client_down_and_drop_nothing() {
         matches!(reader.receive().await, Some(Packet::Publish(it)) if it.payload == vec![7; 510_000])
     );
     assert!((1400..1700).contains(&began.elapsed().as_millis()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_beyond_a_rate_gets_its_pings_answered_within_the_keep_alive_time() {
+    const KEEP_ALIVE: Duration = Duration::from_secs(2);
+    let server = Server::start(options()).await;
+    let ann = server.user("ann", &[(Quota::BytesInPerSecond, 4096)]).await;
+    let bob = server
+        .user("bob", &[(Quota::BytesOutPerSecond, 2048)])
+        .await;
+    let mut publisher = ann.connect("ann", true).await.unwrap();
+    publisher.flood("a").await;
+    for _ in 0..10 {
+        assert!(publisher.ping().await < KEEP_ALIVE);
+    }
+
+    let mut subscriber = bob.connect("bob", true).await.unwrap();
+    assert!(subscriber.subscribe("b").await);
+    bob.connect("source", true).await.unwrap().flood("b").await;
+    for _ in 0..10 {
+        sleep(Duration::from_millis(100)).await;
+        assert!(subscriber.ping().await < KEEP_ALIVE);
+    }
 }
 
 #[tokio::test(start_paused = true)]

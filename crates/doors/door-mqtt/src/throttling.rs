@@ -1,0 +1,55 @@
+//! Keeps a client that a rate slows down from giving up on its pings.
+//!
+//! Its PINGREQ waits behind its own publishes, mostly on its own machine, where no read can reach it. So it gets a PINGRESP that
+//! the node has not been asked for yet. The specification does not forbid that.
+
+use std::time::Duration;
+
+use listener::{Activity, PAUSE_MAX};
+use quota::{Quota, Tenant};
+use tokio::time::Instant;
+
+#[derive(Debug)]
+pub(crate) struct Throttling<'a> {
+    activity: &'a Activity,
+    tenant: Tenant,
+    reads: Option<ThrottledReads>,
+}
+
+/// A series of reads beyond the rate.
+#[derive(Debug, Clone, Copy)]
+struct ThrottledReads {
+    next_pong: Instant,
+    last: Instant,
+}
+
+impl<'a> Throttling<'a> {
+    pub(crate) fn new(activity: &'a Activity) -> Self {
+        Self {
+            activity,
+            tenant: activity.tenant(),
+            reads: None,
+        }
+    }
+
+    /// Returns the bytes of messages that may wait ahead of a PINGRESP, if a rate limits them.
+    pub(crate) fn output_step(&self) -> Option<usize> {
+        self.activity.step(&self.tenant, Quota::BytesOutPerSecond)
+    }
+
+    /// Notes a read. Returns true whenever the client has been slowed down for another half of its keep-alive time.
+    pub(crate) fn needs_pong(&mut self, now: Instant, keep_alive: Duration) -> bool {
+        let delay = self.activity.delay(&self.tenant, Quota::BytesInPerSecond);
+        if delay.is_zero() || keep_alive.is_zero() {
+            return false;
+        }
+        let series = self.reads.filter(|it| now - it.last <= 2 * PAUSE_MAX);
+        let is_due = series.is_some_and(|it| it.next_pong <= now);
+        let waiting = series.filter(|_| !is_due);
+        self.reads = Some(ThrottledReads {
+            next_pong: waiting.map_or(now + keep_alive / 2, |it| it.next_pong),
+            last: now,
+        });
+        is_due
+    }
+}
