@@ -94,4 +94,6 @@ pub trait ClientConnections: Send + Sync + std::fmt::Debug {
     fn count(&self) -> u64;
     /// Returns up to `max` connections, those with the most bytes first.
     fn busiest(&self, max: usize) -> Vec<ClientConnection>;
+    /// Closes the connections of deleted users, once their requests have ended.
+    fn close_users(&self, users: &sorted::SortedSet<String>);
 }

@@ -25,6 +25,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch}
 use super::Progress;
 use super::duplicate_names::DuplicateNames;
 use super::handover::Ledgers;
+use super::holders::with_holders;
 use super::log::{Log, PendingBatch, encode};
 use super::queues::QueueTable;
 use super::slot::ConsumerSlots;
@@ -268,6 +269,8 @@ impl Coordinator {
         let tenant = machine.coordinator.set_sender(&request, current_tenant());
         let room = machine.usage.room(&tenant);
         machine.coordinator.set_room(room);
+        let user = machine.usage.node.holders.current();
+        machine.coordinator.set_user(user);
         machine.last_token += 1;
         let token = CallId(machine.last_token);
         let pending = PendingRequest {
@@ -324,7 +327,12 @@ impl Coordinator {
 
 impl Machine {
     pub(super) fn encode(&self, record: &StateRecord) -> Record {
-        with_tenant(encode(record), &self.coordinator.tenant_of(record.group()))
+        let (groups, group) = (&self.coordinator, record.group());
+        let members = record.members().into_iter();
+        with_holders(
+            with_tenant(encode(record), &groups.tenant_of(group)),
+            members.map(|it| groups.user_of(group, it)),
+        )
     }
 }
 

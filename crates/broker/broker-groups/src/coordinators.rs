@@ -31,8 +31,14 @@ impl CoordinatedService<Coordinator> for Groups {
         Box::pin(async move {
             let loaders = Loaders::at(self.node.clock.wall());
             let replayed = log.replay(
-                (loaders, Arc::clone(&self.node.tenants)),
-                |(it, tenants), _, record| it.apply(&record, tenants.of_record(&record)),
+                (
+                    loaders,
+                    Arc::clone(&self.node.tenants),
+                    Arc::clone(&self.queues.usage),
+                ),
+                |(it, tenants, usage), _, record| {
+                    it.apply(&record, tenants.of_record(&record), &usage.holders)
+                },
             );
             let (replayed, index) = (replayed.await?, log.index());
             // Hold the lock so that no topic is created or deleted before the coordinator can be notified of it.
@@ -164,6 +170,9 @@ impl Groups {
         let mut coordinator = records.start_keeping(now, options, seed, topics, is_deleted);
         for (group, tenant) in &loaders.tenants {
             coordinator.adopt(group, tenant);
+        }
+        for ((group, member), user) in loaders.users {
+            coordinator.restore_user(&group, member, user);
         }
         coordinator.set_waiting_topics(self.waiting_topics());
         let log = Arc::new(log);

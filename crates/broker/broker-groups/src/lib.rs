@@ -23,6 +23,7 @@ mod error;
 mod extents;
 mod fallback;
 mod handover;
+mod holders;
 mod index;
 mod lag;
 mod list;

@@ -3,18 +3,20 @@
 //! A log that has grown too large is rewritten: the whole live state is appended, and all earlier records are
 //! deleted. A crash between the two steps leaves only harmless duplicates.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker_api::error::PublishError;
 use broker_coordinator::{LogGrowth, PendingAppend, StateLog, batches};
 use broker_partitions::replica::Replica;
-use groups::{CoordinatorLoader, GroupName, StateRecord};
+use groups::{CoordinatorLoader, GroupName, MemberId, StateRecord};
 use model::{Instant, Offset, Record, Timestamp};
 use quota::Tenant;
 use sorted::SortedMap;
 use tokio::sync::Notify;
 
 use super::clock::CoordinatorClock;
+use super::holders::HolderNames;
 use super::queues::{QueueLoaders, is_queue_record};
 
 /// The groups and the queues of a log that is being replayed.
@@ -24,6 +26,8 @@ pub(super) struct Loaders {
     pub(super) queues: QueueLoaders,
     /// The tenant that the last record of each group names.
     pub(super) tenants: SortedMap<GroupName, Tenant>,
+    /// The users of members, including departed ones.
+    pub(super) users: SortedMap<(GroupName, MemberId), Arc<str>>,
     now: Timestamp,
 }
 
@@ -35,11 +39,21 @@ impl Loaders {
         }
     }
 
-    pub(super) fn apply(&mut self, record: &Record, tenant: Tenant) -> Result<(), String> {
+    pub(super) fn apply(
+        &mut self,
+        record: &Record,
+        tenant: Tenant,
+        names: &HolderNames,
+    ) -> Result<(), String> {
+        let users = names.of_record(record);
         if is_queue_record(record) {
-            return self.queues.apply(record, tenant, self.now);
+            return self.queues.apply(record, tenant, users, self.now);
         }
         let record = decode(record)?;
+        for (user, member) in users.zip(record.members()) {
+            let key = (record.group().clone(), member.clone());
+            self.users.extend(user.map(|it| (key, it)));
+        }
         match tenant.name() {
             Some(_) => self.tenants.insert(record.group().clone(), tenant),
             None => self.tenants.remove(record.group()),

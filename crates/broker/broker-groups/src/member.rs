@@ -141,9 +141,7 @@ impl Coordinator {
             }],
         });
         // Retire the slot first, so that a concurrent request joins as a new member.
-        slot.leave();
-        self.with_deliveries(slot, |it, _| it.leave(&slot.consumer));
-        self.slots.remove(slot);
+        self.retire(slot);
         let answer = self.call(leave).await.ok_or_else(stopping)?;
         slot.changed.notify_waiters();
         match answer {
@@ -154,6 +152,13 @@ impl Coordinator {
             Ok(_) => Ok(()),
             Err(error) => Err(slot.refused(&error)),
         }
+    }
+
+    /// Forgets a leaving consumer, and the records that it holds.
+    pub(super) fn retire(&self, slot: &ConsumerSlot) {
+        slot.leave();
+        self.with_deliveries(slot, |it, _| it.leave(&slot.consumer));
+        self.slots.remove(slot);
     }
 
     /// Joins the group if necessary. Returns `None` if the rebalance outlasts the deadline; the join then continues in

@@ -50,7 +50,7 @@ use model::TopicId;
 use parking_lot::{Mutex, RwLock};
 use queue::{Input, Queue, Request};
 use quota::Tenant;
-use sorted::SortedMap;
+use sorted::{SortedMap, SortedSet};
 use tasks::join_all;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
@@ -167,6 +167,15 @@ impl QueueTable {
     pub(super) fn on_topic_deleted(&self, topic: TopicId) {
         for host in self.all() {
             host.feed(Input::TopicDeleted(topic));
+        }
+    }
+
+    pub(super) fn release_users(&self, users: &Arc<SortedSet<String>>) {
+        for host in self.all() {
+            host.update(|state| {
+                state.members.remove_users(users);
+                host.handle(state, Input::UsersDeleted(Arc::clone(users)));
+            });
         }
     }
 

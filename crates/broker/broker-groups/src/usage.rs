@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use quota::{Budget, BudgetUsage, Quota, Tenant};
 
 use crate::Groups;
+use crate::holders::HolderNames;
 
 #[derive(Debug, Default)]
 pub(crate) struct NodeUsage {
@@ -18,6 +19,7 @@ pub(crate) struct NodeUsage {
     pub(crate) queues: AtomicUsize,
     /// Held from the check of a count to the creation of a group or queue. Taken after the lock of a state machine.
     pub(crate) creation: Mutex<()>,
+    pub(crate) holders: HolderNames,
 }
 
 /// One coordinator's part of the totals. Released when dropped.

@@ -1,51 +1,80 @@
-//! Frees the transactions and MQTT sessions of deleted users.
+//! Frees the connections, transactions, group members, leases and MQTT sessions of deleted users.
 //!
-//! Every node compares the users that hold something there with the catalog. So it also notices a deletion that it has missed,
-//! or whose objects it has taken over from another coordinator.
+//! Every node does so for what it holds or coordinates. It acts as soon as it sees a deletion, before a new user can get the same
+//! name. It also compares its holders with the catalog regularly, for a deletion that it has missed, or whose objects it has
+//! taken over from another coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::ANONYMOUS;
-use quota::Quota::{Sessions, TransactionalIds};
+use catalog::{ANONYMOUS, Catalog};
+use quota::Quota::{Connections, Sessions, TransactionalIds};
 use sorted::SortedSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::services::Services;
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// A script that adds many users must not cause a pass for each.
-const INTERVAL_MIN: Duration = Duration::from_millis(500);
 
 impl Services {
     pub(crate) async fn release_deleted_users(self: Arc<Self>) {
+        tokio::join!(biased; self.follow_deletions(), self.check_holders());
+    }
+
+    async fn follow_deletions(&self) {
+        let size = |it: &Catalog| it.user_count() + it.issuers().count();
         let mut changes = self.node.cluster.changes();
-        loop {
-            changes.mark_unchanged();
-            self.release_unknown_holders().await;
-            sleep(INTERVAL_MIN).await;
-            let _ = timeout(INTERVAL, changes.changed()).await;
+        let mut before = Arc::clone(&changes.borrow_and_update());
+        while changes.changed().await.is_ok() {
+            let catalog = Arc::clone(&changes.borrow_and_update());
+            if size(&catalog) < size(&before) {
+                let mut users = self.unknown_holders(&catalog);
+                users.retain(|it| before.knows_user(it));
+                self.release(&users).await;
+            }
+            before = catalog;
         }
     }
 
-    async fn release_unknown_holders(&self) {
-        let (mut holders, catalog) = (self.node.tenants.all(), self.node.catalog());
-        holders.retain(|it| it.bytes(Sessions) + it.bytes(TransactionalIds) > 0);
-        let names = holders.iter().filter_map(|it| it.name());
+    async fn check_holders(&self) {
+        loop {
+            let mut users = self.unknown_holders(&self.node.catalog());
+            // This node may not know a new user yet. A restore adds the sessions before their users.
+            if !users.is_empty()
+                && let Ok(catalog) = self.node.cluster.fresh().await
+                && catalog
+                    .topics()
+                    .all(|it| catalog.restoring(it.id).is_none())
+            {
+                users.retain(|it| !catalog.knows_user(it));
+                self.release(&users).await;
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    /// Returns the users that the catalog lacks, and that hold something to free. What stays must not count, such as the
+    /// memory of retained names. A session that is not counted ends with its connection.
+    fn unknown_holders(&self, catalog: &Catalog) -> SortedSet<String> {
+        let (mut tenants, members) = (self.node.tenants.all(), self.groups.holders());
+        tenants.retain(|it| {
+            it.count(Connections) + it.count(Sessions) + it.bytes(TransactionalIds) > 0
+        });
+        let names = tenants.iter().filter_map(|it| it.name());
+        let names = names.chain(members.iter().map(|it| &**it));
         let unknown = names.filter(|it| *it != ANONYMOUS && !catalog.knows_user(it));
-        let mut users = SortedSet::from_iter(unknown.map(str::to_owned));
+        unknown.map(str::to_owned).collect()
+    }
+
+    async fn release(&self, users: &SortedSet<String>) {
         if users.is_empty() {
             return;
         }
-        // This node may not know a new user yet. A restore adds the sessions before their users.
-        let Ok(catalog) = self.node.cluster.fresh().await else {
-            return;
-        };
-        let is_restoring = catalog
-            .topics()
-            .any(|it| catalog.restoring(it.id).is_some());
-        users.retain(|it| !is_restoring && !catalog.knows_user(it));
-        self.transactions.release_users(&users);
-        self.mqtt.release_users(&users).await;
+        if let Some(connections) = self.admin.connections.get() {
+            connections.close_users(users);
+        }
+        self.transactions.release_users(users);
+        self.groups.release_users(users);
+        self.mqtt.release_users(users).await;
     }
 }

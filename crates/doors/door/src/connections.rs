@@ -1,10 +1,10 @@
-//! Shows the listener's connections to the broker, which lists them for other nodes too.
+//! Shows the listener's connections to the broker, which lists them for other nodes too, and closes those of deleted users.
 
 use std::cmp::Reverse;
 
 use broker::{ClientConnection, ClientConnections};
 use listener::Listener;
-use sorted::Order as _;
+use sorted::{Order as _, SortedSet};
 
 #[derive(Debug)]
 pub struct ListenerConnections(pub Listener);
@@ -32,5 +32,17 @@ impl ClientConnections for ListenerConnections {
             }
         });
         described.collect()
+    }
+
+    fn close_users(&self, users: &SortedSet<String>) {
+        for activity in self.0.activities() {
+            if activity
+                .tenant()
+                .name()
+                .is_some_and(|it| users.contains(it))
+            {
+                activity.dismiss();
+            }
+        }
     }
 }

@@ -38,7 +38,7 @@ pub(crate) async fn serve(
     while let Some(parked) = start_hyper(socket, &exchange, &handler, reuse).await {
         socket = parked;
         if exchange.parked(&mut socket).await.is_none() {
-            if socket.connection.listener.is_closing() {
+            if socket.connection.is_closing() {
                 // Linger, so that the last response arrives before the process exits.
                 let _ = socket.shutdown().await;
             }
@@ -71,7 +71,7 @@ async fn run_hyper(
         poll_fn(|cx| exchange.poll_response(cx))
             .map(|response| Ok::<_, Infallible>(TrackedBody::of(response, &connection)))
     });
-    let keeps_alive = reuse == ConnectionReuse::KeepAlive && !connection.listener.is_closing();
+    let keeps_alive = reuse == ConnectionReuse::KeepAlive && !connection.is_closing();
     let http = builder(keeps_alive).serve_connection(TokioIo::new(socket), service);
     let mut http = http.with_upgrades();
     let ended = poll_fn(|cx| match http.poll_unpin(cx) {
@@ -81,7 +81,7 @@ async fn run_hyper(
     let ended = tokio::select! {
         biased;
         ended = ended => ended,
-        () = connection.listener.closing() => match exchange.is_between_requests(&connection) {
+        () = connection.closing() => match exchange.is_between_requests(&connection) {
             true => None,
             false => {
                 Pin::new(&mut http).graceful_shutdown();

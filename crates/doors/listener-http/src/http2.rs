@@ -64,7 +64,7 @@ async fn run(
 ) -> Result<(), h2::Error> {
     let connection = Arc::clone(&socket.connection);
     connection.enter(Phase::Upgraded);
-    let (listener, limits) = (&connection.listener, connection.listener.limits());
+    let limits = connection.listener.limits();
     let (requests, meter) = (Requests::new(), Arc::new(Meter::default()));
     let transport = Transport::new(socket, Arc::clone(&meter));
     let mut h2 = builder(limits).handshake(transport).await?;
@@ -90,7 +90,7 @@ async fn run(
         biased;
         ended = server.serve() => return ended,
         () = &mut dead => return server.abort().await,
-        () = listener.closing() => {}
+        () = connection.closing() => {}
         () = is_spent => {}
     }
     server.h2.graceful_shutdown();

@@ -106,7 +106,7 @@ impl Exchange {
         let placeholder = self.0.lock().request.as_ref().and_then(|it| it.placeholder);
         self.0.lock().parks_when_idle = placeholder == Some(KEEP_ALIVE_HEAD);
         let Some(placeholder) = placeholder else {
-            if socket.connection.listener.is_closing() {
+            if socket.connection.is_closing() {
                 return None;
             }
             let has_begun = |first: &[u8]| first.first().map(drop);

@@ -60,7 +60,7 @@ impl Socket {
                 biased;
                 read = self.stream.read_buf(&mut self.ahead) => read.ok().filter(|it| *it > 0)?,
                 _ = poll_fn(|cx| self.read_timer.poll(cx)) => return None,
-                () = self.connection.listener.closing() => return None,
+                () = self.connection.closing() => return None,
             };
             self.begin_head();
         }

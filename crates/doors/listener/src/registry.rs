@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quota::{Holding, Quota, Tenant};
 use sorted::SortedMap;
+use tokio::sync::SetOnce;
 use tokio::time::Instant;
 
 /// A client chooses its agent, so only the beginning is kept.
@@ -33,6 +34,7 @@ pub struct Activity {
     /// The connection's place among those of its latest sender.
     holding: Mutex<Option<Holding>>,
     tenant_changes: AtomicU32,
+    pub(crate) dismissed: SetOnce<()>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -64,6 +66,7 @@ impl Registry {
             is_paced_by_service: AtomicBool::new(false),
             holding: Mutex::default(),
             tenant_changes: AtomicU32::new(0),
+            dismissed: SetOnce::new(),
         });
         all.insert(activity.id, Arc::clone(&activity));
         activity
@@ -129,6 +132,12 @@ impl Activity {
             .as_ref()
             .map(|it| it.tenant().clone())
             .unwrap_or_default()
+    }
+
+    /// Takes the connection from its user, and [asks its service to close it](crate::Connection::closing).
+    pub fn dismiss(&self) {
+        self.set_holding(Holding::new(Tenant::default(), Quota::Connections));
+        let _ = self.dismissed.set(());
     }
 
     /// Makes the stream only count its bytes. The service must wait for their [delay](Self::delay) itself.

@@ -84,6 +84,19 @@ impl Connection {
         !self.is_encrypted && self.listener.tls().is_some_and(|tls| tls.is_required)
     }
 
+    /// Completes when the listener closes, or the connection is [dismissed](Activity::dismiss).
+    pub async fn closing(&self) {
+        tokio::select! {
+            biased;
+            () = self.listener.closing() => {}
+            _ = self.activity.dismissed.wait() => {}
+        }
+    }
+
+    pub fn is_closing(&self) -> bool {
+        self.listener.is_closing() || self.activity.dismissed.initialized()
+    }
+
     /// Moves the connection into an MQTT slot, and frees the one that it had. Fails if no MQTT slot is free.
     pub fn count_as_mqtt(&self) -> Result<(), LimitError> {
         let kind = match self.is_encrypted {

@@ -32,7 +32,7 @@ pub(crate) enum UserCommand {
     Promote(NameArgs),
     /// Turn an administrator into an ordinary user, to whom access rules apply.
     Demote(NameArgs),
-    /// Delete a user with its tokens, rules, transactions and MQTT sessions.
+    /// Delete a user with its tokens, rules, transactions, group members, leases and MQTT sessions.
     Delete(DeleteArgs),
 }
 

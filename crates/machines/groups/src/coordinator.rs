@@ -3,6 +3,7 @@
 mod tenants;
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -40,6 +41,8 @@ pub struct Coordinator {
     room: GrowthAllowance,
     /// The tenant of a group that the next request creates.
     creator: Tenant,
+    /// The sender of the next request.
+    user: Option<Arc<str>>,
     timers: SortedSet<(Instant, GroupName)>,
     out: Outbox,
 }
@@ -62,6 +65,7 @@ impl Coordinator {
             bytes: 0,
             room: GrowthAllowance::UNLIMITED,
             creator: Tenant::default(),
+            user: None,
             timers: SortedSet::new(),
             out: Outbox::default(),
         };
@@ -92,6 +96,7 @@ impl Coordinator {
             Input::PersistFailed { ticket } => self.on_write_ended(ticket, false),
             Input::Tick => {}
         }
+        self.user = None;
     }
 
     pub fn poll(&mut self) -> Option<Output> {
@@ -448,6 +453,7 @@ impl Coordinator {
             return;
         };
         event(group, &mut cx);
+        group.prune_users();
         let (before, is_vacant) = (group.armed, group.is_vacant());
         let wanted = if is_vacant { None } else { group.wake() };
         group.armed = wanted;
@@ -481,6 +487,7 @@ impl Coordinator {
             ids: &mut self.ids,
             out: &mut self.out,
             room: &mut self.room,
+            user: self.user.as_ref(),
         };
         (&mut self.groups, cx)
     }

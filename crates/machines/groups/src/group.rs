@@ -12,6 +12,7 @@ mod staged;
 mod storage;
 mod sync;
 mod timings;
+mod users;
 
 use alloc::sync::Arc;
 
@@ -47,6 +48,8 @@ pub(crate) struct Context<'a> {
     pub(crate) ids: &'a mut MemberIds,
     pub(crate) out: &'a mut Outbox,
     pub(crate) room: &'a mut GrowthAllowance,
+    /// The sender of the request.
+    pub(crate) user: Option<&'a Arc<str>>,
 }
 
 #[derive(Debug)]
@@ -63,6 +66,8 @@ pub(crate) struct Group {
     expired: ExpiredMembers,
     /// Member ids that were issued but not yet used, with their expiry times.
     reserved: SortedMap<MemberId, Instant>,
+    /// The user of each member's latest join or heartbeat, and of each reserved id.
+    pub(crate) users: SortedMap<MemberId, Arc<str>>,
     commits: Commits,
     pub(crate) staged: StagedOffsets,
     pub(crate) timings: Timings,
@@ -107,6 +112,7 @@ impl Group {
             records: MemberRecords::default(),
             expired: ExpiredMembers::default(),
             reserved: SortedMap::new(),
+            users: SortedMap::new(),
             commits: Commits::default(),
             staged: StagedOffsets::default(),
             timings: Timings::default(),

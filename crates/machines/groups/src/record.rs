@@ -93,6 +93,18 @@ impl StateRecord {
         }
     }
 
+    /// Returns the members that the record stores.
+    pub fn members(&self) -> Vec<&MemberId> {
+        match self {
+            Self::Member { member, .. } => [member].into(),
+            Self::Membership {
+                value: Some(membership),
+                ..
+            } => membership.members.iter().map(|it| &it.member).collect(),
+            _ => Vec::new(),
+        }
+    }
+
     pub fn key(&self) -> Bytes {
         codec::key(self)
     }

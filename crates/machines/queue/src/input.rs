@@ -1,6 +1,7 @@
 //! The inputs of a queue.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -54,6 +55,8 @@ pub enum Input {
     Misrouted(Vec<(Lease, PartitionId)>),
     /// Share sessions whose member or node is gone. Their leases end as if they had expired.
     Abandoned(SortedSet<SessionId>),
+    /// Refuses the waiting takes of these users, and ends their leases like `Undelivered`.
+    UsersDeleted(Arc<SortedSet<String>>),
     /// Leased or failed messages whose records no longer exist.
     Missing(Vec<Lease>),
     /// Retention has deleted the records before this offset.
@@ -146,6 +149,8 @@ pub struct TakeRequest {
     pub selection: Option<Arc<PartitionSelection>>,
     /// Set for a share consumer. Only the queue of a share group stores it.
     pub gateway: Option<ShareGateway>,
+    /// The user whose deletion ends the leases.
+    pub user: Option<Arc<str>>,
 }
 
 /// The partitions from which a take accepts messages.

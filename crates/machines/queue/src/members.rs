@@ -3,6 +3,7 @@
 //! Every member gets every partition of its topics, so no assignment depends on another member, and nothing is handed
 //! over. Members are not stored: after a failover they are unknown, and join again.
 
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -29,6 +30,7 @@ pub struct Members {
 struct Tracked {
     member: Member,
     heard: Instant,
+    user: Option<Arc<str>>,
     /// The subscribed topics that did not exist at the last heartbeat.
     awaited: SortedSet<TopicName>,
 }
@@ -135,13 +137,20 @@ impl Members {
         true
     }
 
+    /// Names the user of a member's latest heartbeat.
+    pub fn set_user(&mut self, id: &str, user: Option<Arc<str>>) {
+        if let Some(tracked) = self.all.get_mut(id) {
+            tracked.user = user;
+        }
+    }
+
+    pub fn remove_users(&mut self, users: &SortedSet<String>) {
+        self.remove_where(|it| it.user.as_deref().is_some_and(|user| users.contains(user)));
+    }
+
     /// Removes the members that have been silent for `session_timeout`.
     pub fn expire(&mut self, now: Instant, session_timeout: Duration) {
-        let all = self.all.iter();
-        let silent = all.filter(|(_, it)| now.since(it.heard) >= session_timeout);
-        for id in Vec::from_iter(silent.map(|(id, _)| Arc::clone(id))) {
-            self.leave(&id);
-        }
+        self.remove_where(|it| now.since(it.heard) >= session_timeout);
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Member> {
@@ -190,10 +199,18 @@ impl Members {
             awaited: known.map(|it| it.awaited.clone()).unwrap_or_default(),
             member,
             heard: now,
+            user: None,
         };
         self.all
             .insert(Arc::clone(&tracked.member.identity.id), tracked);
         Ok(())
+    }
+
+    fn remove_where(&mut self, is_gone: impl Fn(&Tracked) -> bool) {
+        let gone = self.all.iter().filter(|(_, it)| is_gone(it));
+        for id in Vec::from_iter(gone.map(|(id, _)| Arc::clone(id))) {
+            self.leave(&id);
+        }
     }
 
     const fn next_epoch(&self) -> u32 {

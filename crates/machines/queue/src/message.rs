@@ -63,6 +63,8 @@ pub(crate) struct Holder {
     /// The id of the take, plus its number of retries.
     pub(crate) take: u64,
     pub(crate) gateway: Option<ShareGateway>,
+    /// Not encoded: the host stores it [beside the record](crate::Record::lease_users).
+    pub(crate) user: Option<Arc<str>>,
 }
 
 impl KeyHash {
@@ -116,6 +118,16 @@ impl Status {
             Arc::make_mut(holder).gateway = gateway;
         }
         self
+    }
+
+    pub(crate) fn user(&self) -> Option<&Arc<str>> {
+        self.holder.as_ref()?.user.as_ref()
+    }
+
+    pub(crate) fn set_user(&mut self, user: Option<Arc<str>>) {
+        if let Some(holder) = &mut self.holder {
+            Arc::make_mut(holder).user = user;
+        }
     }
 
     pub(crate) fn period(&self) -> Duration {

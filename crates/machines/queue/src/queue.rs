@@ -10,6 +10,7 @@ mod staged;
 mod storage;
 mod superseded;
 mod take;
+mod users;
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -164,6 +165,7 @@ impl Queue {
             Input::Undelivered(leases) => self.give_back(&leases, Duration::ZERO),
             Input::Misrouted(leases) => self.reroute(leases),
             Input::Abandoned(sessions) => self.abandon(&sessions),
+            Input::UsersDeleted(users) => self.release_users(&users),
             Input::Missing(leases) => self.totals.lost += self.close_latest(&leases, |_| true),
             Input::Copied(leases) => {
                 self.totals.in_failed_topic +=

@@ -111,6 +111,27 @@ impl Record {
         self
     }
 
+    /// Returns the user of each lease or run of leases in the record. Its encoding lacks them.
+    pub fn lease_users(&self) -> impl Iterator<Item = Option<&Arc<str>>> {
+        self.changes.iter().filter_map(|change| match change {
+            Change::Status(_, status) | Change::StatusRun(_, status, _) => {
+                (status.state == MessageState::Leased).then(|| status.user())
+            }
+            _ => None,
+        })
+    }
+
+    /// Restores the [users](Self::lease_users) of a decoded record.
+    pub fn set_lease_users(&mut self, mut users: impl Iterator<Item = Option<Arc<str>>>) {
+        for change in &mut self.changes {
+            if let Change::Status(_, status) | Change::StatusRun(_, status, _) = change
+                && status.state == MessageState::Leased
+            {
+                status.set_user(users.next().flatten());
+            }
+        }
+    }
+
     pub(crate) fn split(write: u64, is_snapshot: bool, changes: Vec<Change>) -> Vec<Self> {
         let (mut changes, mut records) = (changes.into_iter(), Vec::new());
         while changes.len() > 0 {
@@ -212,7 +233,7 @@ wire::coded! { RecordFormat:
     struct Message { partition, offset, key, bytes, timestamp }
     struct Status { state, attempts, serial, period_ms, holder, has_expired, reason }
     enum MessageState { 0 => Ready, 1 => Blocked, 2 => Leased, 3 => Waiting, 4 => Failed }
-    struct Holder { consumer, take; gateway: None }
+    struct Holder { consumer, take; gateway: None, user: None }
     struct ShareGateway { node, incarnation }
     enum Source { 0 => Topic, 1 => FailedTopic }
 }

@@ -23,6 +23,7 @@ use super::reader::{ReaderSignals, ReaderState};
 use super::share::HolderDeadlines;
 use super::{QueueService, stored};
 use crate::error::stopping;
+use crate::holders::with_holders;
 use crate::log::{Log, PendingBatch};
 
 /// The approximate memory of an open message, with its share of the indexes.
@@ -205,7 +206,14 @@ impl QueueHost {
     ) {
         let node = &self.services.node;
         let tenant = state.holding.tenant();
-        let records = records.map(|it| with_tenant(stored::encode(&self.name, it), tenant));
+        let records = records.map(|it| {
+            let record = with_tenant(stored::encode(&self.name, it), tenant);
+            // A queue that any user has used has a tenant.
+            match it.filter(|_| tenant.name().is_some()) {
+                Some(it) => with_holders(record, it.lease_users()),
+                None => record,
+            }
+        });
         let batches = self.log.append(node.clock.wall(), records);
         state.write = Some(SubmittedWrite { batches, erases });
         self.signals.write_submitted.notify_one();

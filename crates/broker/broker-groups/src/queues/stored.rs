@@ -1,6 +1,7 @@
 //! The records of queues in `__groups`. The key is the byte 3, then the queue's name. The value is a [`queue::Record`], or
 //! absent if the queue was deleted.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use groups::GroupName;
@@ -31,6 +32,7 @@ impl QueueLoaders {
         &mut self,
         record: &Record,
         tenant: Tenant,
+        users: impl Iterator<Item = Option<Arc<str>>>,
         now: Timestamp,
     ) -> Result<(), String> {
         let key = record.key.as_ref();
@@ -38,7 +40,9 @@ impl QueueLoaders {
         let name: GroupName = name.ok_or("a record has an invalid queue name")?;
         match &record.value {
             Some(value) => {
-                let decoded = queue::Record::decode(value).map_err(|error| error.to_string())?;
+                let mut decoded =
+                    queue::Record::decode(value).map_err(|error| error.to_string())?;
+                decoded.set_lease_users(users);
                 let age = now.as_millis() - record.timestamp.unwrap_or(now).min(now).as_millis();
                 let age = Duration::from_millis(age.unsigned_abs());
                 let stored = self.0.entry(name).or_default();

@@ -53,6 +53,7 @@ impl QueueHost {
             lease: take.lease,
             selection: None,
             gateway: None,
+            user: self.services.usage.holders.current(),
         };
         let acks = self.update(|state| {
             let acks = (!take.acks.is_empty())

@@ -92,6 +92,7 @@ struct State {
     queued_bytes_max: usize,
     answer_bytes: usize,
     calls: usize,
+    catalog_reads: usize,
     /// The bytes of requests and responses that each node has sent and received.
     traffic: SortedMap<NodeId, (usize, usize)>,
     /// The number of times that each node was cut off.
@@ -435,6 +436,10 @@ impl Hub {
     }
 
     /// Returns the number of calls between brokers, except clock comparisons.
+    pub(crate) fn catalog_reads(&self) -> usize {
+        self.state.lock().catalog_reads
+    }
+
     pub(crate) fn calls(&self) -> usize {
         self.state.lock().calls
     }

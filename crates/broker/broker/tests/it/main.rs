@@ -19,6 +19,7 @@ mod chaos;
 mod clocks;
 mod cluster;
 mod compaction;
+mod deleted_users;
 mod deletions;
 mod drained;
 mod duplicates;

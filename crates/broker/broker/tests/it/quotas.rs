@@ -22,7 +22,7 @@ use crate::queues::request;
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Logs in as an administrator of this name, who is added if necessary.
-async fn log_in(node: &Broker, name: &str) -> Client {
+pub(crate) async fn log_in(node: &Broker, name: &str) -> Client {
     let admin = UserChanges {
         password: None,
         is_admin: Some(true),
@@ -91,7 +91,7 @@ async fn flood(client: &Client, quota: Quota, prefix: &str, count: usize) -> usi
     accepted
 }
 
-async fn prepare(node: &Broker) {
+pub(crate) async fn prepare(node: &Broker) {
     let name = node.add_topic("t", 1).await;
     let publish = crate::fixtures::publish_of(&name, &["m"]);
     node.publish(publish, broker::Acks::All).await.unwrap();

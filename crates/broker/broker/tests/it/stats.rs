@@ -93,6 +93,8 @@ impl broker::ClientConnections for SevenConnections {
     fn busiest(&self, _: usize) -> Vec<broker::ClientConnection> {
         Vec::new()
     }
+
+    fn close_users(&self, _: &sorted::SortedSet<String>) {}
 }
 
 #[tokio::test(start_paused = true)]

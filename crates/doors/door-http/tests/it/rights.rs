@@ -513,3 +513,41 @@ async fn streams_and_polls_end_when_the_right_or_login_is_revoked() {
         assert!(texts.iter().all(|it| it.contains(code)), "{end}: {texts:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn deleting_a_user_closes_its_idle_connections() {
+    use std::time::Duration;
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let node = guarded(node().await, &["read topic t"]).await;
+    let mut open = Vec::new();
+    for user in ["ann", "root"] {
+        let (_, token) = node.broker.add_token(user, "ci", None).await.unwrap();
+        let login = format!("Bearer {}", token.exposed());
+        let http1 = |path| {
+            format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: {login}\r\n\r\n")
+                .into_bytes()
+        };
+        // An empty SETTINGS frame, and HEADERS with fields of the static table (RFC 7541, appendix A).
+        let mut fields = b"\x82\x86\x04\x07/topics\x01\x09localhost\x0f\x08".to_vec();
+        fields.push(u8::try_from(login.len()).unwrap());
+        fields.extend(login.bytes());
+        let mut http2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
+        http2.extend([0, 0, u8::try_from(fields.len()).unwrap(), 1, 5, 0, 0, 0, 1]);
+        http2.extend(fields);
+        let parked = http1("/poll?topic=t&from=latest&timeout_ms=500");
+        for request in [http1("/topics"), parked, http2] {
+            let mut stream = node.connect();
+            stream.write_all(&request).await.unwrap();
+            open.push((user, stream));
+        }
+    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    node.broker.delete_user("ann", false).await.unwrap();
+    for (place, (user, mut stream)) in open.into_iter().enumerate() {
+        let mut received = Vec::new();
+        let ended = tokio::time::timeout(Duration::from_secs(2), stream.read_to_end(&mut received));
+        assert_eq!(ended.await.is_ok(), user == "ann", "{place}");
+    }
+}

@@ -158,7 +158,9 @@ async fn a_connection_is_closed_when_its_credential_ends() {
 
     let mut deleted = server.connect_as("root").await;
     owner.delete_user("root", false).await.unwrap();
+    let began = tokio::time::Instant::now();
     assert_eq!(deleted.receive_frame().await, None);
+    assert_eq!(began.elapsed().as_secs(), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,9 +1,14 @@
-//! The users that groups count towards.
+//! The users that groups count towards, and those of their members.
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use quota::Tenant;
+use sorted::SortedSet;
 
 use super::Coordinator;
-use crate::{GroupName, Request};
+use crate::{GroupName, LeaveRequest, MemberId, Request};
 
 impl Coordinator {
     /// Names the sender of the next request. Returns the tenant whose room limits the request: that of its group, or else the
@@ -27,5 +32,27 @@ impl Coordinator {
         group
             .map(|it| it.holding.tenant().clone())
             .unwrap_or_default()
+    }
+
+    /// Names the user of the member that the next request adds or keeps alive.
+    pub fn set_user(&mut self, user: Option<Arc<str>>) {
+        self.user = user;
+    }
+
+    /// Returns a member's user. The host stores it beside the [member's record](crate::StateRecord::members).
+    pub fn user_of(&self, group: &GroupName, member: &MemberId) -> Option<&Arc<str>> {
+        self.groups.get(group)?.users.get(member)
+    }
+
+    pub fn restore_user(&mut self, group: &GroupName, member: MemberId, user: Arc<str>) {
+        if let Some(group) = self.groups.get_mut(group) {
+            group.restore_user(member, user);
+        }
+    }
+
+    /// Returns the requests that remove the members of these users, and every mention of them.
+    pub fn leaves_of(&self, users: &SortedSet<String>) -> Vec<LeaveRequest> {
+        let leaves = self.groups.values().map(|it| it.leave_of(users));
+        leaves.filter(|it| !it.members.is_empty()).collect()
     }
 }

@@ -60,6 +60,7 @@ impl Group {
         if join.member_id_required && join.instance.is_none() {
             let until = cx.now.after(join.session_timeout);
             self.reserved.insert(id.clone(), until);
+            self.note_user(cx, &id);
             self.wake_at(until);
             return Err(Error::MemberIdRequired(id));
         }
@@ -69,6 +70,7 @@ impl Group {
 
     fn add(&mut self, cx: &mut Context<'_>, token: CallId, id: MemberId, join: JoinRequest) {
         self.members.insert(Member::new(id.clone(), join));
+        self.note_user(cx, &id);
         self.prepare(cx);
         self.delay_initial(cx);
         self.wait(cx, &id, Waiting::Join(token));
@@ -95,6 +97,7 @@ impl Group {
             State::Empty { .. } | State::Preparing { .. } => false,
         };
         self.members.update(id, join);
+        self.note_user(cx, id);
         if answered_at_once {
             self.wait(cx, id, Waiting::No);
             self.renew_session(id, cx.now);
@@ -134,6 +137,7 @@ impl Group {
             None => before.assignment,
         };
         self.members.insert(member);
+        self.note_user(cx, &new);
         if self.leader.as_ref() == Some(old) {
             self.leader = Some(new.clone());
         }

@@ -50,6 +50,7 @@ impl Group {
         };
         match sender {
             Ok(sender) => {
+                self.note_user(cx, &sender.id);
                 let reply = self.advance(cx, &sender, request, handed_over);
                 // A member that has left waits for its tombstone.
                 let write = self.records.latest_write(&sender.id);

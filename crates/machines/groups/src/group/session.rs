@@ -22,6 +22,7 @@ impl Group {
     ) -> Result<GroupReply, Error> {
         self.check(fence)?;
         self.renew_session(&fence.member, cx.now);
+        self.note_user(cx, &fence.member);
         match self.state {
             State::Preparing { .. } => Err(Error::RebalanceInProgress),
             State::Empty { .. } | State::Completing { .. } | State::Stable => {
@@ -56,6 +57,9 @@ impl Group {
                 .ok_or(Error::UnknownMember)?,
             (None, None) => return Err(Error::UnknownMember),
         };
+        if self.members.get(&id).is_none() {
+            self.users.remove(&id);
+        }
         if self.reserved.remove(&id).is_some() {
             return Ok(());
         }
@@ -71,6 +75,7 @@ impl Group {
 
     fn take_out(&mut self, cx: &mut Context<'_>, id: &MemberId) -> Option<Member> {
         let member = self.members.remove(id)?;
+        self.users.remove(id);
         if let Some(token) = member.waiting.token() {
             cx.out.refuse(token, Error::UnknownMember);
         }

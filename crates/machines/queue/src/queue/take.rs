@@ -180,6 +180,7 @@ impl TakeRequest {
             consumer: Arc::clone(&self.consumer),
             take: self.id.saturating_add(self.retries.into()),
             gateway: self.gateway,
+            user: self.user.clone(),
         })
     }
 }

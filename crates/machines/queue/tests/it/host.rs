@@ -180,6 +180,7 @@ pub(crate) fn take(id: u64, max: usize) -> TakeRequest {
         lease: None,
         selection: None,
         gateway: None,
+        user: None,
     }
 }
 

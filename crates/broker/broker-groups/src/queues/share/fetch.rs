@@ -126,6 +126,7 @@ impl QueueService {
                 lease: None,
                 selection: Some(Arc::new(selection)),
                 gateway,
+                user: self.usage.holders.current(),
             };
             (take, self.topics.chain(&current))
         });

@@ -58,7 +58,8 @@ impl QueueService {
         let subscribed = main.update(|state| {
             let guaranteed = MEMBERS_BYTES_MIN.saturating_sub(state.members.bytes());
             let room = state.free_bytes().max(guaranteed);
-            state.members.heartbeat(main.log.clock.now(), beat, room)
+            let subscribed = state.members.heartbeat(main.log.clock.now(), beat, room);
+            subscribed.inspect(|_| state.members.set_user(&id, self.usage.holders.current()))
         });
         let subscribed = match subscribed {
             Ok(subscribed) => subscribed,

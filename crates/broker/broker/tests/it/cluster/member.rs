@@ -59,6 +59,7 @@ impl Cluster for Member {
             if self.is_cut() {
                 return Err(ClusterError::Unavailable("cut off".to_owned()));
             }
+            self.hub.state.lock().catalog_reads += 1;
             self.hub.state.lock().push_catalog(self.me);
             Ok(self.catalog())
         })

@@ -1,0 +1,122 @@
+//! The users that hold members and leases: their names in memory and in the log, and their release.
+//!
+//! The header `hark-holders` of a record has a line for each of its members or leases: the user's name, `*` for none, or nothing
+//! for the same as in the line before. Release 0.3.0 ignores it.
+
+use std::sync::Arc;
+
+use broker_partitions::node::tenants::current_tenant;
+use groups::Request;
+use model::{Header, Record};
+use parking_lot::Mutex;
+use sorted::SortedSet;
+
+use crate::Groups;
+
+const HEADER: &[u8] = b"hark-holders";
+/// No user can have this name.
+const NO_USER: &str = "*";
+
+/// The one copy of each name that all members and leases of a node share. Its reference count tells whether any is left.
+#[derive(Debug, Default)]
+pub(crate) struct HolderNames(Mutex<SortedSet<Arc<str>>>);
+
+impl Groups {
+    /// Returns the users that this node's coordinators mention in a member or lease. Scans neither.
+    pub fn holders(&self) -> Vec<Arc<str>> {
+        let mut names = self.queues.usage.holders.0.lock();
+        names.retain(|it| Arc::strong_count(it) > 1);
+        names.iter().cloned().collect()
+    }
+
+    /// Removes the members of deleted users from this node's groups, and gives their leases back.
+    pub fn release_users(&self, users: &SortedSet<String>) {
+        if !self.holders().iter().any(|it| users.contains(&**it)) {
+            return;
+        }
+        let users = Arc::new(users.clone());
+        for coordinator in self.coordinators.all() {
+            for leave in coordinator.with_machine(|it| it.leaves_of(&users)) {
+                let (group, now) = (leave.group.clone(), self.node.now());
+                for consumer in leave.members.iter().filter_map(|it| it.instance.as_ref()) {
+                    coordinator.retire(&coordinator.slots.known(&group, consumer, now));
+                }
+                coordinator.call_now(Request::Leave(leave));
+                coordinator.slots.notify(&group);
+            }
+            coordinator.queues.release_users(&users);
+        }
+    }
+}
+
+impl HolderNames {
+    /// Returns the user for whom the running request is made.
+    pub(crate) fn current(&self) -> Option<Arc<str>> {
+        current_tenant().name().map(|it| self.shared(it))
+    }
+
+    /// Returns the users that [`with_holders`] has named in a record.
+    pub(crate) fn of_record(&self, record: &Record) -> impl Iterator<Item = Option<Arc<str>>> {
+        let header = record.headers.iter().find(|it| it.name == HEADER);
+        let text = header.and_then(|it| str::from_utf8(it.value.as_deref()?).ok());
+        let mut user = None;
+        text.unwrap_or_default().lines().map(move |line| {
+            if !line.is_empty() {
+                user = (line != NO_USER).then(|| self.shared(line));
+            }
+            user.clone()
+        })
+    }
+
+    fn shared(&self, name: &str) -> Arc<str> {
+        let mut names = self.0.lock();
+        names.get(name).cloned().unwrap_or_else(|| {
+            let name = Arc::from(name);
+            names.insert(Arc::clone(&name));
+            name
+        })
+    }
+}
+
+pub(crate) fn with_holders<'a>(
+    mut record: Record,
+    users: impl Iterator<Item = Option<&'a Arc<str>>>,
+) -> Record {
+    let (mut text, mut last) = (String::new(), None);
+    for user in users {
+        if user != std::mem::replace(&mut last, user) {
+            text.push_str(user.map_or(NO_USER, |it| it));
+        }
+        text.push('\n');
+    }
+    if text.bytes().any(|it| it != b'\n') {
+        record.headers.push(Header {
+            name: HEADER.into(),
+            value: Some(text.into()),
+        });
+    }
+    record
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_header_has_a_line_for_each_holder() {
+        let rows: [(&[Option<&str>], _); 3] = [
+            (&[Some("a"), Some("a"), Some("b")], "a\n\nb\n"),
+            (&[None, Some("a"), None, None], "\na\n*\n\n"),
+            (&[Some("corp:a")], "corp:a\n"),
+        ];
+        for (users, text) in rows {
+            let users = Vec::from_iter(users.iter().map(|it| it.map(Arc::<str>::from)));
+            let record = with_holders(Record::default(), users.iter().map(Option::as_ref));
+            assert_eq!(record.headers[0].value.as_deref(), Some(text.as_bytes()));
+            let names = HolderNames::default();
+            assert_eq!(Vec::from_iter(names.of_record(&record)), users);
+        }
+        let record = with_holders(Record::default(), [None, None].into_iter());
+        assert_eq!(record, Record::default());
+    }
+}
