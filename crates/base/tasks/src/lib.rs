@@ -1,10 +1,11 @@
-//! Spawns and joins futures through one compiled copy of each algorithm, and paces their retries.
+//! Spawns and joins futures through one compiled copy of each algorithm, and paces their retries and log lines.
 //!
 //! tokio and futures-util compile their schedulers again for each type of future. These functions box the futures and
 //! pass their outputs aside, so that the schedulers see one type. That costs an allocation for each future.
 
 mod backoff;
 mod join;
+mod log_limiter;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
 pub use self::backoff::Backoff;
 pub use self::join::{JoinAll, join_all, try_join_all};
+pub use self::log_limiter::LogRateLimiter;
 pub use self::stream::Concurrently;
 
 /// Spawns a task on the current runtime.

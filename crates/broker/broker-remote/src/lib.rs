@@ -26,7 +26,7 @@ use bytes::Bytes;
 pub use catalog::{EdgeRefusal, EdgeRights};
 use futures_util::future::BoxFuture;
 use model::NodeId;
-use parking_lot::Mutex;
+use tasks::LogRateLimiter;
 use tokio::time::{Instant, timeout};
 use wire::codec::{Coded, DecodeError};
 
@@ -45,14 +45,13 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of such a request to a fenced node.
 const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
 const REROUTED_RETRIES_MAX: usize = 2;
-const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone)]
 pub struct RpcClient {
     pub cluster: Arc<dyn Cluster>,
     suspects: Arc<Suspects>,
     counts: Arc<NodeCounters>,
-    refusal_logged: Arc<Mutex<Option<Instant>>>,
+    refusal_log: Arc<LogRateLimiter>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -120,19 +119,17 @@ impl RpcClient {
             cluster,
             suspects: Arc::default(),
             counts,
-            refusal_logged: Arc::default(),
+            refusal_log: Arc::default(),
         }
     }
 
     /// Returns the response to a request that an edge node may not make, and logs that once a minute.
     pub fn refuse_edge(&self, edge: NodeId, why: &EdgeRefusal) -> Rejection {
-        let mut logged = self.refusal_logged.lock();
         // An unknown node is most often a hub that has just joined.
-        if logged.is_none_or(|at| at.elapsed() >= REFUSAL_LOG_INTERVAL)
-            && self.cluster.catalog().is_edge(edge)
+        if self.cluster.catalog().is_edge(edge)
+            && let Some(suppressed) = self.refusal_log.permit()
         {
-            *logged = Some(Instant::now());
-            tracing::warn!(%why, "refused a request of edge node {edge}");
+            tracing::warn!(%why, suppressed, "refused a request of edge node {edge}");
         }
         Rejection::refused(why)
     }

@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use model::{BootId, Instant};
 use parking_lot::Mutex;
 use sorted::SortedSet;
+use tasks::LogRateLimiter;
 use tokio::sync::watch;
 
 pub use self::loaded::{LoadedControl, Observer};
@@ -72,7 +73,7 @@ pub(crate) struct Inner {
     pub(crate) snapshot_receiver: Mutex<Option<SnapshotReceiver>>,
     pub(crate) duplicates: DuplicateChecks,
     pub(crate) history: HistoryCheck,
-    pub(crate) edge_refusal_logged: Mutex<Option<tokio::time::Instant>>,
+    pub(crate) edge_refusal_log: LogRateLimiter,
     pub(crate) transfer_seen: Mutex<Option<Instant>>,
     /// The last time that this node led a quorum or received a message from the leader.
     leader_contact: Mutex<tokio::time::Instant>,

@@ -1,17 +1,12 @@
 //! Refuses the requests that an edge node may not make.
 
-use std::time::Duration;
-
 use catalog::{Command, EdgeRefusal, RaftId, is_edge_boot};
 use model::BootId;
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::time::Instant;
 
 use crate::control::Inner;
 use crate::rpc::{Request, Response};
 use crate::rpc_server::leader_of;
-
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Inner {
     /// Returns the refusal of a request from another node, if that is an edge node without the right.
@@ -49,10 +44,9 @@ impl Inner {
                 Response::Proposed(0, Err(rights.check_command(&command).err()?.into()))
             }
         };
-        let mut logged = self.edge_refusal_logged.lock();
-        if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
-            *logged = Some(Instant::now());
+        if let Some(suppressed) = self.edge_refusal_log.permit() {
             tracing::warn!(
+                suppressed,
                 "refused a change of the cluster by edge node {}",
                 from.node()
             );

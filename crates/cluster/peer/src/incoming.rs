@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use memory::MemoryPlan;
 use model::limits;
+use tasks::LogRateLimiter;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
@@ -19,7 +20,6 @@ pub(crate) use self::connection::Connection;
 use self::handshake_limit::{HandshakeLimiter, HandshakeSlot};
 use crate::error::{Rejection, RejectionCode};
 use crate::handshake::{self, HandshakeError, LocalSide, Session};
-use crate::log_limiter::LogRateLimiter;
 use crate::peers::PeerContext;
 use crate::sources::Source;
 use crate::transport::{self, Transport};

@@ -17,7 +17,6 @@ mod handshake;
 mod incoming;
 mod key;
 mod link_meter;
-mod log_limiter;
 pub mod membership;
 pub mod names;
 mod numbered;

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use catalog::{Catalog, PeerIdentity};
 use model::{BootId, StorageId};
 use parking_lot::Mutex;
+use tasks::LogRateLimiter;
 use tokio::sync::watch;
 
 use super::{
@@ -90,7 +91,7 @@ impl LoadedControl {
             snapshot_receiver: Mutex::default(),
             duplicates: DuplicateChecks::default(),
             history: HistoryCheck::default(),
-            edge_refusal_logged: Mutex::default(),
+            edge_refusal_log: LogRateLimiter::default(),
             transfer_seen: Mutex::default(),
             leader_contact: Mutex::new(tokio::time::Instant::now()),
             snapshot_after: self.snapshot_after,

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use model::limits::{PEER_HANDSHAKES_MAX, PEER_HANDSHAKES_PER_ADDRESS_MAX};
 use parking_lot::Mutex;
 use sorted::SortedMap;
+use tasks::LogRateLimiter;
 use tokio::sync::oneshot;
 
-use crate::log_limiter::LogRateLimiter;
 use crate::sources::{KnownSources, Source};
 
 /// Clones share one set of slots.

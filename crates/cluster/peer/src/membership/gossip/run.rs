@@ -9,13 +9,13 @@ use model::limits::DATAGRAM_RECEIVED_BYTES_MAX;
 use model::{Instant, NodeId};
 use parking_lot::Mutex;
 use sorted::SortedSet;
+use tasks::LogRateLimiter;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use super::{Clock, GossipCounters, GossipOptions, MemberSyncClient, Request};
 use crate::datagram::{NONCE_BYTES, Sealer};
-use crate::log_limiter::LogRateLimiter;
 use crate::membership::{Input, MemberRow, MemberView, Output, Swim};
 
 /// The interval at which round-trip times and counters are republished.

@@ -9,7 +9,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Allows one log line per minute, and counts the suppressed ones.
 #[derive(Debug, Default)]
-pub(crate) struct LogRateLimiter(Mutex<State>);
+pub struct LogRateLimiter(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -19,7 +19,7 @@ struct State {
 
 impl LogRateLimiter {
     /// Returns `None` if the line should be suppressed, or else the number of lines suppressed since the last one.
-    pub(crate) fn permit(&self) -> Option<u64> {
+    pub fn permit(&self) -> Option<u64> {
         let mut state = self.0.lock();
         if state.last.is_some_and(|last| last.elapsed() < LOG_INTERVAL) {
             state.suppressed += 1;
