@@ -1,8 +1,9 @@
-//! Hark's internal topics. Their ids are fixed, so concurrent creations by two nodes yield one topic.
+//! Creates Hark's internal gossip topics, and has the settings of all internal topics.
 
 use broker_api::environment::ProposeError;
 use broker_api::error::{Outage, TopicError, TopicRef};
 use broker_api::{BrokerOptions, TopicSettings};
+pub use catalog::internal::*;
 use catalog::{Command, Refusal};
 use futures_util::future::BoxFuture;
 use model::limits::GROUPS_LOG_SEGMENT_BYTES;
@@ -10,7 +11,6 @@ use model::{Mode, TopicId, TopicName};
 
 use super::Topics;
 
-pub const SUBSCRIPTIONS_ID: TopicId = TopicId::from_bytes(*b"hark-__subscribe");
 /// Retention is small, because only the last record of each log matters.
 const SUBSCRIPTIONS_SETTINGS: TopicSettings = TopicSettings {
     retention: None,
@@ -18,12 +18,6 @@ const SUBSCRIPTIONS_SETTINGS: TopicSettings = TopicSettings {
     segment_bytes: Some(1 << 20),
     max_message_bytes: Some(model::limits::BATCH_BYTES_MAX),
 };
-
-pub const PROGRESS_ID: TopicId = TopicId::from_bytes(*b"hark-__progress-");
-pub const GROUPS_ID: TopicId = TopicId::from_bytes(*b"hark-__groups-at");
-pub const SCHEDULED_ID: TopicId = TopicId::from_bytes(*b"hark-__scheduled");
-pub const TRANSACTIONS_ID: TopicId = TopicId::from_bytes(*b"hark-__transacts");
-pub const MQTT_SESSIONS_ID: TopicId = TopicId::from_bytes(*b"hark-__sessions-");
 
 impl Topics {
     /// Creates a gossip topic that every node replicates. Idempotent.

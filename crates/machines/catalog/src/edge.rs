@@ -3,6 +3,7 @@
 //! A node announces that it is an edge node in its boot id, so every handshake shows it too. See
 //! `docs/decisions/2026-12-30-edge-nodes.md`.
 
+mod commands;
 mod confinement;
 mod rights;
 

@@ -19,6 +19,7 @@ mod edge;
 mod encryption;
 mod failed_topics;
 mod guard;
+pub mod internal;
 mod issuers;
 mod load;
 mod mqtt;

@@ -91,7 +91,7 @@ impl Catalog {
         } else {
             self.quotas.insert_mut(update.user.clone(), quotas);
         }
-        self.revision = self.revision.saturating_add(1);
+        self.changed();
         Ok(CommandOutcome::Done)
     }
 }

@@ -76,7 +76,7 @@ impl Catalog {
         if self.rolled_back_at() < Some(rollback.at) {
             self.rolled_back = Some(rollback);
             self.skip_producer_ids();
-            self.revision = self.revision.saturating_add(1);
+            self.changed();
         }
         CommandOutcome::Done
     }
