@@ -5,7 +5,9 @@ use std::borrow::Cow;
 use model::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::lists::{Neighbours, Nodes, SilentVoters, Topics, list};
+use crate::lists::{
+    ConfinedUsers, Confinements, Neighbours, Nodes, SilentVoters, Topics, list, optional_list,
+};
 
 /// One node's view of the cluster: the response to `GET /admin/nodes`, and part of the response to `GET /status`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +41,10 @@ pub struct ClusterAnswer {
     /// All nodes, sorted by id.
     #[serde(deserialize_with = "list::<Nodes, _, _>")]
     pub nodes: Vec<NodeAnswer>,
+    /// The confined edge nodes, sorted by id, including those that have not joined yet. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list::<Confinements, _, _>")]
+    pub confinements: Vec<ConfinementAnswer>,
 }
 
 impl ClusterAnswer {
@@ -106,9 +112,30 @@ pub struct EdgeAnswer {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ConfineNodeRequest {
-    /// The names of the topics, or prefixes with a final `*`. They replace the earlier ones.
+    /// The topics that the node may use: names, or prefixes with a final `*`. They replace the earlier ones, which stay if
+    /// this is omitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "optional_list::<Topics, _>")]
+    pub topics: Option<Vec<String>>,
+    /// Likewise, the stored users who may log in there. The node receives no credentials of others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "optional_list::<ConfinedUsers, _>")]
+    pub users: Option<Vec<String>>,
+}
+
+/// The limits of an edge node. Each list has names, or prefixes with a final `*`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Confinement"))]
+pub struct ConfinementAnswer {
+    /// The node's id.
+    pub node: u16,
+    /// The topics that the node may use.
     #[serde(deserialize_with = "list::<Topics, _, _>")]
     pub topics: Vec<String>,
+    /// The stored users who may log in there.
+    #[serde(deserialize_with = "list::<ConfinedUsers, _, _>")]
+    pub users: Vec<String>,
 }
 
 /// One node of a cluster.
@@ -146,9 +173,6 @@ pub struct NodeAnswer {
     /// Present if the node is an edge node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub edge: Option<EdgeAnswer>,
-    /// The topics and prefixes to which this edge node is confined. Omitted if it may use all topics.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub confined_to: Option<Vec<String>>,
     /// True if this node is the controller.
     pub controller: bool,
     /// The node's Raft role.

@@ -39,6 +39,7 @@ list_fields! {
     Acks, "ack", TAKE_RECORDS_MAX;
     TransactionMessages, "messages", TRANSACTION_MESSAGES_MAX;
     Brokers, "brokers", PEERS_SOUGHT_MAX;
+    ConfinedUsers, "users", 1 << 10;
     Audiences, "audiences", 1 << 10;
     Partitions, "partition", PARTITIONS_PER_TOPIC_MAX as usize;
 }
@@ -87,6 +88,7 @@ list_fields! {
     Warnings, "warnings", 1 << 10;
     SharedSettings, "shared_settings", 1 << 16;
     Nodes, "nodes", NODES;
+    Confinements, "confinements", NODES;
     Leaders, "leaders", NODES;
     Names, "names", NODES;
     Placements, "placement", PARTITIONS_PER_CLUSTER_MAX;
@@ -117,11 +119,17 @@ pub(crate) fn list<'de, F: ListField, T: Deserialize<'de>, D: Deserializer<'de>>
     deserializer.deserialize_seq(ListVisitor::<F, T>(PhantomData))
 }
 
-/// Deserializes a list of operations that may be omitted.
 pub(crate) fn operations<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Vec<String>>, D::Error> {
-    list::<Operations, _, _>(deserializer).map(Some)
+    optional_list::<Operations, _>(deserializer)
+}
+
+/// Deserializes a list of texts that may be omitted.
+pub(crate) fn optional_list<'de, F: ListField, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Vec<String>>, D::Error> {
+    list::<F, _, _>(deserializer).map(Some)
 }
 
 /// A list of node ids that its clones share, for use with `with`. The receipts of a batch then share one allocation.

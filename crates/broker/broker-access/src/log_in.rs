@@ -173,7 +173,7 @@ impl AccessControl {
 
     /// Returns the session for a proof that is valid without hashing a password. Does not check expiry.
     fn session(&self, catalog: &Catalog, proof: &LoginProof, client: IpAddr) -> Option<Session> {
-        let user = catalog.user(proof.user()?)?;
+        let user = catalog.user(proof.user()?).filter(|it| !it.is_withheld())?;
         let account = account_of(user);
         let (method, expires) = match proof {
             LoginProof::Password { password, .. } => {
@@ -234,11 +234,15 @@ impl AccessControl {
         attempt: LoginAttempt<'_>,
     ) -> Result<Principal, AccessError> {
         let LoginAttempt { client, proof, .. } = attempt;
+        // Decided by the name alone, so that the refusal does not reveal whether the user exists.
+        let is_elsewhere =
+            |name: &str| !name.is_empty() && !catalog.serves_user(self.node.id(), name);
         let why = match (self.session(catalog, proof, client), proof) {
             (Some(session), _) => match session.is_admin(catalog, self.node.time()) {
                 Ok(_) => return Ok(Principal(Identity::User(Arc::new(session)))),
                 Err(ended) => ended,
             },
+            (None, _) if proof.user().is_some_and(is_elsewhere) => LoginError::OtherUsers,
             (None, LoginProof::Token(_)) => LoginError::UnknownToken,
             (None, LoginProof::Certificate { user, .. }) if user.is_empty() => {
                 LoginError::CertificateWithoutUser

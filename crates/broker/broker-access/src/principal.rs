@@ -113,6 +113,9 @@ impl Session {
         if Arc::ptr_eq(user, &self.user) {
             return Ok(self.is_admin);
         }
+        if user.is_withheld() {
+            return Err(LoginError::OtherUsers);
+        }
         let account = account_of(user);
         let mut credentials = account.password.iter().flat_map(PasswordKeys::credentials);
         match self.method {

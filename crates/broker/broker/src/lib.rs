@@ -41,7 +41,10 @@ pub use broker_publish::check::check_records;
 pub use broker_schedule::entry::reread_scheduled;
 #[cfg(any(test, feature = "testing"))]
 pub use broker_transactions::{decode_receipts, encode_receipts};
-pub use catalog::{Encryption, IssuerKey, IssuerSettings, KeySource, NodeState, QuotaUpdate};
+pub use catalog::{
+    Confinement, ConfinementChanges, Encryption, IssuerKey, IssuerSettings, KeySource, NodeState,
+    QuotaUpdate,
+};
 pub use client::*;
 pub use former::FormerNode;
 pub use login::{Operation, Resource};

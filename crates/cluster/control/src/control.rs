@@ -199,7 +199,7 @@ impl Control {
                 me,
                 network: inner.deps.network.clone(),
                 gate: inner.gate.clone(),
-                catalog: inner.views.catalog.subscribe(),
+                views: inner.views.clone(),
             };
             let raft = Raft::new(me.0, Arc::new(config), factory, inner.log.clone(), machine);
             let raft = inner.scope.run(raft).await;
@@ -262,14 +262,6 @@ impl Inner {
 
     pub(crate) fn draw<const N: usize>(&self) -> [u8; N] {
         draw(&*self.deps.entropy)
-    }
-
-    /// Waits until this node has applied the log up to `index`. Returns `false` on timeout.
-    pub(crate) async fn wait_applied(&self, index: u64, timeout: Duration) -> bool {
-        let mut applied = self.views.applied.subscribe();
-        let arrival = applied.wait_for(|applied| applied.is_some_and(|applied| applied >= index));
-        let arrival = tokio::time::timeout(timeout, arrival).await;
-        matches!(arrival, Ok(Ok(_)))
     }
 }
 

@@ -31,6 +31,7 @@ const ACTION_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) async fn run(inner: Weak<Inner>) {
     let mut memory = ControllerState::default();
     let mut work: Option<JoinHandle<bool>> = None;
+    let mut erased = None;
     loop {
         let Some(look) = inner.upgrade().map(|inner| inner.timings().look) else {
             return;
@@ -48,6 +49,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
             return;
         };
         inner.forget_stale_snapshot();
+        inner.erase_withheld(&mut erased);
         // Persist the commit index, so that a restart without a quorum still applies the committed entries.
         inner.log.flush_soon();
         let Some(facts) = inner.facts() else {

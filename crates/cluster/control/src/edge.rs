@@ -1,10 +1,12 @@
-//! Refuses the requests that an edge node may not make.
+//! Refuses the requests that an edge node may not make, and erases the credentials that it may no longer have.
 
-use catalog::{Command, EdgeRefusal, RaftId, is_edge_boot};
+use catalog::{Command, EdgeRefusal, RaftId, Refusal, is_edge_boot};
 use model::BootId;
 use openraft::async_runtime::WatchReceiver as _;
 
+use crate::Change;
 use crate::control::Inner;
+use crate::raft_types::Position;
 use crate::rpc::{Request, Response};
 use crate::rpc_server::leader_of;
 
@@ -52,6 +54,35 @@ impl Inner {
             );
         }
         Some(response)
+    }
+
+    /// Refuses to confine a former hub to users while it votes, because a voter needs the whole log.
+    pub(crate) fn check_confinement(&self, command: &Command) -> Option<Refusal> {
+        let Command::ConfineNode { id, changes } = command.unguarded() else {
+            return None;
+        };
+        let catalog = self.views.catalog.borrow().clone();
+        let node = catalog.node(*id).filter(|it| it.is_edge())?;
+        (changes.users.is_some() && self.votes_or_leads(node.raft_id())).then(|| {
+            Refusal::Invalid(format!(
+                "node {id} still votes; try again when its vote has moved to a hub"
+            ))
+        })
+    }
+
+    /// Overwrites what a snapshot has replaced, if this node is confined to users. `erased` is the purged position at the
+    /// last call. Each start erases too, because the last process may have ended before it could.
+    pub(crate) fn erase_withheld(&self, erased: &mut Option<Position>) {
+        let Some(running) = self.engine.get() else {
+            return;
+        };
+        let purged = running.raft.metrics().borrow_watched().purged;
+        let catalog = self.views.catalog.borrow().clone();
+        let confinement = catalog.confinement(running.me.node());
+        if *erased != purged && confinement.is_some_and(|it| it.users_changed.is_some()) {
+            *erased = purged;
+            self.writer.submit(vec![Change::Erase], Box::new(|_| {}));
+        }
     }
 
     /// A hub that restarts as an edge node has its vote until the controller has moved it.

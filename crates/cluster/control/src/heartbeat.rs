@@ -31,6 +31,14 @@ impl RaftMembers {
         let _ = self.0.set(metrics);
     }
 
+    pub(crate) fn is_voter(&self, node: RaftId) -> bool {
+        self.0.get().is_some_and(|metrics| {
+            let metrics = metrics.borrow_watched();
+            let mut voters = metrics.membership_config.voter_ids();
+            voters.any(|voter| voter == node.0)
+        })
+    }
+
     pub(crate) fn is_learner(&self, node: RaftId) -> bool {
         self.0.get().is_some_and(|metrics| {
             let metrics = metrics.borrow_watched();

@@ -10,6 +10,7 @@
 //! **Invariant**: sockets, the wall clock and randomness are reached only through [`traits`]. With the in-memory store
 //! of [`testing`] there are no threads either, so a simulator can replay a run from a seed.
 
+mod applied;
 mod codec;
 mod control;
 mod controller;

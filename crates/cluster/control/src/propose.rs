@@ -90,7 +90,7 @@ impl Inner {
         loop {
             tokio::time::sleep(interval).await;
             if let Ok(index) = self.read_index().await
-                && self.wait_applied(index, interval).await
+                && self.views.wait_applied(index, interval).await
             {
                 return;
             }
@@ -186,7 +186,7 @@ impl Inner {
     }
 
     async fn catch_up(&self, index: u64) -> Result<(), ProposeError> {
-        if self.wait_applied(index, self.timings().propose).await {
+        if self.views.wait_applied(index, self.timings().propose).await {
             return Ok(());
         }
         let why = format!("Raft entry {index} is committed, but this node has not applied it yet");

@@ -3,13 +3,15 @@
 //! Replication passes through a gate that a leader without a quorum closes periodically. Otherwise a leader that can
 //! send but not receive would suppress elections with its heartbeats.
 
+mod redacted;
+
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::{Catalog, RaftId};
+use catalog::RaftId;
 use model::limits;
 use openraft::errors::{
     NetworkError as EngineNetworkError, RPCError, ReplicationClosed, StreamingError, Timeout,
@@ -23,13 +25,13 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::heartbeat::{EdgeHeartbeats, HeartbeatThrottle, RaftMembers};
 use crate::raft_types::{Snapshot, TypeConfig, Vote};
 use crate::rpc::{AppendEntriesResponse, Request, Response, SnapshotChunk};
 use crate::runtime::Scope;
+use crate::state_machine::Views;
 use crate::{Network, NetworkError, Timings};
 
 /// A switch that stops this node from sending heartbeats, entries and snapshots.
@@ -59,7 +61,7 @@ pub(crate) struct ClientFactory {
     /// Provides the current time scale.
     pub(crate) scope: Scope,
     pub(crate) members: RaftMembers,
-    pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
+    pub(crate) views: Views,
 }
 
 impl ClientFactory {
@@ -105,7 +107,7 @@ pub(crate) struct RpcClient {
 
 impl RpcClient {
     fn is_to_edge(&self) -> bool {
-        let is_edge = self.factory.catalog.borrow().is_edge(self.to.node());
+        let is_edge = self.factory.views.catalog.borrow().is_edge(self.to.node());
         is_edge && self.factory.members.is_learner(self.to)
     }
 
@@ -279,6 +281,9 @@ impl RaftNetworkV2<TypeConfig> for RpcClient {
             return Err(RPCError::Unreachable(Unreachable::from_string(why)));
         }
         self.throttle_heartbeat(&request)?;
+        if let Some(redacted) = self.redact_entries(&request).await? {
+            return Box::pin(self.append_redacted(&request, redacted)).await;
+        }
         let begin = Instant::now();
         // Entries need time to reach the disk.
         let deadline = if request.entries.is_empty() && !is_to_edge {
@@ -341,6 +346,7 @@ impl RaftNetworkV2<TypeConfig> for RpcClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let snapshot = self.redacted_snapshot(&vote)?.unwrap_or(snapshot);
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),

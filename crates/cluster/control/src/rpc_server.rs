@@ -221,7 +221,8 @@ impl Inner {
         let Ok(command) = Command::decode(&proposal.command) else {
             return Err(Response::Failed("the command cannot be read".to_owned()));
         };
-        if let Some(refusal) = self.check_removal(running, &command) {
+        let refusal = self.check_removal(running, &command);
+        if let Some(refusal) = refusal.or_else(|| self.check_confinement(&command)) {
             // Index 0, because a refused proposal has no entry to wait for.
             return Err(Response::Proposed(0, Err(refusal)));
         }

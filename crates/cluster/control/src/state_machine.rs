@@ -4,6 +4,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::{Catalog, Command, CommandOutcome, NEWEST_VERSION, Refusal};
@@ -13,6 +14,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::applied::AppliedState;
 use crate::dedup::DedupCache;
 use crate::raft_types::{
     ApplyResult, Entry, Position, Proposal, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
@@ -48,6 +50,8 @@ pub(crate) struct Views {
     pub(crate) catalog: watch::Sender<Arc<Catalog>>,
     /// The last applied index, published after the catalog. Its many waiters are woken in a deterministic order.
     pub(crate) applied: runtime::watch::Sender<Option<u64>>,
+    /// Never behind `applied`.
+    pub(crate) state: Arc<Mutex<AppliedState>>,
 }
 
 impl Default for Views {
@@ -55,7 +59,18 @@ impl Default for Views {
         Self {
             catalog: watch::Sender::new(Arc::default()),
             applied: runtime::watch::Sender::new(None),
+            state: Arc::default(),
         }
+    }
+}
+
+impl Views {
+    /// Waits until this node has applied the log up to `index`. Returns `false` on timeout.
+    pub(crate) async fn wait_applied(&self, index: u64, timeout: Duration) -> bool {
+        let mut applied = self.applied.subscribe();
+        let arrival = applied.wait_for(|applied| applied.is_some_and(|applied| applied >= index));
+        let arrival = tokio::time::timeout(timeout, arrival).await;
+        matches!(arrival, Ok(Ok(_)))
     }
 }
 
@@ -90,7 +105,7 @@ impl StateMachine {
         (self.catalog, self.dedup) = (catalog, dedup);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.publish();
+        self.publish(None);
     }
 
     fn apply_entry(&mut self, entry: Entry) -> io::Result<ApplyResult> {
@@ -125,13 +140,16 @@ impl StateMachine {
         Ok(answer)
     }
 
-    fn publish(&self) {
+    fn publish(&self, revisions: Option<&[u64]>) {
         let is_new = self.views.catalog.borrow().revision() != self.catalog.revision();
         if is_new || self.views.applied.borrow().is_none() {
             self.views
                 .catalog
                 .send_replace(Arc::new(self.catalog.clone()));
         }
+        let catalog = self.views.catalog.borrow().clone();
+        let meta = self.meta();
+        self.views.state.lock().advance(catalog, meta, revisions);
         let index = self.applied.map(|applied| applied.index);
         self.views.applied.send_replace(index);
     }
@@ -158,12 +176,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
         let mut answers: Vec<(ApplyResponder<TypeConfig>, ApplyResult)> = Vec::new();
+        let mut revisions = Vec::new();
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let answer = self.apply_entry(entry)?;
+            revisions.push(self.catalog.revision());
             answers.extend(responder.map(|responder| (responder, answer)));
         }
-        self.publish();
+        self.publish(Some(&revisions));
         for (responder, answer) in answers {
             responder.send(answer);
         }

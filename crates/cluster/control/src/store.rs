@@ -39,6 +39,8 @@ pub enum Change {
     TruncateFrom(u64),
     /// Deletes the entries up to and including this index.
     PurgeTo(u64),
+    /// Removes the remains of replaced values and deleted entries from the files. Skipped on a full disk.
+    Erase,
 }
 
 /// The key of a stored value. Its text form is part of the database format.
@@ -100,6 +102,7 @@ impl SavedState {
             Change::PurgeTo(position) => {
                 self.log.retain(|held, _| *held > position);
             }
+            Change::Erase => {}
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The routes that list, drain, activate, confine, replace and remove nodes.
 
-use broker::{NodeChange, NodeState, NodeSyntax};
+use broker::{ConfinementChanges, NodeChange, NodeState, NodeSyntax};
 use door_http::door::Door;
 use door_http::input::{Json, NoQuery, Param, Query};
 use door_http::reply::{self, Reply};
@@ -54,16 +54,17 @@ pub(crate) async fn confine(
     _: NoQuery,
     Json(request, _memory): Json<ConfineNodeRequest>,
 ) -> Reply {
-    set_topics(&door, &id, Some(request.topics)).await
+    let ConfineNodeRequest { topics, users } = request;
+    set_confinement(&door, &id, ConfinementChanges { topics, users }).await
 }
 
 pub(crate) async fn unconfine(door: Door, Param(id): Param, _: NoQuery) -> Reply {
-    set_topics(&door, &id, None).await
+    set_confinement(&door, &id, ConfinementChanges::lift()).await
 }
 
-async fn set_topics(door: &Door, id: &str, topics: Option<Vec<String>>) -> Reply {
+async fn set_confinement(door: &Door, id: &str, changes: ConfinementChanges) -> Reply {
     let id = door.client().resolve_node(id, NodeSyntax::Strict)?;
-    let cluster = door.client().confine_node(id, topics).await?;
+    let cluster = door.client().confine_node(id, changes).await?;
     reply::ok(&cluster_answer(&cluster))
 }
 

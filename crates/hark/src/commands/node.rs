@@ -51,15 +51,22 @@ pub(crate) enum RemoteCommand {
         /// The node's name, or its id in decimal (3) or binary (011, 0b11).
         node: NodeRef,
     },
-    /// Let an edge node read, write and create only these topics.
+    /// Limit an edge node to some topics and users, even before it joins.
     Confine {
         /// The node's name, or its id in decimal (3) or binary (011, 0b11).
         node: NodeRef,
-        /// Topic names, or prefixes such as 'shop7.*'. They replace the earlier ones.
-        #[arg(required = true, value_name = "TOPIC")]
+        /// The topics that it may read, write and create: names, or prefixes such as 'shop7.*' [default: as before].
+        #[arg(value_name = "TOPIC", required_unless_present_any = ["users", "no_users"])]
         topics: Vec<String>,
+        /// The stored users who may log in there: names, or prefixes such as 'till7-*'. It gets no credentials of others
+        /// [default: as before].
+        #[arg(long, value_name = "USER", value_delimiter = ',')]
+        users: Vec<String>,
+        /// Give it no credentials, so that only JWTs log in there.
+        #[arg(long, conflicts_with = "users")]
+        no_users: bool,
     },
-    /// Let an edge node use all topics again.
+    /// Give an edge node all topics and users again.
     Unconfine {
         /// The node's name, or its id in decimal (3) or binary (011, 0b11).
         node: NodeRef,
@@ -105,9 +112,15 @@ async fn run_remote(command: RemoteCommand, mut context: Context) -> Outcome {
         RemoteCommand::Add(args) => return add::run(&args, context).await,
         RemoteCommand::Drain { node } => change(&node, "drain"),
         RemoteCommand::Activate { node } => change(&node, "activate"),
-        RemoteCommand::Confine { node, topics } => {
-            change(&node, "confine").json(&ConfineNodeRequest { topics })
-        }
+        RemoteCommand::Confine {
+            node,
+            topics,
+            users,
+            no_users,
+        } => change(&node, "confine").json(&ConfineNodeRequest {
+            topics: (!topics.is_empty()).then_some(topics),
+            users: (no_users || !users.is_empty()).then_some(users),
+        }),
         RemoteCommand::Unconfine { node } => change(&node, "unconfine"),
         RemoteCommand::Replace(args) => {
             irreversible_request(&args, IrreversibleChange::Replace, &context.program)?

@@ -48,7 +48,7 @@ impl Catalog {
                 incarnation,
                 lose_partitions,
             } => self.forget_disk(*id, *incarnation, *lose_partitions),
-            Command::ConfineNode { id, topics } => self.confine(*id, topics.as_deref()),
+            Command::ConfineNode { id, changes } => self.confine(*id, changes),
             Command::CreateTopic {
                 id,
                 name,
@@ -135,6 +135,7 @@ impl Catalog {
             Command::DeleteUser { name } => self.delete_user(name),
             Command::SwapUser { user, before } => self.swap_user(user, before.as_deref()),
             Command::RemoveUser { name, may_be_last } => self.remove_user(name, *may_be_last),
+            Command::WithholdUser { name } => self.withhold_user(name),
             Command::PutAcl(entry) => self.put_acl(entry),
             Command::DeleteAcl(entry) => self.delete_acl(entry),
             Command::SwapIssuer { issuer, before } => self.swap_issuer(issuer, *before),

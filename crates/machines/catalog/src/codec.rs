@@ -24,7 +24,7 @@
 //! - 08: as 07, then the last rollback: time, node id, incarnation.
 //! - 09: as 07, then the last rollback as an option, and the superseded topics whose offsets continue: list of (topic id,
 //!   list of the partitions that jump, ascending), by id.
-//! - 10: as 09, then the confined edge nodes: list of (node id, list of topic name or prefix), by id.
+//! - 10: as 09, then the confined edge nodes: list of (node id, confinement), by id.
 //! - 11: as 10, then the issuers: list of issuer, by name.
 //! - 12: as 11, then a list of (user name, quotas), by name.
 

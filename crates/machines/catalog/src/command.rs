@@ -11,9 +11,9 @@ use model::{
 };
 
 use crate::{
-    AclEntry, Addresses, FinalOffset, GuardedCommand, Issuer, NodeState, Properties, PublicKey,
-    RaftId, ReplicationChanges, ReplicationSettings, Rollback, Topic, TopicChanges, TopicSettings,
-    User,
+    AclEntry, Addresses, ConfinementChanges, FinalOffset, GuardedCommand, Issuer, NodeState,
+    Properties, PublicKey, RaftId, ReplicationChanges, ReplicationSettings, Rollback, Topic,
+    TopicChanges, TopicSettings, User,
 };
 
 /// An entry of the Raft log. It carries all nondeterministic input: timestamps, random ids and observed state.
@@ -51,10 +51,10 @@ pub enum Command {
         /// Accepts data loss: partitions stored only on this node restart empty on the new disk.
         lose_partitions: bool,
     },
-    /// Confines an edge node to these topics and prefixes (`orders.*`), or with `None` lets it use all topics again.
+    /// Confines an edge node, or the one that will join with this id.
     ConfineNode {
         id: NodeId,
-        topics: Option<Vec<String>>,
+        changes: ConfinementChanges,
     },
     /// Creates a topic, and places its partitions on active, unfenced nodes.
     CreateTopic {
@@ -165,6 +165,11 @@ pub enum Command {
         name: String,
         /// Allows removing the last user, which opens the cluster to every client.
         may_be_last: bool,
+    },
+    /// Stands for a change of a user in the log of an edge node that may not have its credential. Never proposed, and not
+    /// idempotent: it counts a revision, as the change did.
+    WithholdUser {
+        name: String,
     },
     PutAcl(AclEntry),
     DeleteAcl(AclEntry),

@@ -5,13 +5,14 @@
 
 mod commands;
 mod confinement;
+mod redaction;
 mod rights;
 
 use alloc::sync::Arc;
 
 use model::{BootId, NodeId};
 
-pub use self::confinement::VERSION_OF_CONFINEMENT;
+pub use self::confinement::{Confinement, ConfinementChanges, VERSION_OF_CONFINEMENT};
 pub(crate) use self::rights::not_a_hub;
 pub use self::rights::{EdgeRefusal, EdgeRights};
 use crate::version::{FLAGS_POSITION, version_of};

@@ -39,7 +39,6 @@ mod version;
 
 use alloc::string::String;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 use load::Loads;
 use model::{ClusterId, NodeId, PartitionIndex, Slot, TopicId};
@@ -60,7 +59,8 @@ pub use deletions::{
     emptied_text, has_consumed_policy,
 };
 pub use edge::{
-    EdgeRefusal, EdgeRights, VERSION_OF_CONFINEMENT, VERSION_OF_EDGES, edge_boot_id, is_edge_boot,
+    Confinement, ConfinementChanges, EdgeRefusal, EdgeRights, VERSION_OF_CONFINEMENT,
+    VERSION_OF_EDGES, edge_boot_id, is_edge_boot,
 };
 pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
 pub use failed_topics::FAILED_SOURCE_PREFIX;
@@ -130,8 +130,7 @@ pub struct Catalog {
     /// The partition count at creation, for topics that have gained partitions in place.
     initial_partitions: Map<TopicId, u32>,
     rolled_back: Option<Rollback>,
-    /// The names and prefixes of the topics that each confined edge node may use.
-    confinements: Map<NodeId, Vec<String>>,
+    confinements: Map<NodeId, Confinement>,
     /// Has no empty entry.
     quotas: Map<String, quota::Quotas>,
     touched: RecentChanges,

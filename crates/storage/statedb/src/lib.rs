@@ -122,6 +122,18 @@ impl StateDb {
         merged.optional().map(drop)
     }
 
+    /// Rewrites the database and empties the WAL, so that neither file has remains of deleted rows.
+    pub fn erase_deleted(&mut self) -> rusqlite::Result<()> {
+        let rewritten = self.connection.execute_batch("VACUUM");
+        let erased = rewritten.and_then(|()| self.merge_log());
+        // The rewrite has dropped the free pages.
+        self.keep_room();
+        erased.map_err(|error| match self.is_out_of_space(&error) {
+            true => full(&error),
+            false => error,
+        })
+    }
+
     /// Runs `write`. On a full disk, deletes the reserve and retries once.
     fn with_reserve<T>(
         &mut self,

@@ -194,7 +194,6 @@ mod tests {
             disk: None,
             encrypted: None,
             edge: None,
-            confined_to: None,
             controller: id == 0,
             role: role.into(),
             state: "active".into(),
@@ -219,6 +218,7 @@ mod tests {
             voters_changing: false,
             has_majority: true,
             silent_voters: Vec::new(),
+            confinements: Vec::new(),
             nodes: (0..).zip(roles).map(|(id, role)| node(id, role)).collect(),
         }
     }

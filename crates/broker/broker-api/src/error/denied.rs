@@ -48,6 +48,8 @@ pub enum LoginError {
         "the login has ended: the token's issuer was changed or deleted, or has withdrawn its key"
     )]
     IssuerChanged,
+    #[error("this edge node is confined to other users; log in at a hub")]
+    OtherUsers,
     #[error("the login has ended: the certificate has expired")]
     CertificateExpired,
     #[error("the login has ended: the token has expired")]

@@ -2,7 +2,7 @@
 
 use broker_access::Permit;
 use broker_api::error::{NodeError, Outage, TopicError};
-use catalog::{Command, NodeState, Refusal, VERSION_OF_CONFINEMENT};
+use catalog::{Catalog, Command, ConfinementChanges, NodeState, Refusal, VERSION_OF_CONFINEMENT};
 use model::{Incarnation, NodeId};
 
 use super::Admin;
@@ -35,8 +35,7 @@ impl NodeChange {
 impl Admin {
     pub(crate) fn free_id(&self) -> Option<NodeId> {
         let catalog = self.node.catalog();
-        let is_free = |id: &NodeId| catalog.node(*id).is_none() && !catalog.is_removed(*id);
-        (0..=u16::MAX).map(NodeId).find(is_free)
+        (0..=u16::MAX).map(NodeId).find(|id| catalog.is_free(*id))
     }
 
     pub(crate) async fn change_node(
@@ -57,19 +56,20 @@ impl Admin {
     pub(crate) async fn confine_node(
         &self,
         id: NodeId,
-        topics: Option<Vec<String>>,
+        changes: ConfinementChanges,
         permit: Permit<'_>,
     ) -> Result<(), NodeError> {
         self.node.registration.check()?;
         let catalog = self.node.cluster.fresh().await;
         let catalog = catalog.map_err(|error| NodeError::Unavailable(error.into()))?;
-        // Checked first, so that a mistake does not close the way back to the last release.
-        let checked = catalog.check_confinement(id, topics.as_deref().unwrap_or_default());
-        checked.map_err(|refusal| match refusal {
-            Refusal::UnknownNode(id) => NodeError::Unknown(id),
+        // Tried first, so that a mistake does not close the way back to the last release.
+        let command = Command::ConfineNode { id, changes };
+        let mut tried = Catalog::clone(&catalog);
+        tried.apply(&command).map_err(|refusal| match refusal {
+            Refusal::Removed(id) => NodeError::Unknown(id),
             refusal => NodeError::Invalid(refusal),
         })?;
-        if catalog.confinement(id) == topics.as_deref() {
+        if tried.revision() == catalog.revision() {
             return Ok(());
         }
         let raised = self.remote.require_version(VERSION_OF_CONFINEMENT).await;
@@ -77,9 +77,7 @@ impl Admin {
             TopicError::Unavailable(why) => NodeError::Unavailable(why),
             _ => NodeError::Unavailable(Outage::NoMajority),
         })?;
-        permit
-            .propose(&self.node, Command::ConfineNode { id, topics })
-            .await??;
+        permit.propose(&self.node, command).await??;
         Ok(())
     }
 

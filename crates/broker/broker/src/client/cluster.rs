@@ -8,6 +8,7 @@ use broker_api::environment::ClusterOverview;
 use broker_api::error::{AccessDenied, NodeError};
 use broker_api::{ClusterStats, Counters, GroupDescription, NodeHealth, NodeStatus};
 use broker_nodes::directory::NodeNames;
+use catalog::{Confinement, ConfinementChanges};
 use futures_util::future::BoxFuture;
 use model::{NodeId, TopicName};
 use seglog::AppendWaits;
@@ -50,23 +51,24 @@ impl Client {
         }))
     }
 
-    /// Confines an edge node to these topics and prefixes (`orders.*`), or with `None` lets it use all topics again.
+    /// Confines an edge node, or the one that will join with this id, to some topics and users.
     #[inline]
     pub fn confine_node(
         &self,
         id: NodeId,
-        topics: Option<Vec<String>>,
+        changes: ConfinementChanges,
     ) -> Call<'_, Monitor, NodeError> {
-        let names = topics
-            .as_ref()
-            .map_or_else(|| "*".to_owned(), |it| it.join(","));
+        let [topics, users] = [&changes.topics, &changes.users].map(|it| {
+            it.as_ref()
+                .map_or_else(|| "as before".to_owned(), |it| it.join(","))
+        });
         let entry = self.audit(
             "confined an edge node",
-            format_args!("node {id}, to {names}"),
+            format_args!("node {id}, topics {topics}, users {users}"),
         );
         let granted = self.authorize_change(Right::To(Alter, Cluster));
         entry.around(call(granted, move |(services, permit)| async move {
-            services.admin.confine_node(id, topics, permit).await?;
+            services.admin.confine_node(id, changes, permit).await?;
             Ok(Monitor(Arc::clone(services)))
         }))
     }
@@ -125,9 +127,13 @@ impl Monitor {
         }
     }
 
-    /// Returns the topics and prefixes to which an edge node is confined.
-    pub fn confinement(&self, node: NodeId) -> Option<Vec<String>> {
-        self.0.node.catalog().confinement(node).map(<[_]>::to_vec)
+    /// Returns the confinements of edge nodes, including those that have not joined yet.
+    pub fn confinements(&self) -> Vec<(NodeId, Confinement)> {
+        let catalog = self.0.node.catalog();
+        let current = catalog
+            .confinements()
+            .filter(|(id, _)| !catalog.is_removed(*id));
+        current.map(|(id, it)| (id, it.clone())).collect()
     }
 
     pub fn edge_report(&self, node: NodeId) -> Option<broker_api::EdgeReport> {

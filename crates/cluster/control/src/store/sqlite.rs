@@ -185,7 +185,19 @@ fn commit(database: &mut StateDb, changes: &[Change]) -> Result<(), StoreError> 
         let mut changes = changes.iter();
         changes.try_for_each(|change| make_change(transaction, change))
     });
-    done.map_err(failed)
+    done.map_err(failed)?;
+    if !changes.contains(&Change::Erase) {
+        return Ok(());
+    }
+    match database.erase_deleted() {
+        Err(error) if statedb::is_full(&error) => {
+            tracing::warn!(
+                "the disk is too full to erase withdrawn credentials from control.db; free some space, and restart the node"
+            );
+            Ok(())
+        }
+        erased => erased.map_err(failed),
+    }
 }
 
 fn make_change(transaction: &Transaction<'_>, change: &Change) -> rusqlite::Result<()> {
@@ -205,6 +217,7 @@ fn make_change(transaction: &Transaction<'_>, change: &Change) -> rusqlite::Resu
         Change::PurgeTo(position) => transaction
             .prepare_cached("DELETE FROM log WHERE position <= ?1")?
             .execute((to_sql(*position),)),
+        Change::Erase => Ok(0),
     }
     .map(drop)
 }

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use broker::environment::NodeOverview;
-use broker::{DiskSpace, Encryption, Monitor, NodeNames};
+use broker::{Confinement, DiskSpace, Encryption, Monitor, NodeNames};
 use door_http::convert::numbers;
-use http_api::{ClusterAnswer, DiskAnswer, EdgeAnswer, NodeAnswer};
+use http_api::{ClusterAnswer, ConfinementAnswer, DiskAnswer, EdgeAnswer, NodeAnswer};
 use model::NodeId;
 use sorted::SortedMap;
 
@@ -32,6 +32,19 @@ pub(crate) fn cluster_answer(monitor: &Monitor) -> ClusterAnswer {
             .iter()
             .map(|node| node_answer(node, &names, monitor, digits as usize))
             .collect(),
+        confinements: monitor
+            .confinements()
+            .into_iter()
+            .map(confinement_answer)
+            .collect(),
+    }
+}
+
+fn confinement_answer((node, confinement): (NodeId, Confinement)) -> ConfinementAnswer {
+    ConfinementAnswer {
+        node: node.0,
+        topics: confinement.topics,
+        users: confinement.users,
     }
 }
 
@@ -71,7 +84,6 @@ fn node_answer(
             last_seen: report.map(|it| it.last_seen.as_millis()),
             unsent_messages: report.map(|it| it.unsent_messages),
         }),
-        confined_to: monitor.confinement(node.id),
         controller: node.is_controller,
         role: Cow::Borrowed(node.role.as_str()),
         state: Cow::Borrowed(node.registered.state.as_str()),

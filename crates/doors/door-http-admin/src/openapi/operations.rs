@@ -275,9 +275,9 @@ fn cluster() -> Vec<Operation> {
             .ok::<ClusterAnswer>(updated),
         op("POST /admin/nodes/{node}/activate", "activateNode", "Let a drained node receive replicas again")
             .ok::<ClusterAnswer>(updated),
-        op("POST /admin/nodes/{node}/confine", "confineNode", "Confine an edge node to some topics")
+        op("POST /admin/nodes/{node}/confine", "confineNode", "Confine an edge node to some topics and users")
             .body::<ConfineNodeRequest>().ok::<ClusterAnswer>(updated),
-        op("POST /admin/nodes/{node}/unconfine", "unconfineNode", "Let an edge node use all topics again")
+        op("POST /admin/nodes/{node}/unconfine", "unconfineNode", "Give an edge node all topics and users again")
             .ok::<ClusterAnswer>(updated),
         op("POST /admin/nodes/{node}/replace", "replaceNode", "Let a stopped node restart with an empty data directory")
             .query::<LossQuery>().ok::<ClusterAnswer>(updated),

@@ -94,6 +94,7 @@ const CASES: [Case; 78] = [
     ("POST /admin/issuers", [r#"{"name":"n","iss":"i","audiences":["a"],"keys":""#, "k", r#""}"#]),
     ("POST /admin/issuers", [r#"{"name":"n","iss":"i","audiences":["a"],"keys":"{\"keys\":[{}"#, ",{}", r#"]}"}"#]),
     ("POST /admin/nodes/0/confine", [r#"{"topics":["t""#, r#","t""#, "]}"]),
+    ("POST /admin/nodes/0/confine", [r#"{"users":["u""#, r#","u""#, "]}"]),
     ("POST /admin/nodes/0/confine", [r#"{"topics":[""#, "t", r#""]}"#]),
     ("POST /admin/quotas", [r#"{"user":""#, "u", r#""}"#]),
     ("POST /admin/quotas", [r#"{"user":"u","remove":["groups""#, r#","groups""#, "]}"]),

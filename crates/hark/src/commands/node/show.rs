@@ -1,6 +1,6 @@
 //! Output tables of `hark node list` and `hark status`.
 
-use http_api::{ClusterAnswer, NodeAnswer};
+use http_api::{ClusterAnswer, ConfinementAnswer, NodeAnswer};
 use model::NodeId;
 use terminal::output::Table;
 use terminal::text::{ID_DIGITS_MIN, joined, or_dash, yes_or_no};
@@ -57,8 +57,10 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
     header.extend(has_encryption.then_some("ENCRYPTED"));
     let has_edges = cluster.nodes.iter().any(|it| it.edge.is_some());
     header.extend(has_edges.then_some("UNSENT"));
-    let has_confined = cluster.nodes.iter().any(|it| it.confined_to.is_some());
-    header.extend(has_confined.then_some("TOPICS"));
+    let has_confined = !cluster.confinements.is_empty();
+    if has_confined {
+        header.extend(["TOPICS", "USERS"]);
+    }
     let mut table = Table::new(&header);
     for node in &cluster.nodes {
         let round_trip = match node.id == cluster.id {
@@ -85,18 +87,30 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
         }
         row.extend(has_encryption.then(|| or_dash(node.encrypted.map(yes_or_no))));
         row.extend(has_edges.then(|| or_dash(node.edge.and_then(|it| it.unsent_messages))));
-        row.extend(has_confined.then(|| topics(node)));
+        if has_confined {
+            let confinement = cluster.confinements.iter().find(|it| it.node == node.id);
+            row.extend(confinement.map_or_else(|| ["*", "*"].map(str::to_owned), patterns));
+        }
         table.row(row);
+    }
+    for awaited in cluster
+        .confinements
+        .iter()
+        .filter(|it| cluster.node(it.node).is_none())
+    {
+        let cells = header.iter().take(header.len() - 2).map(|it| match *it {
+            "ID" => awaited.node.to_string(),
+            "LIVENESS" => "awaited".to_owned(),
+            _ => "-".to_owned(),
+        });
+        table.row(cells.chain(patterns(awaited)));
     }
     table
 }
 
-fn topics(node: &NodeAnswer) -> String {
-    match node.confined_to.as_deref() {
-        None => "*".to_owned(),
-        Some([]) => "-".to_owned(),
-        Some(topics) => topics.join(","),
-    }
+fn patterns(confinement: &ConfinementAnswer) -> [String; 2] {
+    [&confinement.topics, &confinement.users]
+        .map(|it| or_dash((!it.is_empty()).then(|| it.join(","))))
 }
 
 fn since(node: &NodeAnswer) -> Option<i64> {

@@ -17,7 +17,6 @@ pub(super) fn node(id: u16) -> NodeAnswer {
         disk: None,
         encrypted: None,
         edge: None,
-        confined_to: None,
         controller: false,
         role: "voter".into(),
         state: "active".into(),
@@ -43,6 +42,7 @@ pub(super) fn cluster(nodes: Vec<NodeAnswer>) -> ClusterAnswer {
         voters_changing: false,
         has_majority: true,
         silent_voters: Vec::new(),
+        confinements: Vec::new(),
         nodes,
     }
 }

@@ -1,5 +1,6 @@
 //! A hub, and a peer that has the files of one of its edge nodes.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -118,4 +119,80 @@ async fn the_files_of_an_edge_node_give_its_topics_until_it_is_removed() {
     run(&hub, "node remove 5 --lose-partitions --yes").ok();
     let answer = call(&hubs, (SHOP, true), Service::Ping, b"").await;
     assert!(answer.contains("was removed"), "{answer}");
+}
+
+/// Returns true if a file below `path` has these bytes.
+fn has_bytes(path: &Path, bytes: &[u8]) -> bool {
+    match std::fs::read_dir(path) {
+        Ok(mut entries) => entries.any(|it| has_bytes(&it.unwrap().path(), bytes)),
+        Err(_) => std::fs::read(path).is_ok_and(|file| {
+            let pages = file.chunks(4096).filter(|page| *page != [0; 4096]);
+            pages
+                .collect::<Vec<_>>()
+                .concat()
+                .windows(bytes.len())
+                .any(|it| it == bytes)
+        }),
+    }
+}
+
+#[tokio::test]
+async fn an_edge_node_keeps_only_the_credentials_of_its_users() {
+    let mut hubs = Cluster::form(1).await;
+    let hub = hubs.servers();
+    let owner = std::fs::read_to_string(hubs.nodes[0].data.join("admin.token")).unwrap();
+    let administer = |words: &str| run(&hub, words).env("HARK_TOKEN", owner.trim()).ok();
+    let add_token = |user: &str, name: &str| {
+        let text = administer(&format!("token add {name} --for {user}"))
+            .trim()
+            .to_owned();
+        let hash = login::Token::parse(&text).unwrap().hash;
+        (text, hash)
+    };
+    let mut shop = edge(&hubs, SHOP.into());
+    shop.up().await.unwrap();
+    administer("user add root --admin --no-password");
+    administer("user add till --no-password");
+    administer("acl allow till read,write sales");
+    administer("topic create sales --mode gossip");
+    let (root, root_hash) = add_token("root", "first");
+    let (till, till_hash) = add_token("till", "first");
+    let (url, data) = (shop.url(), shop.data.clone());
+    let publish = |token: &str| run(&url, "pub sales tea").env("HARK_TOKEN", token);
+    publish(&root).ok();
+    assert!(has_bytes(&data, &root_hash));
+
+    let listed = administer("node confine 5 --users ti*,clerk");
+    assert!(listed.contains("ti*,clerk"), "{listed}");
+    until("the hash has left the disk", async || {
+        !has_bytes(&data, &root_hash)
+    })
+    .await;
+    let (_, later_hash) = add_token("root", "later");
+    let (later_till, _) = add_token("till", "later");
+    publish(&later_till).ok();
+    assert!(has_bytes(&data, &till_hash) && !has_bytes(&data, &later_hash));
+    let unknown = run(&url, "pub sales tea").login("nobody", "some password");
+    for refused in [publish(&root), unknown] {
+        let (code, _, warned) = refused.output();
+        assert!(
+            code != 0 && warned.contains("confined to other users"),
+            "{warned}"
+        );
+    }
+
+    administer("node unconfine 5");
+    until("the user can log in again", async || {
+        publish(&root).output().0 == 0
+    })
+    .await;
+    administer("node confine 5 --users till");
+    until("the hash has left the disk", async || {
+        !has_bytes(&data, &later_hash)
+    })
+    .await;
+    hubs.nodes[0].kill();
+    shop.kill();
+    shop.up().await.unwrap();
+    publish(&till).ok();
 }

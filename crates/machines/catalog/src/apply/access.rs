@@ -19,7 +19,7 @@ use crate::{
 const USER_BYTES_MAX: usize = 48 << 20;
 
 impl Catalog {
-    pub(super) fn put_user(&mut self, user: &User) -> Result<CommandOutcome, Refusal> {
+    pub(crate) fn put_user(&mut self, user: &User) -> Result<CommandOutcome, Refusal> {
         check_name("the name of a user", &user.name, USER_NAME_BYTES_MAX)?;
         if user.name == EVERYBODY {
             let message = "no user can be named '*', which stands for everybody";

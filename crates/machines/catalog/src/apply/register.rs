@@ -86,6 +86,12 @@ impl Catalog {
         registration: &Registration,
     ) -> Result<CommandOutcome, Refusal> {
         check_count("nodes", self.nodes.len(), NODES_MAX)?;
+        if self.confinement(id).is_some() && !is_edge_boot(registration.boot) {
+            return Err(Refusal::Invalid(format!(
+                "node {id} is confined, so it must be an edge node; start it with --edge or another id, or run `hark node unconfine {}`",
+                id.argument()
+            )));
+        }
         let slot = Slot(self.next_slot);
         let blank = Node {
             id,
@@ -140,7 +146,7 @@ impl Catalog {
 
     fn lowest_free(&self, site: Site) -> Result<NodeId, Refusal> {
         let mut ids = site.ids().map(NodeId);
-        let free = ids.find(|id| !self.nodes.contains_key(id) && !self.is_removed(*id));
+        let free = ids.find(|id| self.is_free(*id));
         free.ok_or(Refusal::SiteFull(site))
     }
 }

@@ -167,8 +167,8 @@ impl Catalog {
         }
         if format >= FORMAT_CONFINEMENT {
             self.confinements.size().write(to);
-            for (node, topics) in &self.confinements {
-                to.put(node).put(topics);
+            for (node, confinement) in &self.confinements {
+                to.put(node).put(confinement);
             }
         }
         if format >= FORMAT_ISSUERS {

@@ -10,11 +10,12 @@ use wire::coded;
 
 use super::{Compact, Reader, Writer};
 use crate::{
-    AclEntry, Addresses, AuthorizationBasis, Command, CommandOutcome, Effect, ExceededLimit,
-    FinalOffset, GuardedCommand, Issuer, IssuerKey, IssuerSettings, KeyMaterial, KeySource, Node,
-    NodeState, Operation, PartitionChange, PartitionState, QuotaUpdate, RaftId, Refusal,
-    Registration, ReplicationChanges, ReplicationSettings, Resource, Rollback, SuccessorLink,
-    Topic, TopicChanges, TopicDefinition, TopicSettings, TopicUpdate, User,
+    AclEntry, Addresses, AuthorizationBasis, Command, CommandOutcome, Confinement,
+    ConfinementChanges, Effect, ExceededLimit, FinalOffset, GuardedCommand, Issuer, IssuerKey,
+    IssuerSettings, KeyMaterial, KeySource, Node, NodeState, Operation, PartitionChange,
+    PartitionState, QuotaUpdate, RaftId, Refusal, Registration, ReplicationChanges,
+    ReplicationSettings, Resource, Rollback, SuccessorLink, Topic, TopicChanges, TopicDefinition,
+    TopicSettings, TopicUpdate, User,
 };
 
 coded! { Compact:
@@ -56,8 +57,11 @@ coded! { Compact:
         35 => UpdateQuotas(update),
         38 => SwapIssuer { issuer, before },
         39 => RemoveIssuer { name },
-        40 => ConfineNode { id, topics },
+        40 => ConfineNode { id, changes },
+        41 => WithholdUser { name },
     }
+    struct Confinement { topics, users, users_changed }
+    struct ConfinementChanges { topics, users }
     struct QuotaUpdate { user, changes }
     struct FinalOffset { partition, leader_epoch, end, is_proven }
     struct Rollback { at, node, incarnation }

@@ -8,7 +8,7 @@ use model::{Mode, NodeId, Offset, PartitionId, TopicId, TopicName};
 use super::rights::require;
 use super::{EdgeRefusal, EdgeRights, is_edge_boot};
 use crate::internal::{INTERNAL_TOPICS, PROGRESS_ID, is_reserved};
-use crate::{Command, NEWEST_VERSION, OWN_PROPERTY_PREFIX, TopicSettings};
+use crate::{AuthorizationBasis, Command, NEWEST_VERSION, OWN_PROPERTY_PREFIX, TopicSettings};
 
 /// The smallest retention of an internal topic.
 const INTERNAL_BYTES_MIN: u64 = 4 << 20;
@@ -18,7 +18,15 @@ impl EdgeRights<'_> {
     #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     pub fn check_command(self, command: &Command) -> Result<(), EdgeRefusal> {
         match command {
-            Command::Guarded(guarded) => self.check_command(&guarded.command),
+            Command::Guarded(guarded) => {
+                // The outcome would confirm a guess of the user's credential.
+                if let AuthorizationBasis::Account(user)
+                | AuthorizationBasis::AccountAndRules(user) = &guarded.basis
+                {
+                    require(self.catalog.serves_user(self.node, user))?;
+                }
+                self.check_command(&guarded.command)
+            }
             Command::Register(registration) => {
                 require(registration.id == Some(self.node) && is_edge_boot(registration.boot))
             }
@@ -97,6 +105,7 @@ impl EdgeRights<'_> {
             | Command::DeleteUser { .. }
             | Command::SwapUser { .. }
             | Command::RemoveUser { .. }
+            | Command::WithholdUser { .. }
             | Command::SwapIssuer { .. }
             | Command::RemoveIssuer { .. }
             | Command::UpdateQuotas(_)

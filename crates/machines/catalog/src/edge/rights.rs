@@ -9,8 +9,7 @@ use alloc::format;
 use model::{NodeId, PartitionIndex, TopicId, TopicName};
 use thiserror::Error;
 
-use super::confinement::covers;
-use super::is_edge_boot;
+use super::{Confinement, is_edge_boot};
 use crate::internal::is_reserved;
 use crate::{Catalog, Refusal, Registration};
 
@@ -78,8 +77,10 @@ impl EdgeRights<'_> {
         self.node
     }
 
+    /// Returns true if the node is confined to some topics.
     pub fn is_confined(self) -> bool {
-        self.catalog.confinement(self.node).is_some()
+        let confinement = self.catalog.confinement(self.node);
+        confinement.is_some_and(Confinement::limits_topics)
     }
 
     pub fn check_own(self, node: NodeId) -> Result<(), EdgeRefusal> {
@@ -96,7 +97,7 @@ impl EdgeRights<'_> {
     pub fn check_topic(self, name: &TopicName) -> Result<(), EdgeRefusal> {
         require(!name.is_internal())?;
         match self.catalog.confinement(self.node) {
-            Some(patterns) if !patterns.iter().any(|it| covers(it, name)) => {
+            Some(confinement) if !confinement.has_topic(name) => {
                 Err(EdgeRefusal::Topic(Box::new(name.clone())))
             }
             _ => Ok(()),

@@ -1,9 +1,9 @@
-//! The rights of edge nodes, and their confinement to topics.
+//! The rights of edge nodes, and their confinement to topics and users.
 
 use catalog::{
-    Catalog, Command, EdgeRefusal, Encryption, MQTT_CLAIM_PROPERTY, NEWEST_VERSION, NodeState,
-    PartitionChange, PeerIdentity, Properties, Registration, TopicDefinition, TopicSettings, User,
-    edge_boot_id, new_boot_id,
+    AuthorizationBasis, Catalog, Command, ConfinementChanges, EdgeRefusal, Encryption,
+    MQTT_CLAIM_PROPERTY, NEWEST_VERSION, NodeState, PartitionChange, PeerIdentity, Properties,
+    Registration, TopicDefinition, TopicSettings, User, edge_boot_id, new_boot_id,
 };
 use model::{Incarnation, LeaderEpoch, Mode, NodeId, Offset, Slot, Timestamp, TopicId};
 
@@ -62,7 +62,25 @@ fn defined(property: &str) -> Command {
 
 fn confine(id: NodeId, topics: &[&str]) -> Command {
     let topics = Some(topics.iter().map(|it| (*it).to_owned()).collect());
-    Command::ConfineNode { id, topics }
+    let changes = ConfinementChanges {
+        topics,
+        users: None,
+    };
+    Command::ConfineNode { id, changes }
+}
+
+fn confine_to_users(id: NodeId, users: &[&str]) -> Command {
+    let users = Some(users.iter().map(|it| (*it).to_owned()).collect());
+    let changes = ConfinementChanges {
+        topics: None,
+        users,
+    };
+    Command::ConfineNode { id, changes }
+}
+
+fn lift(id: NodeId) -> Command {
+    let changes = ConfinementChanges::lift();
+    Command::ConfineNode { id, changes }
 }
 
 fn close(topic: u8, index: u32, end: u64) -> Command {
@@ -115,10 +133,7 @@ fn an_edge_node_creates_topics_and_administers_nothing() {
             changes: vec![change],
         },
         Command::DiscardTopic { id: GROUPS },
-        Command::ConfineNode {
-            id: EDGE,
-            topics: None,
-        },
+        lift(EDGE),
         set_state(2, NodeState::Active),
         remove_node(1, true),
         fence(&catalog, 0, true),
@@ -144,7 +159,7 @@ fn an_edge_node_creates_topics_and_administers_nothing() {
     ];
     let cases = allowed.map(|it| (it, Ok(()))).into_iter();
     for (command, expected) in cases.chain(forbidden.map(|it| (it, Err(EdgeRefusal::HubOnly)))) {
-        let guarded = catalog.guard(catalog::AuthorizationBasis::Open, &command);
+        let guarded = catalog.guard(AuthorizationBasis::Open, &command);
         for command in [command, guarded] {
             let checked = catalog.edge_rights(EDGE).check_command(&command);
             assert_eq!(checked, expected, "{command:?}");
@@ -216,7 +231,7 @@ fn a_confinement_is_validated_stored_and_lifted() {
     let mut catalog = sites();
     let format = catalog.encode()[0];
     refused(&mut catalog, &confine(NodeId(0), &["t1"]));
-    refused(&mut catalog, &confine(NodeId(7), &["t1"]));
+    refused(&mut catalog, &confine_to_users(EDGE, &[""]));
     refused(&mut catalog, &confine(EDGE, &["a*b"]));
     refused(&mut catalog, &confine(EDGE, &["t1"; 129]));
     applied(&mut catalog, &confine(EDGE, &["t1"]));
@@ -227,7 +242,45 @@ fn a_confinement_is_validated_stored_and_lifted() {
     applied(&mut without_node, &remove_node(2, true));
     assert_eq!(without_node.confined_writer(Slot(2)), Some(EDGE));
 
-    let (id, topics) = (EDGE, None);
-    applied(&mut catalog, &Command::ConfineNode { id, topics });
+    refused(&mut without_node, &lift(EDGE));
+
+    applied(&mut catalog, &lift(EDGE));
     assert_eq!(catalog.encode()[0], format);
+}
+
+#[test]
+fn a_confined_id_waits_for_an_edge_node() {
+    let mut catalog = cluster(2);
+    applied(&mut catalog, &confine_to_users(EDGE, &[]));
+    let as_hub = Registration {
+        id: Some(EDGE),
+        ..start(3, 0)
+    };
+    refused(&mut catalog, &register(as_hub.clone()));
+    let mut lifted = catalog.clone();
+    applied(&mut lifted, &lift(EDGE));
+    applied(&mut lifted, &register(as_hub));
+
+    applied(&mut catalog, &register(start(8, 8)));
+    assert!(catalog.node(EDGE).is_none());
+    applied(&mut catalog, &register(edge_start()));
+    assert!(!catalog.serves_user(EDGE, "ann"));
+}
+
+#[test]
+fn an_edge_node_cannot_test_withheld_credentials_with_guards() {
+    let mut catalog = sites();
+    applied(&mut catalog, &confine(EDGE, &["new"]));
+    applied(&mut catalog, &confine_to_users(EDGE, &["till*"]));
+    assert!(catalog.edge_rights(EDGE).is_confined());
+    for basis in [
+        AuthorizationBasis::Account,
+        AuthorizationBasis::AccountAndRules,
+    ] {
+        for (user, is_allowed) in [("till1", true), ("root", false)] {
+            let guarded = catalog.guard(basis(user.to_owned()), &create(9, "new", 1));
+            let checked = catalog.edge_rights(EDGE).check_command(&guarded);
+            assert_eq!(checked.is_ok(), is_allowed, "{user}");
+        }
+    }
 }

@@ -4,7 +4,8 @@ use std::fmt::{Debug, Display};
 use std::time::Duration;
 
 use broker::{
-    Acks, LeaseRequest, NewQueue, NodeChange, NodeState, ReadStart, Reconfiguration, UserChanges,
+    Acks, ConfinementChanges, LeaseRequest, NewQueue, NodeChange, NodeState, ReadStart,
+    Reconfiguration, UserChanges,
 };
 use bytes::Bytes;
 use model::{ErrorCode, Mode, NodeId, PartitionIndex, TopicName};
@@ -41,8 +42,12 @@ impl Sites {
     }
 
     async fn confine(&self, topics: Option<&[&str]>) {
-        let topics = topics.map(|all| all.iter().map(|it| (*it).to_owned()).collect());
-        self.nodes[0].confine_node(EDGE, topics).await.unwrap();
+        let topics = topics.unwrap_or(&["*"]).iter().map(|it| (*it).to_owned());
+        let changes = ConfinementChanges {
+            topics: Some(topics.collect()),
+            users: None,
+        };
+        self.nodes[0].confine_node(EDGE, changes).await.unwrap();
         sleep(SETTLE).await;
     }
 }
@@ -73,7 +78,11 @@ async fn administration_is_refused_by_the_edge_node_and_by_the_hubs() {
         assert_refused(edge.add_user("thief", UserChanges::default()).await);
         let drain = NodeChange::State(NodeState::Draining);
         assert_refused(edge.change_node(NodeId(0), drain).await);
-        assert_refused(edge.confine_node(OTHER_EDGE, Some(Vec::new())).await);
+        let changes = ConfinementChanges {
+            topics: None,
+            users: Some(Vec::new()),
+        };
+        assert_refused(edge.confine_node(OTHER_EDGE, changes).await);
         assert_refused(edge.delete_topic(&led).await);
         assert_refused(edge.switch_mode(&led, Mode::Gossip, None).await);
         let forgetful = Reconfiguration {

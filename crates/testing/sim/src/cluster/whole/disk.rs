@@ -119,6 +119,7 @@ impl Record {
                 self.truncated.extend(truncated.map(|index| (index, now)));
             }
             Change::PurgeTo(index) => self.purge(*index),
+            Change::Erase => {}
         }
     }
 

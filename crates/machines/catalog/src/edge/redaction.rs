@@ -1,0 +1,65 @@
+//! Removes the credentials of other users from what a confined edge node receives.
+//!
+//! Credentials are the catalog's only secrets: issuers and signed topics have public keys. A withheld user keeps its name,
+//! so the node applies the same rules and counts the same revisions as the hubs.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::{Catalog, Command, CommandOutcome, Confinement, Refusal, User};
+
+impl User {
+    /// Returns true if this node may not have the user's credential.
+    pub const fn is_withheld(&self) -> bool {
+        self.credential.is_empty()
+    }
+
+    fn withheld(name: &str) -> Self {
+        Self {
+            name: name.into(),
+            credential: Vec::new(),
+        }
+    }
+}
+
+impl Confinement {
+    #[must_use]
+    pub fn redact_catalog(&self, catalog: &Catalog) -> Catalog {
+        let mut redacted = catalog.clone();
+        for user in catalog.users().filter(|it| !self.has_user(&it.name)) {
+            redacted.user_bytes -= user.credential.len();
+            let withheld = Arc::new(User::withheld(&user.name));
+            let name = user.name.as_str().into();
+            redacted.users.insert_mut(name, withheld);
+        }
+        redacted
+    }
+
+    /// Returns the command that changes a redacted catalog as `command` has changed the whole one.
+    ///
+    /// `command` must have taken effect, because its conditions are dropped. A guard hashes a credential, so it would let
+    /// a thief test passwords.
+    #[must_use]
+    pub fn redact_command(&self, command: &Command) -> Command {
+        let command = command.unguarded();
+        let (Command::PutUser(user) | Command::SwapUser { user, .. }) = command else {
+            return command.clone();
+        };
+        match self.has_user(&user.name) {
+            true => Command::PutUser(user.clone()),
+            false => Command::WithholdUser {
+                name: user.name.clone(),
+            },
+        }
+    }
+}
+
+impl Catalog {
+    pub(crate) fn withhold_user(&mut self, name: &str) -> Result<CommandOutcome, Refusal> {
+        if self.user(name).is_some_and(|it| it.is_withheld()) {
+            self.changed();
+            return Ok(CommandOutcome::Done);
+        }
+        self.put_user(&User::withheld(name))
+    }
+}
