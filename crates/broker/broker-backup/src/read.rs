@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::contents::{DelayedMessage, SavedAccess, SavedLog};
+use archive::contents::{DelayedMessage, SavedAccess, SavedConfinement, SavedLog};
 use archive::{BatchPage, ReadLogRequest, Request, Response, TopicState};
 use broker_api::error::{BackupError, FetchError, Outage, TopicError};
 use broker_api::{Isolation, SCHEDULED_PAGE_MAX};
@@ -43,6 +43,14 @@ impl Backups {
             issuers: catalog
                 .issuers()
                 .map(|it| catalog::Issuer::clone(it))
+                .collect(),
+            confinements: catalog
+                .confinements()
+                .map(|(node, it)| SavedConfinement {
+                    node,
+                    topics: it.topics.clone(),
+                    users: it.users.clone(),
+                })
                 .collect(),
         }))
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use archive::contents::{DelayedMessage, SavedAccess};
+use archive::contents::{DelayedMessage, SavedAccess, SavedConfinement};
 use archive::{AppendLogRequest, Response};
 use broker_api::ScheduledMessage;
 use broker_api::environment::ProposeError;
@@ -10,7 +10,9 @@ use broker_api::error::{BackupError, PublishError, TopicError};
 use broker_partitions::replica::jumps::fill_hole;
 use broker_partitions::replica::{Replica, bytes_of};
 use broker_partitions::topic::{Topic, led_locally};
-use catalog::{Command, EARLIER_USERS_MAX, Refusal, Resource, VERSION_OF_MQTT};
+use catalog::{
+    Catalog, Command, ConfinementChanges, EARLIER_USERS_MAX, Refusal, Resource, VERSION_OF_MQTT,
+};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, TopicId};
 use seglog::Store;
@@ -85,6 +87,8 @@ impl Backups {
         topics: Vec<TopicId>,
         access: SavedAccess,
     ) -> Result<Response, BackupError> {
+        // First, so that an edge node that has joined already receives no credentials of other users.
+        self.restore_confinements(access.confinements).await?;
         let catalog = self.node.catalog();
         let (mut new, mut kept) = (Vec::new(), Vec::new());
         for user in access.users {
@@ -149,6 +153,38 @@ impl Backups {
             .try_collect::<()>()
             .await?;
         Ok(Response::Finished(kept))
+    }
+
+    /// A node that is confined already keeps its confinement.
+    async fn restore_confinements(&self, saved: Vec<SavedConfinement>) -> Result<(), BackupError> {
+        let mut catalog = Catalog::clone(&self.node.catalog());
+        let mut commands = Vec::new();
+        for SavedConfinement {
+            node,
+            topics,
+            users,
+        } in saved
+        {
+            if catalog.confinement(node).is_some_and(|it| !it.is_lifted()) {
+                continue;
+            }
+            let changes = ConfinementChanges {
+                topics: Some(topics),
+                users: Some(users),
+            };
+            let command = Command::ConfineNode { id: node, changes };
+            match catalog.apply(&command) {
+                Ok(_) => commands.push(command),
+                Err(why) => {
+                    tracing::warn!(%why, "did not restore the confinement of node {node}; confine that edge node under its new id")
+                }
+            }
+        }
+        if !commands.is_empty() {
+            let version = catalog::VERSION_OF_CONFINEMENT;
+            self.remote.require_version(version).await?;
+        }
+        self.propose_all(commands).await
     }
 
     async fn propose_all(&self, commands: Vec<Command>) -> Result<(), BackupError> {

@@ -127,7 +127,11 @@ pub fn parts(batches: Vec<Batch>) -> Vec<Vec<Batch>> {
 fn to_http(request: &Request) -> hark_client::Request {
     let commands = match request {
         Request::Finish { access, .. } => {
-            access.users.len() + access.rules.len() + access.issuers.len()
+            access.users.len()
+                + access.rules.len()
+                + access.issuers.len()
+                + access.quotas.len()
+                + access.confinements.len()
         }
         _ => 0,
     };

@@ -238,6 +238,7 @@ impl Run {
         let sessions = self.restore_sessions(&manifest.sessions, &topics, is_whole);
         let sessions = sessions.await?;
         let (users, rules) = (access.users.len(), access.rules.len());
+        let confined = joined(access.confinements.iter().map(|it| it.node), ", ");
         let kept = self
             .finish(&Vec::from_iter(topics.iter().map(|it| it.current)), access)
             .await?;
@@ -245,6 +246,11 @@ impl Run {
             note(&format!(
                 "hark: these users exist already, and keep their passwords and tokens: {}",
                 joined(&kept, ", ")
+            ));
+        }
+        if !confined.is_empty() {
+            note(&format!(
+                "hark: the edge nodes with these ids were confined: {confined}. One that joins with another id is not; check `hark node list`"
             ));
         }
         Ok(Summary {

@@ -1,5 +1,6 @@
 //! The encoding of calls and of a backup's files: the version 1, and a value in [`wire::codec`] with varints. A manifest with
-//! MQTT sessions has the version 2, and ends with the list of their files.
+//! MQTT sessions has the version 2, and ends with the list of their files. One with issuers, quotas or confinements has the
+//! version 3, and ends with that list even if it is empty.
 //!
 //! Backups outlive releases, so existing entries must never change.
 
@@ -19,8 +20,8 @@ use wire::Batch;
 use wire::codec::{Coded, DecodeError, Format};
 
 use crate::contents::{
-    DelayedMessage, GroupState, SavedAccess, SavedChainLink, SavedCommit, SavedGroup, SavedLog,
-    SavedSession, SavedTopic,
+    DelayedMessage, GroupState, SavedAccess, SavedChainLink, SavedCommit, SavedConfinement,
+    SavedGroup, SavedLog, SavedSession, SavedTopic,
 };
 use crate::{
     AppendLogRequest, BackupProgress, BatchPage, ChunkFile, ClusterSummary, CommitPause, CopiedLog,
@@ -29,6 +30,7 @@ use crate::{
 
 const VERSION: u8 = 1;
 const VERSION_OF_SESSIONS: u8 = 2;
+const VERSION_OF_EXTENDED_ACCESS: u8 = 3;
 
 #[derive(Debug)]
 pub struct ArchiveFormat;
@@ -67,31 +69,35 @@ impl<T: Coded<ArchiveFormat>> Versioned for T {
     }
 }
 
-/// Has the earlier version unless it needs the later one, so that earlier releases can read it.
+impl Manifest {
+    /// Returns the oldest version that can represent it, so that earlier releases can read it as long as possible.
+    const fn version(&self) -> u8 {
+        if self.access.is_extended() {
+            VERSION_OF_EXTENDED_ACCESS
+        } else if self.sessions.is_empty() {
+            VERSION
+        } else {
+            VERSION_OF_SESSIONS
+        }
+    }
+}
+
 impl Versioned for Manifest {
     fn encode(&self) -> Vec<u8> {
-        let (mut to, has_sessions) = (Writer::default(), !self.sessions.is_empty());
-        to.u8(if has_sessions {
-            VERSION_OF_SESSIONS
-        } else {
-            VERSION
-        });
+        let mut to = Writer::default();
+        to.u8(self.version());
         to.put(&self.id).put(&self.cluster).put(&self.begun);
         to.put(&self.is_cluster_encrypted);
         to.put(&self.topics).put(&self.queues).put(&self.access);
-        if has_sessions {
+        if self.version() >= VERSION_OF_SESSIONS {
             to.put(&self.sessions);
         }
         to.finish()
     }
 
     fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
-        let has_sessions = bytes.first() == Some(&VERSION_OF_SESSIONS);
-        let version = if has_sessions {
-            VERSION_OF_SESSIONS
-        } else {
-            VERSION
-        };
+        let first = bytes.first().copied().unwrap_or(VERSION);
+        let version = first.clamp(VERSION, VERSION_OF_EXTENDED_ACCESS);
         let mut from = Reader::shared(bytes).version(version)?;
         let manifest = Self {
             id: from.get()?,
@@ -101,13 +107,13 @@ impl Versioned for Manifest {
             topics: from.get()?,
             queues: from.get()?,
             access: from.get()?,
-            sessions: if has_sessions {
+            sessions: if version >= VERSION_OF_SESSIONS {
                 from.get()?
             } else {
                 Vec::new()
             },
         };
-        from.check(has_sessions != manifest.sessions.is_empty(), "sessions")?;
+        from.check(manifest.version() == version, "manifest")?;
         from.finish().map(|()| manifest)
     }
 }
@@ -154,6 +160,7 @@ wire::coded! { ArchiveFormat:
     struct Record { key, value, headers, timestamp }
     struct Header { name, value }
     struct SavedSession { 0 }
+    struct SavedConfinement { node, topics, users }
     struct User { name, credential }
     struct AclEntry { principal, operation, resource, effect }
     enum Operation {
@@ -227,11 +234,11 @@ const EXTENDED_ACCESS: [u8; 4] = [0x80, 0x80, 0x80, 0x02];
 
 impl SavedAccess {
     const fn is_extended(&self) -> bool {
-        !self.issuers.is_empty() || !self.quotas.is_empty()
+        !self.issuers.is_empty() || !self.quotas.is_empty() || !self.confinements.is_empty()
     }
 }
 
-/// Encoded as users and rules, or if there is more as [`EXTENDED_ACCESS`], users, rules, issuers and quotas.
+/// Encoded as users and rules, or if there is more as [`EXTENDED_ACCESS`], users, rules, issuers, quotas and confinements.
 impl Coded<ArchiveFormat> for SavedAccess {
     fn write(&self, to: &mut Writer) {
         let is_extended = self.is_extended();
@@ -240,7 +247,9 @@ impl Coded<ArchiveFormat> for SavedAccess {
         }
         to.put(&self.users).put(&self.rules);
         if is_extended {
-            to.put(&self.issuers).put(&self.quotas);
+            to.put(&self.issuers)
+                .put(&self.quotas)
+                .put(&self.confinements);
         }
     }
 
@@ -257,6 +266,7 @@ impl Coded<ArchiveFormat> for SavedAccess {
         if is_extended {
             access.issuers = from.get()?;
             access.quotas = from.get()?;
+            access.confinements = from.get()?;
             from.check(access.is_extended(), "access")?;
         }
         Ok(access)

@@ -83,7 +83,7 @@ pub struct DelayedMessage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedSession(pub Bytes);
 
-/// The users, with the hashes of their passwords and tokens, the rules, the issuers, and the quotas.
+/// The users, with the hashes of their passwords and tokens, the rules, the issuers, the quotas, and the confinements.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SavedAccess {
     pub users: Vec<User>,
@@ -91,6 +91,15 @@ pub struct SavedAccess {
     pub issuers: Vec<Issuer>,
     /// By user.
     pub quotas: Vec<(String, quota::Quotas)>,
+    pub confinements: Vec<SavedConfinement>,
+}
+
+/// The patterns to which the edge node with this id is confined.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SavedConfinement {
+    pub node: NodeId,
+    pub topics: Vec<String>,
+    pub users: Vec<String>,
 }
 
 impl SavedTopic {

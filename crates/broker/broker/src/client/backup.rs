@@ -81,7 +81,15 @@ impl Client {
                     .quotas
                     .iter()
                     .map(|(user, _)| self.audit("restored quotas", user));
-                users.chain(rules).chain(issuers).chain(quotas).collect()
+                let confinements = access.confinements.iter().map(|it| {
+                    self.audit("restored a confinement", format_args!("node {}", it.node))
+                });
+                users
+                    .chain(rules)
+                    .chain(issuers)
+                    .chain(quotas)
+                    .chain(confinements)
+                    .collect()
             }
             _ => Vec::new(),
         }

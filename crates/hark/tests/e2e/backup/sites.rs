@@ -298,3 +298,26 @@ async fn lost_messages_are_uploaded_once_although_their_topic_has_changed_its_mo
         }
     }
 }
+
+#[tokio::test]
+async fn a_confined_edge_node_rejoins_confined() {
+    let mut hubs = Cluster::form(1).await;
+    let (server, dir) = (hubs.nodes[0].url(), hubs.path("backup"));
+    let mut sites = start_sites(&hubs, 1..2).await;
+    run(&server, "node confine 1 sales --users till").ok();
+    summary(&hubs.nodes[0], "backup", &dir, "");
+    hubs.nodes[0].kill();
+
+    fs::remove_dir_all(&hubs.nodes[0].data).unwrap();
+    hubs.nodes[0].options(["--bootstrap"]);
+    hubs.nodes[0].up().await.unwrap();
+    let (code, _, noted) = run(&server, &format!("restore {}", dir.display())).output();
+    assert!(code == 0 && noted.contains("were confined: 1."), "{noted}");
+    assert!(run(&server, "node list").ok().contains("awaited"));
+    rejoin_all(&mut sites, &hubs.nodes[0]).await;
+    let nodes = sites[0].get("/admin/nodes").await.unwrap();
+    let expected = json!([{"node": 1, "topics": ["sales"], "users": ["till"]}]);
+    assert_eq!(nodes["confinements"], expected);
+    let (code, _, warned) = run(&sites[0].url(), "pub prices low").output();
+    assert!(code != 0 && warned.contains("confined"), "{warned}");
+}
