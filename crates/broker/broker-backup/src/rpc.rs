@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use archive::LogCut;
-use broker_api::error::{BackupError, FetchError};
+use broker_api::error::{BackupError, FetchError, PermissionError, TopicError};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::codec::RpcFormat;
 use broker_remote::{
@@ -70,6 +70,10 @@ impl RpcHandler for Backups {
                 Err(EdgeRefusal::HubOnly)
             }
         }
+    }
+
+    fn denial(_: &Request, why: PermissionError) -> Option<Response> {
+        Some(Response::Failed(TopicError::Denied(why).into()))
     }
 
     fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::GroupDescription;
-use broker_api::error::GroupError;
+use broker_api::error::{FetchError, GroupError, PermissionError};
 use broker_partitions::node::tenants::on_behalf_of;
 use broker_remote::codec::RpcFormat;
 use broker_remote::{
@@ -98,6 +98,10 @@ impl RpcHandler for Groups {
 
     fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
         crate::edge::check(edge, request)
+    }
+
+    fn denial(_: &Request, why: PermissionError) -> Option<Response> {
+        Some(Response::GroupFailed(FetchError::Denied(why).into()))
     }
 
     /// Boxes each arm separately, because a waiting poll would otherwise take the memory of the largest.

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use broker_api::error::PermissionError;
 use broker_partitions::node::budget::{NodeBudget, PeerPermit, ResponseMemory};
 use bytes::Bytes;
 use catalog::{EdgeRefusal, EdgeRights};
@@ -20,6 +21,14 @@ pub trait RpcHandler: Send + Sync {
 
     /// Decides whether an edge node may make a request. Match without a wildcard, so that a new message needs a decision.
     fn check_edge(&self, edge: EdgeRights<'_>, request: &Self::Request) -> Result<(), EdgeRefusal>;
+
+    /// Returns the response that denies a request for good, if it has one. Callers take a [`Rejection`] for an outage.
+    fn denial(
+        _: &Self::Request,
+        _: PermissionError,
+    ) -> Option<<Self::Request as RpcRequest>::Response> {
+        None
+    }
 
     fn handle<'a>(
         self: &'a Arc<Self>,

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::environment::{CallError, Cluster};
-use broker_api::error::{FetchError, Outage};
+use broker_api::error::{FetchError, Outage, PermissionError};
 use broker_partitions::node::counts::NodeCounters;
 use bytes::Bytes;
 pub use catalog::{EdgeRefusal, EdgeRights};
@@ -123,15 +123,16 @@ impl RpcClient {
         }
     }
 
-    /// Returns the response to a request that an edge node may not make, and logs that once a minute.
-    pub fn refuse_edge(&self, edge: NodeId, why: &EdgeRefusal) -> Rejection {
+    /// Logs a refusal once a minute, and returns the reason if a retry cannot succeed.
+    pub fn refuse_edge(&self, edge: NodeId, why: &EdgeRefusal) -> Option<PermissionError> {
         // An unknown node is most often a hub that has just joined.
-        if self.cluster.catalog().is_edge(edge)
-            && let Some(suppressed) = self.refusal_log.permit()
-        {
+        if !self.cluster.catalog().is_edge(edge) {
+            return None;
+        }
+        if let Some(suppressed) = self.refusal_log.permit() {
             tracing::warn!(%why, suppressed, "refused a request of edge node {edge}");
         }
-        Rejection::refused(why)
+        (*why != EdgeRefusal::UnknownTopic).then(|| PermissionError::Edge(why.clone()))
     }
 
     pub fn request_timeout(&self, node: NodeId) -> Duration {

@@ -141,9 +141,13 @@ impl<H: RpcHandler + 'static> Route for To<H> {
             is_served_during_shutdown: request.is_served_during_shutdown(),
             covers_response: request.covers_response(),
             response: Box::pin(async move {
-                if let Some(edge) = services.node.catalog().limits_of(from) {
-                    let checked = handler.check_edge(edge, &request);
-                    checked.map_err(|why| services.remote.refuse_edge(from, &why))?;
+                if let Some(edge) = services.node.catalog().limits_of(from)
+                    && let Err(why) = handler.check_edge(edge, &request)
+                {
+                    let denied = services.remote.refuse_edge(from, &why);
+                    let denial = denied.and_then(|it| H::denial(&request, it));
+                    let denial = denial.ok_or_else(|| Rejection::refused(why))?;
+                    return Ok(encode_response(&denial, 0));
                 }
                 let response = handler.handle(RpcCall { from, memory }, request).await?;
                 let size_hint = H::Request::response_size_hint(&response);

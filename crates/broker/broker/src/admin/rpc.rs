@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::error::FetchError;
+use broker_api::error::{FetchError, PermissionError};
 use broker_api::{ClientConnection, Lag, MetricSample, MetricScope, NodeStats, PartitionExtent};
 use broker_read::rpc::DESCRIBE_TIMEOUT;
 use broker_remote::codec::RpcFormat;
@@ -128,6 +128,11 @@ impl RpcHandler for Admin {
                 Err(EdgeRefusal::HubOnly)
             }
         }
+    }
+
+    fn denial(request: &Request, why: PermissionError) -> Option<Response> {
+        let is_deletion = matches!(request, Request::DeleteRecords { .. });
+        is_deletion.then(|| Response::FetchFailed(FetchError::Denied(why)))
     }
 
     fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {

@@ -98,6 +98,14 @@ async fn administration_is_refused_by_the_edge_node_and_by_the_hubs() {
         let topics = [it.name.clone()];
         assert_refused(edge.subscribe_node(&topics, Some(NodeId(0)), false).await);
     }
+    // Release 0.3.0 has no checks of its own either, and its clients must not retry.
+    let deleted = edge.delete_records(&led, PartitionIndex(0), offset(1));
+    let codes = [
+        deleted.await.unwrap_err().code(),
+        edge.delete_group("g").await.unwrap_err().code(),
+        edge.purge_queue("q").await.unwrap_err().code(),
+    ];
+    assert_eq!(codes, [ErrorCode::NotAuthorized; 3]);
     assert_eq!(texts(&it.nodes[0].read_all(&led).await), ["kept"]);
     let taken = it.nodes[0].take(take_from("q")).await.unwrap();
     assert_eq!(taken.records.len(), 1);
