@@ -81,13 +81,18 @@ impl Mqtt {
             for topic in Vec::from_iter(read.filter(|it| it.mode() == Mode::Gossip)) {
                 stored.progress.rewind_to(&local_end(&topic));
             }
-            Ok(MqttConnection::new(
+            let mut connection = MqttConnection::new(
                 registration,
                 (caller, rights),
                 *stored,
                 (request.options, request.stops_at_refusal),
                 ends,
-            ))
+            );
+            if let Err(refusal) = connection.attach_stored() {
+                connection.close(Disconnection::WITHOUT_WILL).await;
+                return Err(refusal);
+            }
+            Ok(connection)
         })
     }
 

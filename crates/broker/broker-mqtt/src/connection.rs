@@ -1,6 +1,7 @@
 //! Drives one client's session for a door. It has no task of its own: the door polls it together with the socket.
 
 mod backlog;
+mod budget;
 mod jobs;
 mod membership;
 mod sources;
@@ -20,6 +21,7 @@ use mqtt::session::{Home, InboundPacket, Input, Options, OutboundPacket, Output,
 use mqtt::{Refusal, StartCursors, StoredSession};
 use tokio::time::{Sleep, sleep};
 
+use self::budget::ConnectionBudget;
 use self::jobs::Jobs;
 use self::membership::Memberships;
 use self::sources::Sources;
@@ -36,6 +38,7 @@ pub struct MqttConnection {
     jobs: Jobs,
     sources: Sources,
     memberships: Memberships,
+    budget: ConnectionBudget,
     caller: MqttCaller,
     publisher: Publisher,
     login_expires: Option<Instant>,
@@ -78,10 +81,11 @@ impl MqttConnection {
             is_resumed: stored.header.is_resumed,
             session: Session::new(service.node.now(), stored, home, options),
             jobs: Jobs::default(),
-            sources: Sources::new(service, tenant.clone(), ends),
+            sources: Sources::new(service, ends),
             memberships: Memberships::default(),
+            budget: ConnectionBudget::new(service, tenant.clone()),
             publisher: Publisher {
-                client: Bytes::copy_from_slice(handle.client.as_bytes()),
+                client: Bytes::from_owner(Arc::<[u8]>::from(handle.client.clone())),
                 rights,
                 tenant,
                 address: caller.address,
@@ -96,7 +100,6 @@ impl MqttConnection {
             registration,
         };
         this.feed(Input::Behind(this.sources.backlog.is_behind()));
-        this.attach_all();
         this
     }
 
@@ -216,6 +219,7 @@ impl MqttConnection {
             while let Some(output) = self.session.poll() {
                 self.perform(output)?;
             }
+            self.end_subscribing();
             let mut has_progressed = self.poll_timer(cx)?;
             while let Some(input) = self.jobs.poll(cx)? {
                 let refusal = match &input {
@@ -249,7 +253,7 @@ impl MqttConnection {
                 self.start_job(job);
             }
         }
-        self.count_subscriptions();
+        self.count_memory();
         Ok(())
     }
 

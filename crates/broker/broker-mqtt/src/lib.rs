@@ -97,7 +97,7 @@ pub struct Mqtt {
     retained: RetainedIndexes,
     mirror: Mirror,
     meter: MemoryMeter,
-    /// The subscriptions of connected sessions. A pool of their own, so that they cannot keep other clients from connecting.
+    /// The subscriptions and aliases of connected clients. A pool of their own, so that they cannot keep other clients from connecting.
     attachments: Arc<FairPool>,
     /// Limits the reads of single records, so that they cannot overdraw the meter together.
     lookups: Semaphore,
@@ -220,7 +220,7 @@ fn refusal(code: model::ErrorCode, why: impl ToString) -> Refusal {
 }
 
 fn memory_exhausted() -> Refusal {
-    let text = "the node's memory for MQTT sessions and retained messages is used up, at least for this user; see `hark quota usage`, delete some, or give the node more memory";
+    let text = "the node's memory for MQTT sessions, subscriptions and retained messages is used up, at least for this user; see `hark quota usage`, delete some, or give the node more memory";
     Refusal::new(RefusalReason::Quota, text)
 }
 

@@ -211,7 +211,11 @@ impl Receiving<'_> {
                 .decode(frame, &mut self.input.buffer)
                 .map_err(End::Fault)?
             {
-                Packet::Session(packet) => sending.session.receive(packet),
+                Packet::Session(packet) => {
+                    let counted = sending.session.set_alias_bytes(self.decoder.alias_bytes());
+                    counted.map_err(|it| End::Fault(it.into()))?;
+                    sending.session.receive(packet);
+                }
                 Packet::Ping => sending.unanswered_pings += 1,
                 Packet::Disconnect(disconnection) => return Err(End::Disconnect(disconnection)),
             }

@@ -81,6 +81,10 @@ impl Decoder {
         }
     }
 
+    pub(crate) fn alias_bytes(&self) -> usize {
+        self.aliases.bytes()
+    }
+
     fn check_frame(&self, mut frame: Frame, input: &mut [u8]) -> Result<(), Fault> {
         let is_version_5 = self.version == Version::V5;
         // Version 3.1 marks repeats of PUBREL, SUBSCRIBE and UNSUBSCRIBE too.

@@ -165,6 +165,11 @@ impl Session {
         self.receiver.is_idle() && self.saver.is_idle()
     }
 
+    /// Returns true while a SUBSCRIBE waits for [`Input::Located`].
+    pub const fn is_subscribing(&self) -> bool {
+        self.receiver.is_subscribing()
+    }
+
     pub fn has_replays(&self) -> bool {
         !self.replays.is_empty()
     }

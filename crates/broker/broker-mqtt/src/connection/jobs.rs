@@ -18,8 +18,8 @@ use sorted::SortedSet;
 use wire::Cursor;
 
 use super::MqttConnection;
+use super::budget::attached_size;
 use super::membership::too_many;
-use super::sources::attached_size;
 use crate::registry::{Eviction, Handle};
 use crate::rights::Rights;
 use crate::{Mqtt, lacking, memory_exhausted, unavailable};
@@ -72,6 +72,7 @@ impl MqttConnection {
                 Box::pin(async move { service.find_ends(&names).await.map(Input::EndsFound) })
             }
             Output::Locate(filters) => {
+                let bytes = self.begin_subscribing(&filters);
                 let known = filters
                     .iter()
                     .filter(|it| self.session.has_subscription(it));
@@ -79,7 +80,7 @@ impl MqttConnection {
                     tenant: publisher.tenant.clone(),
                     known: known.cloned().collect(),
                     added: 0,
-                    bytes: self.sources.room(),
+                    bytes,
                     shares: self.memberships.room(),
                 };
                 Box::pin(async move {
@@ -162,9 +163,9 @@ impl Mqtt {
                 .tenant
                 .check_quota(Quota::Subscriptions, room.added + 1);
             fits.map_err(lacking)?;
+            let bytes = topics.len() * attached_size(filter);
+            room.bytes = room.bytes.checked_sub(bytes).ok_or_else(memory_exhausted)?;
         }
-        let bytes = topics.len() * attached_size(filter);
-        room.bytes = room.bytes.checked_sub(bytes).ok_or_else(memory_exhausted)?;
         let mut starts = StartCursors::new();
         for name in topics {
             if known.iter().all(|it| it.0 != *name) {
@@ -174,7 +175,10 @@ impl Mqtt {
             starts.push((name.clone(), self.shared_end(name, known).await?));
         }
         if share.is_some() {
-            room.shares = room.shares.checked_sub(1).ok_or_else(too_many)?;
+            room.shares = room
+                .shares
+                .checked_sub(is_new.into())
+                .ok_or_else(too_many)?;
             Box::pin(on_behalf_of(
                 room.tenant.clone(),
                 self.open_share(filter, &starts),

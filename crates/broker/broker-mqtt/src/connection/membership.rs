@@ -79,6 +79,10 @@ pub(super) fn too_many() -> Refusal {
 }
 
 impl Memberships {
+    pub(super) const fn count(&self) -> usize {
+        self.members.len()
+    }
+
     pub(super) const fn room(&self) -> usize {
         SHARES_MAX.saturating_sub(self.members.len())
     }

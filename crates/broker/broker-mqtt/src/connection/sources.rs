@@ -4,23 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::task::Waker;
 
-use broker_partitions::node::tenants::budget_of;
-use memory::PoolShare;
 use model::TopicName;
 use mqtt::fanout::SubscriberId;
 use mqtt::session::Input;
 use mqtt::{Filter, Routes, StartCursors, Subscription};
-use quota::{Holding, Quota, Tenant};
 use wire::Cursor;
 
 use super::MqttConnection;
 use super::backlog::Backlog;
+use super::budget::attached_size;
 use crate::Mqtt;
 use crate::feed::Feed;
-
-/// The memory of a subscription besides its filter, and of one level in a feed's trie.
-const SUBSCRIPTION_BYTES: usize = 512;
-const LEVEL_BYTES: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct Sources {
@@ -31,14 +25,8 @@ pub(super) struct Sources {
     /// Rotated, so that no topic starves the others.
     pub(super) feeds: Vec<(Arc<Feed>, SubscriberId)>,
     pub(super) backlog: Backlog,
-    memory: PoolShare,
-    bytes: usize,
-    holding: Holding,
-}
-
-/// Returns the memory that a subscription takes in one feed.
-pub(super) fn attached_size(filter: &Filter) -> usize {
-    SUBSCRIPTION_BYTES + 2 * filter.as_str().len() + LEVEL_BYTES * filter.levels().count()
+    /// The memory of the subscriptions in the feeds.
+    pub(super) bytes: usize,
 }
 
 /// Returns the position at which a subscription begins in a topic. A topic without a start is newer than the subscription.
@@ -48,24 +36,15 @@ pub(super) fn start_of(subscription: &Subscription, topic: &TopicName) -> Cursor
 }
 
 impl Sources {
-    pub(super) fn new(service: &Arc<Mqtt>, tenant: Tenant, online_since: StartCursors) -> Self {
+    pub(super) fn new(service: &Arc<Mqtt>, online_since: StartCursors) -> Self {
         Self {
             service: Arc::clone(service),
             routes: service.routes(),
             backlog: Backlog::new(&online_since, service.node.now()),
             online_since,
             feeds: Vec::new(),
-            memory: service.attachments.share(),
             bytes: 0,
-            holding: Holding::new(tenant, Quota::Subscriptions),
         }
-    }
-
-    pub(super) fn room(&self) -> usize {
-        let memory = budget_of(&self.service.attachments, self.memory.room());
-        self.holding
-            .tenant()
-            .byte_room(Quota::Subscriptions, memory)
     }
 
     /// Returns true if the claims have changed.
@@ -85,13 +64,8 @@ impl Sources {
         if let Some((feed, id)) = self.feed_of(topic)
             && feed.fanout.lock().subscribe(id, Arc::clone(subscription))
         {
-            self.charge(attached_size(&subscription.filter), 0);
+            self.bytes += attached_size(&subscription.filter);
         }
-    }
-
-    fn charge(&mut self, added: usize, freed: usize) {
-        self.bytes = (self.bytes + added).saturating_sub(freed);
-        self.memory.set(self.bytes);
     }
 }
 
@@ -118,12 +92,7 @@ impl MqttConnection {
         for subscription in Vec::from_iter(self.session.subscriptions().cloned()) {
             self.attach(&subscription);
         }
-        self.count_subscriptions();
-    }
-
-    pub(super) fn count_subscriptions(&mut self) {
-        let sources = &mut self.sources;
-        (sources.holding).set(self.session.subscription_count(), sources.bytes);
+        self.count_memory();
     }
 
     pub(super) fn attach(&mut self, subscription: &Arc<Subscription>) {
@@ -181,8 +150,7 @@ impl MqttConnection {
         self.memberships.leave(filter);
         for (feed, id) in std::mem::take(&mut self.sources.feeds) {
             let (had_it, has_others) = feed.fanout.lock().unsubscribe(id, filter);
-            self.sources
-                .charge(0, if had_it { attached_size(filter) } else { 0 });
+            self.sources.bytes -= if had_it { attached_size(filter) } else { 0 };
             if has_others {
                 self.sources.feeds.push((feed, id));
             } else {

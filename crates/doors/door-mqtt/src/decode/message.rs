@@ -3,6 +3,7 @@
 use std::num::NonZeroU16;
 
 use bytestring::ByteString;
+use model::limits::RECORD_HEADERS_MAX;
 use mqtt::limits::ALIASES_MAX;
 use mqtt::session::InboundPacket;
 use mqtt::{Message, Properties, Qos, check_name};
@@ -11,15 +12,20 @@ use rmqtt_codec::v5::{PublishProperties, UserProperty};
 
 use crate::fault::{Fault, INVALID_ALIAS, INVALID_NAME, MALFORMED, PROTOCOL_ERROR, QUOTA_EXCEEDED};
 
-/// The size of all names that a connection's aliases stand for. No memory budget counts them.
+/// The size of all names that a connection's aliases stand for.
 const ALIAS_BYTES_MAX: usize = 80 << 10;
-/// Each takes far more memory than its five bytes in a packet.
-const USER_PROPERTIES_MAX: usize = 4096;
+/// Each becomes a header, and a record needs room for the headers that the node adds.
+const USER_PROPERTIES_MAX: usize = RECORD_HEADERS_MAX - 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Aliases(Vec<(NonZeroU16, ByteString)>);
 
 impl Aliases {
+    /// Returns the size of all names.
+    pub(super) fn bytes(&self) -> usize {
+        self.0.iter().map(|it| it.1.len()).sum()
+    }
+
     pub(super) fn publish(&mut self, mut publish: Publish) -> Result<InboundPacket, Fault> {
         Fault::unless(
             !publish.dup || publish.packet_id.is_some(),
@@ -51,9 +57,8 @@ impl Aliases {
             self.0.retain(|it| it.0 != alias);
             // A copy, which does not keep the packet alive.
             self.0.push((alias, name.into()));
-            let bytes: usize = self.0.iter().map(|it| it.1.len()).sum();
             Fault::unless(
-                bytes <= ALIAS_BYTES_MAX,
+                self.bytes() <= ALIAS_BYTES_MAX,
                 QUOTA_EXCEEDED,
                 "the names of the topic aliases are too long",
             )?;
@@ -117,11 +122,12 @@ pub(super) fn check_texts<const N: usize>(
 }
 
 fn properties(given: PublishProperties) -> Result<Properties, Fault> {
-    Fault::unless(
-        given.user_properties.len() <= USER_PROPERTIES_MAX,
-        QUOTA_EXCEEDED,
-        "a message has at most 4096 user properties",
-    )?;
+    if given.user_properties.len() > USER_PROPERTIES_MAX {
+        return Err(Fault::new(
+            QUOTA_EXCEEDED,
+            format_args!("a message has at most {USER_PROPERTIES_MAX} user properties"),
+        ));
+    }
     check_texts([given.content_type.as_ref()], &given.user_properties)?;
     Fault::unless(
         given.subscription_ids.is_empty(),

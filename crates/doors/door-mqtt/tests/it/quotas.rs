@@ -6,12 +6,22 @@ use rmqtt_codec::v3::SubscribeReturnCode;
 
 use super::*;
 
+const PUBACK: u8 = 0x40;
+const DISCONNECT: u8 = 0xE0;
+
 struct User<'a> {
     server: &'a Server,
     token: String,
 }
 
 impl Server {
+    async fn connect_with_version_5(&self) -> DuplexStream {
+        let mut stream = self.open().stream;
+        let (_, connack) = exchange(&mut stream, 0x10, b"\0\x04MQTT\x05\x02\0\0\0\0\0").await;
+        assert_eq!(connack[1], 0);
+        stream
+    }
+
     async fn user(&self, name: &str, quotas: &[(Quota, u64)]) -> User<'_> {
         let broker = &self.node.broker;
         let admin = UserChanges {
@@ -134,6 +144,38 @@ impl Device {
     }
 }
 
+/// Publishes with QoS 1 in version 5, and returns the answer.
+async fn publish_with(stream: &mut DuplexStream, name: &str, properties: &[u8]) -> (u8, Vec<u8>) {
+    let length = u16::try_from(name.len()).unwrap().to_be_bytes();
+    let body = [
+        &length[..],
+        name.as_bytes(),
+        b"\0\x01",
+        &with_length(properties),
+    ];
+    exchange(stream, 0x32, &body.concat()).await
+}
+
+/// Sends a packet, and returns the first byte and the body of the answer.
+async fn exchange(stream: &mut DuplexStream, kind: u8, body: &[u8]) -> (u8, Vec<u8>) {
+    stream.write_u8(kind).await.unwrap();
+    stream.write_all(&with_length(body)).await.unwrap();
+    let mut answer = vec![0; 512];
+    let length = stream.read(&mut answer).await.unwrap();
+    (answer[0], answer[2..length].to_vec())
+}
+
+fn with_length(bytes: &[u8]) -> Vec<u8> {
+    let (mut sized, mut rest) = (Vec::new(), bytes.len());
+    while rest > 127 {
+        sized.push(rest.to_le_bytes()[0] | 128);
+        rest >>= 7;
+    }
+    sized.push(rest.to_le_bytes()[0]);
+    sized.extend(bytes);
+    sized
+}
+
 async fn with_session_memory(bytes: usize) -> Server {
     let mut options = options();
     options.memory.sessions = bytes;
@@ -198,6 +240,69 @@ async fn one_user_cannot_take_the_last_memory_for_sessions_and_retained_names() 
     let mut reader = bob.connect("reader", true).await.unwrap();
     assert!(reader.subscribe("bob/4").await);
     assert!(matches!(reader.receive().await, Some(Packet::Publish(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_is_resumed_only_if_its_subscriptions_fit() {
+    let server = with_session_memory(128 << 10).await;
+    let ann = server.user("ann", &[]).await;
+    // It takes half a KiB while its session is offline, and 33 KiB otherwise.
+    let deep = "/".repeat(127);
+    let mut resumed = Vec::new();
+    for id in ["a", "b", "c", "d"] {
+        assert!(ann.store_session(id, Some(&deep)).await, "{id}");
+    }
+    for id in ["a", "b", "c"] {
+        resumed.push(ann.connect(id, false).await.unwrap());
+    }
+    assert!(ann.connect("d", false).await.is_none());
+
+    resumed.clear();
+    sleep(Duration::from_secs(1)).await;
+    let mut device = ann.connect("d", false).await.unwrap();
+    let mut publisher = ann.connect("publisher", true).await.unwrap();
+    assert!(publisher.publish(&deep, vec![1]).await);
+    assert!(matches!(device.receive().await, Some(Packet::Publish(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn shared_subscriptions_count_and_can_be_repeated_when_memory_is_full() {
+    let server = with_session_memory(128 << 10).await;
+    let (mut device, _) = server.connect("a", true, 0).await;
+    for number in 0..13 {
+        let is_granted = device.subscribe(&format!("$share/g/{number}")).await;
+        assert_eq!(is_granted, number < 12, "{number}");
+    }
+    assert!(device.subscribe("$share/g/0").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_topic_aliases_count() {
+    let server = with_session_memory(128 << 10).await;
+    let mut open = Vec::new();
+    for (name_bytes, answer) in [(60_000, PUBACK), (60_000, DISCONNECT), (100, PUBACK)] {
+        let mut stream = server.connect_with_version_5().await;
+        let name = "a".repeat(name_bytes);
+        assert_eq!(
+            publish_with(&mut stream, &name, b"\x23\0\x01").await.0,
+            answer
+        );
+        open.push(stream);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_has_room_for_the_most_user_properties() {
+    let server = Server::start(options()).await;
+    let mut stream = server.connect_with_version_5().await;
+    let known = b"\x01\x01\x02\0\0\0\x09\x03\0\x01t\x08\0\x01r\x09\0\x01c";
+    let properties = |count| [&known[..], &b"\x26\0\x01k\0\x01v".repeat(count)].concat();
+    let (kind, body) = publish_with(&mut stream, "a", &properties(1014)).await;
+    assert_eq!((kind, body.get(2).copied().unwrap_or(0)), (PUBACK, 0));
+    assert_eq!(
+        publish_with(&mut stream, "a", &properties(1015)).await.0,
+        DISCONNECT
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -106,6 +106,10 @@ impl Receiver {
         self.queue.is_empty() && matches!(self.step, Step::Idle)
     }
 
+    pub(super) const fn is_subscribing(&self) -> bool {
+        matches!(self.step, Step::Subscribing(..))
+    }
+
     pub(super) fn push(&mut self, request: InboundPacket, is_resend: bool, saver: &mut Saver) {
         match &request {
             // It need not wait for unrelated publishes, and would split their round.

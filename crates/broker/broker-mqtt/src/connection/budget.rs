@@ -1,0 +1,137 @@
+//! Counts the memory that a connection keeps for its client: subscriptions, the client id and topic aliases.
+
+use broker_partitions::node::tenants::budget_of;
+use memory::PoolShare;
+use mqtt::{Filter, Refusal, SharedSubscription};
+use quota::{Holding, Quota, Tenant};
+
+use super::MqttConnection;
+use crate::{Mqtt, memory_exhausted};
+
+/// The memory of a subscription besides its filter, and of one level in a feed's trie.
+const SUBSCRIPTION_BYTES: usize = 512;
+const LEVEL_BYTES: usize = 256;
+/// The memory of a worker of a shared subscription's queue, most of which is its waiting take.
+const MEMBERSHIP_BYTES: usize = 8 << 10;
+/// The part of the client id and the aliases that the limit on connections accounts for.
+const UNCOUNTED_TEXT_BYTES: usize = 2 << 10;
+
+/// A connection's part of the node's budget for subscriptions.
+#[derive(Debug)]
+pub(super) struct ConnectionBudget {
+    share: PoolShare,
+    holding: Holding,
+    alias_bytes: usize,
+    /// The size that the connection will have after a pending SUBSCRIBE, or 0. Other connections must not take that memory.
+    reserved: usize,
+}
+
+/// Returns the memory that a subscription takes in one topic.
+pub(super) fn attached_size(filter: &Filter) -> usize {
+    match SharedSubscription::is_prefix_of(filter) {
+        true => MEMBERSHIP_BYTES,
+        false => {
+            SUBSCRIPTION_BYTES + 2 * filter.as_str().len() + LEVEL_BYTES * filter.levels().count()
+        }
+    }
+}
+
+impl ConnectionBudget {
+    pub(super) fn new(service: &Mqtt, tenant: Tenant) -> Self {
+        Self {
+            share: service.attachments.share(),
+            holding: Holding::new(tenant, Quota::Subscriptions),
+            alias_bytes: 0,
+            reserved: 0,
+        }
+    }
+}
+
+impl MqttConnection {
+    /// Notes the size of all names that the client's topic aliases stand for. Fails if they have outgrown the budget.
+    #[inline]
+    pub fn set_alias_bytes(&mut self, bytes: usize) -> Result<(), Refusal> {
+        match bytes == self.budget.alias_bytes {
+            true => Ok(()),
+            false => self.resize_aliases(bytes),
+        }
+    }
+
+    /// Attaches the subscriptions of a stored session, which take far more memory than they do offline. They were admitted once,
+    /// so they may use the budget's reserve.
+    pub(crate) fn attach_stored(&mut self) -> Result<(), Refusal> {
+        let filters = self.session.subscriptions().map(|it| &it.filter);
+        let needed = self.kept_bytes() + self.size_of(filters);
+        let pool = &self.service().attachments;
+        if needed > self.room_within(pool.capacity().saturating_sub(pool.used())) {
+            return Err(memory_exhausted());
+        }
+        self.reserve(needed);
+        self.attach_all();
+        self.reserve(0);
+        Ok(())
+    }
+
+    /// Reserves memory for the new filters of a SUBSCRIBE packet. Returns the room that they may take.
+    pub(super) fn begin_subscribing(&mut self, filters: &[Filter]) -> usize {
+        self.reserve(0);
+        let room = self.room();
+        let new = filters
+            .iter()
+            .filter(|it| !self.session.has_subscription(it));
+        self.reserve(self.kept_bytes() + self.size_of(new).min(room));
+        room
+    }
+
+    /// Releases the reservation of a SUBSCRIBE packet whose filters are attached or refused.
+    pub(super) fn end_subscribing(&mut self) {
+        if self.budget.reserved > 0 && !self.session.is_subscribing() {
+            self.reserve(0);
+        }
+    }
+
+    pub(super) fn count_memory(&mut self) {
+        let bytes = self.kept_bytes().max(self.budget.reserved);
+        self.budget.share.set(bytes);
+        (self.budget.holding).set(self.session.subscription_count(), bytes);
+    }
+
+    fn resize_aliases(&mut self, bytes: usize) -> Result<(), Refusal> {
+        let before = self.kept_bytes();
+        self.budget.alias_bytes = bytes;
+        let fits = self.kept_bytes().saturating_sub(before) <= self.room();
+        self.count_memory();
+        fits.then_some(()).ok_or_else(memory_exhausted)
+    }
+
+    fn reserve(&mut self, bytes: usize) {
+        self.budget.reserved = bytes;
+        self.count_memory();
+    }
+
+    fn kept_bytes(&self) -> usize {
+        let texts = self.client_id().len() + self.budget.alias_bytes;
+        self.sources.bytes
+            + self.memberships.count() * MEMBERSHIP_BYTES
+            + texts.saturating_sub(UNCOUNTED_TEXT_BYTES)
+    }
+
+    fn size_of<'a>(&self, filters: impl Iterator<Item = &'a Filter>) -> usize {
+        let size = |filter: &Filter| {
+            let share = SharedSubscription::of(filter).ok().flatten();
+            let names = share.as_ref().map_or(filter, |it| &it.filter);
+            self.sources.routes.topics_of(names).count() * attached_size(filter)
+        };
+        filters.map(size).sum()
+    }
+
+    fn room(&self) -> usize {
+        self.room_within(self.budget.share.room())
+    }
+
+    /// Returns the bytes that the connection's user may add, if `open` bytes of the budget are open to any user.
+    fn room_within(&self, open: usize) -> usize {
+        let memory = budget_of(&self.service().attachments, open);
+        (self.budget.holding.tenant()).byte_room(Quota::Subscriptions, memory)
+    }
+}
