@@ -199,6 +199,13 @@ impl MemberSubscription {
         self.protocol_type().len() + topics + protocols
     }
 
+    /// Returns the memory of the topics beyond [`Self::size`]. The member, its stored form and the host each keep a set of them.
+    pub(crate) fn topic_memory(&self) -> usize {
+        const TOPIC_BYTES: usize = 160;
+        let names = self.topics().iter().map(|it| it.as_str().len());
+        names.map(|bytes| TOPIC_BYTES + 2 * bytes).sum()
+    }
+
     pub(crate) fn is_within_limits(&self) -> bool {
         match self {
             // A client may subscribe by pattern, so only the size of its topic names is limited.

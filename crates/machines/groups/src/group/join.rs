@@ -166,15 +166,15 @@ impl Group {
         if !self.members.is_compatible(subscription, except) {
             return Err(Error::InconsistentProtocol);
         }
-        let freed = except
-            .and_then(|id| self.members.get(id))
-            .map_or(0, Member::size);
+        let replaced = except.and_then(|id| self.members.get(id));
+        let freed = replaced.map_or(0, Member::size);
         let bytes = self.members.bytes() - freed + size;
         if bytes > GROUP_BYTES_MAX {
             return Err(Error::GroupFull);
         }
-        cx.room
-            .take(size.saturating_sub(freed) + except.map_or(MEMBER_BYTES, |_| 0))
+        let before = freed + replaced.map_or(0, |it| it.subscription.topic_memory());
+        let growth = (size + subscription.topic_memory()).saturating_sub(before);
+        cx.room.take(growth + except.map_or(MEMBER_BYTES, |_| 0))
     }
 
     pub(super) fn joined(&self, id: &MemberId, skip_assignment: bool) -> GroupReply {

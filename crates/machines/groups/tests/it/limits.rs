@@ -119,6 +119,26 @@ fn a_group_accepts_members_up_to_its_size_limit() {
 }
 
 #[test]
+fn a_topic_with_a_short_name_counts_its_entries_too() {
+    let subscription = MemberSubscription::ByServer {
+        topics: (0..1000)
+            .map(|it| format!("{it:03}").parse().unwrap())
+            .collect(),
+    };
+    for (bytes, expected) in [(150_000, Some(Error::OutOfMemory)), (200_000, None)] {
+        let mut coordinator = coordinator();
+        coordinator.set_room(groups::GrowthAllowance {
+            groups: 1,
+            new_group_bytes: bytes,
+            bytes,
+        });
+        let answer = send(&mut coordinator, join("c", subscription.clone())).unwrap();
+        assert_eq!(coordinator.bytes() > 150_000, expected.is_none());
+        assert_eq!(answer.err(), expected);
+    }
+}
+
+#[test]
 fn oversized_metadata_fails_only_its_partition() {
     let note = |length: usize| "x".repeat(length);
     let row = |index, length| {
