@@ -52,11 +52,15 @@ impl Coordinator {
         let group = new_name::<GroupName>(group)?;
         let consumer = new_name::<InstanceId>(consumer)?;
         let slot = self.slots.slot(&group, &consumer, self.node.now());
+        self.evict_ended_sessions();
+        Ok(slot)
+    }
+
+    pub(super) fn evict_ended_sessions(&self) {
         let kept = self.node.budget.groups.capacity() / BYTES_PER_ENDED_SESSION;
         for ended in self.slots.evict(self.node.now(), kept) {
             self.ledgers.forget(&ended);
         }
-        Ok(slot)
     }
 
     /// Sends a heartbeat. Returns the current membership, or `None` if the consumer must rejoin.
@@ -100,6 +104,7 @@ impl Coordinator {
         if slot.has_left() {
             return Err(slot.refused(&Error::UnknownMember));
         }
+        self.slots.note_join(&topics);
         let answer = self.request(Request::Join(JoinRequest {
             group: slot.group.clone(),
             member: slot.membership().map(|known| known.member.clone()),

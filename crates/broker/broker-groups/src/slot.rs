@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_api::Origin;
 use broker_api::error::GroupError;
 use groups::{Error, GroupName, InstanceId, MemberFence, MemberId};
-use model::limits::SESSION_TIMEOUT_MAX;
+use model::limits::{GROUP_TOPICS_PER_MEMBER_MAX, SESSION_TIMEOUT_MAX};
 use model::{Instant, PartitionId, TopicName};
 use parking_lot::Mutex;
 use sorted::{Order as _, SortedMap, SortedSet};
@@ -18,10 +18,15 @@ use tokio::sync::Notify;
 
 use super::error::refused;
 
+/// The memory of a slot with few topics, and of its deliveries. Its *weight* is 1, and rises with each such amount of topics.
+const SLOT_BYTES: usize = 5 << 10;
+/// The memory of a topic in a set, besides its name.
+const TOPIC_BYTES: usize = 56;
+
 #[derive(Debug, Default)]
 pub(super) struct ConsumerSlots {
     groups: Mutex<SortedMap<GroupName, GroupSlots>>,
-    /// The number of slots that may be added before the next eviction. Changed under the lock.
+    /// The weight that may be added before the next eviction.
     until_eviction: AtomicUsize,
 }
 
@@ -112,13 +117,23 @@ impl ConsumerSlots {
         let slots = groups.entry(group.clone()).or_default();
         let shared = slots.shared();
         let new = || {
-            self.until_eviction
-                .store(self.until_eviction.load(Relaxed).saturating_sub(1), Relaxed);
+            self.note_growth(1);
             Arc::new(ConsumerSlot::new(group, consumer, shared, now))
         };
         let slot = slots.consumers.entry(consumer.clone()).or_insert_with(new);
         slot.state.lock().last_active = now;
         Arc::clone(slot)
+    }
+
+    /// Brings the next eviction closer by the weight of the topics that a consumer has joined with.
+    pub(super) fn note_join(&self, topics: &SortedSet<TopicName>) {
+        // They may also be among the topics that it has subscribed to early.
+        self.note_growth(2 * bytes_of(topics) / SLOT_BYTES);
+    }
+
+    /// Makes the next eviction due. Sessions also end while no slot is added.
+    pub(super) fn request_eviction(&self) {
+        self.until_eviction.store(0, Relaxed);
     }
 
     /// Records that a consumer began at `origin`. Returns the earliest origin since the group last had no consumers.
@@ -167,30 +182,34 @@ impl ConsumerSlots {
         groups.values().map(|slots| slots.consumers.len()).sum()
     }
 
-    /// Removes and returns all but the latest `kept` of the slots whose sessions have ended. Does nothing until enough slots
-    /// were added to pay for the scan.
+    /// Removes and returns the slots whose sessions have ended, except the latest with a weight of `kept`. Does nothing until
+    /// enough was added to pay for the scan.
     pub(super) fn evict(&self, now: Instant, kept: usize) -> Vec<Arc<ConsumerSlot>> {
         if self.until_eviction.load(Relaxed) > 0 {
             return Vec::new();
         }
         let groups = self.groups.lock();
-        let all = || groups.values().flat_map(|it| it.consumers.values());
-        let mut ended = Vec::new();
-        for slot in all().filter(|it| Arc::strong_count(it) == 1) {
+        let (mut ended, mut live_weight) = (Vec::new(), 0);
+        for slot in groups.values().flat_map(|it| it.consumers.values()) {
             let state = slot.state.lock();
             let session = state.membership.as_ref().map(|it| it.session_timeout);
-            if now.since(state.last_active) >= session.unwrap_or_default() {
-                ended.push((state.last_active, Arc::clone(slot)));
+            let is_unused = Arc::strong_count(slot) == 1;
+            match is_unused && now.since(state.last_active) >= session.unwrap_or_default() {
+                true => ended.push((state.last_active, state.weight(), Arc::clone(slot))),
+                false => live_weight += state.weight(),
             }
         }
         ended.order_by(|a, b| a.0.cmp(&b.0));
-        ended.truncate(ended.len().saturating_sub(kept));
+        let mut room = kept;
+        while let Some((_, weight, _)) = ended.pop_if(|it| it.1 <= room) {
+            room -= weight;
+        }
         self.until_eviction
-            .store(kept.max(all().count() - ended.len()) / 4, Relaxed);
+            .store(kept.max(live_weight + kept - room) / 4, Relaxed);
         drop(groups);
         ended
             .into_iter()
-            .map(|(_, slot)| slot)
+            .map(|(_, _, slot)| slot)
             .inspect(|it| self.remove(it))
             .collect()
     }
@@ -208,6 +227,11 @@ impl ConsumerSlots {
                 .retain(|_, slot| is_recent(slot) || needed(slot));
             !slots.consumers.is_empty()
         });
+    }
+
+    fn note_growth(&self, weight: usize) {
+        let left = self.until_eviction.load(Relaxed).saturating_sub(weight);
+        self.until_eviction.store(left, Relaxed);
     }
 }
 
@@ -260,9 +284,12 @@ impl ConsumerSlot {
         }
     }
 
-    /// Records that the consumer subscribed before the topic existed. The subscription limit bounds this set.
+    /// Records that the consumer subscribed before the topic existed.
     pub(super) fn mark_subscribed_early(&self, topic: &TopicName) {
-        self.state.lock().subscribed_early.insert(topic.clone());
+        let early = &mut self.state.lock().subscribed_early;
+        if early.len() < GROUP_TOPICS_PER_MEMBER_MAX {
+            early.insert(topic.clone());
+        }
     }
 
     pub(super) fn subscribed_early(&self, topic: &TopicName) -> bool {
@@ -289,7 +316,9 @@ impl ConsumerSlot {
 
     pub(super) fn remember(&self, membership: Membership) -> Arc<Membership> {
         let membership = Arc::new(membership);
-        self.state.lock().membership = Some(Arc::clone(&membership));
+        let mut state = self.state.lock();
+        (state.subscribed_early).retain(|it| membership.topics.contains(it));
+        state.membership = Some(Arc::clone(&membership));
         membership
     }
 
@@ -304,6 +333,23 @@ impl ConsumerSlot {
     pub(super) fn refused(&self, error: &Error) -> GroupError {
         refused(error, self.group.as_str(), self.consumer.as_str())
     }
+}
+
+impl State {
+    fn weight(&self) -> usize {
+        let topics = self
+            .membership
+            .as_ref()
+            .map_or(0, |it| bytes_of(&it.topics));
+        1 + (topics + bytes_of(&self.subscribed_early)) / SLOT_BYTES
+    }
+}
+
+fn bytes_of(topics: &SortedSet<TopicName>) -> usize {
+    topics
+        .iter()
+        .map(|it| TOPIC_BYTES + it.as_str().len())
+        .sum()
 }
 
 #[cfg(test)]
@@ -328,5 +374,22 @@ mod tests {
         assert_eq!(slot.membership(), Some(Arc::clone(&new)));
         slot.forget(&new);
         assert_eq!(slot.membership(), None);
+    }
+
+    #[test]
+    fn a_slot_forgets_the_missing_topics_that_its_consumer_has_given_up() {
+        let (group, consumer) = ("g".parse().unwrap(), "one".parse().unwrap());
+        let slot = ConsumerSlots::default().slot(&group, &consumer, Instant::ZERO);
+        let [kept, dropped] = ["a", "b"].map(|it| it.parse::<TopicName>().unwrap());
+        slot.mark_subscribed_early(&kept);
+        slot.mark_subscribed_early(&dropped);
+        slot.remember(Membership {
+            member: "member".parse().unwrap(),
+            generation: 1,
+            session_timeout: Duration::from_secs(30),
+            topics: [kept.clone()].into(),
+            partitions: Arc::new([]),
+        });
+        assert!(slot.subscribed_early(&kept) && !slot.subscribed_early(&dropped));
     }
 }

@@ -139,6 +139,25 @@ async fn the_slots_of_ended_sessions_are_evicted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn fewer_ended_sessions_are_kept_if_they_have_many_topics() {
+    let (services, _tasks, _dir) = broker(Duration::ZERO).await;
+    let topics = Vec::from_iter((0..500).map(|it| topic(&format!("{it:x<240}"))));
+    for number in 0..12 {
+        let subscribe = GroupRequest::Subscribe(GroupJoinRequest {
+            group: "g".to_owned(),
+            consumer: number.to_string(),
+            topics: topics.clone(),
+            session_timeout: Duration::from_secs(1),
+        });
+        services.groups.call_group(subscribe).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+    assert_eq!(services.groups.count_slots(), 3);
+    services.groups.forget_silent();
+    assert_eq!(services.groups.count_slots(), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn cancelled_polls_share_one_join_task() {
     let (services, _tasks, _dir) = broker(Duration::from_secs(20)).await;
     let before = Handle::current().metrics().num_alive_tasks();
