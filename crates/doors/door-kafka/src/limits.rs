@@ -18,6 +18,8 @@ pub const ACLS_DELETED_MAX: usize = 10_000;
 pub const REQUEST_FIELDS_MAX: usize = 500_000;
 /// A longer client id is truncated where the node remembers it.
 pub(crate) const CLIENT_ID_CHARS_MAX: usize = 128;
+/// The part of a client id that a connection keeps to notice a change. It includes any secret that begins among the remembered characters.
+pub(crate) const CLIENT_ID_BYTES_MAX: usize = 1024;
 /// The partitions of a share session.
 pub(crate) const SHARE_PARTITIONS_MAX: usize = 50_000;
 /// The unacknowledged records of a share session. At this number its fetches return none.

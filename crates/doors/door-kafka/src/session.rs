@@ -18,7 +18,7 @@ use crate::append_order::AppendOrder;
 use crate::brokers::UsedAddress;
 use crate::cut_off::CutOff;
 use crate::fetch_turn::FetchTurn;
-use crate::limits::{CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
+use crate::limits::{CLIENT_ID_BYTES_MAX, CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
 use crate::nearby::Referrals;
 use crate::redirects::Redirects;
 use crate::share::session::ShareSession;
@@ -105,6 +105,7 @@ impl Session {
     }
 
     pub fn context(self: &Arc<Self>, version: i16, client_id: &str) -> Context {
+        let (client_id, _) = client_id.split_at(client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX));
         let mut identity = self.identity.lock();
         if identity.client_id != *client_id {
             let printable = door::listed_name(client_id)
