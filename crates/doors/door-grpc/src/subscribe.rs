@@ -59,6 +59,9 @@ pub(crate) async fn subscribe(
         None => alone(&door, request).await?,
     };
     drop(memory);
+    if let TopicSelection::Several(topics) = &topics {
+        subscription.keep_names(door.reserve_names(topics).await?);
+    }
     let may_read = || match &topics {
         TopicSelection::One(topic) => door.client().check(Operation::Read, Resource::Topic(topic)),
         TopicSelection::Several(topics) => door.client().check_topics(topics),

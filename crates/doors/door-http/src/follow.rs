@@ -41,7 +41,11 @@ pub(crate) async fn follow(
             multi_topic::refuse_partitions(query.partition.as_deref())?;
             let start = multi_topic::start(now, query.cursor.as_deref(), query.from.as_deref())?;
             let options = read_options(door, query.prefer.as_ref(), query.order)?;
-            return Ok(Subscription::to_topics(door, slot, topics, start, options).await?);
+            let names = door.reserve_names(&topics).await?;
+            let mut subscription =
+                Subscription::to_topics(door, slot, topics, start, options).await?;
+            subscription.keep_names(names);
+            return Ok(subscription);
         }
     };
     let partitions = query.partition.as_deref().map(partitions).transpose()?;

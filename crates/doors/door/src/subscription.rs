@@ -70,6 +70,8 @@ pub struct Subscription {
     next_poll: Instant,
     /// The bytes delivered in this turn. A client that has caught up starts a new one.
     sent: usize,
+    /// The memory of the names of its topics.
+    names: Reservation,
     _slot: ReaderSlot,
 }
 
@@ -192,8 +194,14 @@ impl Subscription {
             polled: Instant::now(),
             next_poll: Instant::now(),
             sent: 0,
+            names: Reservation::default(),
             _slot: slot,
         }
+    }
+
+    /// Keeps the result of [`Door::reserve_names`] until the subscription ends.
+    pub fn keep_names(&mut self, memory: Reservation) {
+        self.names = memory;
     }
 
     /// Returns the topic of the last record or gap that was popped.

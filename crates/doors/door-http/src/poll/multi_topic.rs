@@ -29,6 +29,7 @@ pub(super) async fn poll(
 ) -> Reply {
     let client = door.client();
     refuse_partitions(query.partition.as_deref())?;
+    let _names = door.reserve_names(&topics).await?;
     let has_ids = query.topic_ids == Some(true);
     let polled = if query.group.is_some() {
         reader.refuse_link("a browser reads for a group with POST /poll")?;

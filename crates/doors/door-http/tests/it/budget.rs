@@ -54,6 +54,21 @@ async fn a_request_waits_for_memory_and_is_refused_after_the_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_names_that_readers_follow_count_while_they_wait() {
+    let node = small_node().await;
+    let names = Vec::from_iter((0..2000).map(|it| format!("t{it}"))).join(",");
+    let mut waiting = Vec::new();
+    for (count, path) in [
+        (1, format!("/poll?topic={names}")),
+        (2, format!("/topics/{names}/stream")),
+    ] {
+        waiting.push(begin(&node, &format!("GET {path} HTTP/1.1"), 0).await);
+        node.until_metric(BODY_BYTES, |held| held >= count * 2000 * 64)
+            .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_declared_length_reserves_no_memory() {
     let node = small_node().await;
     let mut waiting = Vec::new();
