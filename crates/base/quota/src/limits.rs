@@ -83,11 +83,11 @@ impl Quota {
         Self::ALL.into_iter().find(|it| it.name() == name)
     }
 
-    /// Returns the smallest valid value. A count can be zero.
+    /// Returns the smallest valid value. A count can be zero, but no quota locks an administrator out.
     pub const fn minimum(self) -> u64 {
         match self {
             Self::BytesInPerSecond | Self::BytesOutPerSecond => 1024,
-            Self::TransactionTimeoutMs => 1,
+            Self::Connections | Self::TransactionTimeoutMs => 1,
             _ => 0,
         }
     }
