@@ -1,43 +1,83 @@
 //! A budget for state that cannot wait for memory, such as the tables of partitions or the open messages of queues.
 //!
-//! Any holder may grow until three quarters are in use. The last quarter is divided equally, so a holder that needs little
-//! is not stopped by those that need much.
+//! Any holder may grow until only the reserve is left, by default a quarter. What is left of the reserve is divided equally, so a
+//! holder that needs little is not stopped by those that need much. A holder gains nothing by having many shares.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 
-/// The pool reserves this fraction for small holders.
+use parking_lot::Mutex;
+use sorted::SortedMap;
+
+/// By default, a pool reserves this fraction for small holders.
 const RESERVE_DIVISOR: usize = 4;
 
 #[derive(Debug)]
 pub struct FairPool {
     capacity: usize,
+    reserve: usize,
     used: AtomicUsize,
     /// The number of shares that are not empty.
+    shares: AtomicUsize,
+    /// The number of holders that are not empty.
     holders: AtomicUsize,
+    named: Mutex<SortedMap<Box<str>, Weak<PoolHolder>>>,
 }
 
-/// One holder's part of a [`FairPool`]. Released when dropped.
+/// The owner of some shares, such as those of a user's partitions.
+#[derive(Debug)]
+pub struct PoolHolder {
+    pool: Arc<FairPool>,
+    name: Option<Box<str>>,
+    bytes: AtomicUsize,
+}
+
+/// One object's part of a [`FairPool`]. Released when dropped.
 #[derive(Debug)]
 pub struct PoolShare {
-    pool: Arc<FairPool>,
+    holder: Arc<PoolHolder>,
     bytes: usize,
 }
 
 impl FairPool {
     pub fn new(capacity: usize) -> Arc<Self> {
+        let reserve = capacity / RESERVE_DIVISOR;
+        Self::with_reserve(capacity - reserve, reserve)
+    }
+
+    /// Returns a pool of which any holder may take `open`, and small ones `reserve` more.
+    pub fn with_reserve(open: usize, reserve: usize) -> Arc<Self> {
         Arc::new(Self {
-            capacity,
+            capacity: open + reserve,
+            reserve,
             used: AtomicUsize::new(0),
+            shares: AtomicUsize::new(0),
             holders: AtomicUsize::new(0),
+            named: Mutex::default(),
         })
     }
 
+    /// Returns a share that is its own holder.
     pub fn share(self: &Arc<Self>) -> PoolShare {
-        PoolShare {
-            pool: Arc::clone(self),
-            bytes: 0,
-        }
+        self.new_holder(None).share()
+    }
+
+    /// Returns the one holder of this name.
+    pub fn holder(self: &Arc<Self>, name: &str) -> Arc<PoolHolder> {
+        let mut named = self.named.lock();
+        named.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let holder = self.new_holder(Some(name.into()));
+            named.insert(name.into(), Arc::downgrade(&holder));
+            holder
+        })
+    }
+
+    /// Returns the name and the size of the largest named holder.
+    pub fn largest(&self) -> Option<(Box<str>, usize)> {
+        // Dropping a holder takes the lock.
+        let all = Vec::from_iter(self.named.lock().values().filter_map(Weak::upgrade));
+        let largest = all.iter().max_by_key(|it| it.bytes())?;
+        Some((largest.name.clone()?, largest.bytes()))
     }
 
     pub const fn capacity(&self) -> usize {
@@ -50,52 +90,105 @@ impl FairPool {
 
     /// Returns the bytes that are left for any holder.
     pub fn unreserved(&self) -> usize {
-        (self.capacity - self.reserve()).saturating_sub(self.used())
+        (self.capacity - self.reserve).saturating_sub(self.used())
     }
 
-    const fn reserve(&self) -> usize {
-        self.capacity / RESERVE_DIVISOR
+    fn new_holder(self: &Arc<Self>, name: Option<Box<str>>) -> Arc<PoolHolder> {
+        Arc::new(PoolHolder {
+            pool: Arc::clone(self),
+            name,
+            bytes: AtomicUsize::new(0),
+        })
+    }
+}
+
+impl PoolHolder {
+    pub fn share(self: &Arc<Self>) -> PoolShare {
+        PoolShare {
+            holder: Arc::clone(self),
+            bytes: 0,
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
+    /// Returns an equal part of `bytes` among the holders, including this one.
+    fn part_of(&self, bytes: usize) -> usize {
+        let holders = self.pool.holders.load(Relaxed);
+        bytes / holders.wrapping_add((self.bytes() == 0).into()).max(1)
+    }
+}
+
+impl Drop for PoolHolder {
+    fn drop(&mut self) {
+        if let Some(name) = &self.name {
+            let mut named = self.pool.named.lock();
+            // A new holder may have taken the name.
+            if named.get(name).is_some_and(|it| it.strong_count() == 0) {
+                named.remove(name);
+            }
+        }
     }
 }
 
 impl PoolShare {
-    /// Records the holder's size. Never fails: a holder asks for [`Self::room`] before it grows.
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Records the object's size. Never fails: it asks for [`Self::room`] before it grows.
     pub fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         if before != bytes {
-            let change = |now: usize, before: usize| now.wrapping_sub(before);
-            self.pool.used.fetch_add(change(bytes, before), Relaxed);
-            let holders = change((bytes > 0).into(), (before > 0).into());
-            self.pool.holders.fetch_add(holders, Relaxed);
+            let (pool, change) = (&self.holder.pool, bytes.wrapping_sub(before));
+            pool.used.fetch_add(change, Relaxed);
+            let held = self.holder.bytes.fetch_add(change, Relaxed);
+            count_if_not_empty(&pool.shares, before, bytes);
+            count_if_not_empty(&pool.holders, held, held.wrapping_add(change));
         }
     }
 
-    /// Returns the bytes by which the holder may grow.
+    /// Returns the bytes by which the object may grow.
     pub fn room(&self) -> usize {
-        let free = self.pool.capacity.saturating_sub(self.pool.used());
-        let reserved = self.part_of(self.pool.reserve()).saturating_sub(self.bytes);
-        self.pool.unreserved().max(reserved.min(free))
+        let (pool, held) = (&self.holder.pool, self.holder.bytes());
+        let free = pool.capacity.saturating_sub(pool.used());
+        // Parts of the whole reserve would use it up, if the holders came one after the other.
+        let part = self.holder.part_of(pool.reserve.min(free + held));
+        pool.unreserved().max(part.saturating_sub(held))
     }
 
-    /// Returns true if the holder should free what it can spare: the pool is half full, and this is not a small part.
+    /// Returns true if the holder has at most an equal part of the reserve.
+    pub fn is_small(&self) -> bool {
+        self.holder.bytes() <= self.holder.part_of(self.holder.pool.reserve)
+    }
+
+    /// Returns true if the object should free what it can spare: the pool is half full, and its holder is not small.
     pub fn should_shrink(&self) -> bool {
-        self.pool.used() > self.pool.capacity / 2 && self.bytes > self.part_of(self.pool.reserve())
+        let pool = &self.holder.pool;
+        pool.used() > pool.capacity / 2 && !self.is_small()
     }
 
-    /// Returns true if the pool is over its capacity, and this holder has more than an equal part of it.
+    /// Returns true if the pool is over its capacity, and this object of a large holder has more than an equal part of it.
     pub fn is_overdrawn(&self) -> bool {
-        self.pool.used() > self.pool.capacity && self.bytes > self.part_of(self.pool.capacity)
-    }
-
-    fn part_of(&self, bytes: usize) -> usize {
-        let holders = self.pool.holders.load(Relaxed) + usize::from(self.bytes == 0);
-        bytes / holders.max(1)
+        let pool = &self.holder.pool;
+        pool.used() > pool.capacity
+            && self.bytes > pool.capacity / pool.shares.load(Relaxed).max(1)
+            && !self.is_small()
     }
 }
 
 impl Drop for PoolShare {
     fn drop(&mut self) {
         self.set(0);
+    }
+}
+
+fn count_if_not_empty(count: &AtomicUsize, before: usize, after: usize) {
+    let change = usize::from(after > 0).wrapping_sub((before > 0).into());
+    if change != 0 {
+        count.fetch_add(change, Relaxed);
     }
 }
 
@@ -111,7 +204,7 @@ mod tests {
         large.set(900);
         assert_eq!((large.room(), small.room()), (0, 150));
         small.set(100);
-        assert_eq!((small.room(), pool.share().room()), (50, 100));
+        assert_eq!((small.room(), pool.share().room()), (50, 66));
         assert!(large.should_shrink() && !small.should_shrink());
         assert!(!large.is_overdrawn());
         large.set(1101);
@@ -119,5 +212,22 @@ mod tests {
         assert_eq!(small.room(), 0);
         drop(large);
         assert_eq!((pool.used(), small.room()), (100, 800));
+    }
+
+    #[test]
+    fn neither_many_shares_nor_many_holders_use_up_the_reserve() {
+        for (is_one_holder, room) in [(true, 150_000), (false, 29)] {
+            let pool = FairPool::new(1_200_000);
+            let shares = Vec::from_iter((0..100).map(|number| {
+                let name = if is_one_holder { 0 } else { number };
+                let mut share = pool.holder(&name.to_string()).share();
+                share.set(share.room());
+                share
+            }));
+            assert_eq!(pool.holder("other").share().room(), room);
+            assert_eq!(pool.largest(), Some(("0".into(), 900_000)));
+            drop(shares);
+            assert_eq!((pool.used(), pool.named.lock().len()), (0, 0));
+        }
     }
 }
