@@ -86,10 +86,12 @@ impl Budget {
         tenants: &dyn TenantRegistry,
     ) -> BudgetUsage {
         let largest = tenants.largest(&|it| it.bytes(quota));
-        self.usage(name, true, largest.bytes(quota), largest)
+        let budget = largest.without_tenants(quota, self);
+        budget.usage(name, true, largest.bytes(quota), largest)
     }
 
-    fn usage(
+    /// Describes a budget of which `largest` holds `held`.
+    pub fn usage(
         self,
         name: &'static str,
         is_bytes: bool,

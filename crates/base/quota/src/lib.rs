@@ -18,4 +18,4 @@ mod tests;
 pub use budget::{Budget, BudgetUsage};
 pub use holding::Holding;
 pub use limits::{Quota, Quotas, Shortage, UNLIMITED};
-pub use tenant::{Tenant, TenantRegistry};
+pub use tenant::{Tenant, TenantMemory, TenantRegistry};

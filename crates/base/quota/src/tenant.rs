@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use core::fmt;
-use core::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use core::sync::atomic::{AtomicIsize, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use core::time::Duration;
 
 use model::Instant;
@@ -12,6 +12,10 @@ use crate::{Budget, Quota, Quotas, Shortage, UNLIMITED};
 
 /// A user who has been idle can transfer the bytes of this time at once.
 const BURST: Duration = Duration::from_secs(1);
+/// The memory of a tenant and its entry in a registry, which both have its name too.
+const TENANT_BYTES: usize = 420;
+/// The memory of tenants that a pool does not pay for.
+const UNCOUNTED_BYTES: isize = 512 << 10;
 
 /// A user as the holder of resources. Cheap to clone.
 ///
@@ -27,7 +31,13 @@ struct Totals {
     limits: [AtomicU64; Quota::COUNT],
     /// The times until which the bytes received and sent so far use up their rates (GCRA), in nanoseconds.
     busy_until: [AtomicU64; 2],
+    memory: TenantMemory,
 }
+
+/// The memory of a node's tenants themselves, for each pool in which they hold anything. It lowers the room in that pool,
+/// because an issuer of JWTs can name a new user for each object. Cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub struct TenantMemory(Arc<[AtomicIsize; Quota::COUNT]>);
 
 /// The tenants of a node.
 pub trait TenantRegistry: fmt::Debug + Send + Sync {
@@ -39,13 +49,14 @@ pub trait TenantRegistry: fmt::Debug + Send + Sync {
 }
 
 impl Tenant {
-    pub fn new(name: &str, quotas: &Quotas) -> Self {
+    pub fn new(name: &str, quotas: &Quotas, memory: TenantMemory) -> Self {
         let this = Self(Some(Arc::new(Totals {
             name: name.into(),
             counts: Default::default(),
             bytes: Default::default(),
             limits: Default::default(),
             busy_until: Default::default(),
+            memory,
         })));
         this.set_quotas(quotas);
         this
@@ -109,7 +120,18 @@ impl Tenant {
 
     /// Returns the bytes that the tenant may add in a budget of memory.
     pub fn byte_room(&self, quota: Quota, budget: Budget) -> usize {
-        self.room(budget, self.bytes(quota))
+        self.room(self.without_tenants(quota, budget), self.bytes(quota))
+    }
+
+    /// Takes the [`TenantMemory`] of a pool from its budget.
+    pub(crate) fn without_tenants(&self, quota: Quota, budget: Budget) -> Budget {
+        let all = (self.0.as_ref()).map_or(0, |it| pool_of(quota).of(&it.memory.0).load(Relaxed));
+        let counted = usize::try_from(all - UNCOUNTED_BYTES).unwrap_or(0);
+        Budget {
+            free: budget.free.saturating_sub(counted),
+            open: budget.open.saturating_sub(counted),
+            ..budget
+        }
     }
 
     /// Checks that the quota allows `more` objects, and a budget of memory their `bytes`.
@@ -156,7 +178,8 @@ impl Tenant {
         Some((until, u64::try_from(nanos).unwrap_or(u64::MAX)))
     }
 
-    pub(crate) fn room(&self, budget: Budget, held: usize) -> usize {
+    /// Returns the amount that the tenant may add to the `held` part of a budget.
+    pub fn room(&self, budget: Budget, held: usize) -> usize {
         match self.0 {
             Some(_) => budget.room(held),
             None => budget.open,
@@ -166,7 +189,12 @@ impl Tenant {
     /// Adds to the totals, with wrapping so that a difference can be negative. Returns the count before.
     pub(crate) fn add(&self, quota: Quota, count: usize, bytes: usize) -> usize {
         self.0.as_ref().map_or(0, |it| {
-            pool_of(quota).of(&it.bytes).fetch_add(bytes, Relaxed);
+            let before = pool_of(quota).of(&it.bytes).fetch_add(bytes, Relaxed);
+            let holders = isize::from(before.wrapping_add(bytes) != 0) - isize::from(before != 0);
+            if holders != 0 {
+                let own = (TENANT_BYTES + 2 * it.name.len()).cast_signed();
+                (pool_of(quota).of(&it.memory.0)).fetch_add(holders * own, Relaxed);
+            }
             quota.of(&it.counts).fetch_add(count, Relaxed)
         })
     }

@@ -7,7 +7,7 @@ use crate::Quota::{BytesInPerSecond, BytesOutPerSecond, Connections, RetainedNam
 use crate::*;
 
 fn user(limits: &[(Quota, u64)]) -> Tenant {
-    Tenant::new("ann", &quotas(limits))
+    Tenant::new("ann", &quotas(limits), TenantMemory::default())
 }
 
 fn quotas(limits: &[(Quota, u64)]) -> Quotas {
@@ -124,4 +124,21 @@ fn the_list_of_quotas_is_in_the_order_of_their_tags() {
             (tag, Some(quota))
         );
     }
+}
+
+#[test]
+fn a_pool_pays_for_the_tenants_that_hold_a_part_of_it() {
+    const CAPACITY: usize = 8 << 20;
+    let memory = TenantMemory::default();
+    let new_user = || Tenant::new("ann", &Quotas::default(), memory.clone());
+    let room = |used| new_user().byte_room(Sessions, Budget::new(CAPACITY, used));
+    let (before, mut held) = (room(0), Vec::new());
+    while room(100 * held.len()) >= 100 {
+        let mut holding = Holding::new(new_user(), Sessions);
+        holding.set(1, 100);
+        held.push(holding);
+    }
+    assert!((16_000..17_000).contains(&held.len()), "{}", held.len());
+    held.clear();
+    assert_eq!(room(0), before);
 }

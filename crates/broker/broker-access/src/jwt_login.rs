@@ -9,6 +9,7 @@ use catalog::{Catalog, Issuer, IssuerKey};
 use jwt::{Jwt, JwtError};
 use login::{Hash, LoginAttempt, LoginProof, Subject, sha256};
 use model::Timestamp;
+use quota::{Quota, Shortage};
 
 use super::AccessControl;
 use super::principal::{Identity, Principal};
@@ -17,6 +18,10 @@ use super::principal::{Identity, Principal};
 const CACHE_BYTES_MAX: usize = 1 << 20;
 /// The memory of a cached session, without its subject.
 const SESSION_BYTES: usize = 192;
+/// The memory of a connection covers a subject of this size.
+const SMALL_SUBJECT_BYTES: usize = 512;
+/// Larger subjects may take this fraction of the memory for sessions, beside it.
+const SUBJECTS_DIVISOR: usize = 4;
 
 /// A login with a JWT. It stays valid until the token expires, or the issuer's settings change or its key is withdrawn.
 #[derive(Debug)]
@@ -37,6 +42,7 @@ pub(super) struct JwtSessions {
     older: HashMap<Hash, Arc<JwtSession>>,
     /// The subjects in use. A user's connections share one list of roles, however many tokens it gets.
     subjects: HashSet<Arc<str>>,
+    subject_bytes: usize,
 }
 
 impl JwtSession {
@@ -65,20 +71,44 @@ impl JwtSessions {
         session.cloned()
     }
 
-    fn insert(&mut self, hash: Hash, mut session: JwtSession) -> Arc<JwtSession> {
+    fn insert(
+        &mut self,
+        hash: Hash,
+        mut session: JwtSession,
+        subject_bytes_max: usize,
+    ) -> Option<Arc<JwtSession>> {
         if self.recent_bytes > CACHE_BYTES_MAX {
             self.older = std::mem::take(&mut self.recent);
             self.recent_bytes = 0;
-            self.subjects.retain(|it| Arc::strong_count(it) > 1);
+            self.drop_unused_subjects();
         }
-        match self.subjects.get(&session.subject) {
-            Some(shared) => session.subject = Arc::clone(shared),
-            None => drop(self.subjects.insert(Arc::clone(&session.subject))),
-        }
+        session.subject = self.share(session.subject, subject_bytes_max)?;
         self.recent_bytes += SESSION_BYTES + session.subject.len();
         let session = Arc::new(session);
         self.recent.insert(hash, Arc::clone(&session));
-        session
+        Some(session)
+    }
+
+    /// Returns the one copy of a subject, or `None` if there is no memory for a new one.
+    fn share(&mut self, subject: Arc<str>, bytes_max: usize) -> Option<Arc<str>> {
+        if let Some(shared) = self.subjects.get(&subject) {
+            return Some(Arc::clone(shared));
+        }
+        let fits =
+            |held: usize| subject.len() <= SMALL_SUBJECT_BYTES || held + subject.len() <= bytes_max;
+        if !fits(self.subject_bytes) {
+            self.drop_unused_subjects();
+        }
+        fits(self.subject_bytes).then(|| {
+            self.subject_bytes += subject.len();
+            self.subjects.insert(Arc::clone(&subject));
+            Arc::clone(&subject)
+        })
+    }
+
+    fn drop_unused_subjects(&mut self) {
+        self.subjects.retain(|it| Arc::strong_count(it) > 1);
+        self.subject_bytes = self.subjects.iter().map(|it| it.len()).sum();
     }
 }
 
@@ -100,8 +130,9 @@ impl AccessControl {
             issuer: Arc::clone(issuer),
             key: verified.key,
         };
-        let session = self.jwt_sessions.write().insert(hash, session);
-        Ok(Principal(Identity::Jwt(session)))
+        let bytes_max = self.node.options.memory.sessions / SUBJECTS_DIVISOR;
+        let session = self.jwt_sessions.write().insert(hash, session, bytes_max);
+        Ok(Principal(Identity::Jwt(session.ok_or(JwtError::NoMemory)?)))
     }
 
     /// Verifies a token, with the issuer's present keys if it names an unknown one.
@@ -126,6 +157,9 @@ impl AccessControl {
             }
         }
         verified.map_err(|error| {
+            if error == JwtError::NoMemory {
+                return AccessError::Connections(Shortage::Budget(Quota::Connections));
+            }
             // Repeats are recognised by their reason, so that ever new tokens cannot flood the log.
             let why = error.message();
             let attempt = LoginAttempt {
@@ -153,4 +187,20 @@ pub(super) fn jwt_in<'a>(proof: &'a LoginProof, catalog: &Catalog) -> Option<&'a
 fn issuer_of<'a>(jwt: &Jwt<'_>, catalog: &'a Catalog) -> Result<&'a Arc<Issuer>, JwtError> {
     let issuer = jwt.issuer().and_then(|it| catalog.issuer_identified_by(it));
     issuer.ok_or(JwtError::UnknownIssuer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_lists_of_roles_have_a_limit_while_they_are_in_use() {
+        let mut sessions = JwtSessions::default();
+        let mut share = |text: &str, bytes| sessions.share(text.repeat(bytes).into(), 2500);
+        let in_use = [share("a", 1000), share("b", 1000), share("a", 1000)];
+        assert!(in_use.iter().all(Option::is_some));
+        assert!(share("c", 1000).is_none() && share("c", SMALL_SUBJECT_BYTES).is_some());
+        drop(in_use);
+        assert!(share("c", 1000).is_some());
+    }
 }

@@ -17,6 +17,8 @@ pub enum JwtError {
     InvalidUser,
     UnverifiedEmail,
     TooManyRoles,
+    /// The token is valid, and may be accepted later.
+    NoMemory,
 }
 
 impl JwtError {
@@ -52,6 +54,7 @@ impl JwtError {
                 "the JWT names its user by an email address that the issuer has not verified"
             }
             Self::TooManyRoles => "the JWT has more than 256 roles",
+            Self::NoMemory => "the node has no memory left for the roles of the JWT",
         }
     }
 }

@@ -7,7 +7,7 @@ use catalog::{ANONYMOUS, Catalog};
 use memory::FairPool;
 use model::{Header, Record};
 use parking_lot::RwLock;
-use quota::{Budget, Tenant, TenantRegistry};
+use quota::{Budget, Tenant, TenantMemory, TenantRegistry};
 use sorted::SortedMap;
 use tokio::task::futures::TaskLocalFuture;
 
@@ -24,6 +24,7 @@ tokio::task_local! {
 pub struct Tenants {
     cluster: Arc<dyn Cluster>,
     table: RwLock<Table>,
+    memory: TenantMemory,
 }
 
 #[derive(Debug)]
@@ -65,7 +66,11 @@ impl Tenants {
             catalog: cluster.catalog(),
             prune_at: KEPT_MIN,
         });
-        Arc::new(Self { cluster, table })
+        Arc::new(Self {
+            cluster,
+            table,
+            memory: TenantMemory::default(),
+        })
     }
 
     /// Returns the tenant that [`with_tenant`] has named in a record.
@@ -105,9 +110,9 @@ impl Tenants {
         let table = &mut *self.table.write();
         if table.by_name.len() >= table.prune_at {
             table.by_name.retain(|_, it| !it.is_unused());
-            table.prune_at = KEPT_MIN.max(2 * table.by_name.len());
+            table.prune_at = KEPT_MIN.max(table.by_name.len() * 5 / 4);
         }
-        let new = || Tenant::new(name, &table.catalog.quotas_of(name));
+        let new = || Tenant::new(name, &table.catalog.quotas_of(name), self.memory.clone());
         table.by_name.entry(name.into()).or_insert_with(new).clone()
     }
 }
