@@ -6,7 +6,7 @@ use crate::{LimitSource, MemoryLimit, Pool, expanded, pressure};
 
 const MIB: usize = 1 << 20;
 
-/// From this limit on, every subsystem gets its maximum budget.
+/// From this limit on, every subsystem but the topics gets its maximum budget.
 pub(crate) const ALL: u64 = 4096 << 20;
 
 /// The MQTT connections of a node with ample memory.
@@ -18,6 +18,9 @@ const TRANSACTION_BYTES_MAX: usize = 512 * MIB;
 const DUPLICATE_BYTES_MAX: usize = 128 * MIB;
 const SESSION_BYTES_MAX: usize = 512 * MIB;
 const DELIVERY_BYTES_MAX: usize = 256 * MIB;
+/// The budget for topics at [`ALL`]. It grows further, because a hub of the largest cluster needs more.
+const TOPIC_BYTES: usize = 896 * MIB;
+const TOPIC_BYTES_MAX: usize = 3 * TOPIC_BYTES;
 
 /// The minimum with which a node can serve messages of every size under any client behaviour.
 const REQUIRED_BYTES: u64 = 512 << 20;
@@ -59,6 +62,8 @@ pub struct MemoryPlan {
     pub sessions: usize,
     /// Messages that wait for MQTT subscribers.
     pub deliveries: usize,
+    /// Topics, partitions and the ids of deleted topics.
+    pub topics: usize,
     /// The number of concurrent disk reads. Each may load a whole batch.
     pub disk_reads: usize,
     /// The number of client connections. Each uses memory outside the pools, most of all when the client stops reading.
@@ -75,11 +80,11 @@ impl MemoryPlan {
     }
 
     pub fn of(limit: MemoryLimit) -> Self {
-        let bytes = usable(limit).min(ALL);
-        let part = |all: usize, least: usize| {
-            let share = all as u128 * u128::from(bytes) / u128::from(ALL);
-            usize::try_from(share).unwrap_or(all).max(least)
+        let scaled = |all: usize| {
+            let share = all as u128 * u128::from(usable(limit)) / u128::from(ALL);
+            usize::try_from(share).unwrap_or(usize::MAX)
         };
+        let part = |all: usize, least: usize| scaled(all).min(all).max(least);
         Self {
             limit,
             requests: part(limits::HTTP_BYTES_IN_FLIGHT_MAX, 64 * MIB),
@@ -97,6 +102,7 @@ impl MemoryPlan {
             duplicates: part(DUPLICATE_BYTES_MAX, 16 * MIB),
             sessions: part(SESSION_BYTES_MAX, 64 * MIB),
             deliveries: part(DELIVERY_BYTES_MAX, 32 * MIB),
+            topics: scaled(TOPIC_BYTES).clamp(112 * MIB, TOPIC_BYTES_MAX),
             disk_reads: part(limits::DISK_READS_MAX, 2),
             connections: part(limits::HTTP_CONNECTIONS_MAX, 500),
             // The minimum holds 10,000 devices, and some that reconnect before their old connection has ended.

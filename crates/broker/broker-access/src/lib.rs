@@ -34,6 +34,7 @@ use self::log_in::Logins;
 pub use self::permit::{Permit, RequiredAccess, Right};
 use self::principal::Identity;
 pub use self::principal::Principal;
+pub use self::quotas::is_administrator;
 
 /// Maximum number of concurrent password checks, so that a flood of logins cannot starve publishers of CPU.
 const CONCURRENT_CHECKS_MAX: usize = 2;

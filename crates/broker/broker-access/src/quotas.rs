@@ -2,18 +2,37 @@
 
 use broker_api::environment::ProposeError;
 use broker_api::error::AccessError;
-use catalog::{Command, QuotaUpdate, VERSION_OF_QUOTAS};
+use broker_partitions::node::tenants::current_tenant;
+use catalog::{Catalog, Command, QuotaUpdate, VERSION_OF_QUOTAS};
+use login::{Operation, Resource};
+use model::TopicName;
 use quota::{Quotas, Tenant, TenantRegistry as _};
 
-use super::{AccessControl, Permit, Principal};
+use super::principal::account_of;
+use super::{AccessControl, Permit, Principal, RequiredAccess, Right};
 
 impl Permit<'_> {
+    /// Returns the user towards whom a change counts. The node may act for one too.
     pub fn tenant(self) -> Tenant {
         match self {
-            Self::Node => Tenant::default(),
+            Self::Node => current_tenant(),
             Self::Client(claim) => claim.access.tenant_of(claim.principal),
         }
     }
+
+    pub fn may_write(self, topic: &TopicName) -> bool {
+        let Self::Client(claim) = self else {
+            return true;
+        };
+        let right = Right::To(Operation::Write, Resource::Topic(topic));
+        Self::Client(RequiredAccess { right, ..claim })
+            .check()
+            .is_ok()
+    }
+}
+
+pub fn is_administrator(catalog: &Catalog, user: &str) -> bool {
+    catalog.user(user).is_some_and(|it| account_of(it).is_admin)
 }
 
 impl AccessControl {

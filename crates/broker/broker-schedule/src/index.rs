@@ -8,6 +8,7 @@ use model::{Offset, Timestamp, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
 
 use super::entry::{Entry, Release, StoredMessageRef};
+use super::room::Amounts;
 use crate::rpc::{SchedulePosition, TargetTopic};
 
 #[derive(Debug, Default)]
@@ -69,6 +70,12 @@ impl Index {
 
     pub(super) fn targets(&self) -> Vec<TargetTopic> {
         self.topics.iter().map(|(id, it)| it.target(*id)).collect()
+    }
+
+    pub(super) fn amounts(&self) -> Vec<(TargetTopic, Amounts)> {
+        let all = self.topics.iter();
+        all.map(|(id, it)| (it.target(*id), [it.messages(), it.bytes()]))
+            .collect()
     }
 
     pub(super) fn is_empty(&self) -> bool {

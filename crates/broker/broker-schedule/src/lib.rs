@@ -18,6 +18,7 @@ mod placement;
 mod query;
 mod release;
 mod repeats;
+mod room;
 mod route;
 pub mod rpc;
 mod search;

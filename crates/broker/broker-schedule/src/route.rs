@@ -24,12 +24,6 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which a request is repeated while its log changes its leader.
 pub(super) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A node holds one message for this many bytes of its memory limit.
-const MEMORY_PER_MESSAGE: u64 = 500;
-const MESSAGES_MAX: u64 = 8_000_000;
-/// Limits the time that a restart or a failover takes to load the messages.
-const BYTES_MAX: u64 = 2 << 30;
-
 impl Scheduler {
     pub(super) fn target_of(&self, topic: &Topic) -> TargetTopic {
         let first = self.node.catalog().ids_of(topic.id).first().copied();
@@ -165,18 +159,18 @@ impl Scheduler {
                     true => SortedSet::new(),
                     false => Box::pin(self.find_repeats(&target, &messages)).await,
                 };
-                let held = self.held();
-                let admit = |count| {
+                let room = || self.room(&target, [messages.len() as u64, bytes]);
+                let admit = |count, room| {
                     if count > 0 && self.node.health() == Health::Full {
                         return Err(PublishError::Full.into());
                     }
                     if count > 0 && !is_transfer {
-                        self.check_limits(held.0 + count, held.1 + bytes)?;
+                        self.check_room([count, bytes], room)?;
                     }
                     self.check_drain(log, target.id)
                 };
                 shard
-                    .add(&target, &messages, &repeats, is_transfer, admit)
+                    .add(&target, &messages, &repeats, is_transfer, room, admit)
                     .await
             }
             ScheduleOperation::List { from, max } => {
@@ -187,26 +181,6 @@ impl Scheduler {
                 shard.cancel(target.id, &id).await?;
                 Ok(ScheduleResponse::Cancelled)
             }
-        }
-    }
-
-    /// Returns the number and the size of the messages in this node's logs.
-    fn held(&self) -> (u64, u64) {
-        let shards = self.shards.all();
-        let each = shards.iter();
-        let each = each.map(|shard| shard.with_index(|it| (it.messages(), it.bytes())));
-        each.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
-    }
-
-    fn check_limits(&self, messages: u64, bytes: u64) -> Result<(), ScheduleError> {
-        let memory = self.node.options.memory.limit.bytes;
-        let messages_max = MESSAGES_MAX.min(memory / MEMORY_PER_MESSAGE);
-        match messages <= messages_max && bytes <= BYTES_MAX {
-            true => Ok(()),
-            false => Err(ScheduleError::Limit {
-                messages: messages_max,
-                bytes: BYTES_MAX,
-            }),
         }
     }
 

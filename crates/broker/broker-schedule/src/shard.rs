@@ -23,6 +23,7 @@ use wire::BatchBuilder;
 use super::entry::{Entry, StoredMessageRef, stored_size};
 use super::index::{Index, hash_of};
 use super::log::{Log, StoredMessage, decode};
+use super::room::Amounts;
 use crate::rpc::{SchedulePosition, ScheduleResponse, TargetTopic};
 
 /// Batches are small, because reading one message reads its whole batch.
@@ -132,14 +133,15 @@ impl Shard {
     }
 
     /// Stores the messages that are neither waiting yet nor among the `repeats`. `admit` gets their number, and runs under
-    /// the lock.
+    /// the lock. It also gets the result of `room`, which runs just before, because it takes the locks of all shards.
     pub(super) async fn add(
         &self,
         target: &TargetTopic,
         messages: &[ScheduledMessage],
         repeats: &SortedSet<usize>,
         is_transfer: bool,
-        admit: impl Fn(u64) -> Result<(), ScheduleError>,
+        room: impl Fn() -> Amounts,
+        admit: impl Fn(u64, Amounts) -> Result<(), ScheduleError>,
     ) -> Result<ScheduleResponse, ScheduleError> {
         let bytes = messages.iter().map(ScheduledMessage::size).sum();
         let memory = Arc::new(self.log.node.budget.reserve_local(bytes).await?);
@@ -151,11 +153,12 @@ impl Shard {
                 offsets.filter(|at| !known.contains_key(at)).collect()
             };
             {
+                let room = room();
                 let mut state = self.state.lock();
                 if unread(&state.index).is_empty() {
                     let (originals, entries) =
                         new_entries(&state.index, &known, target, messages, repeats, is_transfer)?;
-                    admit(entries.len() as u64)?;
+                    admit(entries.len() as u64, room)?;
                     let end = match entries.is_empty() {
                         true => self.fence(&mut state, target.id)?,
                         false => self.write(&mut state, &entries, Some(&memory))?,

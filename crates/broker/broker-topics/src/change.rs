@@ -133,8 +133,7 @@ impl Topics {
         permit: Permit<'_>,
     ) -> Result<TopicDescription, TopicError> {
         let partitions = settings::check_new(&new, self.node.options.default_partitions)?;
-        let place = self.check_topic_quota(&new.name, permit)?;
-        if let Some(user) = place.as_ref().and_then(|it| it.tenant().name()) {
+        if let Some(user) = permit.tenant().name() {
             properties.insert(catalog::CREATOR_PROPERTY.into(), user.into());
         }
         if new.deletes_consumed {
@@ -294,8 +293,13 @@ impl Topics {
         permit: Permit<'_>,
     ) -> Result<CommandOutcome, TopicError> {
         self.node.registration.check()?;
-        let outcome = permit.propose(&self.node, command).await?;
-        let outcome = outcome.map_err(|error| refused(error, name))?;
+        let proposal = self.admit(name, &command, permit)?;
+        if proposal.is_some() && permit.tenant().name().is_some() {
+            self.start_counting_ids().await;
+        }
+        let outcome = permit.propose(&self.node, command).await;
+        self.settle(proposal);
+        let outcome = outcome?.map_err(|error| refused(error, name))?;
         self.until_applied().await?;
         Ok(outcome)
     }

@@ -1,6 +1,7 @@
 //! The topics of this node: finds, creates, configures and switches them, and opens their replicas.
 
 pub mod applied;
+mod budgets;
 pub mod chain;
 pub mod change;
 pub mod change_log;
@@ -16,7 +17,6 @@ pub mod lookup;
 pub mod matching;
 pub mod placement;
 mod provisional;
-mod quotas;
 pub mod replicas;
 mod restore;
 pub mod retention;
@@ -41,7 +41,7 @@ use broker_remote::RpcClient;
 use futures_util::future::BoxFuture;
 use links::prelude::*;
 use model::{Mode, PartitionId, TopicId, TopicName};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use sorted::SortedMap;
 use tokio::time::{Instant, timeout_at};
 
@@ -71,6 +71,7 @@ pub struct Topics {
     pub last_known: ReplicaViewCache,
     pub shared: ReplicaResources,
     snapshots: Snapshots,
+    proposals: Mutex<Vec<Arc<budgets::Proposal>>>,
 }
 
 #[derive(Debug, Default)]
@@ -110,6 +111,7 @@ impl Topics {
             last_known: ReplicaViewCache::default(),
             shared: ReplicaResources::new(&node),
             snapshots: Snapshots::default(),
+            proposals: Mutex::default(),
             node,
             remote,
         })

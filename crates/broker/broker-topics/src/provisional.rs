@@ -16,6 +16,7 @@ use catalog::{Catalog, ProvisionalTopic};
 use futures_util::future::BoxFuture;
 use model::limits::PROVISIONAL_TOPICS_MAX;
 use model::{Mode, TopicId, TopicName};
+use quota::Budget;
 use ring::digest::{Context, SHA256};
 use tokio::time::timeout;
 
@@ -54,8 +55,9 @@ impl Topics {
             }
         }
         permit.check()?;
-        self.check_topic_quota(name, permit)?;
-        let is_new = self.open_provisional(self.derived_id(name), name).await?;
+        let is_new = self
+            .open_provisional(self.derived_id(name), name, permit)
+            .await?;
         Ok((self.until_opened(name).await?, is_new))
     }
 
@@ -91,6 +93,7 @@ impl Topics {
         &'a self,
         id: TopicId,
         name: &'a TopicName,
+        permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<bool, TopicError>> {
         Box::pin(async move {
             self.node.registration.check_not_replaced()?;
@@ -100,7 +103,12 @@ impl Topics {
             if name.is_internal() || view.topic(name).is_some() || view.is_id_used(id) {
                 return Ok(false);
             }
-            if self.node.provisional.count() >= PROVISIONAL_TOPICS_MAX {
+            // These topics have no creator, so a user holds those to which it may write.
+            let entries = self.node.provisional.entries();
+            let is_held = |it: &&ProvisionalEntry| permit.may_write(&it.topic.name);
+            let budget = Budget::new(PROVISIONAL_TOPICS_MAX, entries.len());
+            let is_full = |held: usize| permit.tenant().room(budget, held) == 0;
+            if is_full(entries.len()) && is_full(entries.iter().filter(is_held).count()) {
                 return Err(TopicError::Unavailable(Outage::TooManyProvisionalTopics));
             }
             let topic = ProvisionalTopic {
@@ -108,6 +116,7 @@ impl Topics {
                 name: name.clone(),
                 created: self.node.time(),
             };
+            self.settle(self.admit(name, &topic.adoption(), permit)?);
             self.set_stage(topic, AdoptionStage::Open).await?;
             tracing::info!(topic = %name, %id, "created a gossip topic without a majority; it is provisional until the cluster adopts it");
             Ok(true)

@@ -57,7 +57,7 @@ pub struct ReplicaResources {
     pub rollback: Arc<RollbackTime>,
     fresh_bytes: Arc<AtomicUsize>,
     partial: Arc<Mutex<NodeBatchCache>>,
-    ids: Arc<MessageIdPool>,
+    pub(crate) ids: Arc<MessageIdPool>,
     runtime: Handle,
 }
 
@@ -87,6 +87,7 @@ struct OpenPlan {
     /// The partitions to open, with their producer snapshots and the starts of their id windows.
     open: Vec<(PartitionId, Option<SavedProducers>, Option<Offset>)>,
     ids: Arc<MessageIdPool>,
+    holder: String,
 }
 
 impl Topics {
@@ -103,7 +104,7 @@ impl Topics {
             let Some(work) = self.work(topic, agreed, mine, inventory) else {
                 return Ok(());
             };
-            let row = work.row.clone();
+            let (row, holder) = (work.row.clone(), work.holder.clone());
             let (store, metadata) = (Arc::clone(&self.node.store), self.node.metadata.clone());
             let done = unblock(move || work.carry_out(&*store, &metadata, prefill)).await;
             let held = match done {
@@ -116,7 +117,7 @@ impl Topics {
                 inventory.saved_producers.remove(&id);
                 inventory.id_windows.remove(&id);
                 let is_inherited = before.as_ref().is_some_and(|it| it.held.contains(&index));
-                self.open_replica(topic, id, (held, transactions), is_inherited);
+                self.open_replica(topic, id, (held, transactions), is_inherited, &holder);
                 if inventory.copies.contains(&id)
                     && let Some(copy) = topic.replica(index)
                 {
@@ -167,6 +168,7 @@ impl Topics {
             now,
             open: open.collect(),
             ids: Arc::clone(&self.shared.ids),
+            holder: self.holder_of(topic.id, &topic.name),
             row: TopicRow {
                 id: topic.id,
                 name: topic.name.clone(),
@@ -227,6 +229,7 @@ impl Topics {
         id: PartitionId,
         (mut held, transactions): (RecoveredState, Option<TransactionTable>),
         is_inherited: bool,
+        holder: &str,
     ) {
         held.marks = self.ages.of(id, held.bounds);
         let shared = &self.shared;
@@ -240,7 +243,7 @@ impl Topics {
                 true => Arc::default(),
                 false => Arc::clone(&shared.counts),
             },
-            producer_memory: Arc::clone(&self.node.budget.producers),
+            producer_memory: self.node.budget.producers.holder(holder),
             topic_counts: Arc::clone(&topic.state.counts),
             headroom: topic
                 .name
@@ -316,7 +319,10 @@ impl OpenPlan {
         }
         let open = self.open.into_iter();
         let found = open.map(|(id, saved, id_window_start)| {
-            let ids = (MessageIdTable::new(Arc::clone(&self.ids)), id_window_start);
+            let ids = (
+                MessageIdTable::new(Arc::clone(&self.ids), &self.holder),
+                id_window_start,
+            );
             let snapshot = match saved {
                 Some(_) => metadata.transactions(id).map_err(noted)?,
                 None => None,

@@ -59,6 +59,8 @@ pub struct ControlOptions {
     pub encryption: catalog::Encryption,
     /// True for an edge node, which its boot id announces too.
     pub is_edge: bool,
+    /// The bytes that this node has for topics, which its boot id announces unless they are zero.
+    pub topic_memory: usize,
 }
 
 pub(crate) struct Inner {

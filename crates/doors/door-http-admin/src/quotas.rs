@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use broker::{Monitor, QuotaUpdate};
+use broker::QuotaUpdate;
 use door_http::door::Door;
 use door_http::error::HttpError;
 use door_http::input::{Json, NoQuery, Query};
@@ -74,10 +74,11 @@ pub(crate) async fn usage(door: Door, Query(query): Query<UsageQuery>) -> Reply 
         let objects: usize = Quota::ALL.into_iter().map(|quota| it.count(quota)).sum();
         Reverse(memory_of(it) + OBJECT_BYTES * objects)
     });
+    let topics = monitor.topics_by_creator();
     let users = tenants
         .iter()
         .take(USERS_MAX)
-        .map(|it| user_usage(&monitor, it));
+        .map(|it| user_usage(it, it.name().and_then(|it| topics.get(it).copied())));
     reply::ok(&QuotaUsageAnswer {
         budgets: door.budgets(&monitor).iter().map(budget).collect(),
         users: users.collect(),
@@ -117,10 +118,10 @@ fn memory_of(tenant: &Tenant) -> usize {
     pools.into_iter().map(|it| tenant.bytes(it)).sum()
 }
 
-fn user_usage(monitor: &Monitor, tenant: &Tenant) -> UserUsage {
+fn user_usage(tenant: &Tenant, topics: Option<usize>) -> UserUsage {
     let user = tenant.name().unwrap_or_default();
     let counts = Quota::ALL.map(|it| match it {
-        Quota::Topics => (it, monitor.topics_created_by(user) as u64),
+        Quota::Topics => (it, topics.unwrap_or(0) as u64),
         _ => (it, tenant.count(it) as u64),
     });
     let limits = Quota::ALL

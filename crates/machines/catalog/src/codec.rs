@@ -27,6 +27,7 @@
 //! - 10: as 09, then the confined edge nodes: list of (node id, confinement), by id.
 //! - 11: as 10, then the issuers: list of issuer, by name.
 //! - 12: as 11, then a list of (user name, quotas), by name.
+//! - 13: as 12, then a list of (user name, number of deleted topic ids), by name.
 
 mod snapshot;
 mod tables;
@@ -50,6 +51,7 @@ const FORMAT_DENSE_OFFSETS: u8 = 9;
 const FORMAT_CONFINEMENT: u8 = 10;
 const FORMAT_ISSUERS: u8 = 11;
 const FORMAT_QUOTAS: u8 = 12;
+const FORMAT_DELETIONS: u8 = 13;
 
 #[derive(Debug)]
 pub(crate) struct Compact;
@@ -95,7 +97,7 @@ impl Catalog {
 
     /// Decodes a snapshot of at most [`CATALOG_BYTES_MAX`], and checks its invariants.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let later = FORMAT_REPLICATION..=FORMAT_QUOTAS;
+        let later = FORMAT_REPLICATION..=FORMAT_DELETIONS;
         let Some(format) = bytes.first().copied().filter(|it| later.contains(it)) else {
             return decode(bytes, CATALOG_BYTES_MAX);
         };

@@ -34,6 +34,7 @@ mod refusal;
 mod restore;
 mod succession;
 mod topic;
+mod totals;
 mod touched;
 mod version;
 
@@ -74,15 +75,16 @@ pub use load::ReplicaLoad;
 pub use mqtt::{MQTT_CLAIM_PROPERTY, VERSION_OF_MQTT, parse_mqtt_filter};
 pub use node::{Addresses, Node, NodeState, RaftId};
 pub use offsets::{FINAL_OFFSETS_MAX, FinalOffset, VERSION_OF_DENSE_OFFSETS};
-pub use properties::Properties;
+pub use properties::{PROPERTY_BYTES_MAX, Properties};
 pub use provisional::ProvisionalTopic;
-pub use quotas::{CREATOR_PROPERTY, QuotaUpdate, VERSION_OF_QUOTAS};
+pub use quotas::{QuotaUpdate, VERSION_OF_QUOTAS};
 pub use refusal::{ExceededLimit, Refusal};
 pub use restore::{OWN_PROPERTY_PREFIX, RESTORED_PROPERTY, RESTORING_PROPERTY, Rollback};
 pub use topic::{
     PartitionState, ReplicationChanges, ReplicationSettings, Topic, TopicChanges, TopicSettings,
 };
-pub use version::{NEWEST_VERSION, OLDEST_PEER_VERSION, new_boot_id};
+pub use totals::{CREATOR_PROPERTY, TopicTotals};
+pub use version::{NEWEST_VERSION, OLDEST_PEER_VERSION, new_boot_id, with_topic_memory};
 pub use wire::codec::DecodeError;
 
 /// A persistent map, for data that grows with the number of topics or users. Clones share their entries and a write copies
@@ -105,6 +107,8 @@ pub struct Catalog {
     loads: Arc<Loads>,
     /// The ids of deleted topics, which are never reused.
     deleted: Set<TopicId>,
+    /// The number of those, for the creators who have most. Counted from version 21 on.
+    deleted_by_creator: Map<String, u32>,
     next_slot: u32,
     next_producer_id: u64,
     users: Map<Arc<str>, Arc<User>>,

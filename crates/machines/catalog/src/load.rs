@@ -1,7 +1,7 @@
 //! Partition counts per node. They are updated incrementally, because recounting would visit every partition of the
 //! cluster for each new topic.
 
-use model::NodeId;
+use model::{Mode, NodeId};
 use sorted::SortedMap;
 
 use crate::Topic;
@@ -19,6 +19,7 @@ pub struct ReplicaLoad {
 pub(crate) struct Loads {
     nodes: SortedMap<NodeId, ReplicaLoad>,
     partitions: usize,
+    gossip_topics: usize,
 }
 
 impl Loads {
@@ -30,13 +31,19 @@ impl Loads {
         self.partitions
     }
 
+    pub(crate) const fn gossip_topics(&self) -> usize {
+        self.gossip_topics
+    }
+
     pub(crate) fn add(&mut self, topic: &Topic) {
         self.partitions += topic.partitions.len();
+        self.gossip_topics += usize::from(topic.mode == Mode::Gossip);
         self.count(topic, |count| *count += 1);
     }
 
     pub(crate) fn remove(&mut self, topic: &Topic) {
         self.partitions -= topic.partitions.len();
+        self.gossip_topics -= usize::from(topic.mode == Mode::Gossip);
         self.count(topic, |count| *count -= 1);
         self.nodes.retain(|_, load| *load != ReplicaLoad::default());
     }

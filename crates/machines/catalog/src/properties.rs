@@ -14,7 +14,7 @@ use crate::{Catalog, ExceededLimit, MQTT_CLAIM_PROPERTY, Map, Refusal};
 /// The maximum size of one topic's property names and values.
 const TOPIC_BYTES_MAX: usize = 2 << 10;
 /// The maximum size of all properties, which keeps a snapshot below its own limit.
-const CLUSTER_BYTES_MAX: usize = 16 << 20;
+pub const PROPERTY_BYTES_MAX: usize = 16 << 20;
 
 /// A topic's properties, by name.
 pub type Properties = SortedMap<String, String>;
@@ -24,7 +24,7 @@ pub type Properties = SortedMap<String, String>;
 pub(crate) struct PropertyTable {
     pub(crate) by_topic: Map<TopicId, Arc<Properties>>,
     /// The total size, derived from `by_topic`.
-    bytes: usize,
+    pub(crate) bytes: usize,
     /// The values of [`MQTT_CLAIM_PROPERTY`], derived from `by_topic`. Every change of a claiming topic's properties
     /// writes to this map.
     pub(crate) mqtt_claims: Arc<SortedMap<TopicId, Filter>>,
@@ -46,9 +46,9 @@ impl PropertyTable {
             return Err(Refusal::Invalid(message.into()));
         }
         let replaced = self.by_topic.get(&topic).map_or(0, |it| size(it));
-        if self.bytes - replaced + bytes > CLUSTER_BYTES_MAX {
+        if self.bytes - replaced + bytes > PROPERTY_BYTES_MAX {
             return Err(Refusal::Limit(ExceededLimit::Other(format!(
-                "the further settings of a cluster have at most {CLUSTER_BYTES_MAX} bytes; remove some"
+                "the further settings of a cluster have at most {PROPERTY_BYTES_MAX} bytes; remove some"
             ))));
         }
         Ok(())
@@ -77,7 +77,7 @@ impl PropertyTable {
     }
 }
 
-fn size(properties: &Properties) -> usize {
+pub(crate) fn size(properties: &Properties) -> usize {
     let sizes = properties.iter();
     sizes.map(|(name, value)| name.len() + value.len()).sum()
 }

@@ -13,8 +13,6 @@ use crate::apply::{check_count, check_name};
 use crate::{Catalog, CommandOutcome, EVERYBODY, Refusal};
 
 pub const VERSION_OF_QUOTAS: u8 = 21;
-/// The user who has created a topic under a quota for topics.
-pub const CREATOR_PROPERTY: &str = "hark.creator";
 /// The number of users with quotas of their own.
 const ENTRIES_MAX: usize = 10_000;
 
@@ -57,12 +55,6 @@ impl Catalog {
             crate::issuer_of(user).map(|it| self.own_quotas(&format!("{it}:{EVERYBODY}")));
         let own = self.own_quotas(user).or(&of_issuer.unwrap_or_default());
         own.or(&self.own_quotas(EVERYBODY))
-    }
-
-    pub fn topics_created_by(&self, user: &str) -> usize {
-        let all = self.properties.by_topic.values();
-        all.filter(|it| it.get(CREATOR_PROPERTY).is_some_and(|it| it == user))
-            .count()
     }
 
     /// Like [`Self::shares_access_with`], for the quotas.

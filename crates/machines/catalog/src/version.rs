@@ -1,7 +1,7 @@
 //! The protocol version that each node supports.
 //!
-//! A node announces its version in its boot id: 8 random bytes, a byte of flags, [`MARKER`], and the version. So the
-//! catalog records it with every registration, in bytes that earlier releases store unchanged. Their boot ids are entirely
+//! A node announces its version in its boot id: 7 random bytes, its memory for topics, a byte of flags, [`MARKER`], and the
+//! version. So the catalog records it with every registration, in bytes that earlier releases store unchanged. Their boot ids are entirely
 //! random and announce nothing. See `docs/decisions/2026-12-26-versions.md`.
 
 use model::BootId;
@@ -14,13 +14,17 @@ pub const OLDEST_PEER_VERSION: u8 = 20;
 
 /// The position in a boot id of the node's [`Encryption`], and of the mark of an edge node.
 pub(crate) const FLAGS_POSITION: usize = 8;
+/// The position in a boot id of the node's memory for topics, from [`VERSION_OF_MEMORY`] on. Zero announces nothing.
+const MEMORY_POSITION: usize = 7;
+const MEMORY_UNIT_BYTES: usize = 16 << 20;
+const VERSION_OF_MEMORY: u8 = 21;
 /// Precedes the version in a boot id. A random id matches with a probability of 2⁻⁴⁸.
 const MARKER: [u8; 6] = *b"hark-v";
 
-/// Returns a boot id that keeps the first 8 bytes of `random`, and announces `encryption` and [`NEWEST_VERSION`].
+/// Returns a boot id that keeps the first 7 bytes of `random`, and announces `encryption` and [`NEWEST_VERSION`].
 pub fn new_boot_id(random: [u8; 16], encryption: Encryption) -> BootId {
     let mut bytes = random;
-    let suffix = [encryption as u8]
+    let suffix = [0, encryption as u8]
         .into_iter()
         .chain(MARKER)
         .chain([NEWEST_VERSION]);
@@ -30,9 +34,25 @@ pub fn new_boot_id(random: [u8; 16], encryption: Encryption) -> BootId {
     BootId::from_bytes(bytes)
 }
 
+/// Announces a node's memory for topics in a boot id from [`new_boot_id`], rounded down.
+pub fn with_topic_memory(boot: BootId, bytes: usize) -> BootId {
+    let mut id = *boot.as_bytes();
+    id[MEMORY_POSITION] = u8::try_from(bytes / MEMORY_UNIT_BYTES).unwrap_or(u8::MAX);
+    BootId::from_bytes(id)
+}
+
 pub(crate) fn version_of(boot: BootId) -> Option<u8> {
     let [rest @ .., version] = boot.as_bytes();
     rest.ends_with(&MARKER).then_some(*version)
+}
+
+impl Node {
+    /// Returns the bytes that the node has for topics and partitions, if it has announced them.
+    pub fn topic_memory(&self) -> Option<usize> {
+        let units = usize::from(self.boot.as_bytes()[MEMORY_POSITION]);
+        let is_announced = units > 0 && version_of(self.boot) >= Some(VERSION_OF_MEMORY);
+        is_announced.then_some(units * MEMORY_UNIT_BYTES)
+    }
 }
 
 impl Catalog {

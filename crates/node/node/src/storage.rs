@@ -123,6 +123,7 @@ pub(crate) async fn load_control(plan: &NodePlan, data: &Path) -> Result<LoadedC
         snapshot_after: None,
         encryption: plan.encryption(),
         is_edge: plan.cluster.is_edge,
+        topic_memory: plan.broker.memory.topics,
     };
 
     let loaded = Control::load(options, &OsEntropy).await;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use broker_access::Permit;
 use broker_api::error::{FetchError, GroupError, Outage, PublishError, QueueError, TopicError};
 use broker_api::{Acks, PollResponse, Publish, ReadStart, RedriveOutcome, is_unresolved};
+use broker_partitions::node::tenants::on_behalf_of;
 use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use model::{PartitionId, Record, TopicName};
 use queue::{Input, Lease, MessageNumber, OpenMessage, QueueReply, Request, Verdict};
@@ -181,7 +182,10 @@ impl QueueHost {
 
     async fn add_as_source(&self, failed: &TopicName, own: &TopicName) -> Result<(), TopicError> {
         let topics = &self.services.topics;
-        let failed = Box::pin(topics.topic_to_publish(failed, Permit::Node)).await?;
+        // The topic may have been deleted since its queue's user created it.
+        let tenant = self.state.lock().holding.tenant().clone();
+        let failed = Box::pin(topics.topic_to_publish(failed, Permit::Node));
+        let failed = on_behalf_of(tenant, failed).await?;
         topics.add_failed_source(&failed, own).await
     }
 

@@ -83,7 +83,7 @@ pub(super) struct HostState {
     pub(super) unreadable: SortedMap<PartitionId, Message>,
     /// The estimated memory of the open messages, cached records and members. `None` once the queue has stopped.
     memory: Option<PoolShare>,
-    holding: Holding,
+    pub(super) holding: Holding,
 }
 
 #[derive(Debug)]

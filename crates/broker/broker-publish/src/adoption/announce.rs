@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use broker_access::Permit;
 use broker_api::error::TopicError;
 use broker_partitions::metadata::provisional::AdoptionStage;
 use catalog::ProvisionalTopic;
@@ -32,7 +33,7 @@ impl TopicAdopter {
         id: TopicId,
         name: &TopicName,
     ) -> Result<Option<AdoptionStage>, TopicError> {
-        if self.topics.open_provisional(id, name).await? {
+        if self.topics.open_provisional(id, name, Permit::Node).await? {
             self.topics.until_opened(name).await?;
         }
         let stage = self.node.metadata.run(move |db| db.provisional_stage(id));

@@ -186,6 +186,8 @@ impl<'a> Client {
                 let _ = services.topics.refresh().await;
                 authorize()?;
             }
+            let reserved = is_on.then(|| self.reserve_subscriptions(topics, node));
+            let _reserved = reserved.transpose()?;
             services.gossip.subscribe_node(topics, node, is_on).await?;
             Ok(node)
         })

@@ -180,6 +180,13 @@ impl Hub {
         });
     }
 
+    /// Registers a node that announces 16 MiB for topics.
+    pub(crate) fn register_small(&self, id: NodeId) {
+        self.register_with(id, None, |random| {
+            catalog::with_topic_memory(newest_boot(random), 16 << 20)
+        });
+    }
+
     /// Registers a node of a release that announces no version.
     pub(crate) fn register_older(&self, id: NodeId) {
         self.register_with(id, None, BootId::from_bytes);

@@ -11,6 +11,7 @@ mod access;
 mod ages;
 mod any_node;
 mod browse;
+mod budgets;
 mod by_time;
 mod calls;
 mod chain_appends;

@@ -23,11 +23,15 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// Logs in as an administrator of this name, who is added if necessary.
 pub(crate) async fn log_in(node: &Broker, name: &str) -> Client {
-    let admin = UserChanges {
+    log_in_as(node, name, true).await
+}
+
+pub(crate) async fn log_in_as(node: &Broker, name: &str, is_admin: bool) -> Client {
+    let role = UserChanges {
         password: None,
-        is_admin: Some(true),
+        is_admin: Some(is_admin),
     };
-    let _ = node.add_user(name, admin).await;
+    let _ = node.add_user(name, role).await;
     let _ = node.revoke_token(name, "test").await;
     let (_, token) = node.add_token(name, "test", None).await.unwrap();
     let proof = LoginProof::Token(Token::parse(token.exposed()).unwrap());
@@ -100,7 +104,7 @@ pub(crate) async fn prepare(node: &Broker) {
         .unwrap();
 }
 
-fn full_budgets(node: &Broker) -> Vec<(&'static str, Option<String>)> {
+pub(crate) fn full_budgets(node: &Broker) -> Vec<(&'static str, Option<String>)> {
     let all = node.describe_cluster().unwrap().budgets().into_iter();
     let full = all.filter(|it| it.is_full);
     full.map(|it| (it.name, it.largest.name().map(str::to_owned)))

@@ -30,7 +30,7 @@ const MEASUREMENT: Duration = Duration::from_secs(30);
 on_both_engines!(messages_survive_a_restart_and_arrive_in_order);
 
 /// Returns a message whose id is its text.
-fn delayed(text: &str, delay: Duration) -> DelayedMessage {
+pub(crate) fn delayed(text: &str, delay: Duration) -> DelayedMessage {
     let mut record = record(text);
     set_id(&mut record, Some(text.to_owned().into())).unwrap();
     DelayedMessage {

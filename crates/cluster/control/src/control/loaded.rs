@@ -54,6 +54,7 @@ impl Control {
         let identity = read_identity(&saved, entropy, &writer).await?;
         let views = Views::default();
         let boot = catalog::new_boot_id(draw(entropy), options.encryption);
+        let boot = catalog::with_topic_memory(boot, options.topic_memory);
         Ok(LoadedControl {
             observer: Observer {
                 identity: Arc::new(Mutex::new(identity)),

@@ -153,6 +153,7 @@ impl World {
             timings: self.timings.clone(),
             snapshot_after: self.snapshot_after,
             encryption: catalog::Encryption::Off,
+            topic_memory: 0,
         };
         let port = Arc::new(Port::new(id, self.shared.clone()));
         let deps = ControlDeps {

@@ -127,6 +127,7 @@ impl Catalog {
         if self.topic_by_id(id).is_none() {
             return Err(Refusal::UnknownTopic);
         }
+        self.count_deletion(id);
         for predecessor in self.before(id) {
             self.forget_topic(predecessor);
         }

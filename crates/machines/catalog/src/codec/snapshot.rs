@@ -11,9 +11,9 @@ use sorted::SortedSet;
 use wire::codec::{Coded, DecodeError};
 
 use super::{
-    Compact, FORMAT_COMPACTION, FORMAT_CONFINEMENT, FORMAT_DENSE_OFFSETS, FORMAT_ISSUERS,
-    FORMAT_MIN_ISR, FORMAT_PROPERTIES, FORMAT_QUOTAS, FORMAT_REPLICATION, FORMAT_ROLLBACK,
-    FORMAT_SIGNING, FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
+    Compact, FORMAT_COMPACTION, FORMAT_CONFINEMENT, FORMAT_DELETIONS, FORMAT_DENSE_OFFSETS,
+    FORMAT_ISSUERS, FORMAT_MIN_ISR, FORMAT_PROPERTIES, FORMAT_QUOTAS, FORMAT_REPLICATION,
+    FORMAT_ROLLBACK, FORMAT_SIGNING, FORMAT_SUCCESSIONS, Reader, VERSION, Writer,
 };
 use crate::load::Loads;
 use crate::properties::PropertyTable;
@@ -58,6 +58,7 @@ impl Coded<Compact> for Catalog {
             topics: topics.map(|it| (it.name.as_str().into(), it)).collect(),
             loads: Arc::new(loads),
             deleted: read_set(from)?.collect(),
+            deleted_by_creator: Map::default(),
             next_slot: from.get()?,
             next_producer_id: from.get()?,
             users: {
@@ -106,7 +107,9 @@ impl Catalog {
     /// Returns the oldest format that can represent this catalog, so that older releases can read it as long as
     /// possible.
     pub(super) fn format(&self) -> u8 {
-        if !self.quotas.is_empty() {
+        if !self.deleted_by_creator.is_empty() {
+            FORMAT_DELETIONS
+        } else if !self.quotas.is_empty() {
             FORMAT_QUOTAS
         } else if !self.issuers.is_empty() {
             FORMAT_ISSUERS
@@ -146,7 +149,7 @@ impl Catalog {
             }
         }
         if format >= FORMAT_SUCCESSIONS {
-            write_by_topic(&self.successions, to);
+            write_map(&self.successions, to);
         }
         if format >= FORMAT_COMPACTION {
             to.list(self.compacted.iter());
@@ -156,12 +159,12 @@ impl Catalog {
             to.list(self.keys.iter());
         }
         if format >= FORMAT_PROPERTIES {
-            write_by_topic(&self.properties.by_topic, to);
-            write_by_topic(&self.initial_partitions, to);
+            write_map(&self.properties.by_topic, to);
+            write_map(&self.initial_partitions, to);
         }
         if format >= FORMAT_DENSE_OFFSETS {
             self.rolled_back.write(to);
-            write_by_topic(&self.jumps, to);
+            write_map(&self.jumps, to);
         } else if let Some(rollback) = &self.rolled_back {
             rollback.write(to);
         }
@@ -175,10 +178,10 @@ impl Catalog {
             to.list(self.issuers.values());
         }
         if format >= FORMAT_QUOTAS {
-            self.quotas.size().write(to);
-            for (user, quotas) in &self.quotas {
-                to.put(user).put(quotas);
-            }
+            write_map(&self.quotas, to);
+        }
+        if format >= FORMAT_DELETIONS {
+            write_map(&self.deleted_by_creator, to);
         }
     }
 
@@ -229,6 +232,9 @@ impl Catalog {
         }
         if format >= FORMAT_QUOTAS {
             self.quotas = read_map(from)?.collect();
+        }
+        if format >= FORMAT_DELETIONS {
+            self.deleted_by_creator = read_map(from)?.collect();
         }
         let is_explicit = |(id, settings): (&TopicId, &ReplicationSettings)| {
             self.topics_by_id.contains_key(id) && *settings != ReplicationSettings::default()
@@ -325,10 +331,10 @@ fn ascending<T: Coded<Compact>, K: Ord>(
     Ok(items.into_iter())
 }
 
-fn write_by_topic<V: Coded<Compact>>(map: &Map<TopicId, V>, to: &mut Writer) {
+fn write_map<K: Coded<Compact> + Ord, V: Coded<Compact>>(map: &Map<K, V>, to: &mut Writer) {
     map.size().write(to);
-    for (topic, value) in map {
-        to.put(topic).put(value);
+    for (key, value) in map {
+        to.put(key).put(value);
     }
 }
 

@@ -1,9 +1,14 @@
 //! The quotas of users.
 
-use catalog::{Command, QuotaUpdate, Refusal, User};
+use catalog::{
+    CREATOR_PROPERTY, Catalog, Command, QuotaUpdate, Refusal, ReplicationChanges, TopicChanges,
+    TopicUpdate, User, VERSION_OF_QUOTAS,
+};
 use quota::Quota::{self, BytesInPerSecond, Connections, Groups};
 
-use crate::clusters::{applied, applied_as_noop, assert_one_encoding, cluster, refused};
+use crate::clusters::{
+    applied, applied_as_noop, assert_one_encoding, cluster, create, refused, topic_id,
+};
 
 fn update(user: &str, changes: &[(Quota, Option<u64>)]) -> Command {
     Command::UpdateQuotas(QuotaUpdate {
@@ -45,6 +50,7 @@ fn an_invalid_update_changes_nothing() {
     for command in [
         update("", &[]),
         update("a\n", &[]),
+        update("*", &[(Connections, Some(0))]),
         update("ann", &too_slow),
     ] {
         assert!(matches!(
@@ -52,4 +58,36 @@ fn an_invalid_update_changes_nothing() {
             Refusal::Invalid(_)
         ));
     }
+}
+
+#[test]
+fn deleted_topics_count_towards_their_creator_only_in_the_version_of_quotas() {
+    fn create_and_delete(catalog: &mut Catalog, number: u8) -> Option<usize> {
+        let id = topic_id(number);
+        let update = TopicUpdate {
+            id,
+            settings: TopicChanges::default(),
+            replication: ReplicationChanges::default(),
+            is_compacted: None,
+            properties: vec![(CREATOR_PROPERTY.into(), Some("ann".into()))],
+        };
+        for command in [create(number, "t", 2), Command::UpdateTopic(update.into())] {
+            assert_ne!(catalog.growth_of(&command), catalog::TopicTotals::default());
+            applied(catalog, &command);
+            assert_eq!(catalog.growth_of(&command), catalog::TopicTotals::default());
+        }
+        applied(catalog, &Command::DeleteTopic { id });
+        let totals = catalog.topic_totals_by_creator();
+        totals.get("ann").map(|it| it.deleted_links)
+    }
+
+    let (mut catalog, version) = (cluster(1), VERSION_OF_QUOTAS);
+    assert_eq!(create_and_delete(&mut catalog, 1), None);
+    applied(&mut catalog, &Command::RaiseVersion { version });
+    assert_eq!(create_and_delete(&mut catalog, 2), Some(1));
+    assert_eq!(create_and_delete(&mut catalog, 3), Some(2));
+    let bytes = catalog.encode();
+    assert!(bytes[0] == 13 && bytes.ends_with(b"\x01\x03ann\x02"));
+    assert_eq!(Catalog::decode(&bytes).unwrap().encode(), bytes);
+    assert_one_encoding(&catalog);
 }

@@ -42,7 +42,7 @@ fn older_than(catalog: &Catalog, version: u8) -> Vec<u16> {
 
 #[test]
 fn a_boot_id_ends_with_the_marker_and_the_version() {
-    let expected = [&[7; 8][..], &[0], b"hark-v", &[NEWEST_VERSION]].concat();
+    let expected = [&[7; 7][..], &[0, 0], b"hark-v", &[NEWEST_VERSION]].concat();
     assert_eq!(
         new_boot_id([7; 16], Encryption::Off).as_bytes()[..],
         expected

@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use broker_api::ID_WINDOW;
 use broker_api::error::PublishError;
+use memory::{FairPool, PoolShare};
 use model::{Clock, Instant, Offset};
 use wire::BatchHeader;
 
@@ -25,20 +25,24 @@ const GENERATION_ENTRIES: usize = 8;
 /// Ids may use this fraction of the node's memory, up to [`POOL_BYTES_MAX`].
 const MEMORY_DIVISOR: u64 = 8;
 const POOL_BYTES_MAX: u64 = 2 << 30;
-/// Leaders leave this fraction of the pool to followers, which cannot refuse a batch.
-const FOLLOWER_DIVISOR: usize = 8;
+/// Large holders leave this fraction of the pool. Half of it is for small holders, and half for followers, which cannot
+/// refuse a batch.
+const REST_DIVISOR: usize = 8;
 
 /// The number of entries in all tables of a node.
 #[derive(Debug)]
 pub struct MessageIdPool {
     clock: Arc<dyn Clock>,
     capacity: usize,
-    used: AtomicUsize,
+    /// The part of `capacity` in which leaders accept new ids.
+    pub entries: Arc<FairPool>,
 }
 
 #[derive(Debug)]
 pub struct MessageIdTable {
     pool: Arc<MessageIdPool>,
+    /// Counts entries instead of bytes.
+    share: PoolShare,
     /// Oldest first, which is also offset order.
     generations: VecDeque<Generation>,
     /// Ids before this offset have expired on the leader.
@@ -57,34 +61,24 @@ struct Generation {
 impl MessageIdPool {
     pub fn new(clock: Arc<dyn Clock>, node_memory_bytes: u64) -> Arc<Self> {
         let bytes = (node_memory_bytes / MEMORY_DIVISOR).min(POOL_BYTES_MAX);
+        let capacity = usize::try_from(bytes / ENTRY_BYTES).unwrap_or(usize::MAX);
+        let rest = capacity / REST_DIVISOR;
         Arc::new(Self {
             clock,
-            capacity: usize::try_from(bytes / ENTRY_BYTES).unwrap_or(usize::MAX),
-            used: AtomicUsize::new(0),
+            capacity,
+            entries: FairPool::with_reserve(capacity - rest, rest / 2),
         })
     }
 
-    /// Returns the number of entries at which leaders refuse new ids.
-    pub(super) const fn leader_limit(&self) -> usize {
-        self.capacity - self.capacity / FOLLOWER_DIVISOR
-    }
-
     pub(super) fn used(&self) -> usize {
-        self.used.load(Ordering::Relaxed)
-    }
-
-    fn take(&self, entries: usize) {
-        self.used.fetch_add(entries, Ordering::Relaxed);
-    }
-
-    fn release(&self, entries: usize) {
-        self.used.fetch_sub(entries, Ordering::Relaxed);
+        self.entries.used()
     }
 }
 
 impl MessageIdTable {
-    pub const fn new(pool: Arc<MessageIdPool>) -> Self {
+    pub fn new(pool: Arc<MessageIdPool>, holder: &str) -> Self {
         Self {
+            share: pool.entries.holder(holder).share(),
             pool,
             generations: VecDeque::new(),
             skipped_before: Offset::ZERO,
@@ -111,7 +105,7 @@ impl MessageIdTable {
 
     /// Returns true if a leader may accept another id.
     pub(crate) fn has_room(&self) -> bool {
-        self.pool.used() < self.pool.leader_limit()
+        self.share.room() > 0
     }
 
     /// Records a marked batch whose offset is assigned.
@@ -122,7 +116,7 @@ impl MessageIdTable {
         }
         let newest = self.generations.back();
         if newest.is_none_or(|it| now.since(it.opened) >= GENERATION) {
-            self.pool.take(GENERATION_ENTRIES);
+            self.share.set(self.share.bytes() + GENERATION_ENTRIES);
             self.generations.push_back(Generation {
                 opened: now,
                 offsets: offset..offset,
@@ -139,7 +133,7 @@ impl MessageIdTable {
         if let Some(earlier) = earlier.map(|(known, _)| *known) {
             generation.entries.remove(&earlier);
         } else if self.pool.used() < self.pool.capacity {
-            self.pool.take(1);
+            self.share.set(self.share.bytes() + 1);
         } else {
             generation.is_complete = false;
             return;
@@ -169,7 +163,7 @@ impl MessageIdTable {
     pub(crate) fn roll_back(&mut self, end: Offset) {
         self.skipped_before = self.skipped_before.min(end);
         while let Some(lost) = self.generations.pop_back_if(|it| it.offsets.start >= end) {
-            self.pool.release(lost.cost());
+            self.share.set(self.share.bytes() - lost.cost());
         }
         if let Some(cut) = self.generations.back_mut()
             && cut.offsets.end > end
@@ -177,20 +171,15 @@ impl MessageIdTable {
             let before = cut.entries.len();
             cut.entries.retain(|_, original| original.offset < end);
             cut.offsets.end = end;
-            self.pool.release(before - cut.entries.len());
+            self.share
+                .set(self.share.bytes() - (before - cut.entries.len()));
         }
     }
 
     fn drop_oldest_while(&mut self, is_over: impl Fn(&Generation) -> bool) {
         while let Some(oldest) = self.generations.pop_front_if(|it| is_over(it)) {
-            self.pool.release(oldest.cost());
+            self.share.set(self.share.bytes() - oldest.cost());
         }
-    }
-}
-
-impl Drop for MessageIdTable {
-    fn drop(&mut self) {
-        self.drop_oldest_while(|_| true);
     }
 }
 

@@ -56,7 +56,7 @@ fn find(
 fn table(memory: u64) -> (MessageIdTable, Arc<MessageIdPool>, Arc<Seconds>) {
     let clock = Arc::new(Seconds::default());
     let pool = MessageIdPool::new(clock.clone(), memory);
-    (MessageIdTable::new(Arc::clone(&pool)), pool, clock)
+    (MessageIdTable::new(Arc::clone(&pool), ""), pool, clock)
 }
 
 #[test]
@@ -180,5 +180,5 @@ fn a_small_node_holds_more_than_a_million_ids() {
         size_of::<(Fingerprint, crate::replica::outcome::Original)>(),
         32
     );
-    assert!(table(512 << 20).1.leader_limit() > 1_100_000);
+    assert!(table(512 << 20).1.entries.unreserved() > 1_100_000);
 }

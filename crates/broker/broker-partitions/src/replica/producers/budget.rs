@@ -1,7 +1,7 @@
 //! Keeps the producer tables of a node within its memory budget.
 //!
-//! Forgetting a producer is safe once it no longer retries. So from half of the budget on, the large tables forget those that
-//! have been silent for [`RETRY_PERIOD`], and from three quarters on they refuse new ones. A follower cannot refuse, and a
+//! Forgetting a producer is safe once it no longer retries. So from half of the budget on, the tables of large holders forget
+//! those that have been silent for [`RETRY_PERIOD`], and from three quarters on they refuse new ones. A follower cannot refuse, and a
 //! known producer's entry grows with its first batches. Beyond the whole budget, the producers that wrote first are forgotten
 //! however recent they are.
 
@@ -65,7 +65,8 @@ impl Producers {
         if self.table.get(producer.id).is_some() {
             return true;
         }
-        if self.memory.room() == 0 {
+        // The tables of large holders shrink if this overdraws the budget.
+        if self.memory.room() == 0 && !self.memory.is_small() {
             let [_, current] = &mut self.refused;
             if !current
                 .iter()

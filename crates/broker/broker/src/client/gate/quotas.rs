@@ -1,15 +1,18 @@
 //! The caller as a holder of resources, and the operations on quotas.
 
 use broker_access::Right;
-use broker_api::error::AccessError;
+use broker_api::error::{AccessError, LimitExceeded, TopicError};
 use broker_partitions::node::tenants::{budget_of, on_behalf_of};
 use catalog::{EVERYBODY, QuotaUpdate};
-use quota::{BudgetUsage, Quota, Quotas, Tenant, TenantRegistry};
+use model::limits::TOPICS_AWAITED_MAX;
+use model::{NodeId, TopicName};
+use quota::{Budget, BudgetUsage, Holding, Quota, Quotas, Tenant, TenantRegistry};
+use sorted::{SortedMap, SortedSet};
 use tokio::task::futures::TaskLocalFuture;
 
 use super::Client;
 use super::Operation::{Alter, Describe};
-use super::Resource::Cluster;
+use super::Resource::{Cluster, Topic};
 use crate::client::{Call, Monitor, call};
 
 impl Client {
@@ -20,6 +23,40 @@ impl Client {
     /// Lets the groups, queues and transactional ids that a request creates count towards the caller.
     pub(in crate::client) fn as_tenant<F: Future>(&self, request: F) -> TaskLocalFuture<Tenant, F> {
         on_behalf_of(self.tenant(), request)
+    }
+
+    /// Checks that subscribing `node` to topics leaves other users room for subscriptions that must wait. Profiles name no user,
+    /// so the caller holds those that it may change. The result stands for the new ones until they are stored.
+    pub(in crate::client) fn reserve_subscriptions(
+        &self,
+        topics: &[TopicName],
+        node: NodeId,
+    ) -> Result<Holding, TopicError> {
+        let (services, tenant) = (&self.services, self.tenant());
+        let mut reserved = Holding::new(tenant.clone(), Quota::Topics);
+        if tenant.name().is_none() {
+            return Ok(reserved);
+        }
+        let is_down = (services.node.catalog().node(node)).is_some_and(|it| it.fenced);
+        let keeper = if is_down { self.node() } else { node };
+        let profile = || (services.directory.registered().into_iter()).find(|it| it.node == keeper);
+        let before = profile();
+        let awaited = SortedSet::from_iter(before.iter().flat_map(|it| it.awaited()));
+        let is_new = |name: &&TopicName| {
+            (is_down || services.topics.by_name(name).is_none())
+                && !awaited.contains(&(node, *name))
+        };
+        let new = topics.iter().filter(is_new).count();
+        reserved.set(new, 0);
+        // Read in this order, a concurrent request is never missed.
+        let (more, now) = (tenant.count(Quota::Topics), profile());
+        let awaited = Vec::from_iter(now.iter().flat_map(|it| it.awaited()));
+        let held = awaited.iter().filter(|it| self.may(Alter, Topic(it.1)));
+        let budget = Budget::new(TOPICS_AWAITED_MAX, awaited.len());
+        match new == 0 || more <= tenant.room(budget, held.count()) {
+            true => Ok(reserved),
+            false => Err(TopicError::TooMany(LimitExceeded::AwaitedSubscriptions)),
+        }
     }
 
     /// Returns all quotas by name, or only those that apply to a caller who may not describe the cluster.
@@ -60,15 +97,21 @@ impl Monitor {
             self.tenants(),
         );
         let mqtt = self.0.mqtt.budgets().into_iter();
-        mqtt.chain(self.0.groups.budgets()).chain([ids]).collect()
+        let all = mqtt.chain(self.0.groups.budgets()).chain([ids]);
+        all.chain(self.0.topics.budgets()).collect()
     }
 
     pub fn tenants(&self) -> &dyn TenantRegistry {
         &*self.0.node.tenants
     }
 
-    pub fn topics_created_by(&self, user: &str) -> usize {
-        self.0.node.catalog().topics_created_by(user)
+    /// Returns the number of topics of each creator.
+    pub fn topics_by_creator(&self) -> SortedMap<String, usize> {
+        let catalog = self.0.node.catalog();
+        let all = catalog.topic_totals_by_creator();
+        all.iter()
+            .map(|(user, it)| ((*user).to_owned(), it.topics))
+            .collect()
     }
 
     /// Returns the tenants that hold anything on this node, by name.

@@ -144,6 +144,7 @@ async fn open(world: &World, process: Process, machine: Machine) -> Result<Contr
             timings: place.clocks.timings(&state.timings),
             snapshot_after: Some(state.snapshot_after),
             encryption: catalog::Encryption::Off,
+            topic_memory: 0,
         };
         let network = Arc::new(Wire {
             world: world.clone(),

@@ -1,0 +1,261 @@
+//! Keeps topics within the memory of the hubs, and within the quota and the fair part of their creator.
+//!
+//! The proposer checks this, because a command must have the same effect on all nodes and in all releases. So nothing here
+//! stops a node from starting, or from taking over partitions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_access::Permit;
+use broker_api::error::{LimitExceeded, TopicError};
+use broker_partitions::node::tenants::budget_of;
+use catalog::{Catalog, Command, PROPERTY_BYTES_MAX, TopicTotals, VERSION_OF_QUOTAS};
+use model::limits::{
+    PARTITIONS_PER_CLUSTER_MAX, PARTITIONS_PER_NODE_MAX, TOPICS_EVER_MAX, TOPICS_MAX,
+};
+use model::{TopicId, TopicName};
+use quota::{Budget, BudgetUsage, Quota, Shortage, Tenant, TenantRegistry as _};
+use tokio::time::Instant;
+
+use super::Topics;
+
+/// The memory of a topic or predecessor on every hub.
+const LINK_BYTES: usize = 4096;
+/// The further memory of one in gossip mode, with its origin logs.
+const GOSSIP_BYTES: usize = 8192;
+/// The memory of a partition on every hub.
+const PARTITION_BYTES: usize = 768;
+/// The further memory of a replica that has been written to.
+const REPLICA_BYTES: usize = 4096 - PARTITION_BYTES;
+const DELETED_LINK_BYTES: usize = 96;
+/// The time for which a proposal counts if its request is cancelled.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Begins the name of a holder that is a topic. No user's name does.
+const TOPIC_HOLDER_PREFIX: char = '*';
+
+/// A command that this node has admitted, and that the catalog may not have yet.
+#[derive(Debug)]
+pub(crate) struct Proposal {
+    name: TopicName,
+    command: Command,
+    tenant: Tenant,
+    expires: Instant,
+}
+
+/// A limit that the topics of all users share.
+struct Limit {
+    name: &'static str,
+    /// `None` stands for a hub's memory. The catalog enforces the other capacities.
+    capacity: Option<usize>,
+    is_bytes: bool,
+    amount: fn(&TopicTotals) -> usize,
+    error: fn(LimitExceeded) -> TopicError,
+}
+
+static LIMITS: [Limit; 6] = [
+    Limit {
+        name: "topic_memory",
+        capacity: None,
+        is_bytes: true,
+        amount: memory_of,
+        error: TopicError::TooMany,
+    },
+    Limit {
+        name: "topics",
+        capacity: Some(TOPICS_MAX),
+        is_bytes: false,
+        amount: |it| it.links,
+        error: TopicError::TooManyTopics,
+    },
+    Limit {
+        name: "topic_ids",
+        capacity: Some(TOPICS_EVER_MAX),
+        is_bytes: false,
+        amount: |it| it.links + it.deleted_links,
+        error: TopicError::TooManyTopics,
+    },
+    Limit {
+        name: "topic_settings",
+        capacity: Some(PROPERTY_BYTES_MAX),
+        is_bytes: true,
+        amount: |it| it.property_bytes,
+        error: TopicError::TooMany,
+    },
+    Limit {
+        name: "partitions",
+        capacity: Some(PARTITIONS_PER_CLUSTER_MAX),
+        is_bytes: false,
+        amount: |it| it.partitions,
+        error: TopicError::TooMany,
+    },
+    Limit {
+        name: "replicas",
+        capacity: Some(PARTITIONS_PER_NODE_MAX),
+        is_bytes: false,
+        amount: |it| it.replicas,
+        error: TopicError::TooMany,
+    },
+];
+
+impl Topics {
+    /// Checks that there is room for what a command adds. The result counts until it is [settled](Self::settle).
+    pub(crate) fn admit(
+        &self,
+        name: &TopicName,
+        command: &Command,
+        permit: Permit<'_>,
+    ) -> Result<Option<Arc<Proposal>>, TopicError> {
+        let tenant = permit.tenant();
+        // Read under the lock, the catalog has all settled proposals.
+        let mut proposals = self.proposals.lock();
+        let (catalog, now) = (self.node.catalog(), Instant::now());
+        let growth = catalog.growth_of(command);
+        if growth == TopicTotals::default() {
+            return Ok(None);
+        }
+        proposals.retain(|it| it.expires > now);
+        let [mut pending, mut own] = [TopicTotals::default(); 2];
+        // Of the creations that race for a name, only one succeeds.
+        for other in proposals.iter().filter(|it| it.name != *name) {
+            let more = catalog.growth_of(&other.command);
+            pending += more;
+            if other.tenant == tenant {
+                own += more;
+            }
+        }
+        let mut held = None;
+        let mut held = || *held.get_or_insert_with(|| held_by(&catalog, &tenant, name, own));
+        if let Some(limit) = tenant.limit(Quota::Topics)
+            && growth.topics > 0
+            && held().topics as u64 >= limit
+        {
+            let shortage = Shortage::Quota(Quota::Topics, limit);
+            return Err(TopicError::Quota(shortage.to_string()));
+        }
+        let is_user = tenant.name().is_some();
+        for limit in LIMITS.iter().filter(|it| is_user || it.capacity.is_none()) {
+            let budget = self.budget(&catalog, limit, pending);
+            let fits = |held| (limit.amount)(&growth) <= tenant.room(budget, held);
+            // The first test spares most requests the visit of all topics.
+            if !fits(budget.capacity) && !fits((limit.amount)(&held())) {
+                return Err(limit.refusal(budget, &growth));
+            }
+        }
+        let proposal = Arc::new(Proposal {
+            name: name.clone(),
+            command: command.clone(),
+            tenant,
+            expires: now + PROPOSAL_TIMEOUT,
+        });
+        proposals.push(Arc::clone(&proposal));
+        Ok(Some(proposal))
+    }
+
+    pub(crate) fn settle(&self, proposal: Option<Arc<Proposal>>) {
+        if let Some(proposal) = proposal {
+            let mut proposals = self.proposals.lock();
+            proposals.retain(|it| !Arc::ptr_eq(it, &proposal));
+        }
+    }
+
+    /// Lets the catalog count each user's deleted topics, once half of all ids are used. Until then, a rollback stays possible.
+    pub(crate) async fn start_counting_ids(&self) {
+        let totals = self.node.catalog().topic_totals(self.node.id());
+        if totals.links + totals.deleted_links > TOPICS_EVER_MAX / 2 {
+            // A cluster with older nodes must still be able to create topics.
+            let _ = self.remote.require_version(VERSION_OF_QUOTAS).await;
+        }
+    }
+
+    /// Returns the name under which a topic's message ids, producers and delayed messages count: that of its creator. A topic
+    /// counts by itself if an administrator has created it, probably for another user.
+    pub fn holder_of(&self, id: TopicId, name: &TopicName) -> String {
+        let catalog = self.node.catalog();
+        match catalog.creator_of(id) {
+            Some(user) if !broker_access::is_administrator(&catalog, user) => user.to_owned(),
+            _ => format!("{TOPIC_HOLDER_PREFIX}{name}"),
+        }
+    }
+
+    /// Describes the budgets for topics and their state.
+    pub fn budgets(&self) -> Vec<BudgetUsage> {
+        let catalog = self.node.catalog();
+        let creators = catalog.topic_totals_by_creator();
+        let usage = |budget: Budget, name, is_bytes, largest: Option<(&str, usize)>| {
+            let largest = largest.filter(|it| it.1 > 0 && !it.0.starts_with(TOPIC_HOLDER_PREFIX));
+            let (user, held) = largest.unwrap_or_default();
+            budget.usage(name, is_bytes, held, self.node.tenants.of(Some(user)))
+        };
+        let mut all = Vec::from_iter(LIMITS.iter().map(|limit| {
+            let amounts = creators.iter();
+            let amounts = amounts.map(|(user, it)| (*user, (limit.amount)(it)));
+            let budget = self.budget(&catalog, limit, TopicTotals::default());
+            let largest = amounts.max_by_key(|it| it.1);
+            usage(budget, limit.name, limit.is_bytes, largest)
+        }));
+        for (name, is_bytes, pool) in [
+            ("message_ids", false, &self.shared.ids.entries),
+            ("producer_memory", true, &self.node.budget.producers),
+        ] {
+            let (budget, largest) = (budget_of(pool, pool.unreserved()), pool.largest());
+            let largest = largest.as_ref().map(|(user, held)| (&**user, *held));
+            all.push(usage(budget, name, is_bytes, largest));
+        }
+        all
+    }
+
+    /// Returns a budget as the hub with the least room has it. A hub that has not announced its memory counts like this node.
+    fn budget(&self, catalog: &Catalog, limit: &Limit, pending: TopicTotals) -> Budget {
+        let each = catalog.hubs().map(|hub| {
+            let memory = hub
+                .topic_memory()
+                .unwrap_or(self.node.options.memory.topics);
+            let used = (limit.amount)(&catalog.topic_totals(hub.id)) + (limit.amount)(&pending);
+            Budget::new(limit.capacity.unwrap_or(memory), used)
+        });
+        each.min_by_key(|it| it.free).unwrap_or(Budget::UNLIMITED)
+    }
+}
+
+impl Limit {
+    fn refusal(&self, budget: Budget, growth: &TopicTotals) -> TopicError {
+        let name = self.name;
+        let cause = match (self.amount)(growth) > budget.free {
+            true => "has no room for this",
+            false => "is nearly used up, and the rest is kept for users who hold less",
+        };
+        let text = format!(
+            "the budget '{name}' {cause}; see `hark quota usage`, and delete topics that are no longer needed"
+        );
+        (self.error)(LimitExceeded::Reported(text.into()))
+    }
+}
+
+/// Returns the totals by which a request is judged: the user's, with its `pending` ones. An existing topic grows towards its
+/// creator, so without one, or with another, the user counts as holding everything.
+fn held_by(
+    catalog: &Catalog,
+    tenant: &Tenant,
+    name: &TopicName,
+    mut pending: TopicTotals,
+) -> TopicTotals {
+    let Some(user) = tenant.name() else {
+        return pending;
+    };
+    match catalog.topic(name).map(|it| catalog.creator_of(it.id)) {
+        Some(creator) if creator != Some(user) => {
+            (catalog.hubs()).for_each(|hub| pending += catalog.topic_totals(hub.id));
+        }
+        _ => pending += (catalog.topic_totals_by_creator().get(user).copied()).unwrap_or_default(),
+    }
+    pending
+}
+
+const fn memory_of(totals: &TopicTotals) -> usize {
+    totals.links * LINK_BYTES
+        + totals.gossip_links * GOSSIP_BYTES
+        + totals.deleted_links * DELETED_LINK_BYTES
+        + totals.partitions * PARTITION_BYTES
+        + totals.replicas * REPLICA_BYTES
+        + totals.property_bytes
+}
