@@ -1,133 +1,137 @@
-//! A memory budget that counts reservations. When it runs out, it evicts its oldest *holders*: the cached values and
-//! uploads whose memory can be reclaimed.
+//! A memory budget that counts reservations. When it runs out, it evicts *holders*: the cached values and uploads whose
+//! memory can be reclaimed.
+//!
+//! Each user reserves through a [handle](Pool::for_user) of its own. The first bytes that it holds are its *allowance*. They
+//! come from a reserve beside the pool, so a user who needs little does not notice the others. Beyond its allowance, the user
+//! who holds least is served first, and the one who holds most is evicted first.
 
-use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+mod holders;
+mod reservation;
+#[cfg(test)]
+mod tests;
+mod waiters;
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use sorted::SortedMap;
 use tokio::sync::Notify;
-use tokio::time::Instant;
 
+pub(crate) use self::holders::Reclaimable;
+use self::holders::{Holders, Victim};
+pub use self::reservation::Reservation;
+use self::waiters::{Place, Waiters};
 use crate::pressure;
 
-/// Reservations up to this size skip the queue, and may exceed the limit.
+/// Reservations up to this size skip their user's queue, and may exceed the limit.
 pub(crate) const SMALL_BYTES: usize = 64 * 1024;
 /// Small reservations may exceed the limit by `bytes_max` divided by this.
 const SMALL_DIVISOR: usize = 8;
+/// One user's allowance, and the reserve for all allowances, as fractions of `bytes_max`.
+const ALLOWANCE_DIVISOR: usize = 16;
+const RESERVE_DIVISOR: usize = 4;
 /// Under memory pressure, the limit for large reservations is divided by this.
 const PRESSURE_DIVISOR: usize = 4;
 /// The interval at which the first waiter checks whether a holder has become evictable.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// A handle to a pool, for one user or for no user. Its clones count towards the same user.
 #[derive(Debug, Clone)]
-pub struct Pool(Arc<PoolState>);
+pub struct Pool(Arc<Account>);
 
 #[derive(Debug)]
+struct Account {
+    pool: Arc<PoolState>,
+    /// The bytes that the user holds. `None` without a user.
+    held: Option<AtomicUsize>,
+    /// The FIFO queue of this user's waiters. The first one holds the lock, and has a place among the pool's [`Waiters`].
+    queue: tokio::sync::Mutex<()>,
+    /// Wakes the first one.
+    wake: Notify,
+}
+
+#[derive(Debug, Default)]
 struct PoolState {
     bytes_max: usize,
     bytes: AtomicUsize,
+    /// The part of `bytes` that is within the users' allowances.
+    allowed: AtomicUsize,
     holders: Mutex<Holders>,
+    waiters: Waiters,
     keepers: AtomicUsize,
     taken_back: AtomicU64,
-    /// The FIFO queue of waiters. The first waiter holds the lock.
-    queue: tokio::sync::Mutex<()>,
-    /// Notified when memory is released while there are waiters.
-    freed: Notify,
-    is_waited_for: AtomicBool,
 }
 
-pub(crate) struct PoolRegistry(Mutex<Vec<Weak<PoolState>>>);
-
-/// The holders whose memory can be reclaimed, oldest first.
-#[derive(Default)]
-struct Holders {
-    next: u64,
-    all: SortedMap<u64, Holder>,
-    /// Holders that were asked to release their memory and have not done so yet.
-    asked: SortedMap<u64, Arc<dyn Reclaimable>>,
-}
-
-struct Holder {
-    since: Instant,
-    /// The minimum time before the holder can be evicted.
-    tenure: Duration,
-    memory: Arc<dyn Reclaimable>,
-}
-
-pub(crate) trait Reclaimable: Send + Sync {
-    /// Frees the memory, or signals its owner to free it.
-    fn reclaim(&self);
-
-    /// Returns the bytes that the owner has yet to free after the signal.
-    fn pending_bytes(&self) -> usize;
-}
+pub(crate) struct PoolRegistry(Mutex<Vec<Weak<Account>>>);
 
 /// The error for memory that could not be reserved in time, or was reclaimed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PoolFull;
 
-/// A memory reservation, released on drop. The default is empty.
-#[derive(Debug, Default)]
-pub struct Reservation {
-    pool: Option<Pool>,
-    bytes: usize,
-}
-
 impl Pool {
-    /// Creates a pool of `bytes_max` bytes. A larger reservation takes the whole pool.
+    /// Creates a pool of `bytes_max` bytes, and returns its handle for no user. A larger reservation takes the whole pool.
     pub fn new(bytes_max: usize) -> Self {
-        Self(Arc::new(PoolState {
+        let pool = PoolState {
             bytes_max: bytes_max.max(1),
-            bytes: AtomicUsize::new(0),
-            holders: Mutex::default(),
-            keepers: AtomicUsize::new(0),
-            taken_back: AtomicU64::new(0),
-            queue: tokio::sync::Mutex::default(),
-            freed: Notify::new(),
-            is_waited_for: AtomicBool::new(false),
-        }))
+            ..PoolState::default()
+        };
+        Self::with_account(Arc::new(pool), None)
+    }
+
+    /// Returns a handle to the same pool for a new user.
+    #[must_use]
+    pub fn for_user(&self) -> Self {
+        Self::with_account(Arc::clone(&self.0.pool), Some(AtomicUsize::new(0)))
+    }
+
+    /// Returns true if the handle has no clone and no reservation.
+    pub fn is_unused(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
     }
 
     pub fn bytes_max(&self) -> usize {
-        self.0.bytes_max
+        self.0.pool.bytes_max
     }
 
+    /// Returns the bytes that all users hold together.
     pub fn bytes(&self) -> usize {
-        self.0.bytes.load(Ordering::Relaxed)
+        self.0.pool.bytes.load(Relaxed)
     }
 
-    #[cfg(test)]
-    pub(crate) fn holders(&self) -> usize {
-        self.0.holders.lock().all.len()
+    /// Returns a size that a user who holds little can reserve without a wait. It is unlimited while no user holds anything.
+    pub fn prompt_bytes(&self) -> usize {
+        match self.reserve_used() {
+            0 => usize::MAX,
+            _ => (self.allowance() / 2).max(self.bytes_max_now().saturating_sub(self.used())),
+        }
     }
 
     /// Returns the number of live [`Evictable`](crate::Evictable) values, evicted or not.
     pub fn keepers(&self) -> usize {
-        self.0.keepers.load(Ordering::Relaxed)
+        self.0.pool.keepers.load(Relaxed)
     }
 
     pub(crate) fn add_keeper(&self) {
-        self.0.keepers.fetch_add(1, Ordering::Relaxed);
+        self.0.pool.keepers.fetch_add(1, Relaxed);
     }
 
     pub(crate) fn remove_keeper(&self) {
-        self.0.keepers.fetch_sub(1, Ordering::Relaxed);
+        self.0.pool.keepers.fetch_sub(1, Relaxed);
     }
 
     /// Returns the number of evictions so far.
     pub fn taken_back(&self) -> u64 {
-        self.0.taken_back.load(Ordering::Relaxed)
+        self.0.pool.taken_back.load(Relaxed)
     }
 
     /// Counts an eviction, or a value that was dropped at once because no memory could be reserved for it.
     pub(crate) fn count_taken_back(&self) {
-        self.0.taken_back.fetch_add(1, Ordering::Relaxed);
+        self.0.pool.taken_back.fetch_add(1, Relaxed);
     }
 
-    /// Reserves memory without waiting. Fails if the pool is full, or if a large reservation would overtake a waiter.
+    /// Reserves memory without waiting. Fails if the pool is full, or if a waiter has priority.
     #[must_use]
     pub fn take_now(&self, bytes: usize) -> Option<Reservation> {
         self.take_now_sparing(bytes, None)
@@ -135,7 +139,11 @@ impl Pool {
 
     /// Like [`Self::take_now`], but never evicts the holder `own`.
     pub(crate) fn take_now_sparing(&self, bytes: usize, own: Option<u64>) -> Option<Reservation> {
-        if bytes > SMALL_BYTES && self.0.queue.try_lock().is_err() {
+        if bytes == 0 || self.is_allowed(bytes) {
+            return Some(self.take_anyway(bytes));
+        }
+        let is_large = bytes > SMALL_BYTES;
+        if is_large && self.0.queue.try_lock().is_err() || self.must_yield(is_large) {
             return None;
         }
         self.take_or_evict(bytes, own)
@@ -144,16 +152,16 @@ impl Pool {
     /// Reserves memory even if that exceeds the limit.
     #[must_use]
     pub fn take_anyway(&self, bytes: usize) -> Reservation {
-        self.0.bytes.fetch_add(bytes, Ordering::Relaxed);
-        Reservation {
-            pool: Some(self.clone()),
-            bytes,
-        }
+        self.0.pool.bytes.fetch_add(bytes, Relaxed);
+        Reservation::new(self, bytes)
     }
 
-    /// Waits for memory in FIFO order. To avoid deadlock, the caller must not hold memory that cannot be reclaimed.
+    /// Waits for memory. To avoid deadlock, the caller must not hold memory that cannot be reclaimed.
     pub async fn take(&self, bytes: usize) -> Reservation {
-        self.take_sparing(bytes, None).await
+        match self.take_now(bytes) {
+            Some(hold) => hold,
+            None => self.wait_for(bytes, None).await,
+        }
     }
 
     pub async fn take_within(
@@ -164,107 +172,138 @@ impl Pool {
         if let Some(hold) = self.take_now(bytes) {
             return Ok(hold);
         }
-        let taken = tokio::time::timeout(timeout, self.take(bytes));
+        let taken = tokio::time::timeout(timeout, self.wait_for(bytes, None));
         taken.await.map_err(|_| PoolFull)
     }
 
-    /// Like [`Self::take`], but never evicts the holder `own`.
-    pub(crate) async fn take_sparing(&self, bytes: usize, own: Option<u64>) -> Reservation {
-        let _first = self.0.queue.lock().await;
+    /// Waits behind the user's earlier reservations, and those of smaller users. Never evicts the holder `own`.
+    pub(crate) async fn wait_for(&self, bytes: usize, own: Option<u64>) -> Reservation {
+        let _first_of_user = self.0.queue.lock().await;
+        let mut place = Place::new(self);
         loop {
+            if self.is_allowed(bytes) {
+                return self.take_anyway(bytes);
+            }
+            if !place.is_first() {
+                self.0.wake.notified().await;
+                continue;
+            }
             if let Some(hold) = self.take_or_evict(bytes, own) {
                 return hold;
             }
-            self.0.is_waited_for.store(true, Ordering::Relaxed);
-            let _ = tokio::time::timeout(POLL_INTERVAL, self.0.freed.notified()).await;
+            let _ = tokio::time::timeout(POLL_INTERVAL, self.0.wake.notified()).await;
         }
     }
 
-    /// Evicts holders, oldest first, until the reservation fits or no holder is evictable.
+    /// Evicts the oldest holder of any user that has had its memory for its minimum time (`tenure`), if any.
+    pub fn take_back_oldest(&self) {
+        let oldest = self.0.pool.holders.lock().select_oldest();
+        oldest.into_iter().for_each(|it| self.evict(&it));
+    }
+
+    /// Evicts holders until the pool is within its effective limit.
+    pub(crate) fn relieve(&self) {
+        while let Some(victim) = self.select_victim(0, None) {
+            self.evict(&victim);
+        }
+    }
+
+    pub(crate) fn has_user(&self) -> bool {
+        self.0.held.is_some()
+    }
+
+    fn with_account(pool: Arc<PoolState>, held: Option<AtomicUsize>) -> Self {
+        Self(Arc::new(Account {
+            pool,
+            held,
+            queue: tokio::sync::Mutex::default(),
+            wake: Notify::new(),
+        }))
+    }
+
+    /// Evicts holders until the reservation fits or no holder is evictable.
     fn take_or_evict(&self, bytes: usize, own: Option<u64>) -> Option<Reservation> {
-        let bytes = bytes.min(self.0.bytes_max);
+        let bytes = bytes.min(self.bytes_max());
         while !self.count(bytes) {
-            let (number, oldest) = self.0.holders.lock().select_victim(bytes, self, own)?;
-            self.evict(number, &*oldest);
+            self.evict(&self.select_victim(bytes, own)?);
         }
-        Some(Reservation {
-            pool: Some(self.clone()),
-            bytes,
-        })
-    }
-
-    /// Returns the effective limit, which is lower under memory pressure.
-    fn bytes_max_now(&self) -> usize {
-        match pressure::is_under_pressure() {
-            true => self.0.bytes_max / PRESSURE_DIVISOR,
-            false => self.0.bytes_max,
-        }
+        Some(Reservation::new(self, bytes))
     }
 
     /// Adds `bytes` to the total if they fit. An empty pool accepts any size.
     fn count(&self, bytes: usize) -> bool {
         let max = match bytes {
-            ..=SMALL_BYTES => self.0.bytes_max + self.0.bytes_max / SMALL_DIVISOR,
+            ..=SMALL_BYTES => self.bytes_max() + self.bytes_max() / SMALL_DIVISOR,
             _ => self.bytes_max_now(),
         };
-        let add = |held: usize| Some(held + bytes).filter(|sum| *sum <= max || held == 0);
-        let held = &self.0.bytes;
-        held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
-            .is_ok()
+        let reserve = self.reserve_used();
+        let add = |total: usize| {
+            Some(total + bytes).filter(|sum| *sum <= max + reserve || total <= reserve)
+        };
+        let total = &self.0.pool.bytes;
+        total.fetch_update(Relaxed, Relaxed, add).is_ok()
     }
 
-    /// Evicts the oldest holder that has had its memory for its minimum time (`tenure`), if any.
-    pub fn take_back_oldest(&self) {
-        let oldest = self.0.holders.lock().select_victim(usize::MAX, self, None);
-        if let Some((number, oldest)) = oldest {
-            self.evict(number, &*oldest);
-        }
-    }
-
-    /// Evicts holders until the pool is within its effective limit.
-    pub(crate) fn relieve(&self) {
-        loop {
-            let oldest = self.0.holders.lock().select_victim(0, self, None);
-            match oldest {
-                Some((number, oldest)) => self.evict(number, &*oldest),
-                None => return,
-            }
-        }
+    fn select_victim(&self, bytes: usize, own: Option<u64>) -> Option<Victim> {
+        self.0.pool.holders.lock().select_for(self, bytes, own)
     }
 
     /// Evicts one holder. Call this without the `holders` lock, because the owner may be using the value.
-    fn evict(&self, number: u64, memory: &dyn Reclaimable) {
+    fn evict(&self, victim: &Victim) {
         self.count_taken_back();
-        memory.reclaim();
-        if memory.pending_bytes() == 0 {
-            self.leave(number);
+        victim.memory.reclaim();
+        if victim.memory.pending_bytes() == 0 {
+            self.leave(victim.number);
         }
     }
 
-    /// Registers a holder whose memory can be reclaimed, and returns its id.
-    pub(crate) fn enter(&self, memory: Arc<dyn Reclaimable>, tenure: Duration) -> u64 {
-        let mut holders = self.0.holders.lock();
-        let number = holders.next;
-        holders.next += 1;
-        let holder = Holder {
-            since: Instant::now(),
-            tenure,
-            memory,
-        };
-        holders.all.insert(number, holder);
-        number
-    }
-
-    pub(crate) fn renew(&self, number: u64) {
-        if let Some(holder) = self.0.holders.lock().all.get_mut(&number) {
-            holder.since = Instant::now();
+    /// Returns the effective limit, which is lower under memory pressure.
+    fn bytes_max_now(&self) -> usize {
+        match pressure::is_under_pressure() {
+            true => self.bytes_max() / PRESSURE_DIVISOR,
+            false => self.bytes_max(),
         }
     }
 
-    pub(crate) fn leave(&self, number: u64) {
-        let mut holders = self.0.holders.lock();
-        holders.all.remove(&number);
-        holders.asked.remove(&number);
+    /// Returns the bytes that count against the limit.
+    fn used(&self) -> usize {
+        self.bytes().saturating_sub(self.reserve_used())
+    }
+
+    fn reserve_used(&self) -> usize {
+        let allowed = self.0.pool.allowed.load(Relaxed);
+        allowed.min(self.bytes_max() / RESERVE_DIVISOR)
+    }
+
+    fn allowance(&self) -> usize {
+        self.bytes_max() / ALLOWANCE_DIVISOR
+    }
+
+    /// Returns true if the user's allowance and the reserve have room for `more` bytes.
+    fn is_allowed(&self, more: usize) -> bool {
+        self.has_user()
+            && self.held().saturating_add(more) <= self.allowance()
+            && self.0.pool.allowed.load(Relaxed) + more <= self.bytes_max() / RESERVE_DIVISOR
+    }
+
+    fn held(&self) -> usize {
+        self.0.held.as_ref().map_or(0, |it| it.load(Relaxed))
+    }
+
+    /// Changes the bytes that the user holds. Wraps, so that the difference can be negative.
+    fn add_held(&self, difference: usize) {
+        let Some(held) = &self.0.held else { return };
+        let before = held.fetch_add(difference, Relaxed);
+        let [before, after] =
+            [before, before.wrapping_add(difference)].map(|it| it.min(self.allowance()));
+        if before != after {
+            (self.0.pool.allowed).fetch_add(after.wrapping_sub(before), Relaxed);
+        }
+    }
+
+    /// Identifies the user while a handle or reservation exists.
+    fn id(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
     }
 }
 
@@ -282,135 +321,5 @@ impl PoolRegistry {
     pub(crate) fn all(&self) -> Vec<Pool> {
         let pools = self.0.lock();
         pools.iter().filter_map(Weak::upgrade).map(Pool).collect()
-    }
-}
-
-impl Holders {
-    /// Selects the oldest holder whose tenure has passed. Returns `None` if pending releases already make room for
-    /// `bytes`.
-    fn select_victim(
-        &mut self,
-        bytes: usize,
-        pool: &Pool,
-        own: Option<u64>,
-    ) -> Option<(u64, Arc<dyn Reclaimable>)> {
-        let pending_bytes: usize = self
-            .asked
-            .values()
-            .map(|memory| memory.pending_bytes())
-            .sum();
-        let left = pool.bytes().saturating_sub(pending_bytes);
-        if left.saturating_add(bytes) <= pool.bytes_max_now() {
-            return None;
-        }
-        let is_over = |(number, holder): &(&u64, &Holder)| {
-            Some(**number) != own && holder.since.elapsed() >= holder.tenure
-        };
-        let (number, _) = self.all.iter().find(is_over)?;
-        let number = *number;
-        let memory = self.all.remove(&number)?.memory;
-        self.asked.insert(number, Arc::clone(&memory));
-        Some((number, memory))
-    }
-}
-
-impl Reservation {
-    pub const fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub fn add(&mut self, mut more: Self) {
-        if self.pool.is_none() {
-            self.pool.clone_from(&more.pool);
-        }
-        self.bytes += std::mem::take(&mut more.bytes);
-    }
-
-    #[must_use]
-    pub fn split(&mut self, bytes: usize) -> Self {
-        let bytes = bytes.min(self.bytes);
-        self.bytes -= bytes;
-        Self {
-            pool: self.pool.clone(),
-            bytes,
-        }
-    }
-
-    pub fn shrink_to(&mut self, bytes: usize) {
-        drop(self.split(self.bytes.saturating_sub(bytes)));
-    }
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        if let Some(Pool(shared)) = &self.pool
-            && self.bytes > 0
-        {
-            shared.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-            if shared.is_waited_for.swap(false, Ordering::Relaxed) {
-                shared.freed.notify_one();
-            }
-        }
-    }
-}
-
-impl fmt::Debug for Holders {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Holders")
-            .field("all", &self.all.len())
-            .field("asked", &self.asked.len())
-            .finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt as _;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_reservation_that_does_not_fit_waits_and_times_out() {
-        let pool = Pool::new(10 * SMALL_BYTES);
-        let mut first = pool.take_now(6 * SMALL_BYTES).unwrap();
-        let timeout = Duration::from_millis(1);
-        let refused = pool.take_within(5 * SMALL_BYTES, timeout).await;
-        assert_eq!(refused.unwrap_err(), PoolFull);
-        let mut waits = Box::pin(pool.take(5 * SMALL_BYTES));
-        assert!(waits.as_mut().now_or_never().is_none());
-        // Only small requests overtake a waiter.
-        assert!(pool.take_now(2 * SMALL_BYTES).is_none());
-        assert!(pool.take_now(SMALL_BYTES).is_some());
-        drop(first.split(SMALL_BYTES));
-        assert_eq!(waits.await.bytes(), 5 * SMALL_BYTES);
-    }
-
-    #[test]
-    fn a_small_request_fits_in_a_full_pool() {
-        let pool = Pool::new(16 * SMALL_BYTES);
-        let _all = pool.take_now(usize::MAX).unwrap();
-        assert!(pool.take_now(SMALL_BYTES + 1).is_none());
-        let small: Vec<Reservation> = std::iter::from_fn(|| pool.take_now(SMALL_BYTES)).collect();
-        assert_eq!(small.len(), 16 / SMALL_DIVISOR);
-    }
-
-    #[test]
-    fn reservations_can_be_merged_split_and_released() {
-        let pool = Pool::new(100);
-        let mut hold = Reservation::default();
-        for bytes in [0, 30, 20] {
-            hold.add(pool.take_now(bytes).unwrap());
-        }
-        assert_eq!((hold.bytes(), pool.bytes()), (50, 50));
-        drop(hold.split(10));
-        hold.shrink_to(25);
-        hold.shrink_to(70);
-        assert_eq!(pool.bytes(), 25);
-        drop(hold.split(1000));
-        assert_eq!(pool.bytes(), 0);
-        drop(hold);
-        // A reservation above the limit succeeds when the pool is empty.
-        let all = pool.take_now(usize::MAX).unwrap();
-        assert_eq!((all.bytes(), pool.bytes()), (100, 100));
     }
 }

@@ -1,7 +1,7 @@
 //! Memory accounting for data that arrives incrementally. Only received bytes count, and slow uploads are evicted.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -14,8 +14,8 @@ pub struct UploadReservation {
     pool: Pool,
     tenure: Duration,
     memory: Reservation,
-    /// The entry through which the pool can evict the upload. Small uploads have none.
-    entry: Option<Entry>,
+    /// The entry through which the pool can evict the upload. A small upload gets one only if it has a user, and waits.
+    entry: OnceLock<Entry>,
 }
 
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Pool {
             pool: self.clone(),
             tenure,
             memory: Reservation::default(),
-            entry: None,
+            entry: OnceLock::new(),
         }
     }
 }
@@ -61,22 +61,18 @@ impl UploadReservation {
 
     /// Reserves `bytes` more bytes. Fails on timeout, or if the upload is evicted while it waits.
     pub async fn grow(&mut self, bytes: usize, timeout: Duration) -> Result<(), PoolFull> {
-        let own = self.entry.as_ref().map(|entry| entry.number);
+        let own = self.entry.get().map(|entry| entry.number);
         let more = match self.pool.take_now_sparing(bytes, own) {
             Some(more) => more,
             None => tokio::select! {
-                more = self.pool.take_sparing(bytes, own) => more,
+                more = self.pool.wait_for(bytes, own) => more,
                 () = self.is_wanted() => return Err(PoolFull),
                 () = tokio::time::sleep(timeout) => return Err(PoolFull),
             },
         };
         self.memory.add(more);
-        if self.entry.is_none() && self.bytes() > SMALL_BYTES {
-            let asked = Arc::new(EvictionSignal::default());
-            let number = self
-                .pool
-                .enter(Arc::clone(&asked) as Arc<dyn Reclaimable>, self.tenure);
-            self.entry = Some(Entry { number, asked });
+        if self.bytes() > SMALL_BYTES {
+            self.enter();
         }
         self.publish_bytes();
         Ok(())
@@ -84,7 +80,10 @@ impl UploadReservation {
 
     /// Waits until the pool evicts this upload. The caller must then abort it.
     pub async fn is_wanted(&self) {
-        let Some(Entry { asked, .. }) = &self.entry else {
+        if self.bytes() > 0 && self.pool.has_user() {
+            self.enter();
+        }
+        let Some(Entry { asked, .. }) = self.entry.get() else {
             return std::future::pending().await;
         };
         while !asked.is_evicted.load(Ordering::Acquire) {
@@ -96,7 +95,9 @@ impl UploadReservation {
     #[must_use]
     pub fn serve(&mut self, bytes: usize) -> Reservation {
         let served = self.memory.split(bytes);
-        if let Some(entry) = &self.entry {
+        if self.bytes() == 0 {
+            self.leave();
+        } else if let Some(entry) = self.entry.get() {
             self.pool.renew(entry.number);
             self.publish_bytes();
         }
@@ -108,8 +109,24 @@ impl UploadReservation {
         std::mem::take(&mut self.memory)
     }
 
+    fn enter(&self) {
+        self.entry.get_or_init(|| {
+            let asked = Arc::new(EvictionSignal::default());
+            asked.bytes.store(self.bytes(), Ordering::Relaxed);
+            let memory = Arc::clone(&asked) as Arc<dyn Reclaimable>;
+            let number = self.pool.enter(memory, self.tenure);
+            Entry { number, asked }
+        });
+    }
+
+    fn leave(&mut self) {
+        if let Some(entry) = self.entry.take() {
+            self.pool.leave(entry.number);
+        }
+    }
+
     fn publish_bytes(&self) {
-        if let Some(Entry { asked, .. }) = &self.entry {
+        if let Some(Entry { asked, .. }) = self.entry.get() {
             asked.bytes.store(self.bytes(), Ordering::Relaxed);
         }
     }
@@ -117,9 +134,7 @@ impl UploadReservation {
 
 impl Drop for UploadReservation {
     fn drop(&mut self) {
-        if let Some(entry) = &self.entry {
-            self.pool.leave(entry.number);
-        }
+        self.leave();
     }
 }
 
@@ -149,6 +164,16 @@ mod tests {
         assert_eq!(second.finish().bytes(), PART);
         drop(third);
         assert_eq!((pool.bytes(), pool.holders()), (0, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_is_not_evicted_between_its_messages() {
+        let pool = Pool::new(PART);
+        let mut upload = pool.upload(Duration::ZERO);
+        upload.grow(PART, TIMEOUT).await.unwrap();
+        let _served = upload.serve(PART);
+        assert!(pool.take_now(PART).is_none());
+        assert!(upload.is_wanted().now_or_never().is_none());
     }
 
     #[tokio::test(start_paused = true)]

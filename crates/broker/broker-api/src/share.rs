@@ -54,6 +54,7 @@ impl ReadAllowance {
         let mut fair = READ_AT_ONCE_BYTES / readers;
         if let Some(answers) = &self.0.answers {
             fair = fair.min(answers.bytes_max() / (answers.keepers() + 1));
+            fair = fair.min(answers.prompt_bytes());
         }
         self.0.bytes.min(fair.max(HTTP_ANSWER_SHARE_MIN))
     }

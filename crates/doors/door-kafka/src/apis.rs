@@ -170,6 +170,7 @@ pub(crate) const fn overlaps(key: i16) -> bool {
 pub(crate) async fn start(
     kafka: &KafkaDoor,
     session: &Arc<Session>,
+    budget: &Budget,
     prefix: Prefix,
     frame: Frame,
 ) -> Result<Job, Close> {
@@ -184,7 +185,7 @@ pub(crate) async fn start(
     kafka.requests.add(api.name, version.unsigned_abs());
     session.admit(key).await?;
     let request = EncodedRequest {
-        budget: kafka.door.budget(),
+        budget,
         session,
         prefix,
         frame,

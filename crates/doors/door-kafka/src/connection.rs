@@ -38,7 +38,7 @@ pub(crate) async fn serve(service: Arc<KafkaService>, stream: Stream, connection
     let (reader, mut writer) = tokio::io::split(stream);
     let ((started, jobs), (finished, outcomes)) = (unbounded_channel(), unbounded_channel());
     let receiver = Receiver::new(&service.kafka, &session, reader, started);
-    let sent = send::send_all(&mut writer, outcomes, service.kafka.door.budget());
+    let sent = send::send_all(&mut writer, outcomes, &session);
     let ended = tokio::select! {
         biased;
         ended = receiver.run() => ended,

@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicBool;
 use broker::Client;
 use door::Door;
 use kafka_protocol::protocol::StrBytes;
-use listener::Connection;
+use listener::{Budget, Connection};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -94,6 +94,11 @@ impl Session {
     /// Returns the broker, with the client's rights.
     pub(crate) fn client(&self) -> Client {
         self.identity.lock().door.client().clone()
+    }
+
+    /// Returns the budget of the client's user.
+    pub(crate) fn budget(&self) -> Arc<Budget> {
+        Arc::clone(self.identity.lock().door.budget())
     }
 
     pub(crate) fn request_bytes_max(&self) -> usize {

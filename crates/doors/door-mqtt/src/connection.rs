@@ -168,7 +168,7 @@ async fn run(
             biased;
             end = pump => if let Some(end) = end { return end },
             () = &mut closing => return End::Fault(Fault::new(SHUTTING_DOWN, LimitError::Closing)),
-            read = receiving.input.fill(door, &mut receiving.stream), if may_read => match read {
+            read = receiving.input.fill(&mut receiving.stream), if may_read => match read {
                 Ok(()) => {
                     heard = Instant::now();
                     sending.unanswered_pings += usize::from(sending.throttling.needs_pong(heard, keep_alive));
@@ -200,7 +200,7 @@ impl Receiving<'_> {
     fn pass_packets(&mut self, sending: &mut Sending<'_>) -> Result<bool, End> {
         loop {
             let (queued, unsent) = sending.backlog();
-            if !self.input.has_room(self.door, queued) || unsent > 2 * usize::from(RECEIVE_MAX) {
+            if !self.input.has_room(queued) || unsent > 2 * usize::from(RECEIVE_MAX) {
                 return Ok(false);
             }
             let Some(frame) = self.input.next_frame().map_err(End::Fault)? else {
@@ -226,7 +226,7 @@ impl Receiving<'_> {
     /// publishes, or have its will published.
     async fn last_packets(&mut self, sending: &mut Sending<'_>) -> Option<End> {
         for _ in 0..LAST_READS_MAX {
-            timeout(Duration::ZERO, self.input.fill(self.door, &mut self.stream))
+            timeout(Duration::ZERO, self.input.fill(&mut self.stream))
                 .await
                 .ok()?
                 .ok()?;

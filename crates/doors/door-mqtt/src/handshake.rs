@@ -1,11 +1,12 @@
 //! The beginning of a connection: CONNECT, the login, and CONNACK. The broker does nothing for a client before its login.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{AccessError, MqttConnection};
 use bytes::BytesMut;
 use door::Door;
-use listener::{Connection, LimitError};
+use listener::{Budget, Connection, LimitError};
 use login::LoginProof;
 use model::ErrorClass;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -35,11 +36,15 @@ pub(crate) async fn accept(
     forwarded_for: &[Vec<u8>],
 ) -> Option<Established> {
     let (mut input, mut limits) = (
-        Input::new(door, CONNECT_BYTES_MAX),
+        Input::new(
+            Arc::clone(door.budget()),
+            BytesMut::new(),
+            CONNECT_BYTES_MAX,
+        ),
         ClientLimits::of(Version::V311),
     );
     let opened = door.unless_closing(async {
-        let packet = receive_connect(door, &mut input, &mut stream, &mut limits.version);
+        let packet = receive_connect(&mut input, &mut stream, &mut limits.version);
         let packet = timeout(door.limits().header_timeout, packet)
             .await
             .map_err(|_| ReadError::Gone)??;
@@ -49,28 +54,28 @@ pub(crate) async fn accept(
             packet.keep_alive,
             packet.connect.client.is_some(),
         );
-        let session = open_session(door, connection, forwarded_for, packet)
+        let (session, budget) = open_session(door, connection, forwarded_for, packet)
             .await
             .map_err(ReadError::Fault)?;
-        Ok((session, decoder, keep_alive, has_id))
+        Ok((session, budget, decoder, keep_alive, has_id))
     });
     match opened
         .await
         .unwrap_or_else(|why| Err(ReadError::Fault(Fault::new(SHUTTING_DOWN, why))))
     {
-        Ok((session, decoder, keep_alive, has_id)) => {
+        Ok((session, budget, decoder, keep_alive, has_id)) => {
             connection.activity.set_agent(session.client_id());
-            input.packet_bytes_max = session.message_bytes_max().max(CONNECT_BYTES_MAX);
+            let packet_bytes_max = session.message_bytes_max().max(CONNECT_BYTES_MAX);
             let mut connack = BytesMut::new();
             let contents = ConnAck {
                 is_resumed: session.is_resumed(),
                 assigned_id: (!has_id).then(|| session.client_id()),
-                packet_bytes_max: input.packet_bytes_max,
+                packet_bytes_max,
             };
             limits.connack(&mut connack, contents);
             Some(Established {
                 session,
-                input,
+                input: Input::new(budget, input.buffer, packet_bytes_max),
                 decoder,
                 limits,
                 keep_alive,
@@ -118,13 +123,12 @@ pub(crate) fn refusal(why: LimitError, received: &[u8]) -> Vec<u8> {
 
 /// Sets `version` as soon as it is known, for the answer to a packet that is refused.
 async fn receive_connect(
-    door: &Door,
     input: &mut Input,
     stream: &mut &mut dyn Transport,
     version: &mut Version,
 ) -> Result<ConnectPacket, ReadError> {
     loop {
-        input.fill(door, stream).await?;
+        input.fill(stream).await?;
         *version = version_of(&input.buffer).unwrap_or(*version);
         let is_connect = input.buffer.first() == Some(&0x10);
         let frame = Fault::unless(
@@ -139,12 +143,13 @@ async fn receive_connect(
     }
 }
 
+/// Also returns the budget of the client's user.
 async fn open_session(
     door: &Door,
     connection: &Connection,
     forwarded_for: &[Vec<u8>],
     packet: ConnectPacket,
-) -> Result<MqttConnection, Fault> {
+) -> Result<(MqttConnection, Arc<Budget>), Fault> {
     let visitor = door.visitor(
         connection,
         packet.proof,
@@ -158,7 +163,8 @@ async fn open_session(
             .await
             .map_err(|error| login_fault(&error, &visitor.proof))?,
     };
-    Ok(door.client().connect_mqtt(packet.connect).await?)
+    let session = door.client().connect_mqtt(packet.connect).await?;
+    Ok((session, Arc::clone(door.budget())))
 }
 
 fn login_fault(error: &AccessError, proof: &LoginProof) -> Fault {

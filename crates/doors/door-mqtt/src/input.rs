@@ -3,11 +3,11 @@
 use std::future::poll_fn;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Poll, ready};
 
 use bytes::BytesMut;
-use door::Door;
-use listener::LimitError;
+use listener::{Budget, LimitError};
 use memory::{Reservation, UploadReservation};
 use tokio::io::{AsyncRead, ReadBuf};
 
@@ -24,7 +24,8 @@ const QUEUE_STEP_BYTES: usize = 16 << 10;
 #[derive(Debug)]
 pub(crate) struct Input {
     pub(crate) buffer: BytesMut,
-    pub(crate) packet_bytes_max: usize,
+    packet_bytes_max: usize,
+    budget: Arc<Budget>,
     /// The reservation for a packet that has arrived in part.
     upload: UploadReservation,
     /// The reservation for the packets that the session has not handled yet.
@@ -38,11 +39,12 @@ pub(crate) enum ReadError {
 }
 
 impl Input {
-    pub(crate) fn new(door: &Door, packet_bytes_max: usize) -> Self {
+    pub(crate) fn new(budget: Arc<Budget>, buffer: BytesMut, packet_bytes_max: usize) -> Self {
         Self {
-            buffer: BytesMut::new(),
+            buffer,
             packet_bytes_max,
-            upload: door.budget().upload(),
+            upload: budget.upload(),
+            budget,
             queue: Reservation::default(),
         }
     }
@@ -69,17 +71,14 @@ impl Input {
     }
 
     /// Fits the reservation to the `queued` bytes of the session, and returns true if it may get another packet.
-    pub(crate) fn has_room(&mut self, door: &Door, queued: usize) -> bool {
+    pub(crate) fn has_room(&mut self, queued: usize) -> bool {
         if queued <= UNCOUNTED_BYTES {
             self.queue.shrink_to(0);
             return true;
         }
         self.queue.shrink_to(queued + QUEUE_STEP_BYTES);
         if queued > self.queue.bytes() {
-            let (pool, lacking) = (
-                &door.budget().memory().requests,
-                queued - self.queue.bytes(),
-            );
+            let (pool, lacking) = (&self.budget.memory().requests, queued - self.queue.bytes());
             // The packets exist already. Without memory the connection reads on once they are handled.
             let more = pool.take_now(lacking + QUEUE_STEP_BYTES);
             self.queue
@@ -91,7 +90,6 @@ impl Input {
     /// Receives more bytes. Cancel safe.
     pub(crate) async fn fill(
         &mut self,
-        door: &Door,
         stream: &mut (impl AsyncRead + Unpin),
     ) -> Result<(), ReadError> {
         let busy = |why: LimitError| ReadError::Fault(Fault::new(BUSY, why));
@@ -99,8 +97,11 @@ impl Input {
         let lacking =
             (2 * self.buffer.len()).saturating_sub(2 * UNCOUNTED_BYTES + self.upload.bytes());
         if lacking > 0 {
-            let grow = Box::pin(self.upload.grow(lacking, door.limits().memory_timeout));
-            grow.await.map_err(|_| busy(door.budget().exhausted()))?;
+            let grow = Box::pin(
+                self.upload
+                    .grow(lacking, self.budget.limits().memory_timeout),
+            );
+            grow.await.map_err(|_| busy(self.budget.exhausted()))?;
         }
         let buffer = &mut self.buffer;
         let read = poll_fn(|cx| {

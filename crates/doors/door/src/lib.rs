@@ -24,9 +24,10 @@ use broker::{
     MultiCursor, Principal, ReadAllowance, ReadMode,
 };
 use futures_util::future::BoxFuture;
-use listener::{Budget, LimitError, Limits, Listener, ReaderSlots, Service, Tls};
+use listener::{Budget, LimitError, Limits, Listener, ReaderSlots, Service, Tls, UserBudgets};
 use model::Timestamp;
 use parking_lot::Mutex;
+use quota::Tenant;
 use tls::CertificateReport;
 use tokio::net::TcpListener;
 
@@ -45,6 +46,8 @@ pub use visitor::{IncomingClient, listed_name};
 pub struct Door {
     shared: Arc<DoorState>,
     client: Arc<Client>,
+    /// The budget of the client's user, or the one that all clients share before their login. `None` without users.
+    budget: Option<Arc<Budget>>,
 }
 
 /// The ports that clients can use besides the door's main address.
@@ -62,7 +65,7 @@ struct DoorState {
     listener: Listener,
     node_certificates: OnceLock<Arc<CertificateReport>>,
     extra_ports: OnceLock<ExtraPorts>,
-    budget: Budget,
+    budgets: UserBudgets,
     readers: ReaderSlots,
     share: ReadAllowance,
     feeds: subscription::Feeds,
@@ -85,6 +88,7 @@ impl Door {
         listener: Listener,
     ) -> Self {
         let budget = Budget::new(&listener);
+        let before_login = budget.for_user();
         let shared = Arc::new(DoorState {
             readers: ReaderSlots::new(listener.limits().connections_max),
             share: ReadAllowance::of(budget.memory().answers.clone()),
@@ -97,10 +101,13 @@ impl Door {
             name,
             address,
             listener,
-            budget,
+            budgets: UserBudgets::new(budget),
         });
-        let client = Arc::new(client);
-        Self { shared, client }
+        Self {
+            shared,
+            client: Arc::new(client),
+            budget: Some(before_login),
+        }
     }
 
     /// Includes the node-to-node certificates in [`Self::warnings`] and [`Self::certificates_expire`].
@@ -141,21 +148,24 @@ impl Door {
         let principal = self
             .client
             .recognise(&visitor.proof, Some(visitor.address.ip()))?;
-        Some(self.of(visitor, principal)).filter(|it| it.admit_now(&visitor.activity))
+        let (door, tenant) = self.of(visitor, principal);
+        door.admit_now(&visitor.activity, tenant).then_some(door)
     }
 
     pub async fn authenticate(&self, visitor: &IncomingClient) -> Result<Self, AccessError> {
         let principal = self
             .client
             .log_in(&visitor.proof, Some(visitor.address.ip()));
-        let door = self.of(visitor, principal.await?);
-        door.admit(&visitor.activity).await.map(|()| door)
+        let (door, tenant) = self.of(visitor, principal.await?);
+        door.admit_as(&visitor.activity, tenant)
+            .await
+            .map(|()| door)
     }
 
     /// Returns a door for a client that has not logged in, for protocols that log in after the connection has opened.
     #[must_use]
     pub fn anonymous(&self, visitor: &IncomingClient) -> Self {
-        self.of(visitor, Principal::default())
+        self.of(visitor, Principal::default()).0
     }
 
     /// Returns a door for the same client, under the name that the client gives itself.
@@ -204,8 +214,8 @@ impl Door {
         &self.shared.listener
     }
 
-    pub fn budget(&self) -> &Budget {
-        &self.shared.budget
+    pub fn budget(&self) -> &Arc<Budget> {
+        (self.budget.as_ref()).unwrap_or_else(|| self.shared.budgets.without_users())
     }
 
     /// Returns the approximate byte limit of one read. It shrinks while many responses wait for slow clients.
@@ -310,22 +320,33 @@ impl Door {
         for_clients.into_iter().chain(for_nodes)
     }
 
-    fn of(&self, visitor: &IncomingClient, principal: Principal) -> Self {
+    fn of(&self, visitor: &IncomingClient, principal: Principal) -> (Self, Tenant) {
         visitor
             .activity
             .set_sender(principal.user(), visitor.agent.as_deref());
-        self.for_caller(Caller {
+        // The holder of the node's token has no tenant, but must be served while a user fills the memory.
+        let owner = principal.is_owner().then_some("");
+        let client = Arc::new(self.client.for_caller(Caller {
             principal,
             address: Some(visitor.address),
             agent: visitor.agent.clone(),
             ..Caller::default()
-        })
+        }));
+        let (shared, tenant) = (Arc::clone(&self.shared), client.tenant());
+        let budget = tenant.name().or(owner).map(|it| shared.budgets.of(it));
+        let door = Self {
+            shared,
+            client,
+            budget,
+        };
+        (door, tenant)
     }
 
     fn for_caller(&self, caller: Caller) -> Self {
         Self {
             shared: Arc::clone(&self.shared),
             client: Arc::new(self.client.for_caller(caller)),
+            budget: self.budget.clone(),
         }
     }
 }

@@ -3,7 +3,7 @@
 use broker::{AccessError, Monitor, TopicSet};
 use listener::{Activity, LimitError, PAUSE_MAX, PIECE_BYTES, ReaderSlot};
 use memory::Reservation;
-use quota::{BudgetUsage, Quota};
+use quota::{BudgetUsage, Quota, Tenant};
 use tokio::time::sleep;
 
 use crate::Door;
@@ -40,7 +40,14 @@ impl Door {
 
     /// Counts a connection towards this door's user. Fails if that user may not have another one.
     pub async fn admit(&self, connection: &Activity) -> Result<(), AccessError> {
-        let tenant = self.client.tenant();
+        self.admit_as(connection, self.client.tenant()).await
+    }
+
+    pub(crate) async fn admit_as(
+        &self,
+        connection: &Activity,
+        tenant: Tenant,
+    ) -> Result<(), AccessError> {
         if !connection.belongs_to(&tenant) {
             // Otherwise a client could avoid its rate with a new connection for each request.
             let delay = connection.delay(&tenant, Quota::BytesInPerSecond);
@@ -54,8 +61,7 @@ impl Door {
     }
 
     /// Returns true if [`Self::admit`] has nothing left to do.
-    pub(crate) fn admit_now(&self, connection: &Activity) -> bool {
-        let tenant = self.client.tenant();
+    pub(crate) fn admit_now(&self, connection: &Activity, tenant: Tenant) -> bool {
         connection.belongs_to(&tenant)
             || connection.delay(&tenant, Quota::BytesInPerSecond).is_zero()
                 && self.listener().assign(connection, tenant).is_ok()

@@ -1,6 +1,7 @@
 //! Receives and decompresses request bodies. A slow upload fails when other clients need its memory.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum_core::body::Body;
@@ -99,12 +100,7 @@ impl<'a> BodyReader<'a> {
 
     /// Splits off the reservation for `bytes` that the caller now processes, and restarts the slow-upload timer.
     pub fn serve(&mut self, bytes: usize) -> Reservation {
-        let served = self.memory.serve(bytes);
-        if self.memory.bytes() == 0 {
-            // Start a new reservation, so that a client that holds no memory is not evicted.
-            self.memory = self.budget.upload();
-        }
-        served
+        self.memory.serve(bytes)
     }
 
     async fn all(mut self, limit: usize) -> Result<(Bytes, Reservation), LimitError> {
@@ -174,24 +170,34 @@ impl<'a> BodyReader<'a> {
 
 /// Decompresses gzip to at most `limit` bytes. Exchanges the input's memory reservation for the output's.
 pub async fn gunzip(
-    (packed, packed_memory): (Bytes, Reservation),
+    packed: (Bytes, Reservation),
     budget: &Budget,
     limit: usize,
 ) -> Result<(Bytes, Reservation), LimitError> {
-    // Reserve the limit: the output size is unknown, and can be a thousand times that of the input.
-    let mut memory = budget.reserve(limit).await?;
-    let unpack = move || {
-        let _held = packed_memory;
-        compress::decompress(Compression::Gzip, &packed, limit)
-    };
-    let unpacked = budget.decompress(unpack).await.map_err(|error| {
-        tracing::error!(%error, "a body could not be decompressed");
-        LimitError::DecompressionFailed
-    })?;
-    let bytes = unpacked.map_err(|error| match error {
-        DecompressError::TooLarge { .. } => LimitError::ExpandsTooMuch(limit),
-        DecompressError::Corrupt { .. } => LimitError::InvalidGzip,
-    })?;
-    memory.shrink_to(bytes.len());
-    Ok((bytes, memory))
+    // The trailer states the size, but only that of the last member, and it may be wrong.
+    let stated = packed
+        .0
+        .last_chunk()
+        .map_or(0, |it| u32::from_le_bytes(*it));
+    let (packed, mut max) = (
+        Arc::new(packed),
+        limit.min(PIECE_BYTES.max(stated as usize)),
+    );
+    loop {
+        let (mut memory, packed) = (budget.reserve(max).await?, Arc::clone(&packed));
+        let unpack = move || compress::decompress(Compression::Gzip, &packed.0, max);
+        let unpacked = budget.decompress(unpack).await.map_err(|error| {
+            tracing::error!(%error, "a body could not be decompressed");
+            LimitError::DecompressionFailed
+        })?;
+        match unpacked {
+            Ok(bytes) => {
+                memory.shrink_to(bytes.len());
+                return Ok((bytes, memory));
+            }
+            Err(DecompressError::TooLarge { .. }) if max < limit => max = limit,
+            Err(DecompressError::TooLarge { .. }) => return Err(LimitError::ExpandsTooMuch(limit)),
+            Err(DecompressError::Corrupt { .. }) => return Err(LimitError::InvalidGzip),
+        }
+    }
 }

@@ -1,5 +1,7 @@
 //! The memory budget for requests and responses. When it runs short, memory is reclaimed from the slowest clients.
 
+mod users;
+
 use std::io;
 use std::num::NonZero;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use memory::{Evictable, Memory, PoolFull, Reservation, UploadReservation};
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 
+pub use self::users::UserBudgets;
 use crate::turns::Turns;
 use crate::{LimitError, Limits, Listener};
 
@@ -23,15 +26,26 @@ pub const PIECE_BYTES: usize = 16 * 1024;
 const TURN_BYTES: usize = 64 * 1024;
 /// Minimum time before the memory of a response that can be read again from the log is reclaimed.
 const EVICTION_DELAY: Duration = Duration::from_millis(100);
-/// Limits on the number of finished responses that wait for budget, and on their wait. They already occupy memory, so
+/// Limits on the number of a user's finished responses that wait for budget, and on their wait. They already occupy memory, so
 /// both are small.
 const RESPONSES_WAITING_MAX: usize = 4;
 const RESPONSE_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// One user's access to the node's memory. See [`memory::Pool`] for how users share it.
 #[derive(Debug)]
 pub struct Budget {
-    listener: Listener,
+    node: Arc<NodeState>,
     memory: Memory,
+    responses_waiting: Semaphore,
+    /// As many permits as the node has, so that another user waits for one round at most.
+    decompressions: Semaphore,
+}
+
+#[derive(Debug)]
+struct NodeState {
+    listener: Listener,
+    processors: usize,
+    /// Twice as many permits as one user has.
     responses_waiting: Semaphore,
     /// One permit per CPU.
     decompressions: Arc<Semaphore>,
@@ -39,15 +53,27 @@ pub struct Budget {
 }
 
 impl Budget {
+    /// Creates the node's memory, and returns the budget for a cluster without users.
     pub fn new(listener: &Listener) -> Self {
         let processors = available_parallelism().map_or(1, NonZero::get);
-        Self {
+        let node = NodeState {
             listener: listener.clone(),
-            memory: Memory::new(listener.limits().memory),
-            responses_waiting: Semaphore::new(RESPONSES_WAITING_MAX),
+            processors,
+            responses_waiting: Semaphore::new(2 * RESPONSES_WAITING_MAX),
             decompressions: Arc::new(Semaphore::new(processors)),
             turns: Turns::default(),
-        }
+        };
+        Self::of(Arc::new(node), Memory::new(listener.limits().memory))
+    }
+
+    /// Returns a budget in the same memory for a new user.
+    pub fn for_user(&self) -> Arc<Self> {
+        let memory = Memory {
+            requests: self.memory.requests.for_user(),
+            answers: self.memory.answers.for_user(),
+            ..self.memory
+        };
+        Arc::new(Self::of(Arc::clone(&self.node), memory))
     }
 
     pub const fn memory(&self) -> &Memory {
@@ -57,7 +83,7 @@ impl Budget {
     /// Waits for a response's next turn if it has `sent` enough bytes in this one, and resets the count. Cancel safe.
     pub async fn take_turns(&self, sent: &mut usize) {
         if *sent >= TURN_BYTES {
-            Box::pin(self.turns.next()).await;
+            Box::pin(self.node.turns.next()).await;
             *sent = 0;
         }
     }
@@ -87,7 +113,8 @@ impl Budget {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        let permit = Arc::clone(&self.decompressions).acquire_owned().await;
+        let _own = self.decompressions.acquire().await;
+        let permit = Arc::clone(&self.node.decompressions).acquire_owned().await;
         let limited = move || {
             let _permit = permit;
             work()
@@ -154,7 +181,7 @@ impl Budget {
 
     /// Logs and counts a client whose response was evicted, and returns the error that ends its connection.
     pub fn cut_off(&self) -> io::Error {
-        cut_off(&self.listener)
+        cut_off(&self.node.listener)
     }
 
     /// Like [`Self::counted`], but exceeds the budget rather than fail. For responses built from reserved memory.
@@ -167,14 +194,24 @@ impl Budget {
     }
 
     pub fn limits(&self) -> &Limits {
-        self.listener.limits()
+        self.node.listener.limits()
+    }
+
+    fn of(node: Arc<NodeState>, memory: Memory) -> Self {
+        Self {
+            responses_waiting: Semaphore::new(RESPONSES_WAITING_MAX),
+            decompressions: Semaphore::new(node.processors),
+            node,
+            memory,
+        }
     }
 
     async fn finished_response_memory(&self, bytes: usize) -> Result<Reservation, LimitError> {
         let pool = &self.memory.answers;
         let mut memory = pool.take_now(bytes);
         if memory.is_none()
-            && let Ok(_waiting) = self.responses_waiting.try_acquire()
+            && let Ok(_own) = self.responses_waiting.try_acquire()
+            && let Ok(_waiting) = self.node.responses_waiting.try_acquire()
         {
             memory = pool.take_within(bytes, RESPONSE_WAIT_TIMEOUT).await.ok();
         }
@@ -188,7 +225,7 @@ impl Budget {
     ) -> impl Iterator<Item = io::Result<Bytes>> + use<> {
         let (pool, length) = (&self.memory.answers, response.len());
         let kept = pool.keep(response, memory, self.limits().slow_timeout);
-        let listener = self.listener.clone();
+        let listener = self.node.listener.clone();
         (0..length).step_by(PIECE_BYTES).map(move |start| {
             let range = start..length.min(start + PIECE_BYTES);
             // Copy, so that a chunk waiting in the socket buffer does not keep the whole response alive.

@@ -1,7 +1,7 @@
 //! Client connections for all doors, independent of their protocol: accepting, TLS, limits, memory budgets and shutdown.
 //!
 //! A [`Listener`] accepts connections, performs the [`Tls`] handshake, and passes each [`Stream`] with its [`Connection`]
-//! to a [`Service`], which speaks the protocol. Requests and responses take their memory from a shared [`Budget`].
+//! to a [`Service`], which speaks the protocol. Requests and responses take their memory from their user's [`Budget`].
 //! [`SharedPort`] serves three protocols on one port.
 
 mod accept;
@@ -23,7 +23,7 @@ mod turns;
 
 pub use accept::Listener;
 pub use blocks::BlockBuffer;
-pub use budget::{Budget, PIECE_BYTES, UNCOUNTED_BYTES};
+pub use budget::{Budget, PIECE_BYTES, UNCOUNTED_BYTES, UserBudgets};
 pub use keepalive::Keepalive;
 pub use limits::{LimitError, Limits};
 pub use pacing::PAUSE_MAX;

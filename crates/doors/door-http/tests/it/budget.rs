@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use broker::UserChanges;
 use reqwest::Method;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::time::{Instant, timeout};
 
 use crate::client::Request;
 use crate::node::{NDJSON, Node, execute, node_with, until_counted};
@@ -111,6 +113,32 @@ async fn slow_uploads_lose_their_memory_to_other_clients() {
         let count = slow.read_buf(&mut received).await.unwrap();
         assert!(count > 0, "{received:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn half_sent_bodies_delay_no_other_user() {
+    let node = node_with(|it| it.limits.memory.requests = 16 << 20).await;
+    node.publish("t", "m").await;
+    let mut tokens = Vec::new();
+    for name in ["greedy", "modest"] {
+        let admin = UserChanges {
+            password: None,
+            is_admin: Some(true),
+        };
+        node.broker.add_user(name, admin).await.unwrap();
+        let (_, token) = node.broker.add_token(name, "test", None).await.unwrap();
+        tokens.push(token.exposed().to_owned());
+    }
+    let head = "POST /publish HTTP/1.1\r\ncontent-length: 900000\r\nauthorization: Bearer";
+    let mut stalled = Vec::new();
+    for _ in 0..40 {
+        let stream = stalled.push_mut(begin(&node, &format!("{head} {}", tokens[0]), 0).await);
+        let part = vec![b' '; LARGE];
+        let _ = timeout(Duration::from_millis(1), stream.write_all(&part)).await;
+    }
+    let (request, began) = (large_message(&node).bearer_auth(&tokens[1]), Instant::now());
+    assert_eq!(execute(request).await.0, 200);
+    assert!(began.elapsed() < Duration::from_millis(100));
 }
 
 #[tokio::test(start_paused = true)]

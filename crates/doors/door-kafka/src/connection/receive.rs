@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-use listener::{LINGER, LimitError, Stream};
+use listener::{Budget, LINGER, LimitError, Stream};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, ReadHalf};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -14,7 +14,7 @@ use crate::KafkaDoor;
 use crate::apis::{self, Job};
 use crate::codec::{Frame, Prefix};
 use crate::error::Close;
-use crate::limits::{IDLE_TIMEOUT, REQUESTS_IN_FLIGHT_MAX};
+use crate::limits::{IDLE_TIMEOUT, REQUESTS_IN_FLIGHT_MAX, TOKEN_MESSAGE_BYTES_MAX};
 use crate::session::Session;
 
 /// Small requests arrive with one system call. Larger ones bypass the buffer.
@@ -70,7 +70,8 @@ impl<'a> Receiver<'a> {
                 let throttled = self.kafka.door.unless_closing(self.session.wait_for(rate));
                 Box::pin(throttled).await?;
             }
-            let frame = self.read_frame().await?;
+            let budget = self.session.budget();
+            let frame = self.read_frame(&budget).await?;
             let prefix = match self.session.expects_raw_sasl() {
                 true => None,
                 false => Some(Prefix::parse(&frame.bytes)?),
@@ -80,7 +81,9 @@ impl<'a> Receiver<'a> {
                 turn.merge(take(&self.turns, REQUESTS_IN_FLIGHT_MAX - 1).await?);
             }
             let value = match prefix {
-                Some(prefix) => apis::start(self.kafka, self.session, prefix, frame).await?,
+                Some(prefix) => {
+                    apis::start(self.kafka, self.session, &budget, prefix, frame).await?
+                }
                 None => apis::start_raw_sasl(Arc::clone(self.session), frame),
             };
             let _ = self.started.send(InFlight { value, turn });
@@ -108,9 +111,8 @@ impl<'a> Receiver<'a> {
         }
     }
 
-    async fn read_frame(&mut self) -> Result<Frame, Close> {
-        let (budget, max) = (self.kafka.door.budget(), self.session.request_bytes_max());
-        let limits = budget.limits();
+    async fn read_frame(&mut self, budget: &Budget) -> Result<Frame, Close> {
+        let (limits, max) = (budget.limits(), self.session.request_bytes_max());
         let bytes = timeout(limits.header_timeout, self.reader.read_i32()).await;
         let bytes = bytes.map_err(|_| LimitError::BodyTimeout)??;
         let length = usize::try_from(bytes).ok().filter(|length| *length <= max);
@@ -129,8 +131,13 @@ impl<'a> Receiver<'a> {
             };
             match read.map_err(|_| LimitError::BodyTimeout)?? {
                 0 => return Err(io::Error::from(ErrorKind::UnexpectedEof).into()),
-                read => {
-                    let grown = upload.grow(read, limits.memory_timeout).await;
+                // A login must not wait for the memory that other clients hold before theirs. It runs alone, so the
+                // connection limit bounds these bytes.
+                _ if length <= TOKEN_MESSAGE_BYTES_MAX && self.session.is_login(&frame) => {}
+                _ => {
+                    let grown = upload
+                        .grow(frame.len() - upload.bytes(), limits.memory_timeout)
+                        .await;
                     grown.map_err(|_| budget.exhausted())?;
                 }
             }

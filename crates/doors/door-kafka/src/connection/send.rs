@@ -7,13 +7,14 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Buf as _;
 use kafka_protocol::protocol::SegmentedBuf;
-use listener::{Budget, Stream};
+use listener::Stream;
 use tokio::io::{AsyncWrite as _, AsyncWriteExt as _, WriteHalf};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::InFlight;
 use crate::apis::Outcome;
 use crate::error::Close;
+use crate::session::Session;
 
 /// The number of segments in one write.
 const SLICES_MAX: usize = 256;
@@ -21,11 +22,11 @@ const SLICES_MAX: usize = 256;
 pub(super) async fn send_all(
     writer: &mut WriteHalf<Stream>,
     mut outcomes: UnboundedReceiver<InFlight<Outcome>>,
-    budget: &Budget,
+    session: &Session,
 ) -> Result<(), Close> {
     while let Some(InFlight { value, turn }) = outcomes.recv().await {
         if let Some(response) = value? {
-            let bytes = response.remaining();
+            let (budget, bytes) = (session.budget(), response.remaining());
             let response = budget.count(response, bytes).await?;
             let written = poll_fn(|cx| {
                 let written = response.with(|response| poll_write(writer, cx, response));

@@ -86,6 +86,12 @@ impl Mechanism {
 
 /// The checks of a connection.
 impl Session {
+    /// Returns true if a frame that begins with these bytes belongs to a login.
+    pub(crate) fn is_login(&self, frame: &[u8]) -> bool {
+        let key = frame.first_chunk().map(|it| i16::from_be_bytes(*it));
+        key.is_none_or(|it| is_one_of(it, &LOGIN_APIS)) || self.expects_raw_sasl()
+    }
+
     /// Decides whether a request may start.
     pub(crate) async fn admit(&self, key: i16) -> Result<(), Close> {
         let has_sasl = {

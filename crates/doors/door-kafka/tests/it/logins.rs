@@ -82,6 +82,28 @@ async fn a_client_that_does_not_log_in_is_disconnected() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn half_sent_requests_delay_neither_a_login_nor_another_user() {
+    const POOL_BYTES: usize = 1 << 20;
+    let server = secure(Server::with(|it| it.limits.memory.requests = POOL_BYTES).await).await;
+    let mut stalled = Vec::new();
+    for _ in 0..30 {
+        stalled.extend([server.connect_as("ann").await, server.connect()]);
+    }
+    for client in &mut stalled {
+        client.stream.write_i32(60_000).await.unwrap();
+        let part = vec![0; 50_000];
+        let _ =
+            tokio::time::timeout(Duration::from_millis(1), client.stream.write_all(&part)).await;
+    }
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    assert!(server.door.budget().memory().requests.bytes() > POOL_BYTES);
+    let began = tokio::time::Instant::now();
+    let mut root = server.connect_as("root").await;
+    assert_eq!(root.visible_topics().await, Some(2));
+    assert!(began.elapsed() < Duration::from_millis(100));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_broken_exchange_gets_an_error_and_is_closed() {
     let server = secured().await;
     let mut clients = [(); 5].map(|()| server.connect());

@@ -1,0 +1,165 @@
+//! The holders of a pool whose memory can be reclaimed, and the order in which they are evicted.
+
+use std::cmp::Reverse;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sorted::SortedMap;
+use tokio::time::Instant;
+
+use super::Pool;
+
+/// A tenure is divided by this for a user who would still hold less than the holder's user.
+const TENURE_DIVISOR: u32 = 10;
+
+pub(crate) trait Reclaimable: Send + Sync {
+    /// Frees the memory, or signals its owner to free it.
+    fn reclaim(&self);
+
+    /// Returns the bytes that the owner has yet to free after the signal.
+    fn pending_bytes(&self) -> usize;
+}
+
+#[derive(Default)]
+pub(super) struct Holders {
+    next: u64,
+    /// By [`Pool::id`]. No entry is empty.
+    users: SortedMap<usize, UserHolders>,
+    /// Holders that were asked to release their memory and have not done so yet.
+    asked: SortedMap<u64, Arc<dyn Reclaimable>>,
+}
+
+struct UserHolders {
+    user: Pool,
+    /// Oldest first.
+    all: SortedMap<u64, Holder>,
+}
+
+struct Holder {
+    since: Instant,
+    /// The minimum time before the holder can be evicted.
+    tenure: Duration,
+    memory: Arc<dyn Reclaimable>,
+}
+
+pub(super) struct Victim {
+    pub(super) number: u64,
+    pub(super) memory: Arc<dyn Reclaimable>,
+}
+
+impl Pool {
+    /// Registers a holder whose memory can be reclaimed, and returns its id.
+    pub(crate) fn enter(&self, memory: Arc<dyn Reclaimable>, tenure: Duration) -> u64 {
+        let mut holders = self.0.pool.holders.lock();
+        let number = holders.next;
+        holders.next += 1;
+        let holder = Holder {
+            since: Instant::now(),
+            tenure,
+            memory,
+        };
+        let own = holders.users.entry(self.id());
+        let own = own.or_insert_with(|| UserHolders {
+            user: self.clone(),
+            all: SortedMap::new(),
+        });
+        own.all.insert(number, holder);
+        number
+    }
+
+    pub(crate) fn renew(&self, number: u64) {
+        let mut holders = self.0.pool.holders.lock();
+        let own = holders.users.get_mut(&self.id());
+        if let Some(holder) = own.and_then(|it| it.all.get_mut(&number)) {
+            holder.since = Instant::now();
+        }
+    }
+
+    pub(crate) fn leave(&self, number: u64) {
+        let mut holders = self.0.pool.holders.lock();
+        holders.remove(self.id(), number);
+        holders.asked.remove(&number);
+    }
+
+    #[cfg(test)]
+    pub(crate) fn holders(&self) -> usize {
+        let holders = self.0.pool.holders.lock();
+        holders.users.values().map(|it| it.all.len()).sum()
+    }
+}
+
+impl Holders {
+    /// Selects a holder to make room for `bytes` of `taker`: of those whose tenure has passed, the oldest of the largest user.
+    /// Returns `None` if pending releases already make room.
+    pub(super) fn select_for(
+        &mut self,
+        taker: &Pool,
+        bytes: usize,
+        own: Option<u64>,
+    ) -> Option<Victim> {
+        let pending: usize = self.asked.values().map(|it| it.pending_bytes()).sum();
+        if taker.used().saturating_sub(pending) + bytes <= taker.bytes_max_now() {
+            return None;
+        }
+        let (now, held) = (Instant::now(), taker.held());
+        // A user evicts smaller ones only if it has no holders of its own to wait for.
+        let has_holders = (self.users.get(&taker.id()))
+            .is_some_and(|it| it.all.keys().any(|number| Some(*number) != own));
+        let candidates = self.users.iter().filter_map(|(id, it)| {
+            let size = it.user.held();
+            if it.user.is_allowed(0) || has_holders && size < held {
+                return None;
+            }
+            let divisor = match taker.has_user() && size > held + bytes {
+                true => TENURE_DIVISOR,
+                false => 1,
+            };
+            Some((size, Reverse(it.oldest(now, divisor, own)?), *id))
+        });
+        let (_, Reverse(number), id) = candidates.max()?;
+        self.ask(id, number)
+    }
+
+    /// Selects the oldest holder whose tenure has passed.
+    pub(super) fn select_oldest(&mut self) -> Option<Victim> {
+        let (now, users) = (Instant::now(), self.users.iter());
+        let candidates = users.filter_map(|(id, it)| Some((it.oldest(now, 1, None)?, *id)));
+        let (number, id) = candidates.min()?;
+        self.ask(id, number)
+    }
+
+    fn ask(&mut self, id: usize, number: u64) -> Option<Victim> {
+        let memory = self.remove(id, number)?.memory;
+        self.asked.insert(number, Arc::clone(&memory));
+        Some(Victim { number, memory })
+    }
+
+    fn remove(&mut self, id: usize, number: u64) -> Option<Holder> {
+        let all = &mut self.users.get_mut(&id)?.all;
+        let holder = all.remove(&number);
+        if all.is_empty() {
+            self.users.remove(&id);
+        }
+        holder
+    }
+}
+
+impl UserHolders {
+    /// Returns the oldest holder other than `spared` that has had its tenure, divided by `divisor`.
+    fn oldest(&self, now: Instant, divisor: u32, spared: Option<u64>) -> Option<u64> {
+        let is_over = |(number, it): &(&u64, &Holder)| {
+            Some(**number) != spared && now - it.since >= it.tenure / divisor
+        };
+        self.all.iter().find(is_over).map(|(number, _)| *number)
+    }
+}
+
+impl fmt::Debug for Holders {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Holders")
+            .field("users", &self.users.len())
+            .field("asked", &self.asked.len())
+            .finish_non_exhaustive()
+    }
+}
