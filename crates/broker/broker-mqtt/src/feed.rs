@@ -1,6 +1,7 @@
 //! The reads that feed this node's subscribers of one topic: the live read, and two catch-up reads.
 
 use std::convert::Infallible;
+use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
@@ -10,8 +11,9 @@ use broker_api::error::FetchError;
 use broker_api::{PollResponse, ReadMode, ReadRequest, ReadStart};
 use model::TopicName;
 use mqtt::fanout::{CatchUpStrategy, Fanout, ReadChunk, SubscriberId};
-use mqtt::{ClientId, Filter};
+use mqtt::{ClientId, Filter, MemoryMeter};
 use parking_lot::Mutex;
+use quota::Tenant;
 use sorted::SortedMap;
 use tokio::sync::{Notify, SetOnce};
 use tokio::task::yield_now;
@@ -131,6 +133,19 @@ impl Mqtt {
         while self.meter.is_full() && self.shed_if_short() {
             sleep(RETRY_INTERVAL).await;
         }
+    }
+
+    /// Waits until the memory is used up, and the user may [exceed it](MemoryMeter::overdraw).
+    pub(crate) async fn until_overdraft(&self, tenant: &Tenant) -> MemoryMeter {
+        while tenant.name().is_some() {
+            if self.meter.is_full()
+                && let Some(meter) = self.meter.overdraw(tenant)
+            {
+                return meter;
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        pending().await
     }
 
     async fn run_feed(self: Arc<Self>, feed: Arc<Feed>) {

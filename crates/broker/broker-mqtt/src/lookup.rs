@@ -14,6 +14,7 @@ use broker_read::UnorderedCursor;
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use mqtt::{MessageId, Position, Refusal, SharedMessage};
+use quota::Tenant;
 use sorted::{Order as _, SortedMap};
 use tokio::time::timeout;
 use wire::Cursor;
@@ -125,6 +126,7 @@ impl Mqtt {
     /// `bytes` is the size of all of them, if it is known.
     pub(crate) async fn read_at(
         &self,
+        tenant: &Tenant,
         positions: &[Position],
         bytes: Option<usize>,
     ) -> Result<SortedMap<Position, Option<Arc<SharedMessage>>>, Refusal> {
@@ -142,10 +144,18 @@ impl Mqtt {
         } else {
             &self.lookups
         };
-        let _turn = turns.acquire().await;
-        if !is_small {
-            self.until_memory_is_free().await;
-        }
+        let turn = async {
+            let turn = turns.acquire().await;
+            if !is_small {
+                self.until_memory_is_free().await;
+            }
+            turn
+        };
+        let (_turn, meter) = tokio::select! {
+            biased;
+            turn = turn => (turn.ok(), self.meter.clone()),
+            meter = self.until_overdraft(tenant) => (None, meter),
+        };
         if let Some(found) = shared() {
             return Ok(found);
         }
@@ -168,8 +178,12 @@ impl Mqtt {
             for record in &records {
                 let at = Position::of(first.link, record);
                 if run.binary_search(&at).is_ok() && (at == *first || bytes < LOOKUP_BYTES_MAX) {
-                    let entry = SharedMessage::of(first.link, record, &self.meter);
-                    let entry = entry.map(|it| self.large_messages.share(it));
+                    let entry = SharedMessage::of(first.link, record, &meter);
+                    // Another user's subscriber must not keep the overdraft.
+                    let entry = match meter.is_overdraft() {
+                        true => entry,
+                        false => entry.map(|it| self.large_messages.share(it)),
+                    };
                     bytes += entry.as_ref().map_or(0, |it| it.size());
                     found.insert(at, entry);
                 }

@@ -17,7 +17,7 @@ use mqtt::fanout::has_reached;
 use mqtt::session::Input;
 use mqtt::{Refusal, RetainedIndex, RetainedReplay, RetainedSource, RetainedView};
 use parking_lot::Mutex;
-use quota::Quota;
+use quota::{Quota, Tenant};
 use sorted::SortedMap;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
@@ -119,6 +119,7 @@ impl Mqtt {
     pub(crate) async fn replay(
         &self,
         rights: &Rights,
+        tenant: &Tenant,
         replay: RetainedReplay,
         max: usize,
     ) -> Result<Input, Refusal> {
@@ -131,7 +132,7 @@ impl Mqtt {
         let positions = Vec::from_iter(page.items.iter().map(|(at, _)| *at));
         let mut rest = positions.as_slice();
         while !rest.is_empty() {
-            let mut found = self.read_at(rest, Some(bytes)).await?;
+            let mut found = self.read_at(tenant, rest, Some(bytes)).await?;
             while let Some(entry) = rest.first().and_then(|it| found.remove(it)) {
                 entries.extend(entry);
                 rest.split_off_first();

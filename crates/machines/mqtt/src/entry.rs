@@ -2,13 +2,12 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use bytes::Bytes;
 use model::{Delivered, Offset, PartitionIndex, Timestamp, TopicId};
 
 use crate::message::ParsedRecord;
-use crate::{Message, Qos, SubscriptionOptions};
+use crate::{MemoryMeter, Message, Qos, SubscriptionOptions};
 
 /// The allocations of an entry's name, payload and publisher.
 const ALLOCATION_OVERHEAD_BYTES: usize = 96;
@@ -45,13 +44,6 @@ pub struct DeliveryOptions {
 pub struct Delivery {
     pub entry: Arc<SharedMessage>,
     pub grant: DeliveryOptions,
-}
-
-/// The memory of a node's entries, and of the references to them. Cheap to clone.
-#[derive(Debug, Clone)]
-pub struct MemoryMeter {
-    used: Arc<AtomicUsize>,
-    capacity: usize,
 }
 
 impl Position {
@@ -114,46 +106,5 @@ impl DeliveryOptions {
         self.qos = self.qos.max(message.qos.min(options.qos));
         self.retain |= message.retain && options.retain_as_published;
         self.subscription_ids.extend(options.id);
-    }
-}
-
-impl MemoryMeter {
-    pub fn new(capacity: usize) -> Self {
-        let used = Arc::default();
-        Self { used, capacity }
-    }
-
-    pub fn used(&self) -> usize {
-        self.used.load(Relaxed)
-    }
-
-    pub fn is_full(&self) -> bool {
-        self.used() >= self.capacity
-    }
-
-    pub fn has_twice_its_capacity(&self) -> bool {
-        self.used() / 2 >= self.capacity
-    }
-
-    /// Returns true if slow subscribers must give their memory back.
-    pub fn is_short(&self) -> bool {
-        self.used() >= self.capacity / 4 * 3
-    }
-
-    /// Leaves out an entry that is already counted, which would otherwise keep itself from being delivered.
-    pub(crate) fn is_full_without(&self, entry: &SharedMessage) -> bool {
-        self.used().saturating_sub(entry.size) >= self.capacity
-    }
-
-    pub(crate) fn is_ample(&self) -> bool {
-        self.used() < self.capacity / 2
-    }
-
-    pub(crate) fn add(&self, bytes: usize) {
-        self.used.fetch_add(bytes, Relaxed);
-    }
-
-    pub(crate) fn remove(&self, bytes: usize) {
-        self.used.fetch_sub(bytes, Relaxed);
     }
 }

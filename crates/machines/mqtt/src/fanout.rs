@@ -15,6 +15,7 @@ use alloc::vec::Vec;
 use core::task::Waker;
 
 use model::{Delivered, Offset, TopicId, TopicName};
+use quota::Tenant;
 use sorted::SortedSet;
 use wire::Cursor;
 
@@ -110,6 +111,13 @@ impl Fanout {
         }
         self.lagging.insert(id);
         id
+    }
+
+    /// Names a subscriber's user, whose [overdraft](MemoryMeter::overdraw) it may use.
+    pub fn assign(&mut self, id: SubscriberId, tenant: Tenant) {
+        if let Some(Some(subscriber)) = self.subscribers.get_mut(id.0) {
+            subscriber.tenant = tenant;
+        }
     }
 
     pub fn leave(&mut self, id: SubscriberId) {

@@ -18,6 +18,7 @@ mod entry;
 pub mod fanout;
 pub mod limits;
 mod message;
+mod meter;
 mod page;
 mod refusal;
 mod relocation;
@@ -30,8 +31,9 @@ mod subscription;
 pub use bytestring::ByteString;
 pub use wire::mqtt::{DEFAULT_TOPIC, Filter, NameError, SHARE_PREFIX, check_name};
 
-pub use self::entry::{Delivery, DeliveryOptions, MemoryMeter, Position, SharedMessage};
+pub use self::entry::{Delivery, DeliveryOptions, Position, SharedMessage};
 pub use self::message::{Message, MessageId, Properties, Qos};
+pub use self::meter::MemoryMeter;
 pub use self::page::MergedPage;
 pub use self::refusal::{Refusal, RefusalReason};
 pub use self::relocation::RestoredTopicIds;

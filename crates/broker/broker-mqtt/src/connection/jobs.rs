@@ -88,12 +88,16 @@ impl MqttConnection {
                     located.map(Input::Located)
                 })
             }
-            Output::Reread(open) => {
-                Box::pin(async move { service.reread(&publisher.rights, open).await })
-            }
-            Output::ReadRetained(replay, max) => {
-                Box::pin(async move { service.replay(&publisher.rights, replay, max).await })
-            }
+            Output::Reread(open) => Box::pin(async move {
+                service
+                    .reread(&publisher.rights, &publisher.tenant, open)
+                    .await
+            }),
+            Output::ReadRetained(replay, max) => Box::pin(async move {
+                service
+                    .replay(&publisher.rights, &publisher.tenant, replay, max)
+                    .await
+            }),
             Output::Save(update) => {
                 let handle = Arc::clone(&self.registration.handle);
                 Box::pin(async move { service.save(&handle, update).await })
@@ -206,10 +210,15 @@ impl Mqtt {
     async fn reread(
         &self,
         rights: &Rights,
+        tenant: &Tenant,
         open: Vec<(PacketId, Position)>,
     ) -> Result<Input, Refusal> {
         let found = self
-            .read_at(&Vec::from_iter(open.iter().map(|(_, at)| *at)), None)
+            .read_at(
+                tenant,
+                &Vec::from_iter(open.iter().map(|(_, at)| *at)),
+                None,
+            )
             .await?;
         let routes = self.routes();
         let may_read = |it: &Arc<SharedMessage>| {

@@ -14,8 +14,8 @@ use model::limits::TAKE_RECORDS_MAX;
 use model::{Instant, TopicName};
 use mqtt::session::{Input, LeaseId};
 use mqtt::{
-    Delivery, DeliveryOptions, Filter, Refusal, RefusalReason, SharedMessage, SharedSubscription,
-    Subscription,
+    Delivery, DeliveryOptions, Filter, MemoryMeter, Refusal, RefusalReason, SharedMessage,
+    SharedSubscription, Subscription,
 };
 use quota::Tenant;
 use sorted::SortedMap;
@@ -46,6 +46,8 @@ const GIVE_BACK: Verdict = Verdict::Nack {
 
 /// A queue's name, and a lease in it.
 type Lease = (Arc<str>, String);
+/// Yields the records, and the meter that they count against.
+type Take = BoxFuture<'static, (Vec<LeasedRecord>, MemoryMeter)>;
 
 #[derive(Default)]
 pub(super) struct Memberships {
@@ -66,7 +68,7 @@ struct Member {
     queue: Arc<str>,
     /// The start of the queue, if it must be created again.
     start: ReadStart,
-    taking: Option<BoxFuture<'static, Vec<LeasedRecord>>>,
+    taking: Option<Take>,
 }
 
 pub(super) fn too_many() -> Refusal {
@@ -207,7 +209,8 @@ impl MqttConnection {
                 let (client, tenant) = (&self.registration.handle.client, &self.publisher.tenant);
                 member.taking = Some(member.take(service, client, tenant.clone(), max));
             }
-            let Some(Poll::Ready(records)) = member.taking.as_mut().map(|it| it.as_mut().poll(cx))
+            let Some(Poll::Ready((records, meter))) =
+                member.taking.as_mut().map(|it| it.as_mut().poll(cx))
             else {
                 continue;
             };
@@ -217,7 +220,7 @@ impl MqttConnection {
             for record in records {
                 // Only the position of a message that may be resent needs its topic.
                 let link = Cursor::awaiting().topic();
-                let entry = SharedMessage::of(link, &record.delivered, &service.meter);
+                let entry = SharedMessage::of(link, &record.delivered, &meter);
                 let lease = (Arc::clone(&member.queue), record.lease.to_string());
                 all.next_extension
                     .get_or_insert_with(|| service.node.now().after(EXTEND_INTERVAL));
@@ -238,16 +241,10 @@ impl MqttConnection {
 }
 
 impl Member {
-    fn take(
-        &self,
-        service: &Arc<Mqtt>,
-        client: &str,
-        tenant: Tenant,
-        max_records: usize,
-    ) -> BoxFuture<'static, Vec<LeasedRecord>> {
+    fn take(&self, service: &Arc<Mqtt>, client: &str, tenant: Tenant, max_records: usize) -> Take {
         let (service, queue) = (Arc::clone(service), Arc::clone(&self.queue));
         let (consumer, _) = client.split_at(client.floor_char_boundary(128));
-        let take = LeaseRequest {
+        let mut take = LeaseRequest {
             group: queue.to_string(),
             consumer: consumer.replace(char::is_control, "?"),
             topic: self.topic.clone(),
@@ -259,16 +256,24 @@ impl Member {
             skips_catch_up: true,
         };
         Box::pin(async move {
-            service.until_memory_is_free().await;
+            let meter = tokio::select! {
+                biased;
+                () = service.until_memory_is_free() => service.meter.clone(),
+                meter = service.until_overdraft(&tenant) => meter,
+            };
+            if meter.is_overdraft() {
+                (take.max_records, take.wait) = (1, Duration::ZERO);
+            }
             match on_behalf_of(tenant, service.queues.take(take)).await {
-                Ok(taken) if !taken.records.is_empty() => return taken.records,
+                Ok(taken) if !taken.records.is_empty() => return (taken.records, meter),
                 Ok(_) => {}
                 Err(error) => {
                     tracing::debug!(%queue, %error, "could not take messages for a shared subscription; retrying");
                 }
             }
+            drop(meter);
             sleep(RETRY_INTERVAL).await;
-            Vec::new()
+            (Vec::new(), service.meter.clone())
         })
     }
 }

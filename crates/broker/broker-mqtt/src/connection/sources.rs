@@ -239,10 +239,12 @@ impl MqttConnection {
         let end = at_connect.map(|it| Arc::clone(&it.1));
         let source = (topic.clone(), sources.routes.claim_of(&topic).cloned());
         let client = self.handle().client.clone();
-        let joined = self
+        let (feed, id) = self
             .service()
             .join_feed(source, client, cursor.clone(), end);
+        let tenant = self.publisher.tenant.clone();
+        feed.fanout.lock().assign(id, tenant);
         self.feed(Input::Advanced(topic, Some(cursor)));
-        self.sources.feeds.push(joined);
+        self.sources.feeds.push((feed, id));
     }
 }

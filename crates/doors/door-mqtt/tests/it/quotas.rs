@@ -1,5 +1,7 @@
 //! Connections, sessions, subscriptions, retained names and bytes count towards their users.
 
+mod memory;
+
 use broker::{QuotaUpdate, UserChanges};
 use quota::Quota;
 use rmqtt_codec::v3::SubscribeReturnCode;

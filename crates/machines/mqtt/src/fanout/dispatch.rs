@@ -72,8 +72,13 @@ impl Fanout {
                     continue;
                 };
                 subscriber.skip_to(&next);
-                if subscriber.has_room_for(entry, &self.meter) {
-                    let entry = Arc::clone(entry);
+                let entry = match subscriber.has_room_for(entry, &self.meter) {
+                    true => Some(Arc::clone(entry)),
+                    false if subscriber.is_waiting() => (self.meter.overdraw(&subscriber.tenant))
+                        .and_then(|meter| SharedMessage::of(link, record, &meter)),
+                    false => None,
+                };
+                if let Some(entry) = entry {
                     dispatched
                         .wakers
                         .extend(subscriber.push(Delivery { entry, grant }, &self.meter));

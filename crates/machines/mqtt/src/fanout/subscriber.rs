@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::task::Waker;
 
+use quota::Tenant;
 use sorted::SortedMap;
 use wire::Cursor;
 
@@ -22,6 +23,7 @@ const NEAR_RECORDS: u64 = 4_000;
 #[derive(Debug)]
 pub(super) struct Subscriber {
     pub(super) client: ClientId,
+    pub(super) tenant: Tenant,
     pub(super) filters: SortedMap<Filter, Arc<Subscription>>,
     pub(super) online_since: Option<Arc<Cursor>>,
     /// All matching records before it have been taken.
@@ -42,6 +44,7 @@ impl Subscriber {
     pub(super) fn new(client: ClientId, cursor: Cursor, online_since: Option<Arc<Cursor>>) -> Self {
         Self {
             client,
+            tenant: Tenant::default(),
             filters: SortedMap::new(),
             online_since,
             lag: Some(cursor.clone()),

@@ -1,0 +1,113 @@
+//! The memory of the messages that are on their way to subscribers.
+
+use alloc::sync::Arc;
+use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use quota::Tenant;
+
+use crate::SharedMessage;
+
+/// The number of users who may exceed the capacity at the same time.
+const OVERDRAFTS_MAX: usize = 8;
+
+/// The memory of a node's entries, and of the references to them. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct MemoryMeter {
+    totals: Arc<Totals>,
+    overdraft: Option<Arc<Overdraft>>,
+}
+
+#[derive(Debug, Default)]
+struct Totals {
+    used: AtomicUsize,
+    capacity: usize,
+    /// The addresses of the users' names. A free slot has zero.
+    overdrawn_by: [AtomicUsize; OVERDRAFTS_MAX],
+}
+
+/// One user's slot, which is freed on drop.
+#[derive(Debug)]
+struct Overdraft {
+    totals: Arc<Totals>,
+    slot: usize,
+    /// Keeps the address of the name unique.
+    _tenant: Tenant,
+}
+
+impl MemoryMeter {
+    pub fn new(capacity: usize) -> Self {
+        let totals = Totals {
+            capacity,
+            ..Totals::default()
+        };
+        Self {
+            totals: Arc::new(totals),
+            overdraft: None,
+        }
+    }
+
+    /// Returns a meter for the messages of one read, which a user may have although the memory is used up. The user gets no
+    /// other one until they are dropped, so its slow subscribers cannot stop those of other users.
+    pub fn overdraw(&self, tenant: &Tenant) -> Option<Self> {
+        let (id, slots) = (tenant.name()?.as_ptr().addr(), &self.totals.overdrawn_by);
+        if slots.iter().any(|it| it.load(Relaxed) == id) {
+            return None;
+        }
+        let take = |slot: &AtomicUsize| slot.compare_exchange(0, id, Relaxed, Relaxed).is_ok();
+        let overdraft = Overdraft {
+            slot: slots.iter().position(take)?,
+            totals: Arc::clone(&self.totals),
+            _tenant: tenant.clone(),
+        };
+        Some(Self {
+            totals: Arc::clone(&self.totals),
+            overdraft: Some(Arc::new(overdraft)),
+        })
+    }
+
+    pub const fn is_overdraft(&self) -> bool {
+        self.overdraft.is_some()
+    }
+
+    pub fn used(&self) -> usize {
+        self.totals.used.load(Relaxed)
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.used() >= self.totals.capacity
+    }
+
+    pub fn has_twice_its_capacity(&self) -> bool {
+        self.used() / 2 >= self.totals.capacity
+    }
+
+    /// Returns true if slow subscribers must give their memory back.
+    pub fn is_short(&self) -> bool {
+        self.used() >= self.totals.capacity / 4 * 3
+    }
+
+    /// Leaves out an entry that is already counted, which would otherwise keep itself from being delivered.
+    pub(crate) fn is_full_without(&self, entry: &SharedMessage) -> bool {
+        self.used().saturating_sub(entry.size()) >= self.totals.capacity
+    }
+
+    pub(crate) fn is_ample(&self) -> bool {
+        self.used() < self.totals.capacity / 2
+    }
+
+    pub(crate) fn add(&self, bytes: usize) {
+        self.totals.used.fetch_add(bytes, Relaxed);
+    }
+
+    pub(crate) fn remove(&self, bytes: usize) {
+        self.totals.used.fetch_sub(bytes, Relaxed);
+    }
+}
+
+impl Drop for Overdraft {
+    fn drop(&mut self) {
+        if let Some(slot) = self.totals.overdrawn_by.get(self.slot) {
+            slot.store(0, Relaxed);
+        }
+    }
+}
