@@ -129,6 +129,7 @@ impl Groups {
                 exchange: exchange.clone(),
                 usage: Arc::default(),
                 lookups: tokio::sync::Semaphore::new(queues::LOOKUP_BYTES_MAX),
+                idle_readers: Default::default(),
             }),
             pauses: Arc::default(),
             exchange,

@@ -40,6 +40,7 @@ use std::sync::Arc;
 
 use broker_api::error::GroupError;
 use broker_partitions::node::Node;
+use broker_partitions::node::lines::TenantLines;
 use broker_publish::PublishService;
 use broker_read::ReadService;
 use broker_remote::RpcClient;
@@ -81,6 +82,8 @@ pub(super) struct QueueService {
     pub(super) usage: Arc<NodeUsage>,
     /// Limits the bytes of the large lookups of records that are in progress.
     pub(super) lookups: Semaphore,
+    /// The readers whose last read had no message for their queue.
+    pub(super) idle_readers: TenantLines,
 }
 
 /// The queues of one coordinator.

@@ -4,6 +4,7 @@
 pub mod budget;
 pub mod counts;
 pub mod headroom;
+pub mod lines;
 pub mod provisional;
 pub mod rebuild;
 pub mod registration;

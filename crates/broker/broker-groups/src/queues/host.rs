@@ -250,6 +250,10 @@ impl HostState {
         self.queue.room().min(free.max(guaranteed))
     }
 
+    pub(super) const fn tenant(&self) -> &Tenant {
+        self.holding.tenant()
+    }
+
     pub(super) fn free_bytes(&self) -> usize {
         self.memory.as_ref().map_or(0, PoolShare::room)
     }

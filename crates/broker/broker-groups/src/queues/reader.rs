@@ -7,15 +7,18 @@ use std::time::Duration;
 
 use broker_api::error::FetchError;
 use broker_api::{Delivered, Gap, PartitionOutage, PollResponse};
+use broker_partitions::node::tenants::on_behalf_of;
 use broker_partitions::revision::RevisionCounter;
 use broker_read::detached;
 use model::limits::TAKE_RECORDS_MAX;
 use model::{Instant, PartitionId, PartitionIndex, Record, TopicId, TopicName};
 use queue::{Input, KeyHash, Message, ParkingPolicy};
+use quota::Tenant;
 use tokio::sync::Notify;
+use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 use wire::Cursor;
-use wire::mqtt::name_of;
+use wire::mqtt::check_name;
 
 use super::QueueHost;
 use super::cache::RecordCache;
@@ -64,6 +67,7 @@ pub(super) struct ReaderState {
 }
 
 struct PlannedRead {
+    tenant: Tenant,
     topic: TopicName,
     cursor: Cursor,
     /// `None` for all.
@@ -121,9 +125,17 @@ impl QueueHost {
                 continue;
             };
             let wait = read.catch_up.map_or(POLL_WAIT, |_| Duration::ZERO);
+            let (partitions, tenant) = (read.partitions.clone(), read.tenant.clone());
+            let poll = self.poll(
+                &read.topic,
+                &read.cursor,
+                partitions,
+                read.max_records,
+                wait,
+            );
             let mut polled = tokio::select! {
                 biased;
-                polled = self.poll(&read.topic, &read.cursor, read.partitions.clone(), read.max_records, wait) => polled,
+                polled = on_behalf_of(tenant.clone(), poll) => polled,
                 () = wake, if read.catch_up.is_none() => continue,
             };
             let mut pause = RETRY_INTERVAL;
@@ -137,6 +149,9 @@ impl QueueHost {
                 || read.catch_up.is_none()
                     && polled.as_ref().is_ok_and(|it| it.cursor == read.cursor);
             let found = polled.map(|it| self.prepare(it));
+            let has_passed_over = found
+                .as_ref()
+                .is_ok_and(|it| it.messages.is_empty() && it.cursor != read.cursor);
             let parking = match read.parking {
                 Some(parking) if self.may_park().await => parking,
                 _ => ParkingPolicy::OFF,
@@ -147,7 +162,13 @@ impl QueueHost {
             });
             match must_pause {
                 true => drop(timeout(pause, self.signals.reader.wake.notified()).await),
-                false => tokio::task::yield_now().await,
+                // Each shared subscription passes over the messages of all others. A user's readers take turns at that, so that
+                // other tasks do not queue behind all of them.
+                false if has_passed_over => {
+                    let _first = self.services.idle_readers.enter(&tenant).await;
+                    yield_now().await;
+                }
+                false => yield_now().await,
             }
         }
     }
@@ -248,6 +269,7 @@ impl QueueHost {
         state.reader.is_idle = false;
         state.reader.left_out = crowding.as_ref().map_or(0, |it| it.crowded.len());
         Some(PlannedRead {
+            tenant: state.tenant().clone(),
             topic,
             cursor: state.queue.cursor().clone(),
             partitions: starved.or_else(|| crowding.map(|it| it.others())),
@@ -259,7 +281,10 @@ impl QueueHost {
 
     fn prepare(&self, mut polled: PollResponse) -> Found {
         if let Some(filter) = key_filter(self.name.as_str()) {
-            let matches = |key: &[u8]| name_of(key).is_some_and(|it| filter.matches(it));
+            // The filter comes first, because it rejects most keys by their first bytes.
+            let matches = |key: &[u8]| {
+                str::from_utf8(key).is_ok_and(|it| filter.matches(it) && check_name(it).is_ok())
+            };
             polled
                 .records
                 .retain(|it| it.record.key.as_deref().is_some_and(matches));

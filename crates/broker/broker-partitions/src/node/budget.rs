@@ -14,6 +14,9 @@ use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::lines::TenantLines;
+use super::tenants::current_tenant;
+
 const DISK_READS_PER_BROWSE: usize = 8;
 
 #[derive(Debug)]
@@ -27,6 +30,7 @@ pub struct NodeBudget {
     pub(super) disk_reads: Arc<Semaphore>,
     /// As many permits again. Readers queue here, so that other work on the disk waits only for a running read.
     scans: Arc<Semaphore>,
+    scan_lines: TenantLines,
     /// One permit for each page that is being built, because a page holds the batches of several reads at once.
     pub browses: Semaphore,
     lists: Arc<Semaphore>,
@@ -75,6 +79,7 @@ impl NodeBudget {
             local_bytes: plan.appends,
             disk_reads: Arc::new(Semaphore::new(plan.disk_reads)),
             scans: Arc::new(Semaphore::new(plan.disk_reads)),
+            scan_lines: TenantLines::default(),
             browses: Semaphore::new(plan.disk_reads.div_ceil(DISK_READS_PER_BROWSE)),
             lists: Arc::new(Semaphore::new(plan.groups / 2)),
             list_bytes: plan.groups / 2,
@@ -111,6 +116,7 @@ impl NodeBudget {
 
     /// Waits for a reader's turn at the disk. Hold the permit until its read has ended.
     pub async fn begin_scan(&self) -> Option<OwnedSemaphorePermit> {
+        let _first_of_tenant = self.scan_lines.enter(&current_tenant()).await;
         take(&self.scans, 1, 1).await
     }
 
@@ -242,8 +248,10 @@ async fn take(memory: &Arc<Semaphore>, bytes: usize, max: usize) -> Option<Owned
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
+    use quota::{Quotas, Tenant};
 
     use super::*;
+    use crate::node::tenants::on_behalf_of;
 
     #[tokio::test(start_paused = true)]
     async fn one_peer_cannot_exhaust_the_budget() {
@@ -281,6 +289,23 @@ mod tests {
         assert!(taken.as_mut().now_or_never().is_none());
         drop(sending);
         assert!(taken.now_or_never().is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn tenants_take_turns_at_the_disk() {
+        let budget = NodeBudget::new(&MemoryPlan {
+            disk_reads: 1,
+            ..MemoryPlan::default()
+        });
+        let [greedy, modest] = ["greedy", "modest"].map(|it| Tenant::new(it, &Quotas::default()));
+        let scan = |tenant: &Tenant| Box::pin(on_behalf_of(tenant.clone(), budget.begin_scan()));
+        let running = scan(&greedy).await;
+        let mut waiting = [&greedy, &greedy, &modest].map(scan);
+        assert!(waiting.iter_mut().all(|it| it.now_or_never().is_none()));
+        let [first, _second, other] = waiting;
+        drop(running);
+        drop(first.await);
+        assert!(other.now_or_never().is_some());
     }
 
     #[tokio::test(start_paused = true)]

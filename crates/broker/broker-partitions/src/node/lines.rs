@@ -1,0 +1,32 @@
+//! Lets tenants take turns. Only the first task of each tenant waits for a shared resource, so a tenant with a thousand
+//! tasks delays the others no more than one with a single task.
+
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use quota::Tenant;
+use sorted::SortedMap;
+use tokio::sync::OwnedMutexGuard;
+
+type Line = tokio::sync::Mutex<()>;
+
+/// A FIFO line for each tenant that has a waiting task.
+#[derive(Debug, Default)]
+pub struct TenantLines(Mutex<SortedMap<Box<str>, Weak<Line>>>);
+
+impl TenantLines {
+    /// Waits until the task is its tenant's first, which it stays until the result is dropped. The default tenant has no line.
+    pub async fn enter(&self, tenant: &Tenant) -> Option<OwnedMutexGuard<()>> {
+        Some(self.line_of(tenant.name()?).lock_owned().await)
+    }
+
+    fn line_of(&self, name: &str) -> Arc<Line> {
+        let mut lines = self.0.lock();
+        lines.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let line = Arc::default();
+            lines.retain(|_, it| it.strong_count() > 0);
+            lines.insert(name.into(), Arc::downgrade(&line));
+            line
+        })
+    }
+}
