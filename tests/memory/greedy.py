@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 import packets
-from connection import Connection, Refused, check_code, http_request, join, kafka_request, sized
+from connection import Connection, Refused, check_code, http_request, join, kafka_request, sized, varint
 from device import Closed, Device
 from devices import PERSISTENT, QUOTA_EXCEEDED, check_reasons
 from flood import POLICY_VIOLATION
@@ -24,7 +24,8 @@ from waiting import Failure
 T = TypeVar("T")
 
 BACKLOG = "greedy.backlog"
-IMAGE = "greedy/image"
+# Subscribers share the copy of a message, so it takes many to fill the budget for deliveries.
+IMAGES = [f"greedy/image/{it}" for it in range(48)]
 LARGE_BYTES = 1_000_000
 # With one large message each, they exceed the budgets for requests and responses several times.
 SLOW_CLIENTS = 240
@@ -54,8 +55,6 @@ class Greedy:
             connection.post("/admin/topics", name=BACKLOG, partitions=1)
             for _ in range(8):
                 connection.http(http_request("POST", f"/topics/{BACKLOG}/records", b"x" * LARGE_BYTES, user.login))
-        with user.mqtt() as device:
-            device.publish(IMAGE, bytes(LARGE_BYTES), retain=True)
 
     def http_queues(self) -> int:
         def create(connection: Connection, _: int) -> None:
@@ -94,6 +93,10 @@ class Greedy:
             connection.open_stream(self.user.request("GET", f"/topics/{BACKLOG}/ws?from=none", *WEBSOCKET))
             requests[connection.socket] = frame[:-100]
         return _stall(requests)
+
+    def http_before_login(self) -> int:
+        request = http_request("POST", "/publish", b" " * LARGE_BYTES)[:-100]
+        return self._stall_without_login(request)
 
     def http_readers(self) -> int:
         self._in_the_way.close()
@@ -145,18 +148,14 @@ class Greedy:
         return SLOW_CLIENTS
 
     def grpc_half_sent(self) -> int:
-        body = b"\0" + sized(message((1, BACKLOG), (2, bytes(LARGE_BYTES))))
+        return _send_half_calls(lambda: self.user.grpc(self.held))
 
-        def send(_: int) -> None:
-            channel = self.user.grpc(self.held)
-            channel.connection.socket.settimeout(STALL_S)
-            with suppress(TimeoutError, ConnectionError):
-                channel.start("Publish", body[:-100], complete=False)
-
-        with ThreadPoolExecutor(SLOW_CLIENTS) as pool:
-            return len(list(pool.map(send, range(SLOW_CLIENTS))))
+    def grpc_before_login(self) -> int:
+        return _send_half_calls(lambda: Channel(self._without_login(), None))
 
     def grpc_readers(self) -> int:
+        self._in_the_way.close()
+
         def subscribe(_: int) -> None:
             channel = self.user.grpc(self.held)
             for _ in range(100):
@@ -201,7 +200,12 @@ class Greedy:
         request = kafka_request(0, 3, bytes(LARGE_BYTES))[:-100]
         return _stall({self._kafka(self.held).socket: request for _ in range(SLOW_CLIENTS)})
 
+    def kafka_before_login(self) -> int:
+        return self._stall_without_login(kafka_request(36, 0, bytes(LARGE_BYTES))[:-100])
+
     def kafka_connections(self) -> int:
+        self._in_the_way.close()
+
         def connect(_: int) -> None:
             connection = self.held.enter_context(self.user.kafka())
             connection.kafka(kafka_request(18, 0, b"", "x" * 32_000))
@@ -216,10 +220,16 @@ class Greedy:
 
     def mqtt_queues(self) -> int:
         def subscribe(_: int) -> None:
-            device = self._mqtt(self._in_the_way)
+            device = self._mqtt(self.held)
             check_reasons(*device.try_subscribe({f"$share/{self.user.new_name()}/greedy/shared": 1 for _ in range(20)}))
 
         return self._exhaust_with(subscribe, QUOTA_EXCEEDED)
+
+    def mqtt_images(self) -> int:
+        with self.user.mqtt() as device:
+            for name in IMAGES:
+                device.publish(name, bytes(LARGE_BYTES), retain=True)
+        return len(IMAGES)
 
     def mqtt_unmatched(self) -> int:
         """Publishes messages that the queue of each shared subscription must pass over."""
@@ -232,11 +242,15 @@ class Greedy:
         clients = [self._mqtt(self.held).stream.socket for _ in range(SLOW_CLIENTS)]
         for client in clients:
             client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SMALL_BUFFER_BYTES)
-        return _stall(dict.fromkeys(clients, packets.subscribe(V5, {IMAGE: 1})))
+        return _stall({it: packets.subscribe(V5, {name: 1}) for it, name in zip(clients, itertools.cycle(IMAGES))})
 
     def mqtt_half_sent(self) -> int:
         packet = packets.publish(V5, "greedy/half", bytes(LARGE_BYTES))[:-100]
         return _stall({self._mqtt(self.held).stream.socket: packet for _ in range(SLOW_CLIENTS)})
+
+    def mqtt_before_login(self) -> int:
+        size = 380_000
+        return self._stall_without_login(b"\x10" + varint(size) + b"\0\4MQTT\5".ljust(size - 100, b"\0"))
 
     def mqtt_long_ids(self) -> int:
         """Clients with the longest ids send bursts of tiny messages."""
@@ -250,7 +264,6 @@ class Greedy:
 
     def mqtt_sessions(self) -> int:
         """Sessions and retained names share a budget, and each takes about half."""
-        self._in_the_way.close()
 
         def store(size: int) -> None:
             with self.user.mqtt(self.user.new_name(size), **PERSISTENT) as device:
@@ -275,6 +288,7 @@ class Greedy:
         return self._exhaust_with(subscribe, QUOTA_EXCEEDED, [126, 0])
 
     def mqtt_connections(self) -> int:
+        self._in_the_way.close()
         return self._exhaust_with(lambda _: self._mqtt(self.held), "MQTT reason 0x(88|97)$")
 
     def _http(self, stack: ExitStack, receive_buffer_bytes: int = 0) -> Connection:
@@ -285,6 +299,12 @@ class Greedy:
 
     def _mqtt(self, stack: ExitStack) -> Device:
         return stack.enter_context(self.user.mqtt())
+
+    def _without_login(self) -> Connection:
+        return self._in_the_way.enter_context(Connection(self.user.node.address))
+
+    def _stall_without_login(self, request: bytes) -> int:
+        return _stall({self._without_login().socket: request for _ in range(SLOW_CLIENTS)})
 
     def _exhaust_with(self, take: Callable[[int], object], refusal: str, sizes: Iterable[int] = (0,)) -> int:
         """Like `_exhaust`, for a function that opens its own connections."""
@@ -322,6 +342,19 @@ def _topics(count: int) -> list[str]:
     return [f"greedy.missing-{it}-".ljust(249, "x") for it in range(count)]
 
 
+def _send_half_calls(connect: Callable[[], Channel]) -> int:
+    body = b"\0" + sized(message((1, BACKLOG), (2, bytes(LARGE_BYTES))))
+
+    def send(_: int) -> None:
+        channel = connect()
+        channel.connection.socket.settimeout(STALL_S)
+        with suppress(TimeoutError, ConnectionError):
+            channel.start("Publish", body[:-100], complete=False)
+
+    with ThreadPoolExecutor(SLOW_CLIENTS) as pool:
+        return len(list(pool.map(send, range(SLOW_CLIENTS))))
+
+
 def _stall(requests: dict[socket.socket, bytes]) -> int:
     """Sends as much as the node reads in a few seconds, and reads nothing."""
     unsent = {client: memoryview(request) for client, request in requests.items()}
@@ -350,6 +383,7 @@ STEPS = {
         Step(Greedy.http_transactions, "transaction_memory"),
         Step(Greedy.http_slow_reads),
         Step(Greedy.http_half_sent),
+        Step(Greedy.http_before_login),
         Step(Greedy.http_readers, "readers"),
         Step(Greedy.http_connections, "connections"),
     ],
@@ -359,6 +393,7 @@ STEPS = {
         Step(Greedy.grpc_transactions, "transaction_memory"),
         Step(Greedy.grpc_slow_reads),
         Step(Greedy.grpc_half_sent),
+        Step(Greedy.grpc_before_login),
         Step(Greedy.grpc_readers, "readers"),
         Step(Greedy.grpc_connections, "connections"),
     ],
@@ -368,15 +403,18 @@ STEPS = {
         Step(Greedy.kafka_transactions, "transaction_memory"),
         Step(Greedy.kafka_slow_reads),
         Step(Greedy.kafka_half_sent),
+        Step(Greedy.kafka_before_login),
         Step(Greedy.kafka_connections, "connections"),
     ],
     "mqtt": [
         Step(Greedy.mqtt_long_ids),
+        Step(Greedy.mqtt_images),
         Step(Greedy.mqtt_queues, "queues"),
         Step(Greedy.mqtt_unmatched),
         Step(Greedy.mqtt_sessions, "session_memory"),
         Step(Greedy.mqtt_slow_reads),
         Step(Greedy.mqtt_half_sent),
+        Step(Greedy.mqtt_before_login),
         Step(Greedy.mqtt_subscriptions, "subscription_memory"),
         Step(Greedy.mqtt_connections, "mqtt_connections"),
     ],

@@ -25,7 +25,7 @@ Field = tuple[int, int | str | bytes]
 class Channel:
     """Has one call in progress at a time. Earlier streams stay open, and their messages are skipped."""
 
-    def __init__(self, connection: Connection, token: str) -> None:
+    def __init__(self, connection: Connection, token: str | None) -> None:
         self.connection, self.token = connection, token
         self.stream = -1
         self._initial_window = self._connection_window = self._stream_window = DEFAULT_WINDOW_BYTES
@@ -45,7 +45,8 @@ class Channel:
         self.stream += 2
         self._stream_window, self._received, self._end = self._initial_window, b"", None
         headers = [":method", "POST", ":scheme", "http", ":authority", "localhost", ":path", f"/hark.v1.Hark/{method}"]
-        headers += ["content-type", "application/grpc", "te", "trailers", "authorization", f"Bearer {self.token}"]
+        headers += ["content-type", "application/grpc", "te", "trailers"]
+        headers += ["authorization", f"Bearer {self.token}"] if self.token else []
         texts = [bytes([len(it)]) + it.encode() for it in headers]
         self._send(HEADERS, END_HEADERS, self.stream, b"".join(b"\0" + a + b for a, b in zip(texts[::2], texts[1::2])))
         while body and self._end is None:
