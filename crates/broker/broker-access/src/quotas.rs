@@ -25,7 +25,7 @@ impl Permit<'_> {
             return true;
         };
         let right = Right::To(Operation::Write, Resource::Topic(topic));
-        Self::Client(RequiredAccess { right, ..claim })
+        Permit::Client(RequiredAccess { right, ..claim })
             .check()
             .is_ok()
     }

@@ -297,7 +297,8 @@ mod tests {
             disk_reads: 1,
             ..MemoryPlan::default()
         });
-        let [greedy, modest] = ["greedy", "modest"].map(|it| Tenant::new(it, &Quotas::default()));
+        let [greedy, modest] = ["greedy", "modest"]
+            .map(|it| Tenant::new(it, &Quotas::default(), quota::TenantMemory::default()));
         let scan = |tenant: &Tenant| Box::pin(on_behalf_of(tenant.clone(), budget.begin_scan()));
         let running = scan(&greedy).await;
         let mut waiting = [&greedy, &greedy, &modest].map(scan);
