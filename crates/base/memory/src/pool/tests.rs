@@ -112,7 +112,7 @@ async fn the_largest_user_is_evicted_first_and_evicts_no_smaller_one() {
     sleep(TENURE).await;
     let large = [keep(&greedy, 28), keep(&greedy, 28)];
     assert!(greedy.take_now(8 * MIB).is_none());
-    sleep(TENURE / TENURE_DIVISOR).await;
+    sleep(TENURE / 10).await;
     assert!(new.take_now(8 * MIB).is_some());
     let is_kept = |it: &crate::Evictable<()>| it.with(|()| ()).is_some();
     assert_eq!(older.each_ref().map(is_kept), [true, true]);
