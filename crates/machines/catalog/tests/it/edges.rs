@@ -92,7 +92,6 @@ fn close(topic: u8, index: u32, end: u64) -> Command {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table of commands")]
 fn an_edge_node_creates_topics_and_administers_nothing() {
     let catalog = sites();
     let plain = |id, name| placed(id, name, Mode::Leader, TopicSettings::default());
