@@ -72,6 +72,8 @@ pub(crate) struct Group {
     pub(crate) staged: StagedOffsets,
     pub(crate) timings: Timings,
     stored: Slot<Arc<Membership>>,
+    /// The memory that the members had when they were last stored. It stays in use until the next rebalance ends.
+    stored_memory: usize,
     /// The latest membership write, while it is in flight. No member may learn the new generation before it completes.
     unwritten: Option<WriteId>,
     /// The time to call [`Group::on_timer`]. May be early, but never late.
@@ -117,6 +119,7 @@ impl Group {
             staged: StagedOffsets::default(),
             timings: Timings::default(),
             stored: Slot::new(None),
+            stored_memory: 0,
             unwritten: None,
             wake: None,
             armed: None,
@@ -137,10 +140,12 @@ impl Group {
 
     /// Returns the approximate memory of the group. The stored membership shares most of its bytes with the members.
     pub(crate) fn bytes(&self) -> usize {
-        let members =
-            self.members.memory() + self.expired.memory() + self.reserved.len() * MEMBER_BYTES;
+        let members = self.members.memory().max(self.stored_memory)
+            + self.expired.memory()
+            + self.reserved.len() * MEMBER_BYTES;
         GROUP_BYTES
             + self.name.as_str().len()
+            + self.protocol_type.len()
             + self.commits.bytes()
             + self.staged.bytes()
             + members

@@ -199,11 +199,14 @@ impl MemberSubscription {
         self.protocol_type().len() + topics + protocols
     }
 
-    /// Returns the memory of the topics beyond [`Self::size`]. The member, its stored form and the host each keep a set of them.
-    pub(crate) fn topic_memory(&self) -> usize {
+    /// Returns the memory of topics and protocols beyond [`Self::size`]. The member, its stored form and the host each keep the
+    /// topics. The fixed cost of a member includes one protocol.
+    pub(crate) fn entry_memory(&self) -> usize {
         const TOPIC_BYTES: usize = 160;
+        const PROTOCOL_BYTES: usize = 256;
         let names = self.topics().iter().map(|it| it.as_str().len());
-        names.map(|bytes| TOPIC_BYTES + 2 * bytes).sum()
+        let topics: usize = names.map(|bytes| TOPIC_BYTES + 2 * bytes).sum();
+        topics + self.protocols().len().saturating_sub(1) * PROTOCOL_BYTES
     }
 
     pub(crate) fn is_within_limits(&self) -> bool {

@@ -212,6 +212,6 @@ impl Member {
         let held = self
             .state()
             .map_or(0, |it| HELD_BYTES * it.held.len().max(it.target.len()));
-        MEMBER_BYTES + self.size() + self.subscription.topic_memory() + assigned + held
+        MEMBER_BYTES + self.size() + self.subscription.entry_memory() + assigned + held
     }
 }

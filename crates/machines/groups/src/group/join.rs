@@ -172,8 +172,8 @@ impl Group {
         if bytes > GROUP_BYTES_MAX {
             return Err(Error::GroupFull);
         }
-        let before = freed + replaced.map_or(0, |it| it.subscription.topic_memory());
-        let growth = (size + subscription.topic_memory()).saturating_sub(before);
+        let before = freed + replaced.map_or(0, |it| it.subscription.entry_memory());
+        let growth = (size + subscription.entry_memory()).saturating_sub(before);
         cx.room.take(growth + except.map_or(MEMBER_BYTES, |_| 0))
     }
 

@@ -30,6 +30,7 @@ impl Group {
         if let Some(membership) = stored.membership {
             group.restore_membership(cx, &membership);
         }
+        group.stored_memory = group.members.memory();
         group.restore_reconciling(cx, stored.reconciling);
         if group.members.is_mixed() {
             group.note_revoked(cx.topics);
@@ -108,6 +109,7 @@ impl Group {
             value: Some(Arc::new(membership)),
         });
         self.stored.propose();
+        self.stored_memory = self.members.memory();
         let ticket = self.persist(cx, records, replies);
         self.unwritten = Some(ticket);
         ticket

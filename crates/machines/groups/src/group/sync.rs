@@ -59,8 +59,8 @@ impl Group {
             return Err(Error::TooLarge);
         }
         // The members' earlier assignments, which these replace, are at most this large.
-        let topics = self.members.iter().map(|it| it.subscription.topic_memory());
-        let replaced = self.members.memory() - self.members.bytes() - topics.sum::<usize>();
+        let entries = self.members.iter().map(|it| it.subscription.entry_memory());
+        let replaced = self.members.memory() - self.members.bytes() - entries.sum::<usize>();
         cx.room.take(bytes.saturating_sub(replaced))?;
         for id in self.members.ids_where(|_| true) {
             self.members

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use groups::{
     CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, Error, GroupReply, Input,
-    JoinRequest, MemberSubscription, Options, Output, Request,
+    JoinRequest, LeaveRequest, LeavingMember, MemberSubscription, Options, Output, Request,
 };
 use model::limits::{
     COMMIT_METADATA_BYTES_MAX, GROUP_BYTES_MAX, GROUP_MEMBER_BYTES_MAX,
@@ -135,6 +135,47 @@ fn a_topic_with_a_short_name_counts_its_entries_too() {
         let answer = send(&mut coordinator, join("c", subscription.clone())).unwrap();
         assert_eq!(coordinator.bytes() > 150_000, expected.is_none());
         assert_eq!(answer.err(), expected);
+    }
+}
+
+#[test]
+fn further_protocols_count_their_entries_too() {
+    let mut coordinator = coordinator();
+    send(&mut coordinator, join("c", by_client(64, 0)));
+    assert!(coordinator.bytes() > 64 * 256);
+}
+
+#[test]
+fn a_group_counts_what_it_keeps_of_a_member_that_has_left() {
+    let subscription = |type_bytes, metadata_bytes| MemberSubscription::ByClient {
+        protocol_type: "t".repeat(type_bytes).into(),
+        protocols: vec![("p".into(), Bytes::from(vec![0; metadata_bytes]))],
+        topics: [].into(),
+    };
+    // An empty group keeps the protocol type. One that waits for a member keeps the whole stored membership.
+    for (type_bytes, metadata_bytes, is_rebalancing) in [(30_000, 0, false), (1, 30_000, true)] {
+        let mut coordinator = coordinator();
+        let large = join("large", subscription(type_bytes, metadata_bytes));
+        let Some(Ok(GroupReply::Joined(joined))) = send(&mut coordinator, large) else {
+            panic!("the first member joins at once");
+        };
+        if is_rebalancing {
+            let Request::Join(mut small) = join("small", subscription(1, 0)) else {
+                panic!("it is a join");
+            };
+            send(&mut coordinator, Request::Join(small.clone()));
+            small.member_id_required = true;
+            send(&mut coordinator, Request::Join(small));
+        }
+        let leave = LeaveRequest {
+            group: "g".parse().unwrap(),
+            members: vec![LeavingMember {
+                member: Some(joined.member),
+                instance: None,
+            }],
+        };
+        send(&mut coordinator, Request::Leave(leave));
+        assert!(coordinator.bytes() > 30_000, "{is_rebalancing}");
     }
 }
 
