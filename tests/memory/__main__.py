@@ -12,6 +12,7 @@ from pathlib import Path
 
 import devices
 import groups
+import hoarding
 import lists
 import outsiders
 import processes
@@ -21,7 +22,7 @@ from flood import Case, expect_between
 from node import MIB, QUICK_S, LightClient, Node, memory_limit
 from waiting import Failure, eventually
 
-CASES = lists.CASES | groups.CASES | topics.CASES | outsiders.CASES | devices.CASES | tenants.CASES
+CASES = lists.CASES | groups.CASES | topics.CASES | outsiders.CASES | devices.CASES | tenants.CASES | hoarding.CASES
 
 
 def main() -> int:

@@ -20,15 +20,21 @@ PAUSE_S = 0.5
 TASK_S_MAX = 30
 
 
-def tenants(door: str, node: Node) -> Check:
+def add_users(node: Node) -> tuple[User, User]:
+    """Returns the greedy and the modest user."""
     with node.connect() as admin:
         admin.headers = [f"authorization: Bearer {(node.log.parent / 'data/admin.token').read_text().strip()}"]
         # For the light client, and the metrics.
         admin.post("/admin/acls", principal="anonymous", effect="allow", operation="all", resource="topic", name="light")
         admin.post("/admin/acls", principal="anonymous", effect="allow", operation="describe", resource="cluster")
         admin.post("/admin/users", name="root", password="a long password", admin=True)
-        first, other = Greedy(User(node, admin, "greedy")), User(node, admin, "modest")
         admin.post("/admin/topics", name=modest.TOPIC, partitions=1)
+        return User(node, admin, "greedy"), User(node, admin, "modest")
+
+
+def tenants(door: str, node: Node) -> Check:
+    user, other = add_users(node)
+    first = Greedy(user)
     _expect_work(other)
 
     with first.held:

@@ -107,13 +107,31 @@ def missing_topics(node: Node) -> Check:
 
 
 def partitions(node: Node) -> Check:
-    each = 5000
+    """Each partition gets a record, which makes it cost most."""
+    each, count = 1000, 27
 
     def create(connection: Connection, number: int) -> None:
         connection.post("/admin/topics", name=f"t{number}", partitions=each)
 
-    accepted = flood(node, FACTOR * 200_000 // each, create, refusal="too_many_partitions", connections=1)
-    return lambda: expect(node.metric("hark_partitions_led"), len(accepted) * each + 1, "partitions")
+    accepted = flood(node, FACTOR * count, create, refusal="too_many_partitions.*topic_memory", connections=4)
+    expect_between(len(accepted), count, count + 1, "topics")
+    with node.connect() as connection:
+        producer = new_producer(connection)
+        for number in accepted:
+            produce(connection, f"t{number}", each, producer)
+    return lambda: expect(_records(node), len(accepted) * each, "records")
+
+
+def small_topics(node: Node) -> Check:
+    """Each publish creates a topic."""
+    count = 14_000
+
+    def step(connection: Connection, number: int) -> None:
+        connection.post("/publish", topic=long_name("t", number), message="x")
+
+    accepted = flood(node, FACTOR * count, step, refusal="too_many_partitions.*topic_memory")
+    expect_between(len(accepted), count, count + 500, "topics")
+    return lambda: expect(node.metric("hark_partitions_led"), len(accepted) + 1, "partitions")
 
 
 def _records(node: Node) -> int:
@@ -128,4 +146,5 @@ CASES: dict[str, Case] = {
     "publishers": publishers,
     "missing-topics": missing_topics,
     "partitions": partitions,
+    "topics": small_topics,
 }
