@@ -30,6 +30,8 @@ class Node:
         self.companions: list[subprocess.Popen[str]] = []
         self.log = directory / "log"
         self.peak_bytes = 0
+        # The headers with which `connect` logs in.
+        self.login: list[str] = []
         self._command = [
             *("sh", "-ec", f'ulimit -c 0; {limit}; exec "$0" "$@"', str(program), "serve", "--data", str(directory / "data")),
             *("--http", self.address, "--peer-address", self.peer_address, *options),
@@ -56,7 +58,9 @@ class Node:
                 self.peak_bytes = max(self.peak_bytes, int(peak[1]) * 1024)
 
     def connect(self) -> Connection:
-        return Connection(self.address)
+        connection = Connection(self.address)
+        connection.headers = list(self.login)
+        return connection
 
     def get(self, path: str) -> Any:
         with self.connect() as connection:
