@@ -176,7 +176,7 @@ impl Backups {
             match catalog.apply(&command) {
                 Ok(_) => commands.push(command),
                 Err(why) => {
-                    tracing::warn!(%why, "did not restore the confinement of node {node}; confine that edge node under its new id")
+                    tracing::warn!(%why, "did not restore the confinement of node {node}; confine that edge node under its new id");
                 }
             }
         }

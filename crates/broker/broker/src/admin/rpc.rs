@@ -132,7 +132,7 @@ impl RpcHandler for Admin {
 
     fn denial(request: &Request, why: PermissionError) -> Option<Response> {
         let is_deletion = matches!(request, Request::DeleteRecords { .. });
-        is_deletion.then(|| Response::FetchFailed(FetchError::Denied(why)))
+        is_deletion.then_some(Response::FetchFailed(FetchError::Denied(why)))
     }
 
     fn handle<'a>(self: &'a Arc<Self>, _: RpcCall<'a>, request: Request) -> Reply<'a, Request> {

@@ -93,6 +93,12 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
         }
         table.row(row);
     }
+    add_awaited(&mut table, &header, cluster);
+    table
+}
+
+/// Adds a row for each node that is confined, but has not joined.
+fn add_awaited(table: &mut Table, header: &[&str], cluster: &ClusterAnswer) {
     for awaited in cluster
         .confinements
         .iter()
@@ -105,7 +111,6 @@ fn table_at(cluster: &ClusterAnswer, now: i64) -> Table {
         });
         table.row(cells.chain(patterns(awaited)));
     }
-    table
 }
 
 fn patterns(confinement: &ConfinementAnswer) -> [String; 2] {
