@@ -202,7 +202,7 @@ pub fn check_records(batch: &Batch) -> Result<FailedCopies, PublishError> {
 /// Checks each record of a batch. Costs as much as decompressing it.
 pub fn try_records(
     batch: &Batch,
-    check: &dyn Fn(&model::Record) -> Result<(), PublishError>,
+    check: &dyn Fn(&Record) -> Result<(), PublishError>,
 ) -> Result<(), PublishError> {
     let undecodable = |why: String| PublishError::Undecodable { why };
     for record in compress::records(batch).map_err(|error| undecodable(error.to_string()))? {
