@@ -20,7 +20,7 @@ impl Server {
     async fn connect_with_version_5(&self) -> DuplexStream {
         let mut stream = self.open().stream;
         let (_, connack) = exchange(&mut stream, 0x10, b"\0\x04MQTT\x05\x02\0\0\0\0\0").await;
-        assert_eq!(connack[1], 0);
+        assert_eq!(connack.get(1), Some(&0));
         stream
     }
 
@@ -162,9 +162,12 @@ async fn publish_with(stream: &mut DuplexStream, name: &str, properties: &[u8]) 
 async fn exchange(stream: &mut DuplexStream, kind: u8, body: &[u8]) -> (u8, Vec<u8>) {
     stream.write_u8(kind).await.unwrap();
     stream.write_all(&with_length(body)).await.unwrap();
-    let mut answer = vec![0; 512];
-    let length = stream.read(&mut answer).await.unwrap();
-    (answer[0], answer[2..length].to_vec())
+    let kind = stream.read_u8().await.unwrap();
+    let length = stream.read_u8().await.unwrap();
+    // Only a refusal has a longer body, which no test reads.
+    let mut answer = vec![0; usize::from(length & 127)];
+    stream.read_exact(&mut answer).await.unwrap();
+    (kind, answer)
 }
 
 fn with_length(bytes: &[u8]) -> Vec<u8> {
