@@ -2,6 +2,7 @@
 
 import signal
 import time
+from functools import partial
 from typing import Any
 
 import packets
@@ -209,16 +210,36 @@ def a_confined_edge_node_serves_its_claim_and_forgets_a_user_deleted_while_it_wa
     device.publish(scene.name(), "kept", retain=True)
     expect(device.subscribe(scene.name()).receive().text, "kept", "the retained message")
     device.disconnect()
-    status = scene.name("status")
-    for user, login in logins.items():
-        scene.connect(will=Will(status, user), **login)
 
     edge.kill()
     hub.hark("user", "delete", "ann")
     edge.restart()
     eventually(lambda: scene.persistent("till", **logins["bob"]))
-    until("the hub has a will", lambda: bool(stored(hub, "shop", status)))
-    expect({it for _, it in stored(edge, "shop", status)}, {"bob"}, "the wills")
+
+
+@scenario(GROUP)
+def a_restarted_edge_node_drops_the_will_of_a_deleted_user(scene: Scene) -> None:
+    hub = scene.own_node(role="hub")
+    hub.create_topic("mqtt", mode="gossip")
+    edge = scene.own_node("--edge", "--peers", hub.node.peer_address, role="edge")
+    for node in hub.node, edge.node:
+        node.token = (node.data / "admin.token").read_text().strip()
+    status = scene.name("status")
+    for user in "ann", "bob":
+        hub.hark("user", "add", user, "--admin", "--no-password")
+        token = hub.hark("token", "add", "device", "--for", user).strip()
+        eventually(partial(scene.connect, will=Will(status, user), user=user, password=token))
+
+    edge.kill()
+    hub.hark("user", "delete", "ann")
+    # The edge node starts with its old list of users.
+    hub.node.signal(signal.SIGSTOP)
+    edge.node.start()
+    eventually(lambda: edge.node.get_bytes("/healthz"))
+    hub.node.signal(signal.SIGCONT)
+    edge.node.token = (edge.node.data / "admin.token").read_text().strip()
+    until("the hub has a will", lambda: bool(stored(hub, "mqtt", status)))
+    expect({it for _, it in stored(edge, "mqtt", status)}, {"bob"}, "the wills")
 
 
 def roles(cluster: Cluster) -> tuple[Node, list[Node]]:

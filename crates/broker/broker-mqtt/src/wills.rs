@@ -22,6 +22,8 @@ use crate::store::Publisher;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The time for which a restarted node waits for its cluster, to learn which clients moved and which rights changed while it was down.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same once it reaches its cluster. The catalog may arrive over a slow link.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Mqtt {
     /// Returns once the will is stored, cancelled, or refused for good. Each attempt takes one of `attempts`.
@@ -31,21 +33,14 @@ impl Mqtt {
         due: &DueWill,
         attempts: &Semaphore,
     ) {
-        let rejoined_by = Instant::now() + REJOIN_TIMEOUT;
-        let is_local = coordinator.index() == LOCAL_PARTITION;
-        let is_inherited = due.connection.owner != self.owner();
-        // A catalog that lists this boot has every change from before it.
-        let is_outdated = || is_inherited && self.node.registration.check_boot().is_err();
-        while (is_outdated() || is_inherited && is_local && !self.node.cluster.has_majority())
-            && Instant::now() < rejoined_by
+        let (began, is_local) = (Instant::now(), coordinator.index() == LOCAL_PARTITION);
+        while due.connection.owner != self.owner()
+            && began.elapsed() < self.rejoin_timeout(is_local)
         {
             sleep(RETRY_INTERVAL).await;
         }
         loop {
             let attempt = attempts.acquire().await;
-            if is_outdated() {
-                Box::pin(self.access.refresh_catalog()).await;
-            }
             let header = coordinator.header_of(&due.client);
             let Some(header) =
                 header.filter(|it| it.connection == due.connection && it.will.is_some())
@@ -61,6 +56,16 @@ impl Mqtt {
             tracing::debug!(client = %due.client, %why, "could not publish an MQTT will; retrying");
             drop(attempt);
             sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    fn rejoin_timeout(&self, is_local: bool) -> Duration {
+        // A catalog that lists this boot has every change from before it.
+        let is_current = self.node.registration.check_boot().is_ok();
+        match self.node.cluster.has_majority() {
+            true if !is_current => CATCH_UP_TIMEOUT,
+            false if !is_current || is_local => REJOIN_TIMEOUT,
+            _ => Duration::ZERO,
         }
     }
 
