@@ -258,6 +258,7 @@ fn cluster(schemas: &mut Components) {
     let broker = schemas.add::<BrokerEntry>(&json!({"id": 3, "peer": "10.0.0.3:7946", "http": "http://10.0.0.3:7070"}));
     schemas.add::<BrokerMap>(&json!({"version": 1, "brokers": [broker]}));
     schemas.add::<HealthAnswer>(&json!({"status": "ok"}));
+    schemas.add::<ConfinementAnswer>(&json!({"node": 7, "topics": ["prices", "shop7.*"], "users": ["till7-*"]}));
     schemas.add::<ConfineNodeRequest>(&json!({"topics": ["prices", "shop7.*"], "users": ["till7-*"]}));
     schemas.add::<EdgeAnswer>(&json!({"last_seen": TIME, "unsent_messages": 12}));
     let disk = schemas.add::<DiskAnswer>(&json!({"used_bytes": 21_474_836_480_u64, "free_bytes": 85_899_345_920_u64}));
