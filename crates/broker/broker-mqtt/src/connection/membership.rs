@@ -265,8 +265,17 @@ impl Member {
                 (take.max_records, take.wait) = (1, Duration::ZERO);
             }
             match on_behalf_of(tenant, service.queues.take(take)).await {
-                Ok(taken) if !taken.records.is_empty() => return (taken.records, meter),
-                Ok(_) => {}
+                Ok(taken) if taken.records.is_empty() => {}
+                Ok(taken) if meter.is_overdraft() || !meter.is_full() => {
+                    return (taken.records, meter);
+                }
+                // The memory has run out during the wait. One message may answer the takes of a thousand queues.
+                Ok(taken) => {
+                    let records = taken.records.into_iter();
+                    let leases = records.map(|it| (Arc::clone(&queue), it.lease.to_string()));
+                    let given_back = answer(&service, leases.collect(), &GIVE_BACK);
+                    given_back.await;
+                }
                 Err(error) => {
                     tracing::debug!(%queue, %error, "could not take messages for a shared subscription; retrying");
                 }

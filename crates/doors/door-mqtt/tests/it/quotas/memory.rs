@@ -65,3 +65,26 @@ async fn subscribers_that_do_not_read_delay_no_other_user() {
         assert!(began.elapsed() < PROMPT, "{filter}: {:?}", began.elapsed());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_copies_for_shared_subscriptions_stay_within_the_budget() {
+    let mut options = options();
+    options.memory.deliveries = 4 * LARGE_BYTES;
+    let server = Server::start(options).await;
+    let ann = server.user("ann", &[]).await;
+    let mut members = Vec::new();
+    for group in (0..12).map(|it| it.to_string()) {
+        let device = members.push_mut(ann.connect(&group, true).await.unwrap());
+        assert!(device.subscribe(&format!("$share/{group}/large")).await);
+    }
+    let mut publisher = ann.connect("publisher", true).await.unwrap();
+    assert!(publisher.publish("large", vec![0; LARGE_BYTES]).await);
+    sleep(PROMPT).await;
+    let stats = server.node.broker.describe_cluster().unwrap().mqtt();
+    assert_eq!(stats.delivery_bytes / LARGE_BYTES, 5, "one is an overdraft");
+    let mut readers = tokio::task::JoinSet::new();
+    for mut device in members {
+        readers.spawn(async move { matches!(device.receive().await, Some(Packet::Publish(_))) });
+    }
+    assert_eq!(readers.join_all().await, [true; 12]);
+}
