@@ -22,13 +22,14 @@ TASK_S_MAX = 30
 
 def add_users(node: Node) -> tuple[User, User]:
     """Returns the greedy and the modest user."""
-    # The light client must not be `anonymous`, which floods too.
-    node.login = [f"authorization: Bearer {(node.log.parent / 'data/admin.token').read_text().strip()}"]
     with node.connect() as admin:
-        # For a request of the light client that is under way, and the metrics.
+        admin.headers = [f"authorization: Bearer {(node.log.parent / 'data/admin.token').read_text().strip()}"]
+        # For the light client until it has a token, and the metrics.
         admin.post("/admin/acls", principal="anonymous", effect="allow", operation="all", resource="topic", name="light")
         admin.post("/admin/acls", principal="anonymous", effect="allow", operation="describe", resource="cluster")
         admin.post("/admin/users", name="root", password="a long password", admin=True)
+        # The light client must not stay `anonymous`, which floods too.
+        node.login = [f"authorization: Bearer {admin.post('/admin/users/root/tokens', name='t', expires_in_ms=None)['token']}"]
         admin.post("/admin/topics", name=modest.TOPIC, partitions=1)
         return User(node, admin, "greedy"), User(node, admin, "modest")
 
