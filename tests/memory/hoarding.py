@@ -93,7 +93,7 @@ def _exhaust(request: Callable[[], None], refusal: str) -> None:
 CASES: dict[str, Case] = {
     "tenants-ids": partial(hoarding, partial(_publish, '"id":"#",'), [5000, 1], "ids"),
     "tenants-producers": partial(hoarding, _produce, [20], "Kafka error"),
-    "tenants-delayed": partial(hoarding, partial(_publish, '"delay_ms":86400000,'), [5000, 100, 1], "delayed"),
+    "tenants-delayed": partial(hoarding, partial(_publish, '"delay_ms":86400000,'), [5000, 100, 1], "scheduled messages"),
     "tenants-missing": partial(hoarding, _subscribe, [100, 1], "at most 1000 subscriptions"),
     "tenants-queues": queues,
 }
