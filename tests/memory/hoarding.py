@@ -39,7 +39,7 @@ def queues(node: Node) -> Check:
     with first.http() as connection:
         for _ in range(TOPICS):
             name = first.new_name()
-            connection.post("/admin/groups", name=name, kind="queue", topic=topic, max_open=count)
+            connection.post("/admin/groups", name=name, kind="queue", topic=topic, config={"max_open": count})
             take = partial(connection.post, "/take", topic=topic, group=name, max=1000, lease_ms=3_600_000, timeout_ms=500)
             while records := take()["records"]:
                 taken += len(records)
