@@ -37,6 +37,14 @@ scenario("the hypercube shows names, voters, and where a topic lives", async (pa
 	await api("DELETE /admin/topics/single");
 });
 
+scenario("the cluster page lists confined edge nodes", async (page) => {
+	await api("POST /admin/nodes/7/confine", { topics: ["prices", "shop7.*"], users: [] });
+	await page.goto("/ui/#/cluster");
+	await seesColumn(page, "Confinements", "Topics", ["prices, shop7.*"]);
+	await seesColumn(page, "Confinements", "Users", ["none"]);
+	await api("POST /admin/nodes/7/unconfine");
+});
+
 scenario("a receipt lights up the disks that hold the message", async (page) => {
 	await createEverywhere({ name: "receipts", partitions: 1 });
 	await page.goto("/ui/#/topics/receipts/publish");

@@ -12,6 +12,7 @@ type QueryOf<Path extends keyof Paths> = Paths[Path]["get"] extends { parameters
 declare namespace Api {
 	type Whoami = Schemas["Whoami"];
 	type Status = Schemas["StatusAnswer"];
+	type Confinement = Schemas["Confinement"];
 	type Node = Schemas["Node"];
 	type Stats = Get<"/admin/stats">;
 	type HistorySubject = QueryOf<"/admin/history">;

@@ -37,3 +37,11 @@ export const changeNode = (id, verb, losePartitions) => ({
 	query: { lose_partitions: losePartitions || undefined },
 	hark: { name: `node ${verb}`, args: [nodeArgument(id)], options: { "lose-partitions": losePartitions } },
 });
+
+/** @param {number} id @param {string[]} topics @param {string[]} users @returns {Call} */
+export const confineNode = (id, topics, users) => ({
+	method: "POST",
+	path: `admin/nodes/${id}/confine`,
+	body: { topics, users },
+	hark: { name: "node confine", args: [nodeArgument(id), ...topics], options: { users, "no-users": !users.length } },
+});

@@ -13,6 +13,7 @@ import { form } from "../../ui/form.js";
 import { table } from "../../ui/table.js";
 import { useState } from "../../vendor/hooks.js";
 import { h } from "../../vendor/preact.js";
+import { Confine } from "./confinements.js";
 
 const ACTIONS = {
 	drain: {
@@ -36,7 +37,7 @@ export const roleOf = ({ controller, edge, role }) =>
 
 /** @param {{node: Api.Node}} props */
 export function NodeCard({ node }) {
-	const { identity, stats } = useShared();
+	const { identity, stats, status } = useShared();
 	const label = useLabels();
 	const figures = stats?.nodes.find(({ id }) => id === node.id);
 	/** @type {(keyof ACTIONS)[]} */
@@ -45,9 +46,12 @@ export function NodeCard({ node }) {
 		...(node.liveness === "down" || node.liveness === "away" ? /** @type {const} */ (["replace"]) : []),
 		"remove",
 	];
+	const denied = denial(identity, "alter", "the cluster");
+	const confinement = status?.confinements?.find((it) => it.node === node.id);
+	const confine = () => openDialog(["Confine node ", plain(nameOf(node))], h(Confine, { id: node.id, confinement }));
 	const buttons = verbs.map((verb) => {
 		const onClick = () => openDialog([`${ACTIONS[verb].label} node `, plain(nameOf(node))], h(Change, { node, verb }));
-		return h(Button, { key: verb, denied: denial(identity, "alter", "the cluster"), onClick }, ACTIONS[verb].label);
+		return h(Button, { key: verb, denied, onClick }, ACTIONS[verb].label);
 	});
 	return card(
 		{ title: plain(labelOf(node)), aside: badge(...stateOf(node)) },
@@ -85,7 +89,7 @@ export function NodeCard({ node }) {
 					],
 				],
 			}),
-			box("buttons", buttons),
+			box("buttons", node.edge && h(Button, { denied, onClick: confine }, "Confine"), buttons),
 		),
 	);
 }

@@ -15,6 +15,7 @@ import { Loading, Page } from "../../ui/page.js";
 import { table } from "../../ui/table.js";
 import { TopicInput } from "../../ui/topic-input.js";
 import { h } from "../../vendor/preact.js";
+import { Confinements } from "./confinements.js";
 import { Connections } from "./connections.js";
 import { NodeCard, roleOf } from "./node.js";
 
@@ -60,6 +61,7 @@ export function ClusterPage() {
 				: box("card", empty("cube", "No such node", "Choose a node in the hypercube.")),
 		),
 		card({ title: "Nodes" }, nodeTable(status, stats)),
+		h(Confinements, { status }),
 		h(Connections, { nodes: status.nodes }),
 	);
 }
