@@ -1,6 +1,8 @@
 //! Receives the requests of a connection, within its timeouts and the memory budget, and starts them.
 
+use std::future::poll_fn;
 use std::io::{self, ErrorKind};
+use std::pin::pin;
 use std::sync::Arc;
 
 use listener::{Budget, LINGER, LimitError, Stream};
@@ -123,10 +125,13 @@ impl<'a> Receiver<'a> {
             if frame.len() == frame.capacity() {
                 frame.reserve_exact(missing.min(FIRST_ALLOCATION_BYTES_MAX.max(frame.len())));
             }
-            let mut rest = (&mut self.reader).take(missing as u64);
+            let read = poll_fn(|cx| {
+                let mut rest = (&mut self.reader).take(missing.min(read_bytes_max(budget)) as u64);
+                pin!(rest.read_buf(&mut frame)).poll(cx)
+            });
             let read = tokio::select! {
                 biased;
-                read = timeout(limits.body_timeout, rest.read_buf(&mut frame)) => read,
+                read = timeout(limits.body_timeout, read) => read,
                 () = upload.is_wanted() => return Err(LimitError::TooSlow.into()),
             };
             match read.map_err(|_| LimitError::BodyTimeout)?? {
@@ -146,6 +151,15 @@ impl<'a> Receiver<'a> {
             bytes: frame.into(),
             memory: upload.finish(),
         })
+    }
+}
+
+/// Returns the size of the next read. Its bytes are counted only afterwards, so it is small when that may need a wait.
+fn read_bytes_max(budget: &Budget) -> usize {
+    let memory = budget.memory();
+    match memory.requests.bytes() < memory.requests.bytes_max() / 4 {
+        true => usize::MAX,
+        false => memory.plan.unsent,
     }
 }
 
