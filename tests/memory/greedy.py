@@ -19,7 +19,7 @@ from flood import POLICY_VIOLATION
 from grpc_channel import Channel, message
 from packets import V5, Kind
 from users import WEBSOCKET, User, create_topic, fetch_request, init_request, share_heartbeat
-from waiting import Failure
+from waiting import Failure, until
 
 T = TypeVar("T")
 
@@ -100,6 +100,8 @@ class Greedy:
 
     def http_readers(self) -> int:
         self._in_the_way.close()
+        # The node notices the end of a connection only when it reads again.
+        until("the half-sent requests have ended", lambda: self.user.node.metric("hark_http_body_bytes") < LARGE_BYTES)
         poll = self.user.request("GET", f"/poll?topic={self.user.jobs}&timeout_ms=300000")
         for _ in range(SLOW_CLIENTS):
             self._http(self.held).socket.sendall(poll)
