@@ -21,14 +21,18 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Enough for each node to coordinate some.
 const GROUPS: usize = 6;
 
-/// Adds a native, a static classic and a reconciling member to groups of their own. Each has its user's name.
-async fn join(client: &Client, user: &str, number: usize) {
+async fn poll(client: &Client, user: &str, number: usize) {
     let poll = GroupPollRequest {
         group: format!("native-{number}"),
         session_timeout: SESSION,
         ..group_poll(&topic("t"), user)
     };
     client.group_poll(poll, None).await.unwrap();
+}
+
+/// Adds a native, a static classic and a reconciling member to groups of their own. Each has its user's name.
+async fn join(client: &Client, user: &str, number: usize) {
+    poll(client, user, number).await;
     let subscription = encode_subscription(&[topic("t")].into());
     let classic = client.classic_join(JoinRequest {
         group: format!("classic-{user}-{number}").parse().unwrap(),
@@ -122,7 +126,7 @@ async fn a_restarted_coordinator_knows_the_users_of_members_and_leases() {
     hold(&node, [("ann", &ann), ("bob", &bob)]).await;
     // A rebalance stores the members of a group.
     for number in 0..GROUPS {
-        join(&ann, "ann", number).await;
+        poll(&ann, "ann", number).await;
     }
     drop((ann, bob));
 
