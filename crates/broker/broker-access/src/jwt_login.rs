@@ -188,19 +188,3 @@ fn issuer_of<'a>(jwt: &Jwt<'_>, catalog: &'a Catalog) -> Result<&'a Arc<Issuer>,
     let issuer = jwt.issuer().and_then(|it| catalog.issuer_identified_by(it));
     issuer.ok_or(JwtError::UnknownIssuer)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn long_lists_of_roles_have_a_limit_while_they_are_in_use() {
-        let mut sessions = JwtSessions::default();
-        let mut share = |text: &str, bytes| sessions.share(text.repeat(bytes).into(), 2500);
-        let in_use = [share("a", 1000), share("b", 1000), share("a", 1000)];
-        assert!(in_use.iter().all(Option::is_some));
-        assert!(share("c", 1000).is_none() && share("c", SMALL_SUBJECT_BYTES).is_some());
-        drop(in_use);
-        assert!(share("c", 1000).is_some());
-    }
-}

@@ -62,7 +62,12 @@ impl KeyFetcher for Server {
 
 /// Starts two nodes with the administrator `root` and the issuer `corp`. Only the first can reach the issuer, which has key 1.
 async fn cluster() -> (Arc<Hub>, Vec<ClusterNode>, Server) {
-    let ((hub, nodes), server) = (Hub::of(2).await, Server::default());
+    cluster_with(options()).await
+}
+
+async fn cluster_with(options: broker::BrokerOptions) -> (Arc<Hub>, Vec<ClusterNode>, Server) {
+    let (hub, nodes) = Hub::with_options(2, options).await;
+    let server = Server::default();
     let owner = &nodes[0].broker;
     server.publish(&[1]);
     tokio::spawn(owner.follow_issuers(server.clone()));
@@ -236,5 +241,25 @@ async fn issuers_and_their_rules_wait_for_the_upgrade_of_all_nodes() {
             owner.add_rule(&rule(text)).await.unwrap_err(),
             "older release",
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_lists_of_roles_have_a_budget() {
+    let mut small = options();
+    small.memory.sessions = 20 << 10;
+    let (_hub, nodes, _) = cluster_with(small).await;
+    let names = Vec::from_iter((100..200).map(|it| format!("a-role-{it}")));
+    let many = Vec::from_iter(names.iter().map(String::as_str));
+    let rows = [
+        ("ann", 100, None),
+        ("bob", 100, None),
+        ("eve", 100, Some(ErrorCode::TooManyConnections)),
+        ("eve", 10, None),
+        ("ann", 100, None),
+    ];
+    for (user, count, refusal) in rows {
+        let outcome = log_in(&nodes[0].broker, 1, user, &many[..count]).await;
+        assert_eq!(outcome.err().map(|it| it.code()), refusal, "{user}");
     }
 }
