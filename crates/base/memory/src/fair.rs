@@ -160,14 +160,20 @@ impl PoolShare {
     }
 
     /// Returns true if the holder has at most an equal part of the reserve.
-    pub fn is_small(&self) -> bool {
+    pub fn has_small_holder(&self) -> bool {
         self.holder.bytes() <= self.holder.part_of(self.holder.pool.reserve)
+    }
+
+    /// Returns true if the pool is not full, and this object has less than an equal part of the reserve, whoever holds it.
+    pub fn fits_reserve(&self) -> bool {
+        let pool = &self.holder.pool;
+        pool.used() < pool.capacity && self.bytes < pool.reserve / pool.shares.load(Relaxed).max(1)
     }
 
     /// Returns true if the object should free what it can spare: the pool is half full, and its holder is not small.
     pub fn should_shrink(&self) -> bool {
         let pool = &self.holder.pool;
-        pool.used() > pool.capacity / 2 && !self.is_small()
+        pool.used() > pool.capacity / 2 && !self.has_small_holder()
     }
 
     /// Returns true if the pool is over its capacity, and this object of a large holder has more than an equal part of it.
@@ -175,7 +181,7 @@ impl PoolShare {
         let pool = &self.holder.pool;
         pool.used() > pool.capacity
             && self.bytes > pool.capacity / pool.shares.load(Relaxed).max(1)
-            && !self.is_small()
+            && !self.has_small_holder()
     }
 }
 

@@ -65,8 +65,9 @@ impl Producers {
         if self.table.get(producer.id).is_some() {
             return true;
         }
-        // The tables of large holders shrink if this overdraws the budget.
-        if self.memory.room() == 0 && !self.memory.is_small() {
+        // A small holder may overdraw the budget, because the tables of large ones then shrink.
+        if self.memory.room() == 0 && !self.memory.fits_reserve() && !self.memory.has_small_holder()
+        {
             let [_, current] = &mut self.refused;
             if !current
                 .iter()
