@@ -12,6 +12,7 @@ use broker_partitions::node::tenants::{budget_of, with_tenant};
 use broker_partitions::topic::Topic;
 use broker_publish::sources::PublishSource;
 use bytes::Bytes;
+use model::limits::RECORD_HEADERS_MAX;
 use model::{Header, Record, TopicName};
 use mqtt::session::Publication;
 use mqtt::{Qos, Refusal, RefusalReason, RetainedIndex};
@@ -24,6 +25,8 @@ use crate::{Mqtt, lacking, refusal, unavailable};
 
 /// The size of a batch header, and of the fields of its one record.
 const BATCH_OVERHEAD_BYTES: usize = 96;
+/// The most headers that the node adds to a message's user properties.
+const OWN_HEADERS_MAX: usize = 10;
 
 pub(crate) type Outcome = Result<(), Refusal>;
 
@@ -68,6 +71,11 @@ impl Mqtt {
             stopped = outcome.clone().err().filter(|_| publisher.stops_at_refusal);
             if outcome.is_ok() {
                 let record = message.to_record(publisher.client.clone(), time);
+                if record.headers.len() + usize::from(publication.id.is_some()) > RECORD_HEADERS_MAX
+                {
+                    *outcome = Err(too_many_properties());
+                    continue;
+                }
                 by_topic.entry(topic).or_default().push(Pending {
                     index,
                     publication,
@@ -304,6 +312,14 @@ fn prepare_retry(error: &PublishError, messages: &mut Vec<Pending<'_>>) -> bool 
         | PublishError::Topic(TopicError::Unavailable(_) | TopicError::NotRegistered(_)) => true,
         _ => false,
     }
+}
+
+fn too_many_properties() -> Refusal {
+    let text = format!(
+        "the user properties exceed a record's {RECORD_HEADERS_MAX} headers; {} always fit (the limit is fixed)",
+        RECORD_HEADERS_MAX - OWN_HEADERS_MAX
+    );
+    Refusal::new(RefusalReason::Rejected, text)
 }
 
 fn refuse(outcomes: &mut [Outcome], index: usize, refusal: Refusal) {

@@ -3,7 +3,6 @@
 use std::num::NonZeroU16;
 
 use bytestring::ByteString;
-use model::limits::RECORD_HEADERS_MAX;
 use mqtt::limits::ALIASES_MAX;
 use mqtt::session::InboundPacket;
 use mqtt::{Message, Properties, Qos, check_name};
@@ -14,8 +13,8 @@ use crate::fault::{Fault, INVALID_ALIAS, INVALID_NAME, MALFORMED, PROTOCOL_ERROR
 
 /// The size of all names that a connection's aliases stand for.
 const ALIAS_BYTES_MAX: usize = 80 << 10;
-/// Each becomes a header, and a record needs room for the headers that the node adds.
-const USER_PROPERTIES_MAX: usize = RECORD_HEADERS_MAX - 10;
+/// Each takes far more memory than its five bytes in a packet. A record holds fewer, but that refusal keeps the connection.
+const USER_PROPERTIES_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct Aliases(Vec<(NonZeroU16, ByteString)>);
@@ -125,7 +124,7 @@ fn properties(given: PublishProperties) -> Result<Properties, Fault> {
     if given.user_properties.len() > USER_PROPERTIES_MAX {
         return Err(Fault::new(
             QUOTA_EXCEEDED,
-            format_args!("a message has at most {USER_PROPERTIES_MAX} user properties"),
+            format_args!("a packet has at most {USER_PROPERTIES_MAX} user properties"),
         ));
     }
     check_texts([given.content_type.as_ref()], &given.user_properties)?;

@@ -297,17 +297,18 @@ async fn long_topic_aliases_count() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_has_room_for_the_most_user_properties() {
+async fn user_properties_are_refused_only_if_a_record_has_no_room_for_them() {
     let server = Server::start(options()).await;
     let mut stream = server.connect_with_version_5().await;
-    let known = b"\x01\x01\x02\0\0\0\x09\x03\0\x01t\x08\0\x01r\x09\0\x01c";
-    let properties = |count| [&known[..], &b"\x26\0\x01k\0\x01v".repeat(count)].concat();
-    let (kind, body) = publish_with(&mut stream, "a", &properties(1014)).await;
-    assert_eq!((kind, body.get(2).copied().unwrap_or(0)), (PUBACK, 0));
-    assert_eq!(
-        publish_with(&mut stream, "a", &properties(1015)).await.0,
-        DISCONNECT
-    );
+    let all: &[u8] = b"\x01\x01\x02\0\0\0\x09\x03\0\x01t\x08\0\x01r\x09\0\x01c";
+    let none: &[u8] = &[];
+    for (known, count, fits) in [(all, 1014, true), (none, 1023, false), (none, 1022, true)] {
+        let properties = [known, &b"\x26\0\x01k\0\x01v".repeat(count)].concat();
+        let (kind, body) = publish_with(&mut stream, "a", &properties).await;
+        let is_stored = body.get(2).is_none_or(|code| *code == 0);
+        assert_eq!((kind, is_stored), (PUBACK, fits), "{count}");
+        assert!(fits || String::from_utf8_lossy(&body).contains("1014 always fit"));
+    }
 }
 
 #[tokio::test(start_paused = true)]
