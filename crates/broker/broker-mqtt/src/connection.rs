@@ -216,6 +216,7 @@ impl MqttConnection {
 
     fn run(&mut self, cx: &mut Context<'_>) -> Result<(), Refusal> {
         loop {
+            self.count_open_ids()?;
             while let Some(output) = self.session.poll() {
                 self.perform(output)?;
             }

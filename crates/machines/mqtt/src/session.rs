@@ -155,6 +155,11 @@ impl Session {
         self.receiver.queued_bytes()
     }
 
+    /// Returns the number of the client's QoS 2 publishes whose packet ids are kept.
+    pub fn open_ids(&self) -> usize {
+        self.receiver.open_ids()
+    }
+
     /// Returns the number of packets that wait to be sent.
     pub fn unsent_packets(&self) -> usize {
         self.saver.unsent_packets()

@@ -1,7 +1,8 @@
-//! Counts the memory that a connection keeps for its client: subscriptions, the client id and topic aliases.
+//! Counts the memory that a connection keeps for its client: subscriptions, the client id, topic aliases and packet ids.
 
 use broker_partitions::node::tenants::budget_of;
 use memory::PoolShare;
+use mqtt::limits::RECEIVE_MAX;
 use mqtt::{Filter, Refusal, SharedSubscription};
 use quota::{Holding, Quota, Tenant};
 
@@ -13,6 +14,8 @@ const SUBSCRIPTION_BYTES: usize = 512;
 const LEVEL_BYTES: usize = 256;
 /// The memory of a worker of a shared subscription's queue, most of which is its waiting take.
 const MEMBERSHIP_BYTES: usize = 8 << 10;
+/// The memory of an open packet id: in a set that may be half empty, and in the copy that is being saved.
+const PACKET_ID_BYTES: usize = 8;
 /// The part of the client id and the aliases that the limit on connections accounts for.
 const UNCOUNTED_TEXT_BYTES: usize = 2 << 10;
 
@@ -22,6 +25,7 @@ pub(super) struct ConnectionBudget {
     share: PoolShare,
     holding: Holding,
     alias_bytes: usize,
+    id_bytes: usize,
     /// The size that the connection will have after a pending SUBSCRIBE, or 0. Other connections must not take that memory.
     reserved: usize,
 }
@@ -42,6 +46,7 @@ impl ConnectionBudget {
             share: service.attachments.share(),
             holding: Holding::new(tenant, Quota::Subscriptions),
             alias_bytes: 0,
+            id_bytes: 0,
             reserved: 0,
         }
     }
@@ -53,13 +58,14 @@ impl MqttConnection {
     pub fn set_alias_bytes(&mut self, bytes: usize) -> Result<(), Refusal> {
         match bytes == self.budget.alias_bytes {
             true => Ok(()),
-            false => self.resize_aliases(bytes),
+            false => self.resize(|it| it.alias_bytes = bytes),
         }
     }
 
     /// Attaches the subscriptions of a stored session, which take far more memory than they do offline. They were admitted once,
     /// so they may use the budget's reserve.
     pub(crate) fn attach_stored(&mut self) -> Result<(), Refusal> {
+        self.budget.id_bytes = self.id_bytes();
         let filters = self.session.subscriptions().map(|it| &it.filter);
         let needed = self.kept_bytes() + self.size_of(filters);
         let pool = &self.service().attachments;
@@ -90,15 +96,24 @@ impl MqttConnection {
         }
     }
 
+    /// Counts the open QoS 2 publishes beyond the Receive Maximum, which MQTT 3 lacks. Fails if they have outgrown the budget.
+    pub(super) fn count_open_ids(&mut self) -> Result<(), Refusal> {
+        let bytes = self.id_bytes();
+        match bytes == self.budget.id_bytes {
+            true => Ok(()),
+            false => self.resize(|it| it.id_bytes = bytes),
+        }
+    }
+
     pub(super) fn count_memory(&mut self) {
         let bytes = self.kept_bytes().max(self.budget.reserved);
         self.budget.share.set(bytes);
         (self.budget.holding).set(self.session.subscription_count(), bytes);
     }
 
-    fn resize_aliases(&mut self, bytes: usize) -> Result<(), Refusal> {
+    fn resize(&mut self, change: impl FnOnce(&mut ConnectionBudget)) -> Result<(), Refusal> {
         let before = self.kept_bytes();
-        self.budget.alias_bytes = bytes;
+        change(&mut self.budget);
         let fits = self.kept_bytes().saturating_sub(before) <= self.room();
         self.count_memory();
         fits.then_some(()).ok_or_else(memory_exhausted)
@@ -112,8 +127,13 @@ impl MqttConnection {
     fn kept_bytes(&self) -> usize {
         let texts = self.client_id().len() + self.budget.alias_bytes;
         self.sources.bytes
+            + self.budget.id_bytes
             + self.memberships.count() * MEMBERSHIP_BYTES
             + texts.saturating_sub(UNCOUNTED_TEXT_BYTES)
+    }
+
+    fn id_bytes(&self) -> usize {
+        PACKET_ID_BYTES * self.session.open_ids().saturating_sub(RECEIVE_MAX.into())
     }
 
     fn size_of<'a>(&self, filters: impl Iterator<Item = &'a Filter>) -> usize {

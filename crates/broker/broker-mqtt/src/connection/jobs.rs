@@ -239,6 +239,7 @@ impl Mqtt {
         let saved = match self.call(handle.home, request).await.map_err(unavailable)? {
             Reply::Done => Input::Saved,
             Reply::Refused(filters) => Input::SavedWithout(filters, memory_exhausted()),
+            Reply::Full => return Err(memory_exhausted()),
             _ => return Err(handle.eviction().unwrap_or(Eviction::Outdated).refusal()),
         };
         if handle.is_local() {

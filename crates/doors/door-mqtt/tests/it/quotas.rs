@@ -282,6 +282,26 @@ async fn shared_subscriptions_count_and_can_be_repeated_when_memory_is_full() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn packet_ids_beyond_the_receive_maximum_count() {
+    let server = with_session_memory(32 << 10).await;
+    let (mut device, _) = server.connect("a", true, 0).await;
+    let mut open = 0_u16;
+    'bursts: while open < 8192 {
+        let ids = (open + 1..=open + 256).map(u16::to_be_bytes);
+        let burst = Vec::from_iter(ids.flat_map(|[high, low]| [0x34, 5, 0, 1, b'a', high, low]));
+        device.stream.write_all(&burst).await.unwrap();
+        for _ in 0..256 {
+            match device.receive().await {
+                Some(Packet::PublishReceived { .. }) => open += 1,
+                _ => break 'bursts,
+            }
+        }
+    }
+    // The open part of the budget holds 3,072 ids.
+    assert_eq!(open, 1024 + 3072);
+}
+
+#[tokio::test(start_paused = true)]
 async fn long_topic_aliases_count() {
     let server = with_session_memory(128 << 10).await;
     let mut open = Vec::new();

@@ -7,6 +7,7 @@ use sorted::{SortedMap, SortedSet};
 
 use super::table::header_size;
 use super::{ConnectRequest, Coordinator, Disconnection, Output, Reply, StateRecord, after};
+use crate::limits::RECEIVE_MAX;
 use crate::{
     ClientId, ConnectionId, Filter, SessionExpiry, SessionHeader, SessionProgress, SessionUpdate,
     SharedSubscription, StoredSession, SubscriptionChange,
@@ -73,10 +74,15 @@ impl Coordinator {
         // Otherwise it is a repeat, or a request that its retry has overtaken.
         if update.revision > session.header.revision {
             let header = session.header.clone();
+            if let Some(bytes) = growth_beyond_window(&session.progress, &update.progress)
+                && !self.admit(client, &header, 0, bytes)
+            {
+                return Reply::Full;
+            }
             if self.admit(client, &header, 0, added.values().sum()) {
                 added.clear();
             }
-            // Progress is never refused: the windows bound it, and a backlog could not be drained without it.
+            // Other progress is never refused: the windows bound it, and a backlog could not be drained without it.
             update
                 .edits
                 .retain(|it| !matches!(it, SubscriptionChange::Subscribe(it) if added.contains_key(&it.filter)));
@@ -199,6 +205,14 @@ fn added_by(update: &SessionUpdate, session: &StoredSession) -> SortedMap<Filter
         };
     }
     added
+}
+
+/// Returns the growth of a session whose client opens more QoS 2 publishes than the Receive Maximum, as MQTT 3 allows. Refusing
+/// that is safe, because their messages are stored only after the save.
+fn growth_beyond_window(before: &SessionProgress, after: &SessionProgress) -> Option<usize> {
+    let open = |it: &SessionProgress| it.received.len() + it.intents.len();
+    let has_grown = open(after) > open(before).max(RECEIVE_MAX.into());
+    has_grown.then(|| after.size().saturating_sub(before.size()))
 }
 
 fn empty_session(header: SessionHeader) -> Box<StoredSession> {

@@ -102,6 +102,10 @@ impl Receiver {
         self.queued_bytes
     }
 
+    pub(super) fn open_ids(&self) -> usize {
+        self.received.len().max(self.unverified.len()) + self.unanswered.len()
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.queue.is_empty() && matches!(self.step, Step::Idle)
     }

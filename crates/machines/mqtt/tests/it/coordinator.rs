@@ -2,7 +2,7 @@
 
 use model::NodeId;
 use mqtt::coordinator::{ConnectRequest, Input, Reply, Request, digest};
-use mqtt::{NodeRun, SessionExpiry};
+use mqtt::{NodeRun, PacketId, SessionExpiry, SessionProgress, SessionUpdate};
 
 use crate::fixtures::{Host, connect, connection, owner, time};
 
@@ -171,5 +171,37 @@ fn without_room_only_a_session_that_ends_with_its_connection_begins() {
         host.machine.set_memory(quota::Budget::new(0, 0));
         let reply = host.connect(connect(connection(1, 1), expiry, Some(0)));
         assert_eq!(reply == Reply::Full, is_refused, "{expiry}");
+    }
+}
+
+#[test]
+fn without_room_a_session_opens_no_publishes_beyond_the_receive_maximum() {
+    let (mut host, request) = (Host::new(1), connect(connection(1, 1), 100, None));
+    host.connect(request.clone());
+    // The free memory, the open publishes, and whether they are saved.
+    let rows = [
+        (0, 1024, true),
+        (0, 1025, false),
+        (4000, 3000, true),
+        (0, 3001, false),
+        (0, 2000, true),
+    ];
+    for (revision, row @ (free, open, is_saved)) in (1..).zip(rows) {
+        host.machine.set_memory(quota::Budget::new(free, 0));
+        let progress = SessionProgress {
+            received: (1..=open).filter_map(PacketId::new).collect(),
+            ..SessionProgress::default()
+        };
+        let reply = host.call(Request::Save {
+            client: request.client.clone(),
+            connection: request.connection,
+            update: SessionUpdate {
+                revision,
+                edits: Vec::new(),
+                progress,
+            },
+        });
+        let expected = if is_saved { Reply::Done } else { Reply::Full };
+        assert_eq!(reply, expected, "{row:?}");
     }
 }
