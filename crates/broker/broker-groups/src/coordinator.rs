@@ -189,8 +189,6 @@ impl Coordinator {
         // The slots index the ledgers' consumers, so that their eviction bounds both.
         self.slots
             .forget_silent(self.node.now(), |slot| self.ledgers.knows(slot));
-        self.slots.request_eviction();
-        self.evict_ended_sessions();
         self.duplicate_names.forget();
     }
 
@@ -290,7 +288,10 @@ impl Coordinator {
 
     pub(super) fn step(&self, machine: &mut Machine, input: Input) {
         let before = machine.coordinator.deadline();
+        let bytes = machine.coordinator.bytes();
         machine.coordinator.handle(self.log.clock.now(), input);
+        let freed = bytes.saturating_sub(machine.coordinator.bytes());
+        self.slots.note_freed(freed);
         while let Some(output) = machine.coordinator.poll() {
             match output {
                 Output::Reply { token, result } => {

@@ -18,15 +18,18 @@ use tokio::sync::Notify;
 
 use super::error::refused;
 
-/// The memory of a slot with few topics, and of its deliveries. Its *weight* is 1, and rises with each such amount of topics.
+/// The memory of a slot with few topics, and of its deliveries. Its *weight* is 1, and rises with each such amount of topics
+/// and partitions.
 const SLOT_BYTES: usize = 5 << 10;
+/// A member counts at least this much in the budget for groups for each unit of its slot's weight.
+const COUNTED_BYTES_PER_WEIGHT: usize = 1 << 10;
 /// The memory of a topic in a set, besides its name.
 const TOPIC_BYTES: usize = 56;
 
 #[derive(Debug, Default)]
 pub(super) struct ConsumerSlots {
     groups: Mutex<SortedMap<GroupName, GroupSlots>>,
-    /// The weight that may be added before the next eviction.
+    /// The weight that may be added or end before the next eviction.
     until_eviction: AtomicUsize,
 }
 
@@ -131,9 +134,11 @@ impl ConsumerSlots {
         self.note_growth(2 * bytes_of(topics) / SLOT_BYTES);
     }
 
-    /// Makes the next eviction due. Sessions also end while no slot is added.
-    pub(super) fn request_eviction(&self) {
-        self.until_eviction.store(0, Relaxed);
+    /// Brings the next eviction closer when the groups have freed memory. The budget no longer bounds the slots of ended sessions.
+    pub(super) fn note_freed(&self, bytes: usize) {
+        if bytes >= COUNTED_BYTES_PER_WEIGHT {
+            self.note_growth(bytes / COUNTED_BYTES_PER_WEIGHT);
+        }
     }
 
     /// Records that a consumer began at `origin`. Returns the earliest origin since the group last had no consumers.
@@ -183,7 +188,7 @@ impl ConsumerSlots {
     }
 
     /// Removes and returns the slots whose sessions have ended, except the latest with a weight of `kept`. Does nothing until
-    /// enough was added to pay for the scan.
+    /// enough was added or has ended to pay for the scan.
     pub(super) fn evict(&self, now: Instant, kept: usize) -> Vec<Arc<ConsumerSlot>> {
         if self.until_eviction.load(Relaxed) > 0 {
             return Vec::new();
@@ -337,11 +342,9 @@ impl ConsumerSlot {
 
 impl State {
     fn weight(&self) -> usize {
-        let topics = self
-            .membership
-            .as_ref()
-            .map_or(0, |it| bytes_of(&it.topics));
-        1 + (topics + bytes_of(&self.subscribed_early)) / SLOT_BYTES
+        let membership = self.membership.as_ref();
+        let held = membership.map_or(0, |it| bytes_of(&it.topics) + size_of_val(&*it.partitions));
+        1 + (held + bytes_of(&self.subscribed_early)) / SLOT_BYTES
     }
 }
 

@@ -44,6 +44,7 @@ impl Coordinator {
             Some(write) = written.recv() => self.report(write).await,
             () = self.log.rewrite_due.notified() => {}
         }
+        self.evict_ended_sessions();
         if self.log.growth.wants_rewrite(self.node.now()) {
             self.rewrite(written).await;
         }

@@ -152,8 +152,6 @@ async fn fewer_ended_sessions_are_kept_if_they_have_many_topics() {
         services.groups.call_group(subscribe).await.unwrap();
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
-    assert_eq!(services.groups.count_slots(), 3);
-    services.groups.forget_silent();
     assert_eq!(services.groups.count_slots(), 2);
 }
 
