@@ -289,6 +289,7 @@ impl Coordinator {
     pub(super) fn step(&self, machine: &mut Machine, input: Input) {
         let before = machine.coordinator.deadline();
         let bytes = machine.coordinator.bytes();
+        machine.coordinator.set_memory(machine.usage.memory());
         machine.coordinator.handle(self.log.clock.now(), input);
         let freed = bytes.saturating_sub(machine.coordinator.bytes());
         self.slots.note_freed(freed);

@@ -67,6 +67,11 @@ impl Usage {
         }
     }
 
+    /// Returns the memory for existing groups.
+    pub(crate) fn memory(&self) -> Budget {
+        Budget::new(self.pool.capacity(), self.pool.used())
+    }
+
     /// Returns the room for one request.
     pub(crate) fn room(&self, tenant: &Tenant) -> GrowthAllowance {
         let memory = budget_of(&self.pool, self.pool.unreserved());
@@ -74,7 +79,7 @@ impl Usage {
         GrowthAllowance {
             groups: may_create.is_ok().into(),
             new_group_bytes: tenant.byte_room(Quota::Groups, memory),
-            bytes: tenant.byte_room(Quota::Groups, memory.with_open(memory.free)),
+            bytes: tenant.byte_room(Quota::Groups, self.memory()),
         }
     }
 

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::{Instant, PartitionId, TopicId, TopicName};
-use quota::Tenant;
+use quota::{Budget, Tenant};
 use sorted::{SortedMap, SortedSet};
 
 use crate::group::{Context, Group};
@@ -39,6 +39,7 @@ pub struct Coordinator {
     /// The sum of [`Group::bytes`].
     bytes: usize,
     room: GrowthAllowance,
+    memory: Budget,
     /// The tenant of a group that the next request creates.
     creator: Tenant,
     /// The sender of the next request.
@@ -64,6 +65,7 @@ impl Coordinator {
             groups: SortedMap::new(),
             bytes: 0,
             room: GrowthAllowance::UNLIMITED,
+            memory: Budget::UNLIMITED,
             creator: Tenant::default(),
             user: None,
             timers: SortedSet::new(),
@@ -123,6 +125,11 @@ impl Coordinator {
 
     pub const fn set_room(&mut self, room: GrowthAllowance) {
         self.room = room;
+    }
+
+    /// Sets the node's memory for the next input. It limits the partitions that groups gain from new or enlarged topics.
+    pub const fn set_memory(&mut self, memory: Budget) {
+        self.memory = memory;
     }
 
     /// Sets the topics that keep records for their groups. A group that reads one of them does not expire.
@@ -461,6 +468,9 @@ impl Coordinator {
         let counted = group.holding.bytes();
         group.holding.set(1, bytes);
         self.bytes = self.bytes + bytes - counted;
+        let growth = bytes.saturating_sub(counted);
+        self.memory.free = self.memory.free.saturating_sub(growth);
+        self.memory.open = self.memory.open.saturating_sub(growth);
         if is_vacant {
             self.groups.remove(name);
         }
@@ -487,6 +497,7 @@ impl Coordinator {
             ids: &mut self.ids,
             out: &mut self.out,
             room: &mut self.room,
+            memory: self.memory,
             user: self.user.as_ref(),
         };
         (&mut self.groups, cx)

@@ -5,6 +5,7 @@ mod commit;
 mod expired;
 mod join;
 mod mixed;
+mod partitions;
 mod rebalance;
 mod reconcile;
 mod session;
@@ -17,7 +18,7 @@ mod users;
 use alloc::sync::Arc;
 
 use model::{Instant, TopicId, TopicName};
-use quota::{Holding, Quota, Tenant};
+use quota::{Budget, Holding, Quota, Tenant};
 use sorted::{SortedMap, SortedSet};
 
 use self::expired::ExpiredMembers;
@@ -48,6 +49,8 @@ pub(crate) struct Context<'a> {
     pub(crate) ids: &'a mut MemberIds,
     pub(crate) out: &'a mut Outbox,
     pub(crate) room: &'a mut GrowthAllowance,
+    /// The node's memory, which limits the growth that no request has asked for.
+    pub(crate) memory: Budget,
     /// The sender of the request.
     pub(crate) user: Option<&'a Arc<str>>,
 }
@@ -74,6 +77,8 @@ pub(crate) struct Group {
     stored: Slot<Arc<Membership>>,
     /// The memory that the members had when they were last stored. It stays in use until the next rebalance ends.
     stored_memory: usize,
+    /// The memory that is admitted for assigned partitions. It stays in use while they move between members.
+    partition_memory: usize,
     /// The latest membership write, while it is in flight. No member may learn the new generation before it completes.
     unwritten: Option<WriteId>,
     /// The time to call [`Group::on_timer`]. May be early, but never late.
@@ -120,6 +125,7 @@ impl Group {
             timings: Timings::default(),
             stored: Slot::new(None),
             stored_memory: 0,
+            partition_memory: 0,
             unwritten: None,
             wake: None,
             armed: None,
@@ -140,7 +146,8 @@ impl Group {
 
     /// Returns the approximate memory of the group. The stored membership shares most of its bytes with the members.
     pub(crate) fn bytes(&self) -> usize {
-        let members = self.members.memory().max(self.stored_memory)
+        let kept = self.stored_memory.max(self.partition_memory);
+        let members = self.members.memory().max(kept)
             + self.expired.memory()
             + self.reserved.len() * MEMBER_BYTES;
         GROUP_BYTES

@@ -18,7 +18,7 @@ use crate::{
 /// The memory of a member apart from its subscription and assignment: its ids, and its entries in maps.
 pub(crate) const MEMBER_BYTES: usize = 1536;
 /// The memory of a reconciling member's partition: in its target, its live and its stored state, and the table of holders.
-const HELD_BYTES: usize = 160;
+pub(crate) const HELD_BYTES: usize = 160;
 
 #[derive(Debug)]
 pub(crate) struct Member {

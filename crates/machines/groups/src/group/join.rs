@@ -37,7 +37,7 @@ impl Group {
             (None, Some(old)) => self.replace_static(cx, token, &old, join),
             (None, None) => self.join_new(cx, token, join),
             (Some(id), _) if self.reserved.contains_key(&id) => {
-                self.check_room(cx, (&join.subscription, join.size()), None)?;
+                self.admit_join(cx, &join, None)?;
                 self.reserved.remove(&id);
                 self.add(cx, token, id, join);
                 Ok(())
@@ -55,7 +55,7 @@ impl Group {
         if self.members.len() + self.reserved.len() >= cx.options.members_max {
             return Err(Error::GroupFull);
         }
-        self.check_room(cx, (&join.subscription, join.size()), None)?;
+        self.admit_join(cx, &join, None)?;
         let id = cx.ids.next(join.instance.as_ref(), &join.client);
         if join.member_id_required && join.instance.is_none() {
             let until = cx.now.after(join.session_timeout);
@@ -85,7 +85,7 @@ impl Group {
         join: JoinRequest,
     ) -> Result<(), Error> {
         self.members.check_rejoining(id, join.instance.as_ref())?;
-        self.check_room(cx, (&join.subscription, join.size()), Some(id))?;
+        self.admit_join(cx, &join, Some(id))?;
         let unchanged = self
             .members
             .get(id)
@@ -118,7 +118,7 @@ impl Group {
         old: &MemberId,
         join: JoinRequest,
     ) -> Result<(), Error> {
-        self.check_room(cx, (&join.subscription, join.size()), Some(old))?;
+        self.admit_join(cx, &join, Some(old))?;
         let led = self.is_leading_client(old);
         let Some(before) = self.members.remove(old) else {
             return Err(Error::UnknownMember);
@@ -153,6 +153,16 @@ impl Group {
             self.complete_if_joined(cx);
         }
         Ok(())
+    }
+
+    fn admit_join(
+        &mut self,
+        cx: &mut Context<'_>,
+        join: &JoinRequest,
+        replaced: Option<&MemberId>,
+    ) -> Result<(), Error> {
+        self.check_room(cx, (&join.subscription, join.size()), replaced)?;
+        self.reserve_partitions(cx, (&join.subscription, false), replaced)
     }
 
     /// Checks that the joining member's protocols are compatible and its metadata fits. `except` is the member it

@@ -173,6 +173,7 @@ impl Group {
         } else {
             self.generation + 1
         };
+        self.fit_partitions(cx);
         self.protocol = self.vote();
         if self.members.is_empty() {
             return self.become_empty(cx);

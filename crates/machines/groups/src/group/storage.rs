@@ -32,6 +32,7 @@ impl Group {
         }
         group.stored_memory = group.members.memory();
         group.restore_reconciling(cx, stored.reconciling);
+        group.partition_memory = group.wanted_partition_memory(cx.topics);
         if group.members.is_mixed() {
             group.note_revoked(cx.topics);
         }

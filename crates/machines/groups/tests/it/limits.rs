@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use groups::{
     CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, Error, GroupReply, Input,
-    JoinRequest, LeaveRequest, LeavingMember, MemberSubscription, Options, Output, Request,
+    JoinRequest, LeaveRequest, LeavingMember, MemberEpoch, MemberSubscription, Options, Output,
+    ReconcileRequest, Request,
 };
 use model::limits::{
     COMMIT_METADATA_BYTES_MAX, GROUP_BYTES_MAX, GROUP_MEMBER_BYTES_MAX,
@@ -136,6 +137,56 @@ fn a_topic_with_a_short_name_counts_its_entries_too() {
         assert_eq!(coordinator.bytes() > 150_000, expected.is_none());
         assert_eq!(answer.err(), expected);
     }
+}
+
+#[test]
+fn groups_get_the_partitions_of_a_new_topic_only_if_they_fit() {
+    let reconcile = |group: usize| Request::Reconcile {
+        heartbeat: ReconcileRequest {
+            group: format!("g{group:02}").parse().unwrap(),
+            member: None,
+            instance: None,
+            epoch: MemberEpoch::Joining,
+            client: "c".into(),
+            host: "".into(),
+            rebalance_timeout: None,
+            rack: None,
+            assignor: None,
+            names: Some(["t".parse().unwrap()].into()),
+            pattern: None,
+            owned: None,
+        }
+        .into(),
+        handed_over: None,
+    };
+    let mut coordinator = coordinator();
+    for group in 0..20 {
+        send(&mut coordinator, reconcile(group)).unwrap().unwrap();
+    }
+    coordinator.set_memory(quota::Budget::new(1 << 20, coordinator.bytes()));
+    let created = Input::PartitionsChanged {
+        topic: TopicId::from_bytes([1; 16]),
+        name: "t".parse().unwrap(),
+        count: 1000,
+    };
+    coordinator.handle(Instant::ZERO, created);
+    let Some(Ok(GroupReply::List(groups))) = send(&mut coordinator, Request::List) else {
+        panic!("a list is never refused");
+    };
+    assert_eq!(groups.iter().map(|it| it.members).sum::<usize>(), 6);
+    assert!(coordinator.bytes() <= 1 << 20);
+
+    // A group that has the partitions needs no room for them again.
+    coordinator.set_memory(quota::Budget::new(0, 0));
+    coordinator.set_room(groups::GrowthAllowance {
+        groups: 1,
+        new_group_bytes: 10_000,
+        bytes: 10_000,
+    });
+    let refused = send(&mut coordinator, reconcile(19));
+    assert_eq!(refused, Some(Err(Error::OutOfMemory)));
+    let joined = send(&mut coordinator, reconcile(0));
+    assert!(matches!(joined, Some(Ok(GroupReply::Reconciled(it))) if it.epoch > 0));
 }
 
 #[test]

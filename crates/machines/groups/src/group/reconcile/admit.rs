@@ -196,7 +196,7 @@ impl Group {
     }
 
     fn check_member(
-        &self,
+        &mut self,
         cx: &mut Context<'_>,
         member: &Member,
         replaced: Option<&MemberId>,
@@ -204,7 +204,8 @@ impl Group {
         if member.size() > GROUP_MEMBER_BYTES_MAX {
             return Err(Error::TooLarge);
         }
-        self.check_room(cx, (&member.subscription, member.size()), replaced)
+        self.check_room(cx, (&member.subscription, member.size()), replaced)?;
+        self.reserve_partitions(cx, (&member.subscription, true), replaced)
     }
 
     fn note_matches(&mut self, id: &MemberId, matches: Option<&PatternMatches>) {

@@ -1,0 +1,84 @@
+//! Keeps the partitions that the coordinator assigns within the budget.
+//!
+//! A join that adds too many is refused. Topics also appear and grow without a request of the group. Its members are then removed,
+//! and their next join is refused.
+
+use model::{PartitionId, TopicId};
+use quota::Quota;
+use sorted::SortedSet;
+
+use super::{Context, Group};
+use crate::insert::InsertAll;
+use crate::member::HELD_BYTES;
+use crate::topics::Topics;
+use crate::{Error, MemberId, MemberSubscription};
+
+impl Group {
+    /// Reserves memory for the partitions that a joining member adds to the group.
+    pub(super) fn reserve_partitions(
+        &mut self,
+        cx: &mut Context<'_>,
+        (joiner, is_reconciling): (&MemberSubscription, bool),
+        replaced: Option<&MemberId>,
+    ) -> Result<(), Error> {
+        let members = &self.members;
+        let had_reconciling = members.reconciling() > 0;
+        let adds_nothing = match members.needs_server_assignment() {
+            false => !joiner.is_by_server(),
+            // Most members have the same topics, so their joins need not visit the others.
+            true => {
+                let known = replaced.map_or_else(|| members.iter().next(), |it| members.get(it));
+                (had_reconciling || !is_reconciling)
+                    && known.is_some_and(|it| joiner.topics().is_subset(it.subscription.topics()))
+            }
+        };
+        if adds_nothing {
+            return Ok(());
+        }
+        let others = members.iter().filter(|it| Some(&it.id) != replaced);
+        let all = others.map(|it| &it.subscription).chain([joiner]);
+        let wanted = memory_of(cx.topics, all, had_reconciling || is_reconciling);
+        let growth = wanted.saturating_sub(self.partition_memory);
+        cx.room.take(growth)?;
+        self.partition_memory += growth;
+        Ok(())
+    }
+
+    /// Counts the partitions of the next generation, or removes all members if the group's user has no room for them.
+    pub(super) fn fit_partitions(&mut self, cx: &mut Context<'_>) {
+        let wanted = self.wanted_partition_memory(cx.topics);
+        let room = self.holding.tenant().byte_room(Quota::Groups, cx.memory);
+        if wanted.saturating_sub(self.partition_memory) <= room {
+            self.partition_memory = wanted;
+        } else {
+            self.partition_memory = 0;
+            for id in self.members.ids_where(|_| true) {
+                self.remove(cx, &id);
+            }
+        }
+    }
+
+    pub(super) fn wanted_partition_memory(&self, topics: &Topics) -> usize {
+        let all = self.members.iter().map(|it| &it.subscription);
+        match self.members.needs_server_assignment() {
+            true => memory_of(topics, all, self.members.reconciling() > 0),
+            false => 0,
+        }
+    }
+}
+
+/// Returns the memory of all subscribed partitions. Any of them may pass to a reconciling member, if the group has one.
+fn memory_of<'a>(
+    topics: &Topics,
+    subscriptions: impl Iterator<Item = &'a MemberSubscription>,
+    has_reconciling: bool,
+) -> usize {
+    let names = subscriptions.flat_map(MemberSubscription::topics);
+    let ids: SortedSet<TopicId> = names.filter_map(|it| Some(topics.get(it)?.0)).insert_all();
+    let counts = ids.iter().map(|it| topics.chain_partitions(*it) as usize);
+    let bytes = match has_reconciling {
+        true => HELD_BYTES,
+        false => size_of::<PartitionId>(),
+    };
+    bytes * counts.sum::<usize>()
+}
