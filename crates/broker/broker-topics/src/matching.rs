@@ -120,7 +120,7 @@ impl Topics {
         Ok(())
     }
 
-    fn matching(&self, set: &TopicSet, may_read: ReadAuthorizer<'_>) -> Vec<Arc<Topic>> {
+    pub fn matching(&self, set: &TopicSet, may_read: ReadAuthorizer<'_>) -> Vec<Arc<Topic>> {
         let maps = self.maps.read();
         let named = set.names().iter();
         let mut found =

@@ -6,7 +6,7 @@ use broker::{
     Delivered, GapReason, MemberOptions, MultiCursor, MultiReadStart, Operation, ReadStart,
     Resource, TopicSelection,
 };
-use door::{Delivery, Door, Encoding, MemberSettings, ReadOptions, Subscription};
+use door::{Delivery, Door, Encoding, MemberSettings, ReadOptions, ReaderTopics, Subscription};
 use grpc_api::{Gap, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
@@ -55,13 +55,10 @@ pub(crate) async fn subscribe(
         .one::<SubscribeRequest>(door.budget(), SMALL_BYTES_MAX)
         .await?;
     let (topics, mut subscription) = match non_empty(&request.group) {
-        Some(_) => member(&door, request)?,
+        Some(_) => member(&door, request).await?,
         None => alone(&door, request).await?,
     };
     drop(memory);
-    if let TopicSelection::Several(topics) = &topics {
-        subscription.keep_names(door.reserve_names(topics).await?);
-    }
     let may_read = || match &topics {
         TopicSelection::One(topic) => door.client().check(Operation::Read, Resource::Topic(topic)),
         TopicSelection::Several(topics) => door.client().check_topics(topics),
@@ -139,7 +136,9 @@ async fn alone(
     let prefer = fields::preferred_node(door, request.prefer, &request.prefer_name)?;
     let options = ReadOptions::new(prefer, by_time).map_err(GrpcError::request)?;
     let (slot, partitions) = (door.reader_slot()?, partitions(request.partitions)?);
-    let subscription = match topics.clone() {
+    let read = ReaderTopics::of(&topics, partitions.as_deref());
+    let memory = door.reserve_reader(read, None).await?;
+    let mut subscription = match topics.clone() {
         TopicSelection::One(topic) => {
             let cursor = cursor.map(door::parse_cursor).transpose()?;
             let start = cursor.map_or(start, ReadStart::Cursor);
@@ -155,6 +154,7 @@ async fn alone(
             Subscription::to_topics(door, slot, topics, start, options).await?
         }
     };
+    subscription.keep_memory(memory);
     Ok((topics, subscription))
 }
 
@@ -166,7 +166,7 @@ fn selection(request: &SubscribeRequest) -> Result<TopicSelection, GrpcError> {
     }
 }
 
-fn member(
+async fn member(
     door: &Door,
     request: SubscribeRequest,
 ) -> Result<(TopicSelection, Subscription), GrpcError> {
@@ -207,7 +207,11 @@ fn member(
         consumer: request.consumer,
     };
     let slot = door.reader_slot()?;
-    let subscription = Subscription::in_group(door, slot, topics.clone(), member);
+    let names = Some((member.group.as_str(), member.consumer.as_str()));
+    let read = ReaderTopics::of(&topics, None);
+    let memory = door.reserve_reader(read, names).await?;
+    let mut subscription = Subscription::in_group(door, slot, topics.clone(), member);
+    subscription.keep_memory(memory);
     Ok((topics, subscription))
 }
 

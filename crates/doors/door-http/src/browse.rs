@@ -84,6 +84,8 @@ pub(crate) async fn browse(
         return Ok(reply::head("application/json"));
     }
     let (truncate, is_following) = (request.truncate, request.cursor.kind == BrowseKind::Head);
+    let read = door::ReaderTopics::One(&topic, request.partitions.as_deref());
+    let _memory = door.reserve_reader(read, None).await?;
     let browsed = door.client().browse(request);
     let browsed = if is_following {
         reader.connection.allow_parking();

@@ -5,7 +5,7 @@
 
 use axum::http::{HeaderValue, StatusCode, header};
 use broker::{BatchesResponse, PartitionBatches, PollRequest};
-use door::ReadOptions;
+use door::{ReadOptions, ReaderTopics};
 use http_api::{BatchesAnswer, BatchesPart, Partitions, list_text_or_null, owned_text_or_null};
 use model::TopicName;
 use serde::Deserialize;
@@ -62,6 +62,8 @@ pub(crate) async fn batches(
         return Ok(reply::head(OCTETS));
     }
     reader.check_stored_locally(&door, &name)?;
+    let topics = ReaderTopics::One(&name, poll.partitions.as_deref());
+    let _memory = door.reserve_reader(topics, None).await?;
     let request = ReadOptions::default().request(&door, poll);
     let read = door.client().read(vec![request]);
     reader.connection.allow_parking();

@@ -1,7 +1,7 @@
 //! Starts the subscription of an SSE or WebSocket request.
 
 use broker::TopicSelection;
-use door::Subscription;
+use door::{ReaderTopics, Subscription};
 use http_api::{NodeRef, Partitions, list_text_or_null, owned_text_or_null};
 use serde::Deserialize;
 
@@ -41,15 +41,22 @@ pub(crate) async fn follow(
             multi_topic::refuse_partitions(query.partition.as_deref())?;
             let start = multi_topic::start(now, query.cursor.as_deref(), query.from.as_deref())?;
             let options = read_options(door, query.prefer.as_ref(), query.order)?;
-            let names = door.reserve_names(&topics).await?;
+            let memory = door
+                .reserve_reader(ReaderTopics::Several(&topics), None)
+                .await?;
             let mut subscription =
                 Subscription::to_topics(door, slot, topics, start, options).await?;
-            subscription.keep_names(names);
+            subscription.keep_memory(memory);
             return Ok(subscription);
         }
     };
     let partitions = query.partition.as_deref().map(partitions).transpose()?;
     let start = start(now, query.cursor.as_deref(), query.from.as_deref())?;
     let options = read_options(door, query.prefer.as_ref(), query.order)?;
-    Ok(Subscription::to_topic(door, slot, topic, partitions, start, options).await?)
+    let read = ReaderTopics::One(&topic, partitions.as_deref());
+    let memory = door.reserve_reader(read, None).await?;
+    let mut subscription =
+        Subscription::to_topic(door, slot, topic, partitions, start, options).await?;
+    subscription.keep_memory(memory);
+    Ok(subscription)
 }

@@ -6,7 +6,7 @@ use axum::response::Response;
 use broker::{
     GroupPollRequest, MemberOptions, PollRequest, PollResponse, ReadStart, TopicSelection,
 };
-use door::{ReadOptions, session_timeout, wait_time};
+use door::{ReadOptions, ReaderTopics, session_timeout, wait_time};
 use http_api::{
     NodeRef, Partitions, PollAnswer, TopicTexts, list_text_or_null, owned_text_or_null,
     record_answer, too_many,
@@ -243,6 +243,8 @@ pub(crate) fn group_poll(
 
 async fn wait(door: &Door, reader: &Reader, poll: PollRequest, options: ReadOptions) -> Reply {
     let topic = poll.topic.clone();
+    let read = ReaderTopics::One(&topic, poll.partitions.as_deref());
+    let _memory = door.reserve_reader(read, None).await?;
     let polled = door.client().poll(options.request(door, poll));
     reader.connection.allow_parking();
     let polled = door.wait_for_records(polled).await??;
@@ -256,6 +258,9 @@ async fn wait_in_group(
     options: MemberOptions,
 ) -> Reply {
     let topic = poll.topic.clone();
+    let member = Some((poll.group.as_str(), poll.consumer.as_str()));
+    let read = ReaderTopics::One(&topic, None);
+    let _memory = door.reserve_reader(read, member).await?;
     let answered = door.client().group_poll(poll, options);
     reader.connection.allow_parking();
     let answered = door.wait_for_records(answered).await??;

@@ -8,6 +8,7 @@ mod counters;
 mod fields;
 mod forwarded;
 mod read_options;
+mod reader_memory;
 mod refusal;
 pub mod round;
 mod subscription;
@@ -36,6 +37,7 @@ pub use counters::RequestCounter;
 pub use fields::{millis, parse_cursor, parse_start, session_timeout, take_limit, wait_time};
 pub use forwarded::{TrustedProxy, forwarded_client};
 pub use read_options::ReadOptions;
+pub use reader_memory::{ReaderMemory, ReaderTopics};
 pub use refusal::{Refusal, RefusalDetails};
 pub use subscription::{Delivery, Encoding, MemberSettings, Subscription, memory_cost};
 pub use transaction::{RequestedMessage, TransactionReceipts};
@@ -69,6 +71,7 @@ struct DoorState {
     readers: ReaderSlots,
     share: ReadAllowance,
     feeds: subscription::Feeds,
+    reading_members: Arc<reader_memory::ReadingMembers>,
     request_counters: Mutex<Vec<Arc<RequestCounter>>>,
     trusted_proxies: Vec<TrustedProxy>,
     logins_missing: AtomicU64,
@@ -92,6 +95,7 @@ impl Door {
         let shared = Arc::new(DoorState {
             readers: ReaderSlots::new(listener.limits().connections_max),
             share: ReadAllowance::of(budget.memory().answers.clone()),
+            reading_members: Arc::default(),
             feeds: subscription::Feeds::default(),
             request_counters: Mutex::default(),
             logins_missing: AtomicU64::new(0),

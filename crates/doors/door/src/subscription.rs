@@ -27,7 +27,7 @@ pub(crate) use self::feed::Feeds;
 use self::feed::{Next, Subscriber};
 use self::page::{Page, Position, TopicRun};
 use self::source::Source;
-use crate::{Door, ReadOptions};
+use crate::{Door, ReadOptions, ReaderMemory};
 
 /// Maximum number of records that are prefetched and buffered for the client.
 const PREFETCH_RECORDS_MAX: usize = 1024;
@@ -70,8 +70,7 @@ pub struct Subscription {
     next_poll: Instant,
     /// The bytes delivered in this turn. A client that has caught up starts a new one.
     sent: usize,
-    /// The memory of the names of its topics.
-    names: Reservation,
+    memory: ReaderMemory,
     _slot: ReaderSlot,
 }
 
@@ -194,14 +193,14 @@ impl Subscription {
             polled: Instant::now(),
             next_poll: Instant::now(),
             sent: 0,
-            names: Reservation::default(),
+            memory: ReaderMemory::default(),
             _slot: slot,
         }
     }
 
-    /// Keeps the result of [`Door::reserve_names`] until the subscription ends.
-    pub fn keep_names(&mut self, memory: Reservation) {
-        self.names = memory;
+    /// Keeps the result of [`Door::reserve_reader`] until the subscription ends.
+    pub fn keep_memory(&mut self, memory: ReaderMemory) {
+        self.memory = memory;
     }
 
     /// Returns the topic of the last record or gap that was popped.

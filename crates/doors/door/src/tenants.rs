@@ -1,8 +1,7 @@
 //! Counts connections and readers towards their users, and reports the node's budgets.
 
-use broker::{AccessError, Monitor, TopicSet};
-use listener::{Activity, LimitError, PAUSE_MAX, PIECE_BYTES, ReaderSlot};
-use memory::Reservation;
+use broker::{AccessError, Monitor};
+use listener::{Activity, LimitError, PAUSE_MAX, ReaderSlot};
 use quota::{BudgetUsage, Quota, Tenant};
 use tokio::time::sleep;
 
@@ -11,16 +10,6 @@ use crate::Door;
 impl Door {
     pub fn reader_slot(&self) -> Result<ReaderSlot, LimitError> {
         self.shared.readers.slot(self.client.tenant())
-    }
-
-    /// Reserves the memory of the names that a reader follows, unless they are few. It keeps them after its request is parsed.
-    pub async fn reserve_names(&self, topics: &TopicSet) -> Result<Reservation, LimitError> {
-        const NAME_BYTES: usize = 64;
-        let names = topics.names().iter();
-        match names.map(|it| NAME_BYTES + it.as_str().len()).sum() {
-            0..=PIECE_BYTES => Ok(Reservation::default()),
-            bytes => Box::pin(self.budget().reserve(bytes)).await,
-        }
     }
 
     /// Describes the budgets that this node's users share.

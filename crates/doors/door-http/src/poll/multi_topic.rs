@@ -6,7 +6,7 @@ use broker::{
     MultiGroupPollRequest, MultiPollRequest, MultiPollResponse, MultiReadStart, TopicRecords,
     TopicSet,
 };
-use door::{session_timeout, wait_time};
+use door::{ReaderTopics, session_timeout, wait_time};
 use http_api::{GapAnswer, PollAnswer, RecordAnswer, record_answer};
 use listener::UNCOUNTED_BYTES;
 use model::Timestamp;
@@ -29,7 +29,9 @@ pub(super) async fn poll(
 ) -> Reply {
     let client = door.client();
     refuse_partitions(query.partition.as_deref())?;
-    let _names = door.reserve_names(&topics).await?;
+    let member = query.group.as_deref().zip(query.consumer.as_deref());
+    let read = ReaderTopics::Several(&topics);
+    let _memory = door.reserve_reader(read, member).await?;
     let has_ids = query.topic_ids == Some(true);
     let polled = if query.group.is_some() {
         reader.refuse_link("a browser reads for a group with POST /poll")?;

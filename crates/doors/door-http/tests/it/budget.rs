@@ -71,6 +71,31 @@ async fn the_names_that_readers_follow_count_while_they_wait() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_partitions_of_large_readers_count_while_they_wait() {
+    let node = small_node().await;
+    node.create(json!({"name": "wide", "partitions": 250}))
+        .await;
+    let (mut waiting, mut counted) = (Vec::new(), 0);
+    for (path, counts) in [
+        ("/poll?topic=wide", true),
+        ("/poll?topic=wide&partition=1,2", false),
+        ("/poll?topic=w*", true),
+        ("/topics/wide/stream", true),
+        ("/topics/w*/stream", true),
+        ("/topics/t/stream", false),
+        ("/poll?topic=wide&group=g&consumer=c", false),
+        ("/poll?topic=wide&group=g&consumer=c", true),
+    ] {
+        waiting.push(begin(&node, &format!("GET {path} HTTP/1.1"), 0).await);
+        counted += usize::from(counts) * 250 * 80;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        assert_eq!(node.metric(BODY_BYTES).await, counted, "{path}");
+    }
+    waiting.clear();
+    node.until_metric(BODY_BYTES, |held| held == 0).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_declared_length_reserves_no_memory() {
     let node = small_node().await;
     let mut waiting = Vec::new();

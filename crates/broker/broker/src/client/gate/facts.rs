@@ -1,14 +1,15 @@
 //! The few queries that need no right.
 
 use broker_api::error::{NodeError, TopicError};
+use broker_api::{FOLLOWED_PARTITIONS_MAX, TopicSet};
 use broker_nodes::directory::{NodeNames, NodeSyntax};
-use model::{ClusterId, Mode, NodeId, Timestamp};
+use model::{ClusterId, Mode, NodeId, Timestamp, TopicName};
 use seglog::Health;
 use sorted::SortedMap;
 use wire::cursor::Cursor;
 
 use super::Client;
-use crate::client::Call;
+use crate::client::{Call, Operation, Resource};
 
 #[derive(Debug, Clone)]
 pub struct Readiness {
@@ -137,6 +138,20 @@ impl Client {
     /// Counts the replicas on this node that are catching up. A rolling restart should wait until this is zero.
     pub fn copies_behind(&self) -> usize {
         self.services.admin.copies_behind()
+    }
+
+    /// Counts the partitions of a topic, to estimate the memory of a read. A door must not reveal the number.
+    pub fn count_partitions(&self, topic: &TopicName) -> usize {
+        let topic = self.services.topics.by_name(topic);
+        topic.map_or(0, |it| it.partitions.len())
+    }
+
+    /// Counts the partitions that a read of several topics would follow.
+    pub fn count_partitions_in(&self, set: &TopicSet) -> usize {
+        let may_read = |name: &TopicName| self.may(Operation::Read, Resource::Topic(name));
+        let topics = self.services.topics.matching(set, &may_read);
+        let count: usize = topics.iter().map(|it| it.partitions.len()).sum();
+        count.min(FOLLOWED_PARTITIONS_MAX)
     }
 
     /// Returns whether the cursor's topic still exists, possibly as the predecessor of a topic that changed its mode.

@@ -1,0 +1,107 @@
+//! Counts the memory that a poll or stream keeps for its topic names and partitions while it waits.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+
+use broker::{TopicSelection, TopicSet};
+use listener::{LimitError, PIECE_BYTES};
+use memory::Reservation;
+use model::{PartitionIndex, TopicName};
+use parking_lot::Mutex;
+use sorted::SortedSet;
+
+use crate::Door;
+
+/// The memory of a name besides its text, and of a partition's positions.
+const NAME_BYTES: usize = 64;
+const PARTITION_BYTES: usize = 80;
+
+/// The topics of a reader.
+#[derive(Debug, Clone, Copy)]
+pub enum ReaderTopics<'a> {
+    /// A topic, and the chosen partitions unless it reads all.
+    One(&'a TopicName, Option<&'a [PartitionIndex]>),
+    Several(&'a TopicSet),
+}
+
+/// A reader's part of the budget for requests. Released when dropped.
+#[derive(Debug, Default)]
+pub struct ReaderMemory {
+    _reservation: Reservation,
+    _member: Option<MemberEntry>,
+}
+
+/// The group members that have a reader of many partitions, by the hash of their names.
+#[derive(Debug, Default)]
+pub(crate) struct ReadingMembers {
+    hasher: RandomState,
+    hashes: Mutex<SortedSet<u64>>,
+}
+
+#[derive(Debug)]
+struct MemberEntry(Arc<ReadingMembers>, u64);
+
+impl Door {
+    /// Reserves the memory of a reader, unless it is small. `member` names its group and consumer. A member reads only its share of
+    /// the partitions, which the budget for groups bounds, so only its overlapping readers count them.
+    pub async fn reserve_reader(
+        &self,
+        topics: ReaderTopics<'_>,
+        member: Option<(&str, &str)>,
+    ) -> Result<ReaderMemory, LimitError> {
+        let (bytes, entry) = self.reader_bytes(topics, member);
+        let reservation = match bytes {
+            0..=PIECE_BYTES => Reservation::default(),
+            _ => Box::pin(self.budget().reserve(bytes)).await?,
+        };
+        Ok(ReaderMemory {
+            _reservation: reservation,
+            _member: entry,
+        })
+    }
+
+    fn reader_bytes(
+        &self,
+        topics: ReaderTopics<'_>,
+        member: Option<(&str, &str)>,
+    ) -> (usize, Option<MemberEntry>) {
+        let (topic, name_bytes, partitions) = match topics {
+            ReaderTopics::One(topic, chosen) => {
+                let all = || self.client.count_partitions(topic);
+                (topic.as_str(), 0, chosen.map_or_else(all, <[_]>::len))
+            }
+            ReaderTopics::Several(set) => {
+                let names = set.names().iter().map(|it| NAME_BYTES + it.as_str().len());
+                ("", names.sum(), self.client.count_partitions_in(set))
+            }
+        };
+        let bytes = name_bytes + PARTITION_BYTES * partitions;
+        let member = member.filter(|_| bytes > PIECE_BYTES);
+        let entry = member.and_then(|it| self.shared.reading_members.enter(it, topic));
+        (if entry.is_some() { name_bytes } else { bytes }, entry)
+    }
+}
+
+impl<'a> ReaderTopics<'a> {
+    pub const fn of(topics: &'a TopicSelection, partitions: Option<&'a [PartitionIndex]>) -> Self {
+        match topics {
+            TopicSelection::One(topic) => Self::One(topic, partitions),
+            TopicSelection::Several(set) => Self::Several(set),
+        }
+    }
+}
+
+impl ReadingMembers {
+    /// Returns `None` if the member has a reader of this topic already.
+    fn enter(self: &Arc<Self>, member: (&str, &str), topic: &str) -> Option<MemberEntry> {
+        let hash = self.hasher.hash_one((member, topic));
+        let is_first = self.hashes.lock().insert(hash);
+        is_first.then(|| MemberEntry(Arc::clone(self), hash))
+    }
+}
+
+impl Drop for MemberEntry {
+    fn drop(&mut self) {
+        self.0.hashes.lock().remove(&self.1);
+    }
+}
