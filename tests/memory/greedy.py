@@ -422,4 +422,8 @@ STEPS = {
     ],
 }
 # An MQTT client creates no topics.
-LAST_STEPS = {"http": Step(Greedy.http_topics), "grpc": Step(Greedy.grpc_topics), "kafka": Step(Greedy.kafka_topics)}
+LAST_STEPS = {
+    "http": Step(Greedy.http_topics, "topic_memory"),
+    "grpc": Step(Greedy.grpc_topics, "topic_memory"),
+    "kafka": Step(Greedy.kafka_topics, "topic_memory"),
+}
