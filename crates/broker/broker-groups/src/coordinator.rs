@@ -189,6 +189,8 @@ impl Coordinator {
         // The slots index the ledgers' consumers, so that their eviction bounds both.
         self.slots
             .forget_silent(self.node.now(), |slot| self.ledgers.knows(slot));
+        self.slots.request_eviction();
+        self.evict_ended_sessions();
         self.duplicate_names.forget();
     }
 

@@ -134,6 +134,11 @@ impl ConsumerSlots {
         self.note_growth(2 * bytes_of(topics) / SLOT_BYTES);
     }
 
+    /// Makes the next eviction due. Sessions also end while their groups keep them for late commits.
+    pub(super) fn request_eviction(&self) {
+        self.until_eviction.store(0, Relaxed);
+    }
+
     /// Brings the next eviction closer when the groups have freed memory. The budget no longer bounds the slots of ended sessions.
     pub(super) fn note_freed(&self, bytes: usize) {
         if bytes >= COUNTED_BYTES_PER_WEIGHT {

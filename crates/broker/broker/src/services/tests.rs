@@ -142,17 +142,27 @@ async fn the_slots_of_ended_sessions_are_evicted() {
 async fn fewer_ended_sessions_are_kept_if_they_have_many_topics() {
     let (services, _tasks, _dir) = broker(Duration::ZERO).await;
     let topics = Vec::from_iter((0..500).map(|it| topic(&format!("{it:x<240}"))));
-    for number in 0..12 {
+    let end_session = async |number: usize, topics: &[TopicName]| {
         let subscribe = GroupRequest::Subscribe(GroupJoinRequest {
             group: "g".to_owned(),
             consumer: number.to_string(),
-            topics: topics.clone(),
+            topics: topics.to_vec(),
             session_timeout: Duration::from_secs(1),
         });
         services.groups.call_group(subscribe).await.unwrap();
         tokio::time::sleep(Duration::from_secs(2)).await;
+    };
+    for number in 0..12 {
+        end_session(number, &topics).await;
     }
+    assert_eq!(services.groups.count_slots(), 3);
+    services.groups.forget_silent();
     assert_eq!(services.groups.count_slots(), 2);
+
+    // The budget counts an ended session until the next rebalance, which need not add enough to pay for an eviction.
+    end_session(12, &topics).await;
+    end_session(13, &[topic("t")]).await;
+    assert_eq!(services.groups.count_slots(), 3);
 }
 
 #[tokio::test(start_paused = true)]
