@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_api::environment::ProposeError;
-use broker_api::error::{AccessError, Outage};
+use broker_api::error::AccessError;
 use catalog::{Command, Issuer, IssuerKey, IssuerSettings, KeySource, Refusal, VERSION_OF_ISSUERS};
 use futures_util::future::BoxFuture;
 use login::ValidationError;
@@ -160,15 +160,14 @@ impl AccessControl {
             settings,
             keys,
         });
-        let known = self.remote.require_version(VERSION_OF_ISSUERS).await;
-        known.map_err(|why| AccessError::Unavailable(Outage::from(why)))?;
         loop {
             let catalog = self.catalog_to_change(permit).await?;
             let command = Command::SwapIssuer {
                 issuer: Arc::clone(&issuer),
                 before: catalog.issuer(name).map(|it| it.fingerprint()),
             };
-            match self.propose(command, permit).await? {
+            let proposed = self.propose_with_version(VERSION_OF_ISSUERS, &catalog, command, permit);
+            match proposed.await? {
                 Err(ProposeError::Refused(Refusal::Stale)) => {}
                 swapped => break swapped?,
             }

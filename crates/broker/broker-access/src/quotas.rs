@@ -51,11 +51,10 @@ impl AccessControl {
     ) -> Result<Quotas, AccessError> {
         update.check().map_err(ProposeError::Refused)?;
         login::check_no_credential(&update.user)?;
-        self.catalog_to_change(permit).await?;
-        let known = self.remote.require_version(VERSION_OF_QUOTAS).await;
-        known.map_err(|it| AccessError::Unavailable(it.into()))?;
+        let catalog = self.catalog_to_change(permit).await?;
         let user = update.user.clone();
-        self.propose(Command::UpdateQuotas(update), permit)
+        let command = Command::UpdateQuotas(update);
+        self.propose_with_version(VERSION_OF_QUOTAS, &catalog, command, permit)
             .await??;
         self.node.tenants.refresh();
         Ok(self.node.catalog().own_quotas(&user))

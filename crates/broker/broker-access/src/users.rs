@@ -134,19 +134,14 @@ impl AccessControl {
 
     pub async fn add_rule(&self, rule: AclEntry, permit: Permit<'_>) -> Result<(), AccessError> {
         login::check_rule(&rule)?;
-        self.catalog_to_change(permit).await?;
-        if matches!(rule.resource, Pattern::Mqtt(_)) {
-            let known = self.remote.require_version(VERSION_OF_MQTT).await;
-            known.map_err(unavailable)?;
-        }
-        if login::needs_issuer_version(&rule) {
-            let known = self
-                .remote
-                .require_version(catalog::VERSION_OF_ISSUERS)
-                .await;
-            known.map_err(unavailable)?;
-        }
-        Ok(self.propose(Command::PutAcl(rule), permit).await??)
+        let catalog = self.catalog_to_change(permit).await?;
+        let version = match rule.resource {
+            _ if login::needs_issuer_version(&rule) => catalog::VERSION_OF_ISSUERS,
+            Pattern::Mqtt(_) => VERSION_OF_MQTT,
+            _ => VERSION_OF_USERS,
+        };
+        let proposed = self.propose_with_version(version, &catalog, Command::PutAcl(rule), permit);
+        Ok(proposed.await??)
     }
 
     pub async fn remove_rule(&self, rule: AclEntry, permit: Permit<'_>) -> Result<(), AccessError> {
@@ -211,6 +206,27 @@ impl AccessControl {
         let catalog = self.node.cluster.fresh().await.map_err(unavailable)?;
         permit.check()?;
         Ok(catalog)
+    }
+
+    /// Proposes a command that needs `version`. Raising the version prevents a rollback, so the command is tried on `catalog`
+    /// first, and is not proposed if it is refused or changes nothing.
+    pub(super) async fn propose_with_version(
+        &self,
+        version: u8,
+        catalog: &Catalog,
+        command: Command,
+        permit: Permit<'_>,
+    ) -> Result<Result<(), ProposeError>, AccessError> {
+        if catalog.version() < version {
+            let mut tried = catalog.clone();
+            let outcome = tried.apply(&command);
+            if tried.revision() == catalog.revision() {
+                return Ok(outcome.map(drop).map_err(ProposeError::Refused));
+            }
+            let known = self.remote.require_version(version).await;
+            known.map_err(unavailable)?;
+        }
+        Ok(self.propose(command, permit).await?)
     }
 
     /// Proposes a command so that it also applies on a node that crashes right away and restarts without a majority.

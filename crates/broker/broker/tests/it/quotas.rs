@@ -141,6 +141,19 @@ async fn a_quota_limits_only_its_user_also_after_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn removing_a_quota_that_was_never_set_allows_a_rollback() {
+    let (hub, nodes) = Hub::of(1).await;
+    let update = QuotaUpdate {
+        user: "ann".to_owned(),
+        changes: vec![(Groups, None)],
+    };
+    nodes[0].broker.update_quotas(update).await.unwrap();
+    assert!(hub.catalog().version() < catalog::VERSION_OF_QUOTAS);
+    limit(&nodes[0], "ann", &[(Groups, 1)]).await;
+    assert!(hub.catalog().version() >= catalog::VERSION_OF_QUOTAS);
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_coordinator_counts_for_the_user_of_another_node() {
     let (_hub, nodes) = Hub::of(2).await;
     prepare(&nodes[0]).await;
