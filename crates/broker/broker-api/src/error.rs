@@ -88,9 +88,9 @@ pub enum TopicError {
     Mode,
     #[error("{0}")]
     Setting(InvalidSetting),
-    #[error("{0} (the limit is fixed)")]
+    #[error("{0}")]
     TooMany(LimitExceeded),
-    #[error("{0} (the limit is fixed)")]
+    #[error("{0}")]
     TooManyTopics(LimitExceeded),
     /// The text of a [`quota::Shortage`].
     #[error("{0}")]
@@ -378,7 +378,7 @@ impl From<StoreError> for TopicError {
         match error {
             StoreError::Full => Self::Full,
             StoreError::Stopped(why) => Self::Stopped(StoreFailure::reported(why)),
-            StoreError::TooMany(why) => Self::TooMany(LimitExceeded::Reported(why.into())),
+            StoreError::TooMany(why) => Self::TooMany(LimitExceeded::fixed(why)),
             other => Self::Stopped(StoreFailure::reported(other)),
         }
     }

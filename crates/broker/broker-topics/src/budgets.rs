@@ -151,6 +151,16 @@ impl Topics {
         Ok(Some(proposal))
     }
 
+    /// Like [`Self::admit`], for a command that is only validated.
+    pub(crate) fn check_room(
+        &self,
+        name: &TopicName,
+        command: &Command,
+        permit: Permit<'_>,
+    ) -> Result<(), TopicError> {
+        self.admit(name, command, permit).map(|it| self.settle(it))
+    }
+
     pub(crate) fn settle(&self, proposal: Option<Arc<Proposal>>) {
         if let Some(proposal) = proposal {
             let mut proposals = self.proposals.lock();
@@ -224,8 +234,12 @@ impl Limit {
             true => "has no room for this",
             false => "is nearly used up, and the rest is kept for users who hold less",
         };
+        let remedy = match self.capacity {
+            Some(_) => " (the limit is fixed)",
+            None => ", or give the hubs more memory",
+        };
         let text = format!(
-            "the budget '{name}' {cause}; see `hark quota usage`, and delete topics that are no longer needed"
+            "the budget '{name}' {cause}; delete topics that are no longer needed{remedy}; an administrator can see its largest user with `hark quota usage`"
         );
         (self.error)(LimitExceeded::Reported(text.into()))
     }

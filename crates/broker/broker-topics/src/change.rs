@@ -349,7 +349,7 @@ pub(super) fn updating(
 pub(super) fn refused(error: ProposeError, name: &TopicName) -> TopicError {
     let refusal = match error {
         ProposeError::Refused(refusal) if refusal.is_topic_limit() => {
-            return TopicError::TooManyTopics(LimitExceeded::Reported(refusal.to_string().into()));
+            return TopicError::TooManyTopics(LimitExceeded::fixed(refusal));
         }
         ProposeError::Refused(refusal) => refusal,
         ProposeError::Unavailable(_) => return TopicError::Unavailable(error.into()),
@@ -361,7 +361,7 @@ pub(super) fn refused(error: ProposeError, name: &TopicName) -> TopicError {
         Refusal::Replication(factor) => TopicError::Replication(factor),
         Refusal::Mode => TopicError::Mode,
         Refusal::NoPlace => TopicError::NoPlace,
-        Refusal::Limit(why) => TopicError::TooMany(LimitExceeded::Reported(why.to_string().into())),
+        Refusal::Limit(why) => TopicError::TooMany(LimitExceeded::fixed(why)),
         Refusal::Invalid(why) => TopicError::Setting(InvalidSetting::Reported(why.into())),
         other => TopicError::Unavailable(Outage::Refused(Box::new(other))),
     }
@@ -399,7 +399,7 @@ pub fn creation(
     }
 }
 
-fn definition(
+pub(super) fn definition(
     id: TopicId,
     new: NewTopic,
     places: Vec<Vec<NodeId>>,

@@ -20,7 +20,7 @@ use model::{Mode, NodeId, PartitionIndex, TopicId, TopicName};
 use wire::cursor::Cursor;
 
 use super::Topics;
-use super::change::{refused, updating};
+use super::change::{self, refused, updating};
 use super::placement::overridden;
 use super::restore::public_properties;
 
@@ -74,10 +74,18 @@ impl Topics {
         }
         let assignment = std::mem::take(&mut definition.assignment);
         let (new, mut expected) = self.check_definition(id, definition)?;
-        if intent == ChangeMode::Validate {
-            return Ok(expected);
-        }
         let properties = expected.configuration.properties.clone();
+        if intent == ChangeMode::Validate {
+            let copies = expected.replication_factor.max(1);
+            let places = match new.mode {
+                Mode::Gossip => Ok(Vec::new()),
+                Mode::Leader => self.node.catalog().preview(id, expected.partitions, copies),
+            };
+            let places = places.map_err(|it| refused(ProposeError::Refused(it), &name))?;
+            let places = overridden(places, &assignment);
+            let command = change::definition(id, new, places, self.node.time(), properties);
+            return self.check_room(&name, &command, permit).map(|()| expected);
+        }
         let created = self
             .create_with(id, new, properties, &assignment, permit)
             .await?;
@@ -260,13 +268,13 @@ impl Topics {
         let copies = self.placeable(topic.copies().copies);
         let places = self.node.catalog().preview_range(id, first..count, copies);
         let places = places.map_err(|refusal| refused(ProposeError::Refused(refusal), name))?;
+        let places = overridden(places, assignment);
+        let command = Command::AddPartitions { id, first, places };
         if intent == ChangeMode::Validate {
-            return Ok(());
+            return self.check_room(name, &command, permit);
         }
         self.remote.require_version(VERSION_OF_KAFKA).await?;
-        let places = overridden(places, assignment);
-        self.agree(name, Command::AddPartitions { id, first, places }, permit)
-            .await?;
+        self.agree(name, command, permit).await?;
         self.applied.failure(id).map_or(Ok(()), Err)
     }
 

@@ -101,7 +101,7 @@ impl Topics {
         let places = catalog.preview(topic, partitions, wanted.max(1));
         places.map(Some).map_err(|refusal| match refusal {
             catalog::Refusal::NoPlace => TopicError::NoPlace,
-            other => TopicError::TooMany(LimitExceeded::Reported(other.to_string().into())),
+            other => TopicError::TooMany(LimitExceeded::fixed(other)),
         })
     }
 

@@ -100,7 +100,7 @@ pub enum LimitExceeded {
     #[error("a user has at most {TOKENS_PER_USER_MAX} tokens; revoke some")]
     Tokens,
     #[error(
-        "a node holds at most {TOPICS_AWAITED_MAX} subscriptions for topics that do not exist or for nodes that are down; create the topic or start the node first"
+        "a node holds at most {TOPICS_AWAITED_MAX} subscriptions for topics that do not exist or for nodes that are down (the limit is fixed); create the topic or start the node first"
     )]
     AwaitedSubscriptions,
     #[error(
@@ -134,6 +134,13 @@ pub enum LimitExceeded {
     /// A limit of the catalog, the store or another node, which is only available as text.
     #[error("{0}")]
     Reported(Box<str>),
+}
+
+impl LimitExceeded {
+    /// Reports a limit on topics that no setting raises.
+    pub fn fixed(why: impl std::fmt::Display) -> Self {
+        Self::Reported(format!("{why} (the limit is fixed)").into())
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

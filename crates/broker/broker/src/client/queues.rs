@@ -190,6 +190,13 @@ impl Client {
         match prepared {
             Ok(()) => Ok(()),
             Err(TopicError::Denied(why)) => Err(FetchError::Denied(why).into()),
+            Err(
+                error @ (TopicError::Quota(_)
+                | TopicError::TooMany(_)
+                | TopicError::TooManyTopics(_)),
+            ) => Err(GroupError::Quota(format!(
+                "failed_topic cannot be created: {error}"
+            ))),
             Err(error) if error.code().is_transient() => Err(FetchError::from(error).into()),
             Err(error) => Err(QueueError::FailedTopic(error.to_string()).into()),
         }

@@ -65,9 +65,15 @@ async fn no_way_to_get_partitions_takes_the_last_of_their_memory() {
             ann.repartition(name, 2).await.map(drop),
             ann.switch_mode(name, Mode::Gossip, None).await.map(drop),
             ann.add_partitions(name, 4, &[], ChangeMode::Apply).await,
+            ann.add_partitions(name, 4, &[], ChangeMode::Validate).await,
         ];
         for refusal in refusals {
-            assert_mentions(refusal.unwrap_err(), "budget 'topic_memory'");
+            let text = refusal.unwrap_err().to_string();
+            assert!(
+                text.contains("more memory") && !text.contains("fixed"),
+                "{text}"
+            );
+            assert_mentions(text, "budget 'topic_memory'");
         }
     }
     assert_eq!(full_budgets(node), [("topic_memory", Some("ann".into()))]);

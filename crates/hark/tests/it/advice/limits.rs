@@ -85,8 +85,8 @@ fn of_the_broker() -> Vec<Refusal> {
         };
     }
     rows! {
-        TopicError::TooMany(broker::LimitExceeded::Reported("".into())) => FIXED,
-        TopicError::TooManyTopics(broker::LimitExceeded::Reported("".into())) => FIXED,
+        TopicError::TooMany(broker::LimitExceeded::AwaitedSubscriptions) => FIXED,
+        TopicError::TooManyTopics(broker::LimitExceeded::fixed("")) => FIXED,
         TopicError::Full => "--retention",
         PublishError::Full => "--retention",
         PublishError::TopicFull { bytes_max: 1 } => "retention_bytes",

@@ -1,10 +1,11 @@
 //! The quotas that `kafka-configs` sets, and their effect on producers and consumers.
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, DescribeClientQuotasRequest, FetchRequest,
+    AlterClientQuotasRequest, CreateTopicsRequest, DescribeClientQuotasRequest, FetchRequest,
 };
 use tokio::time::Instant;
 
@@ -139,5 +140,32 @@ async fn a_response_names_the_pause_that_the_next_request_waits_for() {
             ),
             (seconds, pause)
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_validated_creation_is_refused_at_the_quota_and_takes_none_of_it() {
+    const POLICY_VIOLATION: i16 = 44;
+    let server = Server::start().await.with_users().await;
+    let root = &mut server.connect_as("root").await;
+    assert_eq!(
+        alter(root, ("user", Some("root")), "topics", Some(1.0)).await,
+        0
+    );
+    for (name, validate_only, code) in [
+        ("a", true, 0),
+        ("b", false, 0),
+        ("c", true, POLICY_VIOLATION),
+        ("c", false, POLICY_VIOLATION),
+    ] {
+        let new = CreatableTopic::default()
+            .with_name(topic(name))
+            .with_num_partitions(1)
+            .with_replication_factor(1);
+        let request = CreateTopicsRequest::default().with_topics(vec![new]);
+        let response = root
+            .call(5, &request.with_validate_only(validate_only))
+            .await;
+        assert_eq!(response.topics[0].error_code, code, "{name}");
     }
 }
