@@ -82,6 +82,7 @@ impl CallError {
     /// Returns whether `request` can safely be retried after this error.
     pub fn may_retry(&self, request: &Request) -> bool {
         match self {
+            _ if self.is_topic_limit() => false,
             Self::Unreachable(_) => true,
             Self::Lost(_) => request.is_idempotent,
             Self::Refused { .. } | Self::Proxy(_) => {
@@ -119,6 +120,7 @@ impl CallError {
     /// internal server errors, because a failed node may be restarted.
     pub fn is_retryable(&self) -> bool {
         match self {
+            _ if self.is_topic_limit() => false,
             Self::Refused { status, .. } => {
                 status.is_server_error()
                     || is_busy(*status)
@@ -126,6 +128,14 @@ impl CallError {
             }
             other => other.is_transient(),
         }
+    }
+
+    /// These errors have status 503, but last until somebody deletes a topic or raises a limit.
+    fn is_topic_limit(&self) -> bool {
+        matches!(
+            self.code(),
+            Some(ErrorCode::TooManyTopics | ErrorCode::TooManyPartitions)
+        )
     }
 
     /// Returns whether the server may have executed the request.
@@ -322,6 +332,8 @@ mod tests {
             (refused(503, "outcome_unknown"), true, true, false),
             (refused(500, "store_stopped"), true, false, false),
             (refused(409, "topic_exists"), false, false, false),
+            (refused(503, "too_many_topics"), false, false, false),
+            (refused(503, "too_many_partitions"), false, false, false),
         ];
         for (error, may_have_executed, read_again, change_again) in cases {
             assert_eq!(error.may_have_executed(), may_have_executed, "{error:?}");
