@@ -63,22 +63,28 @@ pub(crate) async fn change(
 
 pub(crate) async fn usage(door: Door, Query(query): Query<UsageQuery>) -> Reply {
     let monitor = door.client().describe_cluster()?;
+    let is_wanted = |name: &str| query.user.as_deref().is_none_or(|user| user == name);
+    let topics = monitor.topics_by_creator();
+    let topics_of = |tenant: &Tenant| tenant.name().and_then(|it| topics.get(it).copied());
     let mut tenants = monitor.active_tenants();
-    tenants.retain(|it| {
-        query
-            .user
-            .as_deref()
-            .is_none_or(|user| it.name() == Some(user))
-    });
+    tenants.retain(|it| it.name().is_some_and(is_wanted));
+    // Topics are counted in the catalog, so their creator need not be active.
+    let mut creators = Vec::from_iter(topics.iter().filter(|it| *it.1 > 0 && is_wanted(it.0)));
+    creators.sort_by_key(|it| Reverse(*it.1));
+    for (name, _) in creators.into_iter().take(USERS_MAX) {
+        let creator = monitor.tenants().of(Some(name));
+        if !tenants.contains(&creator) {
+            tenants.push(creator);
+        }
+    }
     tenants.sort_by_cached_key(|it| {
         let objects: usize = Quota::ALL.into_iter().map(|quota| it.count(quota)).sum();
-        Reverse(memory_of(it) + OBJECT_BYTES * objects)
+        Reverse(memory_of(it) + OBJECT_BYTES * (objects + topics_of(it).unwrap_or(0)))
     });
-    let topics = monitor.topics_by_creator();
     let users = tenants
         .iter()
         .take(USERS_MAX)
-        .map(|it| user_usage(it, it.name().and_then(|it| topics.get(it).copied())));
+        .map(|it| user_usage(it, topics_of(it)));
     reply::ok(&QuotaUsageAnswer {
         budgets: door.budgets(&monitor).iter().map(budget).collect(),
         users: users.collect(),

@@ -2,11 +2,11 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::support::{Node, node, run};
+use crate::support::{Node, node, run, until};
 
 fn admin_json(node: &Node, args: &str) -> Value {
     serde_json::from_str(&node.admin(&format!("--output json {args}"))).unwrap()
@@ -62,4 +62,25 @@ fn a_connection_beyond_the_quota_is_refused_and_usage_names_its_user() {
     let held = json!({"user": "anonymous", "held": {"connections": 1}, "memory_bytes": 0, "limits": {"connections": 1}});
     assert_eq!(usage["users"], json!([held]));
     assert_eq!(usage["budgets"][0]["largest_user"], "anonymous");
+}
+
+#[test]
+fn a_refused_topic_is_not_retried_and_usage_names_its_creator() {
+    let (_data, node) = node();
+    node.admin("user add root --admin --no-password");
+    node.admin("user add ann --admin --no-password");
+    node.admin("quota set ann topics=1");
+    let token = node.admin("token add test --for ann");
+    let as_ann = |args: &str| run(node.hark(args).env("HARK_TOKEN", token.trim()));
+    as_ann("topic create own").exits(0);
+    let began = Instant::now();
+    as_ann("pub new x").exits(6).warns("[too_many_topics]");
+    assert!(began.elapsed() < Duration::from_secs(30));
+    as_ann("group create q --queue --topic own --failed-topic new")
+        .warns("quota of 1 for topics; an administrator can raise it with `hark quota set` [limit_reached]");
+    for args in ["quota usage", "quota usage ann"] {
+        until("the user holds only its topic", || {
+            admin_json(&node, args)["users"][0]["held"] == json!({"topics": 1})
+        });
+    }
 }
