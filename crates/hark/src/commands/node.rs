@@ -2,6 +2,7 @@
 
 mod add;
 mod clean;
+mod confine;
 mod recover;
 mod show;
 #[cfg(test)]
@@ -11,7 +12,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use hark_client::Request;
-use http_api::{ClusterAnswer, ConfineNodeRequest, NodeRef};
+use http_api::{ClusterAnswer, NodeRef};
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::text::ID_DIGITS_MIN;
@@ -20,6 +21,7 @@ use user_input::settings::{Settings, with_client};
 
 use self::add::AddArgs;
 use self::clean::CleanArgs;
+use self::confine::ConfineArgs;
 use self::recover::RecoverArgs;
 pub(super) use self::show::{cluster_rows, nodes_table};
 
@@ -52,20 +54,7 @@ pub(crate) enum RemoteCommand {
         node: NodeRef,
     },
     /// Limit an edge node to some topics and users, even before it joins.
-    Confine {
-        /// The node's name, or its id in decimal (3) or binary (011, 0b11).
-        node: NodeRef,
-        /// The topics that it may read, write and create: names, or prefixes such as 'shop7.*' [default: as before].
-        #[arg(value_name = "TOPIC", required_unless_present_any = ["users", "no_users"])]
-        topics: Vec<String>,
-        /// The stored users who may log in there: names, or prefixes such as 'till7-*'. It gets no credentials of others
-        /// [default: as before].
-        #[arg(long, value_name = "USER", value_delimiter = ',')]
-        users: Vec<String>,
-        /// Give it no credentials, so that only JWTs log in there.
-        #[arg(long, conflicts_with = "users")]
-        no_users: bool,
-    },
+    Confine(ConfineArgs),
     /// Give an edge node all topics and users again.
     Unconfine {
         /// The node's name, or its id in decimal (3) or binary (011, 0b11).
@@ -112,15 +101,7 @@ async fn run_remote(command: RemoteCommand, mut context: Context) -> Outcome {
         RemoteCommand::Add(args) => return add::run(&args, context).await,
         RemoteCommand::Drain { node } => change(&node, "drain"),
         RemoteCommand::Activate { node } => change(&node, "activate"),
-        RemoteCommand::Confine {
-            node,
-            topics,
-            users,
-            no_users,
-        } => change(&node, "confine").json(&ConfineNodeRequest {
-            topics: (!topics.is_empty()).then_some(topics),
-            users: (no_users || !users.is_empty()).then_some(users),
-        }),
+        RemoteCommand::Confine(args) => return confine::run(args, context).await,
         RemoteCommand::Unconfine { node } => change(&node, "unconfine"),
         RemoteCommand::Replace(args) => {
             irreversible_request(&args, IrreversibleChange::Replace, &context.program)?

@@ -17,6 +17,7 @@ mod client_commands;
 mod cluster_commands;
 mod command_line;
 mod configuration;
+mod confine;
 mod exec;
 mod failed_topic;
 mod forming;
