@@ -2,7 +2,7 @@
 
 use clap::Args;
 use hark_client::Request;
-use http_api::{ClusterAnswer, ConfineNodeRequest, NodeRef, TopicsAnswer};
+use http_api::{ClusterAnswer, ConfineNodeRequest, NodeRef, TopicNamesAnswer};
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
@@ -48,11 +48,11 @@ pub(super) async fn run(args: ConfineArgs, mut context: Context) -> Outcome {
         let names = Vec::from_iter(stored.users.iter().map(|it| it.name.as_str()));
         warn_of_unmatched(&users, &names, "stored user");
     }
-    let list = Request::get(&["admin", "topics"]);
+    let list = Request::get(&["topic-names"]);
     if !topics.is_empty()
-        && let Ok(TopicsAnswer { topics: all, .. }) = context.client.call(&list).await
+        && let Ok(TopicNamesAnswer { topics: all, .. }) = context.client.call(&list).await
     {
-        let names = Vec::from_iter(all.iter().map(|it| it.name.as_str()));
+        let names = Vec::from_iter(all.iter().map(String::as_str));
         let what = match users.is_empty() {
             true => "topic",
             false => "topic; if it is a user, separate the users with commas",
