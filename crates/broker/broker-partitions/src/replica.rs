@@ -163,7 +163,8 @@ struct Log {
     /// The first offset of the latest origin epoch begun here, and the log's end before it.
     epoch_start: Option<(Offset, Offset)>,
     producers: Producers,
-    ids: MessageIdTable,
+    /// Boxed, which keeps a replica within its size class.
+    ids: Box<MessageIdTable>,
     /// Incremented on each rollback, to distinguish late failures of earlier attempts from new failures.
     attempt: u64,
 }
@@ -197,7 +198,7 @@ impl Replica {
                     held.producers.unwrap_or_default(),
                     context.producer_memory.share(),
                 ),
-                ids: held.ids,
+                ids: Box::new(held.ids),
                 attempt: 0,
             }),
             outcomes: Mutex::new(Outcomes::new(replica)),
