@@ -19,10 +19,15 @@ pub(crate) struct ConfineArgs {
     topics: Vec<String>,
     /// The stored users who may log in there: names, or prefixes such as 'till7-*'. It gets no credentials of others
     /// [default: as before].
-    #[arg(long, value_name = "USER", value_delimiter = ',')]
+    #[arg(
+        long,
+        env = "HARK_CONFINE_USERS",
+        value_name = "USER",
+        value_delimiter = ','
+    )]
     users: Vec<String>,
     /// Give it no credentials, so that only JWTs log in there.
-    #[arg(long, conflicts_with = "users")]
+    #[arg(long, env = "HARK_CONFINE_NO_USERS", conflicts_with = "users")]
     no_users: bool,
 }
 
