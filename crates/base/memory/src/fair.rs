@@ -164,7 +164,7 @@ impl PoolShare {
         self.holder.bytes() <= self.holder.part_of(self.holder.pool.reserve)
     }
 
-    /// Returns true if the pool is not full, and this object has less than an equal part of the reserve, whoever holds it.
+    /// Returns true if the pool is not full, and this object has less than an equal part of the reserve. Ignores its holder.
     pub fn fits_reserve(&self) -> bool {
         let pool = &self.holder.pool;
         pool.used() < pool.capacity && self.bytes < pool.reserve / pool.shares.load(Relaxed).max(1)

@@ -130,7 +130,7 @@ impl CallError {
         }
     }
 
-    /// These errors have status 503, but last until somebody deletes a topic or raises a limit.
+    /// These errors have status 503, but last until a topic is deleted or a limit is raised.
     fn is_topic_limit(&self) -> bool {
         matches!(
             self.code(),
