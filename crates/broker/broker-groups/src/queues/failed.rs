@@ -183,7 +183,7 @@ impl QueueHost {
     async fn add_as_source(&self, failed: &TopicName, own: &TopicName) -> Result<(), TopicError> {
         let topics = &self.services.topics;
         // The topic may have been deleted since its queue's user created it.
-        let tenant = self.state.lock().holding.tenant().clone();
+        let tenant = self.state.lock().tenant().clone();
         let failed = Box::pin(topics.topic_to_publish(failed, Permit::Node));
         let failed = on_behalf_of(tenant, failed).await?;
         topics.add_failed_source(&failed, own).await

@@ -83,7 +83,7 @@ pub(super) struct HostState {
     pub(super) unreadable: SortedMap<PartitionId, Message>,
     /// The estimated memory of the open messages, cached records and members. `None` once the queue has stopped.
     memory: Option<PoolShare>,
-    pub(super) holding: Holding,
+    holding: Holding,
 }
 
 #[derive(Debug)]
@@ -205,7 +205,7 @@ impl QueueHost {
         erases: bool,
     ) {
         let node = &self.services.node;
-        let tenant = state.holding.tenant();
+        let tenant = state.tenant();
         let records = records.map(|it| {
             let record = with_tenant(stored::encode(&self.name, it), tenant);
             // A queue that any user has used has a tenant.
