@@ -35,14 +35,9 @@ pub(crate) async fn accept(
     connection: &Connection,
     forwarded_for: &[Vec<u8>],
 ) -> Option<Established> {
-    let (mut input, mut limits) = (
-        Input::new(
-            Arc::clone(door.budget()),
-            BytesMut::new(),
-            CONNECT_BYTES_MAX,
-        ),
-        ClientLimits::of(Version::V311),
-    );
+    let before_login = Arc::clone(door.budget());
+    let mut input = Input::new(before_login, BytesMut::new(), CONNECT_BYTES_MAX);
+    let mut limits = ClientLimits::of(Version::V311);
     let opened = door.unless_closing(async {
         let packet = receive_connect(&mut input, &mut stream, &mut limits.version);
         let packet = timeout(door.limits().header_timeout, packet)

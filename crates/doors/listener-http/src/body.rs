@@ -179,12 +179,11 @@ pub async fn gunzip(
         .0
         .last_chunk()
         .map_or(0, |it| u32::from_le_bytes(*it));
-    let (packed, mut max) = (
-        Arc::new(packed),
-        limit.min(PIECE_BYTES.max(stated as usize)),
-    );
+    let mut max = limit.min(PIECE_BYTES.max(stated as usize));
+    let packed = Arc::new(packed);
     loop {
-        let (mut memory, packed) = (budget.reserve(max).await?, Arc::clone(&packed));
+        let mut memory = budget.reserve(max).await?;
+        let packed = Arc::clone(&packed);
         let unpack = move || compress::decompress(Compression::Gzip, &packed.0, max);
         let unpacked = budget.decompress(unpack).await.map_err(|error| {
             tracing::error!(%error, "a body could not be decompressed");
