@@ -172,7 +172,7 @@ async fn an_edge_node_keeps_only_the_credentials_of_its_users() {
     let (later_till, _) = add_token("till", "later");
     publish(&later_till).ok();
     assert!(has_bytes(&data, &till_hash) && !has_bytes(&data, &later_hash));
-    let unknown = run(&url, "pub sales tea").login("nobody", "some password");
+    let unknown = run(&url, "pub sales tea").login("unknown", "some password");
     for refused in [publish(&root), unknown] {
         let (code, _, warned) = refused.output();
         assert!(
