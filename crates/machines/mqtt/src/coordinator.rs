@@ -164,6 +164,8 @@ impl Coordinator {
             };
             if self.publishing.insert(client.clone()) {
                 let (user, connection) = (header.user, header.connection);
+                // An earlier coordinator may have seen the connection end.
+                self.closed.insert(connection);
                 self.hold(Output::PublishWill(DueWill {
                     client,
                     user,

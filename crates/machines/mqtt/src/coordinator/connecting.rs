@@ -178,7 +178,7 @@ impl ClosedConnections {
         self.0.iter().any(|it| it.contains(&connection.seed()))
     }
 
-    fn insert(&mut self, connection: ConnectionId) {
+    pub(super) fn insert(&mut self, connection: ConnectionId) {
         let [newer, older] = &mut self.0;
         if newer.len() >= CLOSED_PER_GENERATION {
             *older = core::mem::take(newer);
