@@ -23,6 +23,7 @@ begin_with!(|| {
         is_admin: true,
         password,
         tokens,
+        created: Timestamp::from_millis(5),
     };
     let with_password = [&[1, 1, 1][..], &[2; 16 + 4 + 2 * 32 + 2 * 64], &[0; 4]].concat();
     vec![Account::default().encode(), with_password, full.encode()]

@@ -218,20 +218,26 @@ def a_confined_edge_node_serves_its_claim_and_forgets_a_user_deleted_while_it_wa
 
 
 @scenario(GROUP)
-def a_restarted_edge_node_drops_the_will_of_a_deleted_user(scene: Scene) -> None:
+def a_restarted_edge_node_drops_the_wills_of_deleted_users(scene: Scene) -> None:
+    """The name of one of them is in use again."""
     hub = scene.own_node(role="hub")
     hub.create_topic("mqtt", mode="gossip")
     edge = scene.own_node("--edge", "--peers", hub.node.peer_address, role="edge")
     for node in hub.node, edge.node:
         node.token = (node.data / "admin.token").read_text().strip()
     status = scene.name("status")
-    for user in "ann", "bob":
+
+    def add_user(user: str) -> dict[str, Any]:
         hub.hark("user", "add", user, "--admin", "--no-password")
-        token = hub.hark("token", "add", "device", "--for", user).strip()
-        eventually(partial(scene.connect, will=Will(status, user), user=user, password=token))
+        return {"user": user, "password": hub.hark("token", "add", "device", "--for", user).strip()}
+
+    for user in "ann", "bob", "eve":
+        eventually(partial(scene.persistent, user, will=Will(status, user), **add_user(user)))
 
     edge.kill()
     hub.hark("user", "delete", "ann")
+    hub.hark("user", "delete", "eve")
+    successor = add_user("eve")
     # The edge node starts with its old list of users.
     hub.node.signal(signal.SIGSTOP)
     edge.node.start()
@@ -240,6 +246,7 @@ def a_restarted_edge_node_drops_the_will_of_a_deleted_user(scene: Scene) -> None
     edge.node.token = (edge.node.data / "admin.token").read_text().strip()
     until("the hub has a will", lambda: bool(stored(hub, "mqtt", status)))
     expect({it for _, it in stored(edge, "mqtt", status)}, {"bob"}, "the wills")
+    eventually(lambda: scene.persistent("eve", **successor))
 
 
 def roles(cluster: Cluster) -> tuple[Node, list[Node]]:

@@ -164,7 +164,10 @@ impl AccessControl {
             let catalog = self.catalog_to_change(permit).await?;
             let (before, name) = (catalog.user(name), name.to_owned());
             let mut account = match (before, is_new) {
-                (None, true) => Account::default(),
+                (None, true) => Account {
+                    created: Some(self.node.time()),
+                    ..Account::default()
+                },
                 (Some(user), false) => account_of(user),
                 (None, false) => return Err(AccessError::UnknownUser { name }),
                 (Some(_), true) => return Err(AccessError::UserExists { name }),

@@ -219,6 +219,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
         let topic = self.topic.name;
         let mut pause = Duration::ZERO;
         loop {
+            let mut reused_names = self.node.tenants.reused_names.watcher();
             let loaded = tokio::select! {
                 biased;
                 () = shutdown.reached(1) => return,
@@ -235,6 +236,8 @@ impl<C: Coordinator> CoordinatorHost<C> {
             };
             let outcome = tokio::select! {
                 biased;
+                // Only a replay distinguishes what the earlier account held.
+                () = reused_names.changed() => Err("a deleted user's name was reused".to_owned()),
                 outcome = driver => outcome,
                 never = self.end_in_time(&coordinator, shutdown) => match never {},
             };
@@ -242,7 +245,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
             coordinator.stop();
             pause = Duration::ZERO;
             if let Err(why) = outcome {
-                tracing::debug!(topic, partition = %index, why, "a coordinator's write failed");
+                tracing::debug!(topic, partition = %index, why, "a coordinator replays its log again");
                 pause = RELOAD_INTERVAL;
             }
         }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use broker_api::error::PublishError;
 use broker_partitions::node::Node;
+use broker_partitions::node::accounts::stamp;
 use broker_partitions::node::tenants::with_tenant;
 use model::{Offset, Record};
 use parking_lot::Mutex;
@@ -116,12 +117,16 @@ impl OrderedLog {
     }
 
     fn append(&self, purpose: Purpose, values: Values<'_>) {
+        let catalog = self.node.catalog();
         let records = values.map(|(value, tenant)| {
             let record = Record {
                 value: Some(value.into()),
                 ..Record::default()
             };
-            with_tenant(record, &tenant)
+            with_tenant(
+                record,
+                tenant.name().map(|it| stamp(&catalog, it)).as_deref(),
+            )
         });
         let mut next = self.next.lock();
         let append = |batch: wire::Batch| {

@@ -324,7 +324,7 @@ impl Coordinator {
 
     /// Submits a write to the log. Immediate failures are reported through the same queue as later ones.
     pub(super) fn write(&self, machine: &mut Machine, ticket: WriteId, records: Vec<StateRecord>) {
-        let records = records.iter().map(|it| machine.encode(it));
+        let records = records.iter().map(|it| machine.encode(it, &self.node));
         let batches = self.log.append(self.node.clock.wall(), records);
         machine.in_flight += 1;
         let _ = machine.writes.send(SubmittedWrite { ticket, batches });
@@ -332,12 +332,13 @@ impl Coordinator {
 }
 
 impl Machine {
-    pub(super) fn encode(&self, record: &StateRecord) -> Record {
+    pub(super) fn encode(&self, record: &StateRecord, node: &Node) -> Record {
         let (groups, group) = (&self.coordinator, record.group());
         let members = record.members().into_iter();
         with_holders(
-            with_tenant(encode(record), &groups.tenant_of(group)),
+            with_tenant(encode(record), groups.tenant_of(group).name()),
             members.map(|it| groups.user_of(group, it)),
+            &node.catalog(),
         )
     }
 }

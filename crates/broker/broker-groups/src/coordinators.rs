@@ -33,12 +33,10 @@ impl CoordinatedService<Coordinator> for Groups {
             let replayed = log.replay(
                 (
                     loaders,
-                    Arc::clone(&self.node.tenants),
+                    Arc::clone(&self.node),
                     Arc::clone(&self.queues.usage),
                 ),
-                |(it, tenants, usage), _, record| {
-                    it.apply(&record, tenants.of_record(&record), &usage.holders)
-                },
+                |(it, node, usage), _, record| it.apply(&record, node, &usage.holders),
             );
             let (replayed, index) = (replayed.await?, log.index());
             // Hold the lock so that no topic is created or deleted before the coordinator can be notified of it.

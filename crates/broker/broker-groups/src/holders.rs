@@ -1,11 +1,13 @@
 //! The users that hold members and leases: their names in memory and in the log, and their release.
 //!
-//! The header `hark-holders` of a record has a line for each of its members or leases: the user's name, `*` for none, or nothing
+//! The header `hark-holders` of a record has a line for each of its members or leases: the user's [`stamp`], `*` for none, or nothing
 //! for the same as in the line before. Release 0.3.0 ignores it.
 
 use std::sync::Arc;
 
+use broker_partitions::node::accounts::{stamp, user_of_stamp};
 use broker_partitions::node::tenants::current_tenant;
+use catalog::Catalog;
 use groups::Request;
 use model::{Header, Record};
 use parking_lot::Mutex;
@@ -56,13 +58,17 @@ impl HolderNames {
     }
 
     /// Returns the users that [`with_holders`] has named in a record.
-    pub(crate) fn of_record(&self, record: &Record) -> impl Iterator<Item = Option<Arc<str>>> {
+    pub(crate) fn of_record(
+        &self,
+        record: &Record,
+        catalog: &Catalog,
+    ) -> impl Iterator<Item = Option<Arc<str>>> {
         let header = record.headers.iter().find(|it| it.name == HEADER);
         let text = header.and_then(|it| str::from_utf8(it.value.as_deref()?).ok());
         let mut user = None;
         text.unwrap_or_default().lines().map(move |line| {
             if !line.is_empty() {
-                user = (line != NO_USER).then(|| self.shared(line));
+                user = (line != NO_USER).then(|| self.shared(user_of_stamp(catalog, line)));
             }
             user.clone()
         })
@@ -81,11 +87,12 @@ impl HolderNames {
 pub(crate) fn with_holders<'a>(
     mut record: Record,
     users: impl Iterator<Item = Option<&'a Arc<str>>>,
+    catalog: &Catalog,
 ) -> Record {
     let (mut text, mut last) = (String::new(), None);
     for user in users {
         if user != std::mem::replace(&mut last, user) {
-            text.push_str(user.map_or(NO_USER, |it| it));
+            text.push_str(&user.map_or(NO_USER.into(), |it| stamp(catalog, it)));
         }
         text.push('\n');
     }
@@ -109,14 +116,19 @@ mod tests {
             (&[None, Some("a"), None, None], "\na\n*\n\n"),
             (&[Some("corp:a")], "corp:a\n"),
         ];
+        let catalog = Catalog::default();
         for (users, text) in rows {
             let users = Vec::from_iter(users.iter().map(|it| it.map(Arc::<str>::from)));
-            let record = with_holders(Record::default(), users.iter().map(Option::as_ref));
+            let record = with_holders(
+                Record::default(),
+                users.iter().map(Option::as_ref),
+                &catalog,
+            );
             assert_eq!(record.headers[0].value.as_deref(), Some(text.as_bytes()));
             let names = HolderNames::default();
-            assert_eq!(Vec::from_iter(names.of_record(&record)), users);
+            assert_eq!(Vec::from_iter(names.of_record(&record, &catalog)), users);
         }
-        let record = with_holders(Record::default(), [None, None].into_iter());
+        let record = with_holders(Record::default(), [None, None].into_iter(), &catalog);
         assert_eq!(record, Record::default());
     }
 }

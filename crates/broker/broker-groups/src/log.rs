@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker_api::error::PublishError;
 use broker_coordinator::{LogGrowth, PendingAppend, StateLog, batches};
+use broker_partitions::node::Node;
 use broker_partitions::replica::Replica;
 use groups::{CoordinatorLoader, GroupName, MemberId, StateRecord};
 use model::{Instant, Offset, Record, Timestamp};
@@ -42,10 +43,12 @@ impl Loaders {
     pub(super) fn apply(
         &mut self,
         record: &Record,
-        tenant: Tenant,
+        node: &Node,
         names: &HolderNames,
     ) -> Result<(), String> {
-        let users = names.of_record(record);
+        let catalog = node.catalog();
+        let tenant = node.tenants.of_record(record);
+        let users = names.of_record(record, &catalog);
         if is_queue_record(record) {
             return self.queues.apply(record, tenant, users, self.now);
         }

@@ -101,7 +101,7 @@ impl Coordinator {
         let live = machine
             .coordinator
             .live_records()
-            .map(|it| machine.encode(&it));
+            .map(|it| machine.encode(&it, &self.node));
         let pending = self.log.append(self.node.clock.wall(), live);
         let held: Vec<(WriteId, _)> = machine.held.take().into_iter().flatten().collect();
         for (ticket, records) in held {

@@ -10,6 +10,7 @@ use broker_coordinator::{
     PendingWrites, StateLog,
 };
 use broker_partitions::node::Node;
+use broker_partitions::node::accounts::DELETED_USER;
 use broker_partitions::node::tenants::budget_of;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
@@ -21,7 +22,7 @@ use mqtt::coordinator::{
 };
 use mqtt::{NodeRun, SessionHeader};
 use parking_lot::Mutex;
-use quota::Tenant;
+use quota::{Tenant, TenantRegistry as _};
 use sorted::SortedMap;
 use tokio::sync::{Notify, Semaphore, SetOnce, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
@@ -112,12 +113,18 @@ impl Coordinator {
         own: NodeRun,
     ) -> Result<(Arc<Self>, PendingWrites, Jobs), String> {
         let replayed = log.replay(
-            SessionTable::new(node.tenants.clone()),
-            |table, _, record| {
-                let record = StateRecord::decode(record.value.as_deref().unwrap_or_default());
-                record
-                    .map(|it| table.apply(it))
-                    .map_err(|it| it.to_string())
+            (
+                SessionTable::new(node.tenants.clone()),
+                node.tenants.clone(),
+            ),
+            |(table, tenants), _, record| {
+                let decoded = StateRecord::decode(record.value.as_deref().unwrap_or_default());
+                let mut decoded = decoded.map_err(|it| it.to_string())?;
+                if tenants.of_record(&record).name() == Some(DELETED_USER) {
+                    decoded.set_user(DELETED_USER);
+                }
+                table.apply(decoded);
+                Ok(())
             },
         );
         let replayed = replayed.await?;
@@ -125,7 +132,11 @@ impl Coordinator {
         let (jobs, pending_jobs) = mpsc::unbounded_channel();
         let this = Arc::new(Self {
             machine: Mutex::new(Machine {
-                coordinator: mqtt::coordinator::Coordinator::new(replayed.state, own, node.time()),
+                coordinator: mqtt::coordinator::Coordinator::new(
+                    replayed.state.0,
+                    own,
+                    node.time(),
+                ),
                 answers: SortedMap::new(),
                 last_call: 0,
                 memory: node.budget.sessions.share(),
@@ -214,7 +225,8 @@ impl Coordinator {
         while let Some(output) = machine.coordinator.poll() {
             match output {
                 Output::Persist(write, records) => {
-                    self.log.write(write.0, &mut records.iter().map(encode));
+                    self.log
+                        .write(write.0, &mut records.iter().map(|it| self.encode(it)));
                 }
                 Output::Reply(call, reply) => {
                     if let Some(answer) = machine.answers.remove(&call) {
@@ -229,6 +241,11 @@ impl Coordinator {
             self.timers_changed.notify_one();
         }
     }
+
+    fn encode(&self, record: &StateRecord) -> (Vec<u8>, Tenant) {
+        let tenant = record.user().map(|it| self.node.tenants.of(Some(it)));
+        (record.encode(), tenant.unwrap_or_default())
+    }
 }
 
 impl LogOwner for Coordinator {
@@ -239,7 +256,7 @@ impl LogOwner for Coordinator {
     fn rewrite(&self) {
         self.query(|table| {
             self.log
-                .rewrite(&mut table.live_records().map(|it| encode(&it)));
+                .rewrite(&mut table.live_records().map(|it| self.encode(&it)));
         });
     }
 }
@@ -255,9 +272,4 @@ impl broker_coordinator::Coordinator for Coordinator {
         machine.answers.clear();
         machine.memory.set(0);
     }
-}
-
-/// A session names its user itself.
-fn encode(record: &StateRecord) -> (Vec<u8>, Tenant) {
-    (record.encode(), Tenant::default())
 }

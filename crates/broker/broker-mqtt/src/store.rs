@@ -198,7 +198,7 @@ impl Mqtt {
             } else {
                 names += usize::from(is_new);
                 bytes += cost;
-                pending.record = with_tenant(pending.record, tenant);
+                pending.record = with_tenant(pending.record, tenant.name());
                 pending.record.value.take_if(|it| it.is_empty());
                 accepted.push(pending);
             }

@@ -1,6 +1,7 @@
 //! The node-wide state that every service uses: store, cluster, clock, registration and memory budget. Imports no
 //! service.
 
+pub mod accounts;
 pub mod budget;
 pub mod counts;
 pub mod headroom;

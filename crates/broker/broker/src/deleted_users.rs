@@ -2,11 +2,13 @@
 //!
 //! Every node does so for what it holds or coordinates. It acts as soon as it sees a deletion, before a new user can get the same
 //! name. It also compares its holders with the catalog regularly, for a deletion that it has missed, or whose objects it has
-//! taken over from another coordinator.
+//! taken over from another coordinator. If the name is in use again by then, the coordinators replay their logs, whose records
+//! name the [account](broker_partitions::node::accounts).
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_partitions::node::accounts::reuses_name;
 use catalog::{ANONYMOUS, Catalog};
 use quota::Quota::{Connections, Sessions, TransactionalIds};
 use sorted::SortedSet;
@@ -27,6 +29,9 @@ impl Services {
         let mut before = Arc::clone(&changes.borrow_and_update());
         while changes.changed().await.is_ok() {
             let catalog = Arc::clone(&changes.borrow_and_update());
+            if reuses_name(&before, &catalog) {
+                self.node.tenants.reused_names.advance();
+            }
             if size(&catalog) < size(&before) {
                 let mut users = self.unknown_holders(&catalog);
                 users.retain(|it| before.knows_user(it));

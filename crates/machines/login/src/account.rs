@@ -7,6 +7,8 @@
 //! credential mechanism: 0 SHA-256, 1 SHA-512 · salt: bytes · iterations: u32 · stored and server key
 //! token      name: text · SHA-256 of its bytes · created: timestamp · expires: option timestamp
 //! ```
+//!
+//! Release 0.3.0 accepts no further field, so an expired token without a name holds the time at which the account was created.
 
 use model::Timestamp;
 use model::limits::TOKENS_PER_USER_MAX;
@@ -29,6 +31,9 @@ pub struct Account {
     pub password: Option<PasswordKeys>,
     /// Oldest first.
     pub tokens: Vec<TokenEntry>,
+    /// Distinguishes the account from earlier ones of the same name. Unknown if release 0.3.0 created the account, or if its
+    /// list of tokens has been full.
+    pub created: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,7 +71,10 @@ impl Account {
             Some(keys) if keys.is_imported => to.put(&keys.credentials),
             keys => to.put(keys),
         };
-        to.put(&self.tokens).finish()
+        let created = (self.created).filter(|_| self.tokens.len() < TOKENS_PER_USER_MAX);
+        let marker = created.map(TokenEntry::marker);
+        let tokens = Vec::from_iter(marker.into_iter().chain(self.tokens.iter().cloned()));
+        to.put(&tokens).finish()
     }
 
     pub fn decode(credential: &[u8]) -> Result<Self, DecodeError> {
@@ -75,13 +83,18 @@ impl Account {
             true => VERSION_OF_IMPORTED_KEYS,
             false => VERSION,
         })?;
+        let is_admin = from.get()?;
+        let password = match is_imported {
+            true => Some(read_imported_keys(&mut from)?),
+            false => from.get()?,
+        };
+        let mut tokens: Vec<TokenEntry> = from.last()?;
+        let has_marker = (tokens.first()).is_some_and(|it| *it == TokenEntry::marker(it.created));
         Ok(Self {
-            is_admin: from.get()?,
-            password: match is_imported {
-                true => Some(read_imported_keys(&mut from)?),
-                false => from.get()?,
-            },
-            tokens: from.last()?,
+            is_admin,
+            password,
+            created: has_marker.then(|| tokens.remove(0).created),
+            tokens,
         })
     }
 
@@ -99,6 +112,15 @@ impl Account {
 impl TokenEntry {
     pub fn has_expired(&self, now: Timestamp) -> bool {
         self.expires.is_some_and(|end| end <= now)
+    }
+
+    const fn marker(created: Timestamp) -> Self {
+        Self {
+            name: String::new(),
+            hash: [0; _],
+            created,
+            expires: Some(created),
+        }
     }
 }
 
@@ -187,6 +209,7 @@ mod tests {
             is_admin: true,
             password: Some(PasswordKeys::new("secret", &CountingEntropy::default())),
             tokens: vec![token; TOKENS_PER_USER_MAX],
+            created: None,
         }
     }
 
@@ -207,6 +230,15 @@ mod tests {
             assert_eq!(Account::decode(&bytes), Ok(account));
             assert!((0..bytes.len()).all(|end| Account::decode(&bytes[..end]).is_err()));
         }
+    }
+
+    #[test]
+    fn the_creation_time_yields_to_the_last_token() {
+        let mut account = fullest();
+        account.created = Timestamp::from_millis(5);
+        assert_eq!(Account::decode(&account.encode()).unwrap().created, None);
+        account.tokens.pop();
+        assert_eq!(Account::decode(&account.encode()), Ok(account));
     }
 
     #[test]

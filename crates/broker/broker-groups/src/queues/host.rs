@@ -207,10 +207,10 @@ impl QueueHost {
         let node = &self.services.node;
         let tenant = state.tenant();
         let records = records.map(|it| {
-            let record = with_tenant(stored::encode(&self.name, it), tenant);
+            let record = with_tenant(stored::encode(&self.name, it), tenant.name());
             // A queue that any user has used has a tenant.
             match it.filter(|_| tenant.name().is_some()) {
-                Some(it) => with_holders(record, it.lease_users()),
+                Some(it) => with_holders(record, it.lease_users(), &node.catalog()),
                 None => record,
             }
         });

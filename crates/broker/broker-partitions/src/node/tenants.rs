@@ -11,6 +11,9 @@ use quota::{Budget, Tenant, TenantMemory, TenantRegistry};
 use sorted::SortedMap;
 use tokio::task::futures::TaskLocalFuture;
 
+use super::accounts::user_of_stamp;
+use crate::revision::RevisionCounter;
+
 /// Names the tenant of a record of state. Release 0.3.0 ignores it.
 pub const TENANT_HEADER: &[u8] = b"hark-user";
 /// The number of tenants below which unused ones are kept. They remember how much of their rates they have used.
@@ -25,6 +28,8 @@ pub struct Tenants {
     cluster: Arc<dyn Cluster>,
     table: RwLock<Table>,
     memory: TenantMemory,
+    /// Advances when this node learns that a name has passed to another account.
+    pub reused_names: RevisionCounter,
 }
 
 #[derive(Debug)]
@@ -51,8 +56,9 @@ pub fn budget_of(pool: &FairPool, open: usize) -> Budget {
     Budget::new(pool.capacity(), pool.used()).with_open(open)
 }
 
-pub fn with_tenant(mut record: Record, tenant: &Tenant) -> Record {
-    record.headers.extend(tenant.name().map(|name| Header {
+/// Takes a tenant's name, or its [stamp](super::accounts::stamp).
+pub fn with_tenant(mut record: Record, name: Option<&str>) -> Record {
+    record.headers.extend(name.map(|name| Header {
         name: TENANT_HEADER.into(),
         value: Some(name.as_bytes().to_vec().into()),
     }));
@@ -70,6 +76,7 @@ impl Tenants {
             cluster,
             table,
             memory: TenantMemory::default(),
+            reused_names: RevisionCounter::default(),
         })
     }
 
@@ -77,6 +84,7 @@ impl Tenants {
     pub fn of_record(&self, record: &Record) -> Tenant {
         let header = record.headers.iter().find(|it| it.name == TENANT_HEADER);
         let name = header.and_then(|it| str::from_utf8(it.value.as_deref()?).ok());
+        let name = name.map(|it| user_of_stamp(&self.cluster.catalog(), it));
         let name = name.filter(|it| it.len() <= model::limits::USER_NAME_BYTES_MAX);
         self.named(name.unwrap_or_default())
     }

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use broker::{Acks, Broker, Client, GroupPollRequest, LeaseRequest, Publish};
+use catalog::{Command, User};
 use groups::consumer_protocol::encode_subscription;
 use groups::{JoinRequest, MemberEpoch, MemberSubscription, ReconcileRequest};
+use login::Account;
 use model::{Header, Record};
 use quota::Quota;
 use tokio::time::sleep;
@@ -134,6 +136,37 @@ async fn a_restarted_coordinator_knows_the_users_of_members_and_leases() {
     node.delete_user("bob", false).await.unwrap();
     sleep(6 * SECOND).await;
     assert_only_ann_holds(&node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_coordinator_that_missed_the_deletion_keeps_the_accounts_of_a_name_apart() {
+    let (hub, nodes) = Hub::of(1).await;
+    let node = &nodes[0].broker;
+    let (ann, bob) = (log_in(node, "ann").await, log_in(node, "bob").await);
+    hold(node, [("ann", &ann), ("bob", &bob)]).await;
+    // A rebalance stores the members of a group.
+    for number in 0..GROUPS {
+        poll(&ann, "ann", number).await;
+    }
+
+    // The node sees these changes at once. Ann only loses her token.
+    sleep(SECOND).await;
+    let first = Account::decode(&hub.catalog().user("ann").unwrap().credential);
+    let name = "bob".to_owned();
+    hub.agree(&Command::DeleteUser { name }).unwrap();
+    for (name, created) in [("ann", first.unwrap().created), ("bob", Some(node.now()))] {
+        let account = Account {
+            created,
+            ..Account::default()
+        };
+        let user = User {
+            name: name.to_owned(),
+            credential: account.encode(),
+        };
+        hub.agree(&Command::PutUser(user)).unwrap();
+    }
+    sleep(6 * SECOND).await;
+    assert_only_ann_holds(node).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -180,3 +180,22 @@ pub enum StateRecord {
     Updated(ClientId, SessionUpdate),
     Ended(ClientId),
 }
+
+impl StateRecord {
+    /// Returns the session's user, if the record has the session's header.
+    pub fn user(&self) -> Option<&str> {
+        match self {
+            Self::Session(_, session) => session.header.user.as_deref(),
+            Self::Header(_, header) => header.user.as_deref(),
+            Self::Updated(..) | Self::Ended(_) => None,
+        }
+    }
+
+    pub fn set_user(&mut self, user: &str) {
+        match self {
+            Self::Session(_, session) => session.header.user = Some(user.into()),
+            Self::Header(_, header) => header.user = Some(user.into()),
+            Self::Updated(..) | Self::Ended(_) => {}
+        }
+    }
+}

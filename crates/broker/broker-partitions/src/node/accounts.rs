@@ -1,0 +1,51 @@
+//! Distinguishes a user from a deleted one of the same name, for a coordinator that has missed the deletion.
+//!
+//! A record of state names its holder with a *stamp*: the user's name, a tab, and the time at which its account was created, or 0
+//! if that is unknown. A replay gives what an earlier account held to [`DELETED_USER`], which is freed like any other deleted user.
+
+use std::borrow::Cow;
+
+use catalog::{Catalog, User};
+use login::Account;
+
+/// No user can have this name.
+pub const DELETED_USER: &str = "*deleted*";
+
+/// Returns the bare name for a user whose account this node does not have.
+pub fn stamp<'a>(catalog: &Catalog, name: &'a str) -> Cow<'a, str> {
+    match catalog.user(name).and_then(|it| created(it)) {
+        Some(created) => format!("{name}\t{created}").into(),
+        None => name.into(),
+    }
+}
+
+/// Returns the name in a stamp, or [`DELETED_USER`] if it has passed to a later account.
+pub fn user_of_stamp<'a>(catalog: &Catalog, stamp: &'a str) -> &'a str {
+    let Some((name, stamped)) = stamp.split_once('\t') else {
+        return stamp;
+    };
+    let current = catalog.user(name).and_then(|it| created(it));
+    match stamped.parse().is_ok_and(|it| Some(it) < current) {
+        true => DELETED_USER,
+        false => name,
+    }
+}
+
+/// Returns true if a user was deleted and added again between two catalogs.
+pub fn reuses_name(before: &Catalog, after: &Catalog) -> bool {
+    // That takes two changes which add no user.
+    let changes = after.revision().saturating_sub(before.revision());
+    let added = after.user_count().saturating_sub(before.user_count());
+    if changes < added as u64 + 2 || after.shares_access_with(before) {
+        return false;
+    }
+    before.users().any(|old| {
+        let new = after.user(&old.name).filter(|it| *it != old);
+        new.is_some_and(|new| created(old).is_some_and(|it| Some(it) < created(new)))
+    })
+}
+
+fn created(user: &User) -> Option<i64> {
+    let account = Account::decode(&user.credential).ok()?;
+    Some(account.created.map_or(0, |it| it.as_millis()))
+}
