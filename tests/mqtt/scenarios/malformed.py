@@ -4,7 +4,22 @@ from collections.abc import Callable
 from functools import partial
 
 from device import Closed
-from packets import NO_LOCAL, V5, V311, Kind, Will, connect, disconnect, frame, publish, string, subscribe, unsubscribe, varint
+from packets import (
+    NO_LOCAL,
+    V5,
+    V311,
+    Kind,
+    Will,
+    acknowledgement,
+    connect,
+    disconnect,
+    frame,
+    publish,
+    string,
+    subscribe,
+    unsubscribe,
+    varint,
+)
 from scene import BOTH, Scene, add, scenario
 from waiting import expect
 
@@ -144,3 +159,35 @@ def an_oversized_packet_is_refused_by_its_header(scene: Scene) -> None:
     device = scene.connect()
     device.send(b"\x30", varint(limit), string(scene.name()))
     device.expect_closed(0x95)
+
+
+def check_wrong_acknowledgement(scene: Scene, qos: int, wrong: Kind) -> None:
+    """Sections 4.3.2 and 4.3.3. The session keeps the message."""
+    device = scene.persistent().subscribe(scene.name(), qos)
+    scene.connect().publish(scene.name(), "kept", qos)
+    device.send(acknowledgement(wrong, device.take(Kind.PUBLISH).id))
+    device.expect_closed(0x82)
+    scene.resume(device).expect_only("kept")
+
+
+for qos, wrong in (1, Kind.PUBREC), (1, Kind.PUBCOMP), (2, Kind.PUBACK), (2, Kind.PUBCOMP):
+    add(f"{GROUP}/{wrong.name.lower()}-for-qos-{qos}", partial(check_wrong_acknowledgement, qos=qos, wrong=wrong), *BOTH)
+
+
+@scenario(GROUP, *BOTH)
+def a_repeated_release_may_be_completed_after_its_id_is_used_again(scene: Scene) -> None:
+    """The client completes an exchange of its last connection, and then answers the PUBREL that the server has repeated."""
+    device, publisher = scene.persistent().subscribe(scene.name(), 2), scene.connect()
+    publisher.publish(scene.name(), "first", 2)
+    first = device.take(Kind.PUBLISH)
+    device.send(acknowledgement(Kind.PUBREC, first.id))
+    device.take(Kind.PUBREL)
+    device = scene.resume(device)
+    device.send(acknowledgement(Kind.PUBCOMP, first.id))
+    device.take(Kind.PUBREL)
+    device.ping()
+    publisher.publish(scene.name(), "second", 2)
+    second = device.take(Kind.PUBLISH)
+    device.send(acknowledgement(Kind.PUBCOMP, first.id))
+    expect(device.acknowledge(second).text, "second", "the message")
+    device.expect_only()

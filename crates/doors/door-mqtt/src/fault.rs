@@ -69,6 +69,7 @@ impl From<Refusal> for Fault {
             RefusalReason::TakenOver => TAKEN_OVER,
             RefusalReason::Deleted => ADMINISTRATIVE_ACTION,
             RefusalReason::ReceiveMaximum => RECEIVE_MAXIMUM_EXCEEDED,
+            RefusalReason::ProtocolError => PROTOCOL_ERROR,
         };
         Self::new(code, refusal.text)
     }

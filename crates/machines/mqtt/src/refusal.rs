@@ -27,6 +27,8 @@ pub enum RefusalReason {
     /// An operator has deleted the session.
     Deleted,
     ReceiveMaximum,
+    /// A packet that the state of its exchange does not allow.
+    ProtocolError,
 }
 
 impl Refusal {

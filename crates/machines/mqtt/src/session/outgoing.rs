@@ -5,6 +5,9 @@
 //!
 //! That does not hold for a session from another coordinator, because its client may have continued with a different copy. It
 //! releases all ids before it uses one, and sends its open QoS 2 messages as new ones. They may arrive twice, but none is dropped.
+//!
+//! An acknowledgement of the wrong type ends the connection, and leaves its message open. One for an id that this connection
+//! has not used is no error, because it may answer a packet of an earlier connection.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -14,8 +17,8 @@ use super::packet_ids::{Home, PacketIds};
 use super::saving::{Saver, Urgency};
 use super::{LeaseId, OutboundPacket, OutboundPublish};
 use crate::{
-    Delivery, InFlightPublish, PacketId, Position, PublishStage, Qos, SessionHeader,
-    SessionProgress, SharedMessage,
+    Delivery, InFlightPublish, PacketId, Position, PublishStage, Qos, Refusal, RefusalReason,
+    SessionHeader, SessionProgress, SharedMessage,
 };
 
 #[derive(Debug)]
@@ -27,6 +30,8 @@ pub(super) struct Window {
     size: usize,
     ids: PacketIds,
     held: HeldIds,
+    /// True once a PUBREL was repeated, or sent without an exchange. Its PUBCOMP may arrive after the id is used again.
+    has_extra_releases: bool,
 }
 
 /// The session's knowledge of the QoS 2 ids that its client holds.
@@ -71,6 +76,7 @@ impl Window {
         let is_lasting = header.is_resumed || header.expiry.is_persistent();
         let mut window = Self {
             unsent: slots.iter().filter(|it| !it.is_sent).count(),
+            has_extra_releases: slots.iter().any(|it| it.is_sent),
             slots,
             size: size.into(),
             ids: PacketIds::new(is_lasting.then_some(home), last_id, header.connection),
@@ -162,16 +168,21 @@ impl Window {
     }
 
     pub(super) fn on_ack(&mut self, id: PacketId, saver: &mut Saver) -> Option<LeaseId> {
-        self.remove(id, saver, |it| has_qos(it, Qos::AtLeastOnce))
+        let is_expected = |it: &PublishStage| has_qos(it, Qos::AtLeastOnce);
+        self.refuse_unless(is_expected, "PUBACK", id, saver);
+        self.remove(id, saver, is_expected)
     }
 
     pub(super) fn on_receipt(&mut self, id: PacketId, is_accepted: bool, saver: &mut Saver) {
+        let awaits_receipt =
+            |it: &PublishStage| *it == PublishStage::Released || has_qos(it, Qos::ExactlyOnce);
+        if self.refuse_unless(awaits_receipt, "PUBREC", id, saver) {
+            return;
+        }
         if !is_accepted {
             self.remove(id, saver, |it| has_qos(it, Qos::ExactlyOnce));
             return;
         }
-        let awaits_receipt =
-            |it: &PublishStage| *it == PublishStage::Released || has_qos(it, Qos::ExactlyOnce);
         match self
             .slots
             .iter_mut()
@@ -179,6 +190,7 @@ impl Window {
         {
             Some(slot) => {
                 self.unsent -= usize::from(!slot.is_sent);
+                self.has_extra_releases |= !slot.is_sent || slot.stage == PublishStage::Released;
                 (slot.stage, slot.is_sent) = (PublishStage::Released, true);
                 saver.send_after_save(release(id));
                 if self.held == HeldIds::Releasing
@@ -187,15 +199,22 @@ impl Window {
                     self.held = HeldIds::Known;
                 }
             }
-            None => saver.send(OutboundPacket::PubRel {
-                id,
-                is_known: false,
-            }),
+            None => {
+                self.has_extra_releases = true;
+                saver.send(OutboundPacket::PubRel {
+                    id,
+                    is_known: false,
+                });
+            }
         }
     }
 
     pub(super) fn on_completion(&mut self, id: PacketId, saver: &mut Saver) {
-        self.remove(id, saver, |it| *it == PublishStage::Released);
+        let is_expected = |it: &PublishStage| *it == PublishStage::Released;
+        if !self.has_extra_releases {
+            self.refuse_unless(is_expected, "PUBCOMP", id, saver);
+        }
+        self.remove(id, saver, is_expected);
     }
 
     pub(super) fn discard(&mut self, id: PacketId, saver: &mut Saver) -> Option<LeaseId> {
@@ -240,6 +259,7 @@ impl Window {
     /// Releases the ids of the open QoS 2 messages. These keep their places under provisional ids until they are sent again.
     fn give_up_ids(&mut self, saver: &mut Saver) {
         self.held = HeldIds::Unknown;
+        self.has_extra_releases = true;
         let open = self.slots.iter().filter(|it| it.awaits_exact_resend());
         for old in Vec::from_iter(open.map(|it| it.id)) {
             self.prepare_for(Qos::ExactlyOnce);
@@ -249,6 +269,30 @@ impl Window {
                 slot.id = new;
             }
         }
+    }
+
+    /// Ends the connection, and returns true, if it has sent a publish with this id that awaits another type of packet.
+    fn refuse_unless(
+        &self,
+        is_expected: fn(&PublishStage) -> bool,
+        received: &str,
+        id: PacketId,
+        saver: &mut Saver,
+    ) -> bool {
+        let slot = self.slots.iter().find(|it| it.id == id && it.is_sent);
+        let Some(slot) = slot.filter(|it| !is_expected(&it.stage)) else {
+            return false;
+        };
+        let awaited = match &slot.stage {
+            PublishStage::Released => "PUBCOMP",
+            stage if has_qos(stage, Qos::ExactlyOnce) => "PUBREC",
+            PublishStage::Published(..) => "PUBACK",
+        };
+        saver.send(OutboundPacket::Disconnect(Refusal::new(
+            RefusalReason::ProtocolError,
+            format_args!("the client sent {received} for packet id {id}, which awaits {awaited}"),
+        )));
+        true
     }
 
     fn remove(
