@@ -6,6 +6,7 @@ mod backup;
 mod query;
 mod sessions;
 mod share;
+mod spread;
 mod staged;
 mod storage;
 mod superseded;
@@ -22,6 +23,7 @@ use wire::Cursor;
 
 pub use self::backup::SavedQueue;
 pub use self::sessions::SessionId;
+use self::spread::ReturningWorkers;
 pub(crate) use self::staged::StagedAcks;
 use self::storage::Storage;
 pub(crate) use self::superseded::Superseded;
@@ -54,6 +56,8 @@ pub struct Queue {
     takes: SortedMap<CallId, TakeRequest>,
     /// The first take that has arrived since the takes were last served.
     first_unserved: Option<CallId>,
+    /// Set if the queue [spreads](Self::spread_bursts) its messages.
+    returning: Option<ReturningWorkers>,
     storage: Storage,
     outputs: VecDeque<Output>,
 }
@@ -122,6 +126,7 @@ impl Queue {
             totals: stored.totals,
             takes: SortedMap::new(),
             first_unserved: None,
+            returning: None,
             outputs: VecDeque::new(),
         }
     }
@@ -187,6 +192,11 @@ impl Queue {
     /// Applies to the messages that are found from now on.
     pub const fn set_parking(&mut self, parking: ParkingPolicy) {
         self.parking = parking;
+    }
+
+    /// Limits each take to its worker's share of the ready messages.
+    pub fn spread_bursts(&mut self) {
+        self.returning.get_or_insert_default();
     }
 
     pub fn poll(&mut self) -> Option<Output> {

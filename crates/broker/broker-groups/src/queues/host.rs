@@ -19,6 +19,7 @@ use tokio::sync::{Notify, SetOnce, oneshot};
 use tokio::time::timeout;
 
 use super::cache::RecordCache;
+use super::key_filter::key_filter;
 use super::reader::{ReaderSignals, ReaderState};
 use super::share::HolderDeadlines;
 use super::{QueueService, stored};
@@ -95,11 +96,15 @@ pub(super) struct SubmittedWrite {
 impl QueueHost {
     pub(super) fn new(
         name: GroupName,
-        queue: Queue,
+        mut queue: Queue,
         tenant: Tenant,
         services: Arc<QueueService>,
         log: Arc<Log>,
     ) -> Self {
+        // The members of a shared subscription cannot choose the size of their takes.
+        if key_filter(name.as_str()).is_some() {
+            queue.spread_bursts();
+        }
         let mut holding = Holding::new(tenant, Quota::Queues);
         holding.set(1, 0);
         let state = HostState {

@@ -30,7 +30,7 @@ use crate::route::RETRY_INTERVAL;
 use crate::shares::queue_name;
 
 const SHARES_MAX: usize = 256;
-/// Small, so that a burst is spread over the members.
+/// Small, so that little waits behind a slow member. The queue gives fewer while others are idle.
 const TAKE_RECORDS: usize = 16;
 const TAKE_WAIT: Duration = Duration::from_secs(60);
 /// The delay with which other members get the messages of a dead node.

@@ -34,6 +34,9 @@ impl Queue {
         if take.selection.is_some() {
             self.open.index_lanes();
         }
+        if let Some(returning) = &mut self.returning {
+            returning.on_take();
+        }
         self.takes.insert(token, take);
         self.first_unserved = Some(self.first_unserved.map_or(token, |it| it.min(token)));
         None
@@ -56,9 +59,15 @@ impl Queue {
             (Some(first), false) => first,
             (None, false) => return,
         };
+        let returning = self.returning.as_mut().map_or(0, |it| it.count(self.now));
         while let Some(token) = self.first_servable(next)
-            && let Some(take) = self.takes.remove(&token)
+            && let Some(mut take) = self.takes.remove(&token)
         {
+            if let Some(served) = &mut self.returning {
+                let workers = 1 + self.takes.len() + returning;
+                take.max = take.max.min(self.open.deliverable().div_ceil(workers));
+                served.on_served(self.now);
+            }
             let grants = self.lease_ready(&take);
             self.storage.hold(token, QueueReply::Leased(grants));
             next = token;

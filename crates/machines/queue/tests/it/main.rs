@@ -17,3 +17,4 @@ mod scale;
 mod scenarios;
 mod script;
 mod share;
+mod spread;

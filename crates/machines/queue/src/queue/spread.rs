@@ -1,0 +1,35 @@
+//! Divides the ready messages among a queue's workers, so that a small burst does not go to the first one alone.
+
+use alloc::collections::VecDeque;
+use core::time::Duration;
+
+use model::Instant;
+
+/// The time for which a worker that was served counts as about to take again.
+const RETURN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The workers that are between two takes. Without them, the first to return would get all that has arrived since.
+///
+/// They only make takes smaller. No message is held back for them, so a slow worker delays no other.
+#[derive(Debug, Default)]
+pub(super) struct ReturningWorkers {
+    served_at: VecDeque<Instant>,
+}
+
+impl ReturningWorkers {
+    pub(super) fn count(&mut self, now: Instant) -> usize {
+        let is_overdue = |at: &Instant| now.since(*at) >= RETURN_TIMEOUT;
+        self.served_at
+            .drain(..self.served_at.partition_point(is_overdue));
+        self.served_at.len()
+    }
+
+    pub(super) fn on_served(&mut self, now: Instant) {
+        self.served_at.push_back(now);
+    }
+
+    /// Removes the latest entry, so that those of departed workers expire even while the others keep taking.
+    pub(super) fn on_take(&mut self) {
+        self.served_at.pop_back();
+    }
+}
