@@ -94,6 +94,17 @@ pub struct ServeOptions {
     )]
     #[serde(deserialize_with = "list::deserialize")]
     pub trusted_proxy: Vec<List<TrustedProxy>>,
+    /// Address or range (10.0.0.0/24) of a TCP proxy whose PROXY protocol header names the client,
+    /// on all ports for clients; can be repeated.
+    #[arg(
+        long,
+        env = "HARK_PROXY_PROTOCOL",
+        value_name = "ADDRESS",
+        value_delimiter = ',',
+        num_args = 1..
+    )]
+    #[serde(deserialize_with = "list::deserialize")]
+    pub proxy_protocol: Vec<List<TrustedProxy>>,
     /// Storage engine, chosen at the first start of a data directory [default: log].
     #[arg(long, env = "HARK_STORE", value_name = "ENGINE")]
     pub store: Option<EngineArg>,
@@ -276,6 +287,7 @@ impl ServeOptions {
             allow_origin: list_or(self.allow_origin, fallback.allow_origin),
             no_ui: self.no_ui || fallback.no_ui,
             trusted_proxy: list_or(self.trusted_proxy, fallback.trusted_proxy),
+            proxy_protocol: list_or(self.proxy_protocol, fallback.proxy_protocol),
             store: self.store.or(fallback.store),
             node_name: self.node_name.or(fallback.node_name),
             encryption_key_file: self.encryption_key_file.or(fallback.encryption_key_file),

@@ -79,6 +79,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
         origins: elements(&options.allow_origin),
         serves_console: !options.no_ui,
         trusted_proxies: elements(&options.trusted_proxy),
+        proxy_protocol: elements(&options.proxy_protocol),
         access,
         engine: options.store.map_or(Engine::Log, EngineArg::engine),
         name,

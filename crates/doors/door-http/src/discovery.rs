@@ -15,7 +15,7 @@ use bytes::Bytes;
 use files::text::decoded;
 use futures_util::future::BoxFuture;
 use http_api::{BrokerEntry, BrokerMap, read_json};
-use listener::ClosingService;
+use listener::{ClosingService, TransportOptions};
 use model::limits::BROKER_MAP_BYTES_MAX;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
@@ -61,7 +61,7 @@ pub async fn serve_discovery(
         Arc::new(ClosingService),
     );
     tokio::select! {
-        () = serve_short_requests(&listener, None, handler, Arc::clone(&closing), closing) => {}
+        () = serve_short_requests(&listener, TransportOptions::default(), handler, Arc::clone(&closing), closing) => {}
         () = shutdown => {}
     }
 }

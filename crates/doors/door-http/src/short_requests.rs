@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-use listener::{LimitError, Limits, Listener, Service, SharedPort, Tls};
+use listener::{LimitError, Limits, Listener, Service, SharedPort, TransportOptions};
 use listener_http::{Connection, ConnectionReuse, Handler, HttpService};
 use model::limits::DISCOVERY_CONNECTIONS_MAX;
 use tokio::net::TcpListener;
@@ -21,7 +21,7 @@ use crate::route;
 /// those protocols.
 pub async fn serve_short_requests(
     port: &TcpListener,
-    tls: Option<Tls>,
+    transport: TransportOptions,
     handler: Arc<dyn Handler>,
     kafka: Arc<impl Service>,
     mqtt: Arc<impl Service>,
@@ -30,7 +30,7 @@ pub async fn serve_short_requests(
         connections_max: DISCOVERY_CONNECTIONS_MAX,
         ..Limits::default()
     };
-    let listener = Listener::new(limits, tls);
+    let listener = Listener::with_transport(limits, transport);
     let http = HttpService::new(handler, ConnectionReuse::SingleRequest);
     listener
         .accept(port, SharedPort::new(http, kafka, mqtt))

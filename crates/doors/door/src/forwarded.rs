@@ -3,47 +3,11 @@
 //! Each proxy appends the address of its peer to a list (`X-Forwarded-For`), and the client can forge the entries
 //! before that. So the list is read from the right, and only as long as the previous hop is a trusted proxy.
 
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::str::FromStr;
 
-use ipnet::{IpNet, Ipv4Net};
+use listener::is_trusted;
 
-/// The address or network of proxies that are trusted to report client addresses.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TrustedProxy(IpNet);
-
-impl fmt::Display for TrustedProxy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-impl FromStr for TrustedProxy {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = || {
-            format!(
-                "'{text}' is no IP address or range: write it without a port or host name, as in 10.0.0.7, 10.0.0.0/24 or \
-                 fd00::/64"
-            )
-        };
-        let (address, bits) = match text.trim().split_once('/') {
-            Some((address, bits)) => (address, Some(bits)),
-            None => (text.trim(), None),
-        };
-        let address: IpAddr = unbracketed(address).parse().map_err(|_| invalid())?;
-        let network = match bits {
-            Some(bits) => bits
-                .parse()
-                .ok()
-                .and_then(|it| IpNet::new(address, it).ok()),
-            None => Some(address.into()),
-        };
-        Ok(Self(canonical(network.ok_or_else(invalid)?)))
-    }
-}
+use crate::TrustedProxy;
 
 /// Returns the client address from these address lists, or `None` if `peer` is not trusted or reports no address.
 ///
@@ -70,10 +34,6 @@ pub fn forwarded_client<'a>(
     client
 }
 
-pub(crate) fn is_trusted(trusted: &[TrustedProxy], ip: IpAddr) -> bool {
-    trusted.iter().any(|it| it.0.contains(&ip.to_canonical()))
-}
-
 /// Reads an address as proxies write it: with or without a port, brackets, quotes and an IPv6 zone.
 fn parse_hop(entry: &[u8]) -> Option<SocketAddr> {
     let text = str::from_utf8(entry).ok()?.trim_matches('"');
@@ -83,25 +43,13 @@ fn parse_hop(entry: &[u8]) -> Option<SocketAddr> {
         }
         _ => (text, 0),
     };
-    let ip: IpAddr = unbracketed(host).split('%').next()?.parse().ok()?;
+    let ip: IpAddr = host
+        .trim_matches(['[', ']'])
+        .split('%')
+        .next()?
+        .parse()
+        .ok()?;
     Some(SocketAddr::new(ip.to_canonical(), port))
-}
-
-fn unbracketed(host: &str) -> &str {
-    let inner = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
-    inner.unwrap_or(host)
-}
-
-/// Converts a range of IPv4-mapped addresses to IPv4, because addresses are compared in that form.
-fn canonical(network: IpNet) -> IpNet {
-    let mapped = || {
-        let IpNet::V6(network) = network else {
-            return None;
-        };
-        let bits = network.prefix_len().checked_sub(96)?;
-        Ipv4Net::new(network.addr().to_ipv4_mapped()?, bits).ok()
-    };
-    mapped().map_or(network, IpNet::V4)
 }
 
 #[cfg(test)]
@@ -167,22 +115,6 @@ mod tests {
         for (trusted, peer, expected) in rows {
             let found = client(trusted, peer, &[b"192.0.2.1"]);
             assert_eq!(found.is_some(), expected, "{trusted} {peer}");
-        }
-    }
-
-    #[test]
-    fn a_trusted_proxy_must_be_an_address_or_a_valid_range() {
-        for text in [
-            "",
-            "*",
-            "localhost",
-            "10.0.0.1:80",
-            "10.0.0.0/33",
-            "10.0.0.0/",
-            "10/8",
-            "::/129",
-        ] {
-            assert!(text.parse::<TrustedProxy>().is_err(), "{text:?}");
         }
     }
 }

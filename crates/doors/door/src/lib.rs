@@ -35,7 +35,8 @@ use tokio::net::TcpListener;
 pub use connections::ListenerConnections;
 pub use counters::RequestCounter;
 pub use fields::{millis, parse_cursor, parse_start, session_timeout, take_limit, wait_time};
-pub use forwarded::{TrustedProxy, forwarded_client};
+pub use forwarded::forwarded_client;
+pub use listener::TrustedProxy;
 pub use read_options::ReadOptions;
 pub use reader_memory::{ReaderMemory, ReaderTopics};
 pub use refusal::{Refusal, RefusalDetails};
@@ -237,7 +238,7 @@ impl Door {
         let extra = self.shared.extra_ports.get().cloned().unwrap_or_default();
         let mut addresses = extra.addresses.iter().chain([&self.shared.address]);
         let is_exposed = addresses.any(|it| !it.ip().is_loopback());
-        let has_proxy = !self.shared.trusted_proxies.is_empty();
+        let has_proxy = !self.shared.trusted_proxies.is_empty() || self.listener().has_proxies();
         let (tls, now) = (self.listener().tls(), self.client.now());
         let exposure = match self.client.login_mode() {
             LoginMode::Off if is_exposed || has_proxy => Some(

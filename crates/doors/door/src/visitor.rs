@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use listener::{Activity, Connection};
+use listener::{Activity, Connection, is_trusted};
 use login::LoginProof;
 
 use crate::Door;
-use crate::forwarded::{forwarded_client, is_trusted};
+use crate::forwarded::forwarded_client;
 
 #[derive(Debug)]
 pub struct IncomingClient {

@@ -18,7 +18,7 @@ use crate::refusal::Refuser;
 use crate::registry::{Activity, Registry};
 use crate::slots::{Slot, SlotKind, Slots};
 use crate::transport::Transport;
-use crate::{Clients, Connection, LimitError, Limits, Service, Stream, Tls};
+use crate::{Clients, Connection, LimitError, Limits, Service, Stream, Tls, TransportOptions};
 
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Maximum number of queued connections to refuse before the loop reopens its spare descriptor.
@@ -36,7 +36,7 @@ pub struct Listener(Arc<ListenerState>);
 #[derive(Debug)]
 struct ListenerState {
     limits: Limits,
-    tls: Option<Tls>,
+    transport: TransportOptions,
     slots: Arc<Slots>,
     registry: Registry,
     started: Instant,
@@ -55,9 +55,14 @@ enum AcceptFailure {
 
 impl Listener {
     pub fn new(limits: Limits, tls: Option<Tls>) -> Self {
+        let proxies = Vec::new();
+        Self::with_transport(limits, TransportOptions { proxies, tls })
+    }
+
+    pub fn with_transport(limits: Limits, transport: TransportOptions) -> Self {
         Self(Arc::new(ListenerState {
             limits,
-            tls,
+            transport,
             slots: Slots::new(&limits),
             registry: Registry::default(),
             started: Instant::now(),
@@ -134,7 +139,16 @@ impl Listener {
     }
 
     pub fn tls(&self) -> Option<&Tls> {
-        self.0.tls.as_ref()
+        self.0.transport.tls.as_ref()
+    }
+
+    /// Returns true if the PROXY protocol is accepted from any address.
+    pub fn has_proxies(&self) -> bool {
+        !self.0.transport.proxies.is_empty()
+    }
+
+    pub(crate) fn transport_options(&self) -> &TransportOptions {
+        &self.0.transport
     }
 
     pub fn connections(&self) -> u64 {
@@ -192,7 +206,8 @@ impl Listener {
             || slots.take(SlotKind::Ordinary),
             || slots.take(SlotKind::Mqtt),
         );
-        let (slot, connections_max) = match service.clients() {
+        let clients = service.clients();
+        let (slot, connections_max) = match clients {
             Clients::Ordinary => (ordinary(), limits.connections_max),
             Clients::Mqtt => (mqtt(), limits.mqtt_connections_max),
             Clients::Mixed => (ordinary().or_else(mqtt), limits.connections_max),
@@ -201,11 +216,13 @@ impl Listener {
         if let Some(slot) = slot {
             let lifetime = service.lifetime_max();
             // Boxed, because a task keeps the size of its largest step for as long as the connection lives.
-            let opening =
-                Box::pin(
-                    self.clone()
-                        .open(transport, client, slot, self.limits().header_timeout),
-                );
+            let opening = Box::pin(self.clone().open(
+                transport,
+                client,
+                clients,
+                slot,
+                limits.header_timeout,
+            ));
             let served = async move {
                 let Some((stream, connection)) = opening.await else {
                     return;
@@ -218,7 +235,7 @@ impl Listener {
             }
         } else if let Some(slot) = slots.take(SlotKind::Reserve) {
             let time = OVER_LIMIT_HANDSHAKE_TIMEOUT.min(self.limits().header_timeout);
-            let opening = self.clone().open(transport, client, slot, time);
+            let opening = self.clone().open(transport, client, clients, slot, time);
             tasks::spawn(contain(async move {
                 if let Some((stream, connection)) = opening.await {
                     service.refuse(stream, connection, full).await;
@@ -230,11 +247,12 @@ impl Listener {
         Ok(())
     }
 
-    /// Performs the TLS handshake, if the client starts one. Returns `None` if it fails or times out, or the listener closes.
+    /// Reads a proxy's header and performs the TLS handshake. Returns `None` if that fails or times out, or the listener closes.
     async fn open(
         self,
         transport: Transport,
-        client: SocketAddr,
+        mut client: SocketAddr,
+        clients: Clients,
         slot: Slot,
         handshake_timeout: Duration,
     ) -> Option<(Stream, Connection)> {
@@ -242,13 +260,16 @@ impl Listener {
             // A failure only delays small responses.
             let _ = tcp.set_nodelay(true);
         }
-        let transport = match (transport, self.tls()) {
-            (Transport::Plain(tcp), Some(tls)) => tokio::select! {
+        let transport = match transport {
+            Transport::Plain(tcp) if self.0.transport.apply_to(client) => tokio::select! {
                 biased;
-                accepted = Box::pin(timeout(handshake_timeout, Transport::accept(tcp, tls, &self, &slot))) => accepted.ok()?.ok()?,
+                accepted = Box::pin(timeout(
+                    handshake_timeout,
+                    Transport::accept(tcp, &mut client, clients, &self, &slot),
+                )) => accepted.ok()?.ok()?,
                 () = self.closing() => return None,
             },
-            (transport, _) => transport,
+            transport => transport,
         };
         let activity = self
             .0

@@ -1,7 +1,8 @@
 //! Client connections for all doors, independent of their protocol: accepting, TLS, limits, memory budgets and shutdown.
 //!
-//! A [`Listener`] accepts connections, performs the [`Tls`] handshake, and passes each [`Stream`] with its [`Connection`]
-//! to a [`Service`], which speaks the protocol. Requests and responses take their memory from their user's [`Budget`].
+//! A [`Listener`] accepts connections, reads a proxy's header, performs the [`Tls`] handshake, and passes each [`Stream`]
+//! with its [`Connection`] to a [`Service`], which speaks the protocol.
+//! Requests and responses take their memory from their user's [`Budget`].
 //! [`SharedPort`] serves three protocols on one port.
 
 mod accept;
@@ -10,6 +11,7 @@ mod budget;
 mod keepalive;
 mod limits;
 mod pacing;
+mod proxy_protocol;
 mod readers;
 mod refusal;
 mod registry;
@@ -19,6 +21,7 @@ mod slots;
 mod stream;
 mod timer;
 mod transport;
+mod trusted_proxy;
 mod turns;
 
 pub use accept::Listener;
@@ -33,4 +36,5 @@ pub use service::{Clients, Connection, Service};
 pub use shared_port::{ClosingService, SharedPort};
 pub use stream::{LINGER, Stream};
 pub use timer::Timer;
-pub use transport::{TLS_HANDSHAKE, Tls};
+pub use transport::{TLS_HANDSHAKE, Tls, TransportOptions};
+pub use trusted_proxy::{TrustedProxy, is_trusted};

@@ -11,7 +11,7 @@ use crate::UNCOUNTED_BYTES;
 /// Timeouts, memory and connection limits for clients. The defaults are those of a node.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Timeout for the TLS handshake, and for receiving a request head.
+    /// Timeout for a proxy's header together with the TLS handshake, and for receiving a request head.
     pub header_timeout: Duration,
     /// Maximum time between two chunks of a request body.
     pub body_timeout: Duration,

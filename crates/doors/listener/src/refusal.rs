@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
+use crate::proxy_protocol::without_header;
 use crate::{LimitError, Service};
 
 /// Total time per [`PERIOD`] that the loop waits for first bytes, so that silent clients cannot stall it.
@@ -41,7 +42,8 @@ impl Refuser {
         let Ok(mut tcp) = tcp.into_std() else { return };
         let mut buffer = [0; RECEIVED_BYTES_MAX];
         let count = tcp.read(&mut buffer).unwrap_or(0);
-        let refusal = service.refusal(why, buffer.get(..count).unwrap_or_default());
+        let received = without_header(buffer.get(..count).unwrap_or_default());
+        let refusal = service.refusal(why, received);
         let _ = tcp.write_all(&refusal);
     }
 }

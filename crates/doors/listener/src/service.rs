@@ -69,6 +69,7 @@ pub enum Clients {
 #[derive(Debug)]
 pub struct Connection {
     pub listener: Listener,
+    /// The peer's address, or the one in its PROXY protocol header.
     pub client: SocketAddr,
     /// The start of the header timeout for the first request.
     pub opened: Instant,

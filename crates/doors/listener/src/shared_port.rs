@@ -154,7 +154,8 @@ impl Branch {
     }
 }
 
-/// Peeks at the first byte. Returns `None` if the client disconnects or stays silent for `time`, or the listener closes.
+/// Peeks at the first byte. Returns `None` if the client disconnects or stays silent for `time`, or the listener closes,
+/// and for the header of a proxy that is not trusted.
 async fn first_byte(
     mut stream: Stream,
     connection: Connection,
@@ -165,5 +166,10 @@ async fn first_byte(
         first = timeout_at(connection.opened + time, stream.peek()) => first.ok()?.ok()??,
         () = connection.listener.closing() => return None,
     };
+    if matches!(first, b'P' | b'\r') && stream.has_proxy_header() {
+        let why = "--proxy-protocol does not list its sender";
+        tracing::warn!(client = %connection.client, %why, "refused a PROXY protocol header");
+        return None;
+    }
     Some((first, stream, connection))
 }

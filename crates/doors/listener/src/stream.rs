@@ -20,6 +20,7 @@ use tokio::net::TcpStream;
 use tokio::time::Sleep;
 
 use crate::pacing::Pacer;
+use crate::proxy_protocol::is_header_next;
 use crate::transport::{Io, Transport};
 use crate::{Activity, Listener, Timer};
 
@@ -112,6 +113,11 @@ impl Stream {
         poll_fn(|cx| self.poll_peek(cx)).await
     }
 
+    /// Returns true if the input begins with a PROXY protocol header, which the listener has not accepted.
+    pub(crate) fn has_proxy_header(&self) -> bool {
+        matches!(&self.transport, Transport::Plain(tcp) if is_header_next(tcp))
+    }
+
     fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {
         match &mut self.transport {
             Transport::Plain(tcp) => {
@@ -158,8 +164,7 @@ impl Stream {
         }
         let stalled = ready!(self.write_timer.poll(cx));
         self.write_timer.stop();
-        let client = self.tcp().and_then(|tcp| tcp.peer_addr().ok());
-        let client = client.map(|it| it.to_string()).unwrap_or_default();
+        let client = self.activity.client;
         tracing::info!(%client, seconds = time.as_secs(), "disconnecting a client that stopped reading its response");
         self.listener.count_cut_off();
         Poll::Ready(stalled.map(|()| T::default()))

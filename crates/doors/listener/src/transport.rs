@@ -1,7 +1,9 @@
 //! The transport of a connection: plain TCP, TLS, or a pipe in memory for tests.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use tls::{ServerTls, Subject};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -9,9 +11,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, rustls};
 
-use crate::Listener;
 use crate::slots::Slot;
 use crate::stream::linger;
+use crate::{Clients, Listener, TrustedProxy, is_trusted, proxy_protocol};
 
 /// The content type of the first TLS record.
 pub const TLS_HANDSHAKE: u8 = 0x16;
@@ -19,10 +21,25 @@ pub const TLS_HANDSHAKE: u8 = 0x16;
 /// Limit of rustls's send buffer. Small, because draining it does not count as progress for the write timeout.
 const UNSENT_BYTES_MAX: usize = 32 * 1024;
 
+/// The steps that may come before a connection's protocol.
+#[derive(Debug, Clone, Default)]
+pub struct TransportOptions {
+    /// The proxies that may send a PROXY protocol header.
+    pub proxies: Vec<TrustedProxy>,
+    pub tls: Option<Tls>,
+}
+
 #[derive(Debug, Clone)]
 pub struct Tls {
     pub server: ServerTls,
     pub is_required: bool,
+}
+
+impl TransportOptions {
+    /// Returns true if a connection from this address needs [`Transport::accept`].
+    pub(crate) fn apply_to(&self, peer: SocketAddr) -> bool {
+        self.tls.is_some() || is_trusted(&self.proxies, peer.ip())
+    }
 }
 
 impl Tls {
@@ -42,12 +59,7 @@ pub(crate) enum Transport {
     Tls(Box<TlsStream<TcpStream>>),
     /// A pipe, buffered so that it can be peeked, and the address that counts as its local one.
     #[cfg(feature = "testing")]
-    Memory(
-        Box<(
-            tokio::io::BufReader<tokio::io::DuplexStream>,
-            std::net::SocketAddr,
-        )>,
-    ),
+    Memory(Box<(tokio::io::BufReader<tokio::io::DuplexStream>, SocketAddr)>),
 }
 
 pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -55,13 +67,21 @@ pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 impl Transport {
-    /// Peeks at the first byte, and performs the TLS handshake if the client starts one.
+    /// Reads a trusted proxy's header into `client`, and performs the TLS handshake if the client starts one.
     pub(crate) async fn accept(
-        tcp: TcpStream,
-        tls: &Tls,
+        mut tcp: TcpStream,
+        client: &mut SocketAddr,
+        clients: Clients,
         listener: &Listener,
         slot: &Slot,
     ) -> io::Result<Self> {
+        let options = listener.transport_options();
+        if is_trusted(&options.proxies, client.ip()) {
+            *client = proxy_protocol::receive(&mut tcp, *client).await?;
+        }
+        let Some(tls) = &options.tls else {
+            return Ok(Self::Plain(tcp));
+        };
         let mut first = [0];
         tcp.peek(&mut first).await?;
         if first != [TLS_HANDSHAKE] {
@@ -70,12 +90,19 @@ impl Transport {
         if !slot.cover_tls() {
             return Err(io::ErrorKind::QuotaExceeded.into());
         }
-        let acceptor = TlsAcceptor::from(tls.server.config());
+        let mut config = tls.server.config();
+        if clients == Clients::Mqtt {
+            // A browser may offer HTTP/2 for a WebSocket, but such a port upgrades only HTTP/1.1.
+            Arc::make_mut(&mut config)
+                .alpn_protocols
+                .retain(|it| it != b"h2");
+        }
+        let acceptor = TlsAcceptor::from(config);
         let limit = |it: &mut rustls::ServerConnection| it.set_buffer_limit(Some(UNSENT_BYTES_MAX));
         match acceptor.accept_with(tcp, limit).into_fallible().await {
             Ok(stream) => Ok(Self::Tls(Box::new(stream))),
             Err((error, tcp)) => {
-                log_failed_handshake(&tcp, &error, listener);
+                log_failed_handshake(*client, &error, listener);
                 // Closing with unread input would reset the connection before the client has read the TLS alert.
                 linger(tcp).await;
                 Err(error)
@@ -127,8 +154,8 @@ impl Transport {
     }
 }
 
-fn log_failed_handshake(tcp: &TcpStream, error: &io::Error, listener: &Listener) {
-    let client = tcp.peer_addr().map(|it| it.to_string()).unwrap_or_default();
+fn log_failed_handshake(client: SocketAddr, error: &io::Error, listener: &Listener) {
+    let client = client.to_string();
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(why)) => {
             listener.count_refused_certificate();

@@ -340,7 +340,7 @@ fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker, extra: &ExtraPort
         ..Limits::default()
     };
     let client = broker.client(plan.access.login_options(&plan.data));
-    let listener = Listener::new(limits, plan.access.tls.clone());
+    let listener = Listener::with_transport(limits, plan.transport_options());
     let counted = listener.clone();
     broker.list_connections_with(door::ListenerConnections(counted));
     let proxies = plan.trusted_proxies.clone();

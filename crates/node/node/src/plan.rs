@@ -9,7 +9,7 @@ use broker::BrokerOptions;
 use catalog::Encryption;
 use door::TrustedProxy;
 use door_http::{HostName, Origin};
-use listener::Tls;
+use listener::{Tls, TransportOptions};
 use login::Secret;
 use model::{NodeId, Site};
 use seglog::Sealer;
@@ -35,6 +35,8 @@ pub struct NodePlan {
     pub origins: Vec<Origin>,
     pub serves_console: bool,
     pub trusted_proxies: Vec<TrustedProxy>,
+    /// The proxies that may send a PROXY protocol header.
+    pub proxy_protocol: Vec<TrustedProxy>,
     pub access: AccessPlan,
     pub engine: Engine,
     pub name: String,
@@ -58,6 +60,13 @@ impl NodePlan {
         }
     }
 
+    pub(crate) fn transport_options(&self) -> TransportOptions {
+        TransportOptions {
+            proxies: self.proxy_protocol.clone(),
+            tls: self.access.tls.clone(),
+        }
+    }
+
     /// Returns the time to add to each timeout that gives up on a silent node.
     pub(crate) const fn failure_grace(&self) -> Duration {
         self.failure_timeout.saturating_sub(FAILURE_TIMEOUT_DEFAULT)
@@ -76,6 +85,7 @@ impl NodePlan {
             origins: Vec::new(),
             serves_console: true,
             trusted_proxies: Vec::new(),
+            proxy_protocol: Vec::new(),
             access: AccessPlan::default(),
             engine: Engine::Log,
             name: "node".to_owned(),

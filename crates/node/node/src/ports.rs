@@ -92,9 +92,10 @@ impl HttpPort {
         // An HTTP or MQTT connection serves one request, so only Kafka clients could stay when the real doors take over.
         let waiting = Arc::new(NotReadyService::new(door_kafka_admin::APIS));
         let answer_on = |port| {
-            let (tls, handler) = (plan.access.tls.clone(), Arc::clone(&handler));
+            let transport = plan.transport_options();
+            let handler = Arc::clone(&handler);
             let mqtt = Arc::new(door_mqtt::NotReadyService);
-            door_http::serve_short_requests(port, tls, handler, Arc::clone(&waiting), mqtt)
+            door_http::serve_short_requests(port, transport, handler, Arc::clone(&waiting), mqtt)
         };
         let sockets = main.iter().chain(extra.sockets());
         let done = tokio::select! {

@@ -26,6 +26,7 @@ pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
     all.values("allow-host", elements(&options.allow_host));
     all.values("allow-origin", elements(&options.allow_origin));
     all.values("trusted-proxy", elements(&options.trusted_proxy));
+    all.values("proxy-protocol", elements(&options.proxy_protocol));
     all.switch("no-ui", options.no_ui);
     all.switch("no-auto-create-topics", options.no_auto_create_topics);
     all.values("default-partitions", options.default_partitions);
@@ -85,7 +86,8 @@ mod tests {
     fn every_setting_that_is_not_a_nodes_own_is_listed_as_it_was_given() {
         let given = "store=sqlite encryption-key-file=/k tls-cert=/c tls-key=/p tls-client-ca=/a tls-only require-login \
             allow-host=*.a.example allow-host=* allow-origin=https://*.b.example:* allow-origin=http://c:81 \
-            trusted-proxy=10.0.0.0/24 no-ui no-auto-create-topics default-partitions=4 default-mode=gossip \
+            trusted-proxy=10.0.0.0/24 proxy-protocol=fd00::/64 \
+            no-ui no-auto-create-topics default-partitions=4 default-mode=gossip \
             default-replication-factor=2 retention=7d retention-bytes=1073741825 segment-bytes=2097152 max-message-bytes=100001 \
             retention-interval=1500ms commit-retention=1h rebalance-delay=3s discovery=http://d:1 failure-timeout=5s \
             rebuild-after=1h rebuild-rate=100000 scrub-rate=0";

@@ -165,7 +165,14 @@ async fn a_node_waiting_for_peers_tells_an_event_source_to_reconnect() {
         let origins = vec![PAGE.parse().unwrap()];
         let handler = waiting_handler(origins, true, || "its peers".to_owned());
         let closing = || std::sync::Arc::new(listener::ClosingService);
-        serve_short_requests(&waiting, None, handler, closing(), closing()).await;
+        serve_short_requests(
+            &waiting,
+            listener::TransportOptions::default(),
+            handler,
+            closing(),
+            closing(),
+        )
+        .await;
     });
     let connect = async || TcpStream::connect(waits).await.unwrap();
     check_refusal(connect, STREAM, "not_registered").await;
