@@ -139,7 +139,10 @@ impl ServerFiles {
         };
         let config = builder.with_single_cert(own.certificates(), own.key);
         let mut config = config.map_err(about(&self.identity.certificate))?;
-        config.alpn_protocols = ["h2", "http/1.1", "http/1.0", "mqtt"].map(Vec::from).into();
+        // Firmware that was written for AWS IoT offers only the last name.
+        config.alpn_protocols = ["h2", "http/1.1", "http/1.0", "mqtt", "x-amzn-mqtt-ca"]
+            .map(Vec::from)
+            .into();
         Ok(LoadedConfig {
             config: Arc::new(config),
             chain: own.chain,

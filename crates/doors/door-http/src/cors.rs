@@ -50,7 +50,7 @@ pub(crate) fn check(headers: &HeaderMap, allowed: &[Origin]) -> Result<(), HttpE
     Ok(())
 }
 
-fn is_allowed(origin: &HeaderValue, allowed: &[Origin]) -> bool {
+pub(crate) fn is_allowed(origin: &HeaderValue, allowed: &[Origin]) -> bool {
     allowed.iter().any(|it| it.matches(origin))
 }
 
@@ -100,7 +100,7 @@ const BROWSERS: [&str; 5] = [
 ];
 
 /// Returns whether a browser sent the request. PowerShell's user agent also starts with `Mozilla/`, and is excluded.
-fn is_browser(headers: &HeaderMap) -> bool {
+pub(crate) fn is_browser(headers: &HeaderMap) -> bool {
     let agent = headers.get(header::USER_AGENT).map(HeaderValue::as_bytes);
     let agent = String::from_utf8_lossy(agent.unwrap_or_default());
     let is_named_so = BROWSERS.iter().any(|name| agent.starts_with(name));

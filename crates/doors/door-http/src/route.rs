@@ -65,7 +65,7 @@ static DATA_ROUTES: &[Route] = &[
 
 /// Routes for monitors. They need no login, and are served beyond the connection limit.
 pub(crate) const HEALTH_PATHS: [&str; 2] = ["/healthz", "/readyz"];
-const UNMATCHED: &str = "unmatched";
+pub(crate) const UNMATCHED: &str = "unmatched";
 
 pub const fn route(
     method: &'static str,

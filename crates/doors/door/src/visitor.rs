@@ -35,6 +35,9 @@ impl Door {
         let certificate = connection.certificate.as_ref().filter(|_| !is_proxy);
         let proof = match (proof, certificate) {
             (Some(proof), _) => proof,
+            (None, _) if connection.activity.is_foreign_page() => LoginProof::Malformed(
+                "a page of another site needs a password or token, unless --allow-origin and --allow-host admit it",
+            ),
             (None, Some(subject)) => LoginProof::Certificate {
                 user: subject.name.clone().unwrap_or_default(),
                 expires: subject.expires,

@@ -31,6 +31,7 @@ pub struct Activity {
     epoch: Instant,
     pub(crate) is_mqtt: AtomicBool,
     is_paced_by_service: AtomicBool,
+    is_foreign_page: AtomicBool,
     /// The connection's place among those of its latest sender.
     holding: Mutex<Option<Holding>>,
     tenant_changes: AtomicU32,
@@ -64,6 +65,7 @@ impl Registry {
             epoch,
             is_mqtt: AtomicBool::new(false),
             is_paced_by_service: AtomicBool::new(false),
+            is_foreign_page: AtomicBool::new(false),
             holding: Mutex::default(),
             tenant_changes: AtomicU32::new(0),
             dismissed: SetOnce::new(),
@@ -138,6 +140,16 @@ impl Activity {
     pub fn dismiss(&self) {
         self.set_holding(Holding::new(Tenant::default(), Quota::Connections));
         let _ = self.dismissed.set(());
+    }
+
+    /// Records that a web page of another site has opened the connection. It must not act with the rights that its browser has
+    /// without a password: those of anonymous clients, and of a client certificate.
+    pub fn mark_as_foreign_page(&self) {
+        self.is_foreign_page.store(true, Relaxed);
+    }
+
+    pub fn is_foreign_page(&self) -> bool {
+        self.is_foreign_page.load(Relaxed)
     }
 
     /// Makes the stream only count its bytes. The service must wait for their [delay](Self::delay) itself.

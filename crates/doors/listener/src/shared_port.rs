@@ -17,6 +17,7 @@ use crate::{Clients, Connection, LimitError, Service, Stream, TLS_HANDSHAKE};
 const BINARY_FIRST_BYTE_MAX: u8 = 2;
 /// The first byte of MQTT's CONNECT packet.
 const MQTT_CONNECT: u8 = 0x10;
+const HTTP_GET: u8 = b'G';
 /// Time in which a connection beyond the limit must send its first byte.
 const OVER_LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -27,6 +28,7 @@ pub struct SharedPort<T, B, M> {
     text: Arc<T>,
     binary: Arc<B>,
     mqtt: Arc<M>,
+    is_for_mqtt: bool,
 }
 
 /// A service that closes every connection without a response.
@@ -42,7 +44,33 @@ enum Branch {
 
 impl<T: Service, B: Service, M: Service> SharedPort<T, B, M> {
     pub fn new(text: Arc<T>, binary: Arc<B>, mqtt: Arc<M>) -> Arc<Self> {
-        Arc::new(Self { text, binary, mqtt })
+        Arc::new(Self {
+            text,
+            binary,
+            mqtt,
+            is_for_mqtt: false,
+        })
+    }
+
+    /// Returns the service of an MQTT port. `upgrades` gets the connections that begin like a WebSocket handshake, and the MQTT
+    /// service all others.
+    pub fn for_mqtt(&self, upgrades: Arc<T>) -> Arc<Self> {
+        Arc::new(Self {
+            text: upgrades,
+            binary: Arc::clone(&self.binary),
+            mqtt: Arc::clone(&self.mqtt),
+            is_for_mqtt: true,
+        })
+    }
+
+    const fn branch(&self, first: u8) -> Branch {
+        match first {
+            HTTP_GET => Branch::Text,
+            _ if self.is_for_mqtt => Branch::Mqtt,
+            ..=BINARY_FIRST_BYTE_MAX => Branch::Binary,
+            MQTT_CONNECT => Branch::Mqtt,
+            _ => Branch::Text,
+        }
     }
 
     /// Not an `async fn`, which would keep the arguments in the task.
@@ -91,7 +119,7 @@ impl<T: Service, B: Service, M: Service> Service for SharedPort<T, B, M> {
             let Some((first, stream, connection)) = peeked.await else {
                 return;
             };
-            self.dispatch(Branch::of(first), stream, connection).await;
+            self.dispatch(self.branch(first), stream, connection).await;
         }
     }
 
@@ -101,7 +129,7 @@ impl<T: Service, B: Service, M: Service> Service for SharedPort<T, B, M> {
         else {
             return;
         };
-        match Branch::of(first) {
+        match self.branch(first) {
             Branch::Text => Arc::clone(&self.text).refuse(stream, connection, why).await,
             Branch::Binary => {
                 let binary = Arc::clone(&self.binary);
@@ -113,7 +141,7 @@ impl<T: Service, B: Service, M: Service> Service for SharedPort<T, B, M> {
 
     fn refusal(&self, why: LimitError, received: &[u8]) -> Vec<u8> {
         let first = received.first().filter(|first| **first != TLS_HANDSHAKE);
-        match first.copied().map(Branch::of) {
+        match first.map(|it| self.branch(*it)) {
             None => Vec::new(),
             Some(Branch::Text) => self.text.refusal(why, received),
             Some(Branch::Binary) => self.binary.refusal(why, received),
@@ -129,6 +157,7 @@ impl<T: Service, B: Service, M: Service> Service for SharedPort<T, B, M> {
     fn clients(&self) -> Clients {
         match self.mqtt.clients() {
             Clients::Ordinary => Clients::Ordinary,
+            Clients::Mqtt if self.is_for_mqtt => Clients::Mqtt,
             Clients::Mqtt | Clients::Mixed => Clients::Mixed,
         }
     }
@@ -141,16 +170,6 @@ impl Service for ClosingService {
 
     fn lifetime_max(&self) -> Option<Duration> {
         Some(Duration::ZERO)
-    }
-}
-
-impl Branch {
-    const fn of(first: u8) -> Self {
-        match first {
-            ..=BINARY_FIRST_BYTE_MAX => Self::Binary,
-            MQTT_CONNECT => Self::Mqtt,
-            _ => Self::Text,
-        }
     }
 }
 

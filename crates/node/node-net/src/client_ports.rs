@@ -19,6 +19,8 @@ pub struct ClientPorts {
     /// One for each address of `--http`. They serve HTTP, gRPC, Kafka and MQTT.
     pub main: Vec<TcpListener>,
     pub handler: Arc<dyn Handler>,
+    /// Answers the WebSocket handshakes on the MQTT ports.
+    pub mqtt_upgrades: Arc<dyn Handler>,
     pub kafka: KafkaDoor,
     pub mqtt: Arc<MqttDoor>,
 }
@@ -47,11 +49,14 @@ impl ClientPorts {
             let Self {
                 main,
                 handler,
+                mqtt_upgrades,
                 kafka,
                 mqtt,
             } = self;
             let http = HttpService::new(handler, ConnectionReuse::KeepAlive);
-            let service = SharedPort::new(http, kafka.service(Port::Main), Arc::clone(&mqtt));
+            let service = SharedPort::new(http, kafka.service(Port::Main), mqtt);
+            let mqtt =
+                service.for_mqtt(HttpService::new(mqtt_upgrades, ConnectionReuse::KeepAlive));
             let listener = door.listener().clone();
             let shared = Arc::clone(&service);
             let until = async move {

@@ -357,11 +357,12 @@ fn client_ports(
     on_map: impl Fn(BrokerMap) + Send + Sync + 'static,
 ) -> ClientPorts {
     let mqtt = MqttDoor::new(door.clone());
+    let tunnel = Arc::new(MqttOverWebSocket(Arc::clone(&mqtt)));
     let options = ServerOptions {
         on_broker_map: Some(BrokerMapListener::new(on_map)),
         kafka_address: Some(extra.address_for(PortProtocol::Kafka, own)),
         mqtt_address: Some(extra.address_for(PortProtocol::Mqtt, own)),
-        mqtt_service: Some(Arc::new(MqttOverWebSocket(Arc::clone(&mqtt)))),
+        mqtt_service: Some(tunnel.clone()),
         hosts: plan.hosts.clone(),
         origins: plan.origins.clone(),
         serves_console: plan.serves_console,
@@ -375,6 +376,7 @@ fn client_ports(
     };
     ClientPorts {
         main,
+        mqtt_upgrades: door_http::mqtt_port_handler(door.clone(), tunnel, &options),
         handler: door_grpc::handler(
             door.clone(),
             door_grpc_admin::METHODS,

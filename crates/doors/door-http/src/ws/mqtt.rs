@@ -16,6 +16,7 @@ use crate::error::HttpError;
 
 pub(crate) const PATH: &str = "/mqtt";
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
+const LOGGED_ORIGIN_BYTES_MAX: usize = 256;
 
 /// Returns true for a request at [`PATH`], and for one at `/`, the default of many clients, that asks for MQTT.
 pub(crate) fn is_requested(request: &Parts) -> bool {
@@ -52,6 +53,17 @@ pub(crate) fn upgrade(
         .headers_mut()
         .insert(header::SEC_WEBSOCKET_PROTOCOL, echoed);
     Ok(response)
+}
+
+/// Logs a refused request if it asks for MQTT, because browsers and most client libraries hide the response.
+pub(crate) fn log_refusal(request: &Parts, from: &Connection, refusal: &HttpError) {
+    if subprotocol(&request.headers).is_some() {
+        let origin = request.headers.get(header::ORIGIN);
+        let origin = origin.and_then(|it| it.to_str().ok());
+        let origin = origin.map(|it| it.split_at(it.len().min(LOGGED_ORIGIN_BYTES_MAX)).0);
+        let why = &refusal.body().message;
+        tracing::info!(client = %from.client, origin, %why, "refused a WebSocket for MQTT");
+    }
 }
 
 /// Returns the first name of MQTT among the subprotocols that the client offers.

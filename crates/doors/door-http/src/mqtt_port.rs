@@ -1,0 +1,92 @@
+//! HTTP on an MQTT port: the upgrade to MQTT over WebSocket at any path, and nothing else.
+//!
+//! Devices send any `Host` and `Origin`, so only browsers are checked. A page that the client port would refuse may still log
+//! in with a password or token, as a dashboard does. It is refused while the node has no users, and so checks no password.
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, header};
+use axum::response::{IntoResponse as _, Response};
+use broker::LoginMode;
+use futures_util::future::{BoxFuture, ready};
+use listener::LimitError;
+use listener_http::websocket::BinaryService;
+use listener_http::{Connection, Handler};
+
+use crate::error::HttpError;
+use crate::hosts::Hosts;
+use crate::ws::mqtt;
+use crate::{Origin, ServerOptions, cors};
+
+struct MqttPort {
+    door: door::Door,
+    service: Arc<dyn BinaryService>,
+    hosts: Hosts,
+    origins: Vec<Origin>,
+}
+
+pub fn mqtt_port_handler(
+    door: door::Door,
+    service: Arc<dyn BinaryService>,
+    options: &ServerOptions,
+) -> Arc<dyn Handler> {
+    Arc::new(MqttPort {
+        door,
+        service,
+        hosts: Hosts::new(&options.hosts),
+        origins: options.origins.clone(),
+    })
+}
+
+impl Handler for MqttPort {
+    fn handle(&self, request: Request, from: &Arc<Connection>) -> BoxFuture<'static, Response> {
+        let (mut parts, _) = request.into_parts();
+        let response = self.upgrade(&mut parts, from).unwrap_or_else(|refusal| {
+            mqtt::log_refusal(&parts, from, &refusal);
+            last_response(refusal)
+        });
+        Box::pin(ready(response))
+    }
+
+    fn refuse(&self, why: LimitError, _: &HeaderMap) -> Response {
+        last_response(why.into())
+    }
+}
+
+impl MqttPort {
+    fn upgrade(&self, request: &mut Parts, from: &Arc<Connection>) -> Result<Response, HttpError> {
+        if let Err(refusal) = self.check_page(request, from) {
+            if self.door.client().login_mode() == LoginMode::Off {
+                return Err(refusal);
+            }
+            from.activity.mark_as_foreign_page();
+        }
+        mqtt::upgrade(request, from, &self.service)
+    }
+
+    /// Fails for a browser's request from a page of another site, or from one that DNS rebinding may have disguised.
+    fn check_page(&self, request: &Parts, from: &Connection) -> Result<(), HttpError> {
+        let headers = &request.headers;
+        let origin = headers.get(header::ORIGIN);
+        if !cors::is_browser(headers) || origin.is_none_or(|it| cors::is_allowed(it, &self.origins))
+        {
+            return Ok(());
+        }
+        cors::check(headers, &[])?;
+        // With TLS, the browser has matched the name against the certificate.
+        match from.is_encrypted {
+            true => Ok(()),
+            false => self.hosts.check(request),
+        }
+    }
+}
+
+/// Closes the connection too, so that it does not keep the slot of an HTTP client.
+fn last_response(refusal: HttpError) -> Response {
+    let close = HeaderValue::from_static("close");
+    let mut response = refusal.into_response();
+    response.headers_mut().insert(header::CONNECTION, close);
+    response
+}
