@@ -1,8 +1,10 @@
 """Shared subscriptions. A sentinel of a client's own takes another path than their messages, so it proves no absence."""
 
+from functools import partial
+
 from device import Device
 from packets import V5, Kind
-from scene import ALL, BOTH, Scene, scenario
+from scene import ALL, BOTH, Scene, add, scenario
 from waiting import eventually, expect
 
 GROUP = "conformance/shared"
@@ -97,3 +99,33 @@ def a_group_ends_with_its_last_member(scene: Scene) -> None:
     member.subscribe(shared(scene))
     publisher.publish(scene.name(), "after")
     member.expect_next("after")
+
+
+def check_burst(scene: Scene, mode: str) -> None:
+    """A member whose window is full holds only its own message."""
+    cluster = scene.own_cluster()
+    cluster.create_topic("mqtt", mode=mode)
+    stuck, publisher = scene.connect(receive_maximum=1).subscribe(shared(scene)), scene.connect()
+    publisher.publish(scene.name(), "never acknowledged")
+    stuck.take(Kind.PUBLISH)
+    members = [scene.connect(at=cluster.nodes[n % 3].address).subscribe(shared(scene)) for n in range(4)]
+
+    def burst(size: int) -> list[int]:
+        publisher.publish_all((scene.name(), str(n)) for n in range(size))
+        counts = [0] * len(members)
+
+        def check() -> None:
+            counts[:] = [count + len(member.drain()) for count, member in zip(counts, members, strict=True)]
+            expect(sum(counts), size, "the number of messages")
+
+        eventually(check)
+        return counts
+
+    # The first take of a member may still be on its way.
+    eventually(lambda: expect(min(burst(100)) > 0, True, "all members take"))
+    counts = burst(8)
+    expect(max(counts) <= 4, True, f"an even spread in {counts}")
+
+
+for mode in "leader", "gossip":
+    add(f"model/shared/a-small-burst-is-spread-over-the-nodes-in-{mode}-mode", partial(check_burst, mode=mode))

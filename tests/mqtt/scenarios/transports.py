@@ -12,9 +12,9 @@ CONTINUATION, TEXT, BINARY, CLOSE, PING = 0, 1, 2, 8, 9
 
 
 class Stream:
-    def __init__(self, address: str, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(self, address: str, tls: ssl.SSLContext | None = None, *, source: str = "") -> None:
         host, _, port = address.rpartition(":")
-        self.socket = socket.create_connection((host, int(port)), waiting.DEADLINE)
+        self.socket = socket.create_connection((host, int(port)), waiting.DEADLINE, (source, 0) if source else None)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_hostname=host)
@@ -39,12 +39,21 @@ class Stream:
 
 
 class WebSocket(Stream):
-    def __init__(self, address: str, tls: ssl.SSLContext | None = None, path: str = "/mqtt", protocol: str = "mqtt") -> None:
-        super().__init__(address, tls)
+    def __init__(
+        self,
+        address: str,
+        tls: ssl.SSLContext | None = None,
+        path: str = "/mqtt",
+        protocol: str = "mqtt",
+        *,
+        headers: dict[str, str] | None = None,
+        source: str = "",
+    ) -> None:
+        super().__init__(address, tls, source=source)
         self._received = b""
         request = [
             f"GET {path} HTTP/1.1",
-            f"Host: {address}",
+            *(f"{name}: {value}" for name, value in ({"Host": address} | (headers or {})).items()),
             "Connection: Upgrade",
             "Upgrade: websocket",
             f"Sec-WebSocket-Key: {base64.b64encode(os.urandom(16)).decode()}",
@@ -54,6 +63,7 @@ class WebSocket(Stream):
         super().write("\r\n".join([*request, "", ""]).encode())
         response = list(iter(lambda: self._file.readline().decode().strip().lower(), ""))
         if not response or " 101 " not in response[0] or f"sec-websocket-protocol: {protocol}" not in response:
+            self.close()
             raise Failure(f"no upgrade to {protocol} (MQTT-6.0.0-4): {response}")
 
     def write(self, data: bytes, opcode: int = BINARY, *, final: bool = True) -> None:

@@ -21,6 +21,11 @@ fn topics_and_rights_are_those_of_the_other_doors() {
 }
 
 #[test]
+fn all_doors_know_the_clients_behind_haproxy() {
+    check("proxies/*", &["haproxy"]);
+}
+
+#[test]
 fn failures_lose_no_acknowledged_message() {
     check("failures/*", &[]);
 }
