@@ -47,6 +47,7 @@ mod stats;
 mod stored;
 mod threads;
 mod time;
+mod trickle;
 mod waits;
 mod wake;
 

@@ -22,7 +22,8 @@ pub struct LogOptions {
     /// Writeback of a segment is started whenever this many bytes have been flushed to it. Leaving all writeback to the
     /// checkpoint would saturate the disk and delay commits.
     pub send_from_bytes: u64,
-    /// The idle time after which an empty group is written, to prove to recovery that the last group was durable.
+    /// The idle time after which an empty group is written, to prove to recovery that the last group was durable. It
+    /// is longer during a trickle of appends; see `trickle.rs`.
     pub idle_mark_after: Duration,
     /// The maximum number of open segment files, at least 2. Each running read may hold one more.
     pub open_files_max: usize,

@@ -33,6 +33,10 @@ pub(super) struct RemovableFiles {
 }
 
 impl Garbage {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.segments.is_empty() && self.partitions.is_empty()
+    }
+
     /// Returns true if any of these partitions was dropped and may still have files.
     pub(super) fn holds_any(&self, partitions: &[PartitionId]) -> bool {
         partitions.iter().any(|id| self.partitions.contains_key(id))

@@ -17,6 +17,7 @@ use crate::{
 };
 
 use super::backlog::SMALL_BACKLOG_BYTES;
+use super::trickle::{CheckpointTimer, MarkTimer};
 use super::waits::Blocker;
 use super::{Log, LogOptions, Stats, StepOutcome};
 
@@ -25,7 +26,7 @@ const FLUSH_DELAY: Duration = Duration::from_millis(10);
 /// The same for a backlog below [`SMALL_BACKLOG_BYTES`], whose flush costs mostly the wakeup.
 const SMALL_FLUSH_DELAY: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum interval between checkpoints, if anything has changed.
+/// The interval at which the checkpoint thread looks for changes.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 /// Throttles preallocation: unless it is late, the pause after each piece is this multiple of its write time.
 const PREALLOCATION_PAUSE_FACTOR: u32 = 3;
@@ -224,11 +225,16 @@ impl Drop for PoisonOnPanic<'_> {
 }
 
 fn run_commit(log: &Log, stopping: &StopFlags) {
+    let mut mark = MarkTimer::new(log.options.idle_mark_after);
     loop {
         let seen = log.wakes.commit.seen();
         let started = Instant::now();
         match log.commit_step() {
-            StepOutcome::Worked => log.waits.committed(started, Instant::now()),
+            StepOutcome::Worked => {
+                let ended = Instant::now();
+                log.waits.committed(started, ended);
+                mark.committed(started, ended);
+            }
             StepOutcome::Blocked => {
                 log.waits.found_blocked(started);
                 log.wakes.commit.wait(seen, RETRY_INTERVAL);
@@ -236,19 +242,15 @@ fn run_commit(log: &Log, stopping: &StopFlags) {
             StepOutcome::Idle if stopping.commit.load(Ordering::Acquire) => return,
             StepOutcome::Idle => {
                 log.waits.found_idle();
-                mark_when_idle(log, seen);
+                mark_when_idle(log, seen, mark.delay());
             }
         }
     }
 }
 
-fn mark_when_idle(log: &Log, seen: u64) {
+fn mark_when_idle(log: &Log, seen: u64, delay: Duration) {
     let unmarked = log.journal.lock().is_unmarked();
-    let wait = if unmarked {
-        log.options.idle_mark_after
-    } else {
-        UNTIL_WOKEN
-    };
+    let wait = if unmarked { delay } else { UNTIL_WOKEN };
     if !log.wakes.commit.wait(seen, wait) && unmarked {
         let marked = log.mark_durable_end();
         if marked == StepOutcome::Blocked {
@@ -320,13 +322,18 @@ fn run_journal(log: &Log, stopping: &StopFlags) {
 
 fn run_checkpoint(log: &Log, stopping: &StopFlags) {
     let mut seen = log.wakes.checkpoint.seen();
+    let mut timer = CheckpointTimer::default();
     // Check the flag before the first wait: an immediate `close` may have notified before `seen` was read.
     while !stopping.checkpoint.load(Ordering::Acquire) {
-        log.wakes.checkpoint.wait(seen, CHECKPOINT_INTERVAL);
+        let is_requested = log.wakes.checkpoint.wait(seen, CHECKPOINT_INTERVAL);
         seen = log.wakes.checkpoint.seen();
         if stopping.checkpoint.load(Ordering::Acquire) {
             return;
         }
-        log.checkpoint_step();
+        let (now, flushed) = (Instant::now(), log.flushing.lock().end);
+        let is_needed = is_requested || log.is_full() || !log.garbage.lock().is_empty();
+        if (is_needed || timer.is_due(now, flushed)) && log.checkpoint_step() == StepOutcome::Worked {
+            timer.checkpointed(now, flushed);
+        }
     }
 }
