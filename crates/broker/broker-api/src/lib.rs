@@ -100,6 +100,8 @@ pub struct BrokerOptions {
     pub rebuild_rate: u64,
     /// The bytes per second at which this node checks its stored records; 0 turns that off.
     pub scrub_rate: u64,
+    /// The time for which MQTT publishes with QoS 0 may wait for a common sync.
+    pub mqtt_linger: Duration,
     /// The defaults for settings that a topic leaves unset. A change at restart also affects existing topics. To opt
     /// out of a default retention, a topic sets [`UNLIMITED`].
     pub topic_defaults: TopicSettings,
@@ -125,6 +127,7 @@ impl Default for BrokerOptions {
             rebuild_after: Duration::from_secs(15 * 60),
             rebuild_rate: 50 << 20,
             scrub_rate: 4 << 20,
+            mqtt_linger: Duration::ZERO,
             topic_defaults: TopicSettings::default(),
             memory: MemoryPlan::default(),
             has_lost_records: false,

@@ -131,7 +131,7 @@ impl MqttConnection {
     }
 
     pub fn receive(&mut self, packet: InboundPacket) {
-        self.feed(Input::Packet(packet));
+        self.feed(self.service().input_for(packet, self.client_id()));
     }
 
     /// Does all work that is possible now. An error ends the connection: the door must then [begin to close](Self::begin_closing).

@@ -19,6 +19,7 @@ mod feed;
 mod hand_over;
 mod heartbeats;
 mod large_messages;
+mod linger;
 mod lookup;
 mod mirror;
 mod registry;
@@ -57,6 +58,7 @@ pub use self::connection::MqttConnection;
 use self::coordinator::Coordinator;
 use self::feed::Feeds;
 use self::large_messages::LargeMessages;
+use self::linger::Linger;
 use self::mirror::Mirror;
 use self::registry::Registry;
 use self::retained::RetainedIndexes;
@@ -95,6 +97,7 @@ pub struct Mqtt {
     routes: RouteCache,
     feeds: Feeds,
     retained: RetainedIndexes,
+    linger: Linger,
     mirror: Mirror,
     meter: MemoryMeter,
     /// The subscriptions and aliases of connected clients. A pool of their own, so that they cannot keep other clients from connecting.
@@ -139,6 +142,7 @@ impl Mqtt {
             routes: RouteCache::new(&node.catalog()),
             feeds: Feeds::default(),
             retained: RetainedIndexes::default(),
+            linger: Linger::default(),
             mirror: Mirror::default(),
             meter: MemoryMeter::new(node.options.memory.deliveries),
             attachments: FairPool::new(node.options.memory.sessions),

@@ -4,9 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use broker_access::Permit;
 use broker_api::error::{PublishError, TopicError};
-use broker_api::{Acks, ID_HEADER, Publish, PublishOutcome};
+use broker_api::{ID_HEADER, Publish, PublishOutcome};
 use broker_coordinator::Failover;
 use broker_partitions::node::tenants::{budget_of, with_tenant};
 use broker_partitions::topic::Topic;
@@ -248,10 +247,8 @@ impl Mqtt {
                 continue;
             }
             let publish = Publish::new(topic, part.iter().map(|it| it.record.clone()).collect());
-            let published = self
-                .publish
-                .publish_each(publish, Acks::Usual, Permit::Node);
-            let error = match published.await {
+            let may_linger = part.iter().all(|it| it.publication.message.qos == Qos::AtMostOnce);
+            let error = match self.publish_round(publish, may_linger).await {
                 Ok(PublishOutcome { receipts, refusal }) => {
                     stored += receipts.iter().flatten().count();
                     let Some(error) = refusal else { continue };

@@ -58,6 +58,10 @@ pub struct ServeOptions {
     )]
     #[serde(deserialize_with = "port_options::deserialize")]
     pub mqtt: Vec<List<PortArg<ListenAddress>>>,
+    /// Time for which MQTT messages with QoS 0 may wait to share one write to the disk, up to 10s;
+    /// subscribers get them that much later [default: 0s].
+    #[arg(long, env = "HARK_MQTT_LINGER", value_name = "DURATION")]
+    pub mqtt_linger: Option<Span>,
     /// Host name that clients may use for this node besides names without a dot, IP addresses and
     /// --advertise; `*.example.com` allows all names below, `*` every name. Can be repeated.
     #[arg(
@@ -283,6 +287,7 @@ impl ServeOptions {
             http: self.http.or(fallback.http),
             kafka: list_or(self.kafka, fallback.kafka),
             mqtt: list_or(self.mqtt, fallback.mqtt),
+            mqtt_linger: self.mqtt_linger.or(fallback.mqtt_linger),
             allow_host: list_or(self.allow_host, fallback.allow_host),
             allow_origin: list_or(self.allow_origin, fallback.allow_origin),
             no_ui: self.no_ui || fallback.no_ui,

@@ -33,6 +33,7 @@ const FAILURE_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// A shorter interval would be a busy loop.
 /// In bytes per second. A lower rate is probably a number without its unit.
 const RATE_MIN: u64 = 4 << 10;
+const MQTT_LINGER_MAX: Duration = Duration::from_secs(10);
 const RETENTION_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<NodePlan> {
@@ -119,6 +120,7 @@ fn broker_options(options: &ServeOptions) -> Outcome<BrokerOptions> {
             .rebuild_rate
             .map_or(defaults.rebuild_rate, |it| it.0),
         scrub_rate: options.scrub_rate.map_or(defaults.scrub_rate, |it| it.0),
+        mqtt_linger: time(options.mqtt_linger, defaults.mqtt_linger),
         topic_defaults,
         memory: MemoryPlan::now(),
         ..defaults
@@ -131,6 +133,9 @@ fn broker_options(options: &ServeOptions) -> Outcome<BrokerOptions> {
     } else if broker.retention_interval < RETENTION_INTERVAL_MIN {
         let [span, least] = [broker.retention_interval, RETENTION_INTERVAL_MIN].map(Span);
         format!("retention-interval {span}: must be {least} or more")
+    } else if broker.mqtt_linger > MQTT_LINGER_MAX {
+        let [span, most] = [broker.mqtt_linger, MQTT_LINGER_MAX].map(Span);
+        format!("mqtt-linger {span}: must be {most} or less")
     } else if broker.rebuild_rate < RATE_MIN {
         format!("rebuild-rate {}: must be 4KiB or more", broker.rebuild_rate)
     } else if (1..RATE_MIN).contains(&broker.scrub_rate) {

@@ -91,8 +91,12 @@ impl Session {
 
     pub fn handle(&mut self, now: Instant, input: Input) {
         self.saver.set_time(now);
+        self.receiver.lingers_until.take_if(|at| *at <= now);
         match input {
             Input::Packet(packet) => self.on_packet(packet),
+            Input::Lingering(message, until) => {
+                self.receiver.linger(message, until, &mut self.saver);
+            }
             Input::EndsFound(ends) => self.receiver.on_ends(ends, &mut self.saver),
             Input::Stored(outcomes) => self.receiver.on_stored(outcomes, &mut self.saver),
             Input::Located(starts) => self.on_located(starts),
@@ -118,7 +122,10 @@ impl Session {
             Input::Saved => self.saver.on_saved(),
             Input::SavedWithout(filters, why) => self.on_refused(filters, &why),
             Input::Behind(is_behind) => self.is_behind = is_behind,
-            Input::Closing => self.is_closing = true,
+            Input::Closing => {
+                self.is_closing = true;
+                self.receiver.lingers_until = None;
+            }
             Input::Tick => {}
         }
     }
@@ -139,7 +146,8 @@ impl Session {
     }
 
     pub fn deadline(&self) -> Option<Instant> {
-        self.saver.deadline()
+        let deadlines = [self.saver.deadline(), self.receiver.lingers_until];
+        deadlines.into_iter().flatten().min()
     }
 
     /// Returns the number of deliveries that the session takes now. Resends and retained messages come first.

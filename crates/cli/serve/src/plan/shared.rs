@@ -48,6 +48,7 @@ pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
     all.values("retention-interval", options.retention_interval);
     all.values("commit-retention", options.commit_retention);
     all.values("rebalance-delay", options.rebalance_delay);
+    all.values("mqtt-linger", options.mqtt_linger);
     all.values("discovery", &options.discovery);
     all.values("failure-timeout", options.failure_timeout);
     all.values("rebuild-after", options.rebuild_after);

@@ -14,6 +14,7 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use model::Instant;
 use sorted::{SortedMap, SortedSet};
 use wire::Cursor;
 
@@ -24,6 +25,8 @@ use crate::{Filter, Message, MessageId, PacketId, PublishIntent, Qos, Refusal, R
 #[derive(Debug)]
 pub(super) struct Receiver {
     queue: VecDeque<InboundPacket>,
+    /// The time until which the queue waits. It then has only publishes with QoS 0.
+    pub(super) lingers_until: Option<Instant>,
     /// The memory of the queue and of the current step.
     queued_bytes: usize,
     step_bytes: usize,
@@ -76,6 +79,7 @@ impl Receiver {
     ) -> Self {
         Self {
             queue: VecDeque::new(),
+            lingers_until: None,
             queued_bytes: 0,
             step_bytes: 0,
             step: Step::Idle,
@@ -144,6 +148,17 @@ impl Receiver {
         }
         self.queued_bytes += size(&request, self.options.client_bytes);
         self.queue.push_back(request);
+        self.lingers_until = None;
+    }
+
+    /// Queues a publish with QoS 0, which delays no request that is already queued.
+    pub(super) fn linger(&mut self, message: Message, until: Instant, saver: &mut Saver) {
+        let until = match self.queue.is_empty() {
+            true => Some(until),
+            false => self.lingers_until,
+        };
+        self.push(InboundPacket::Publish(None, message), false, saver);
+        self.lingers_until = until;
     }
 
     /// Continues the current request, or begins the next.
@@ -159,7 +174,8 @@ impl Receiver {
                     return None;
                 }
             }
-            match self.pop_if(|_| true)? {
+            let is_due = self.lingers_until.is_none();
+            match self.pop_if(|_| is_due)? {
                 InboundPacket::Publish(id, message) => {
                     return Some(self.begin_round(id, message, saver));
                 }

@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytestring::ByteString;
-use model::TopicName;
+use model::{Instant, TopicName};
 use wire::Cursor;
 
 use crate::{
@@ -81,6 +81,8 @@ pub struct OutboundPublish {
 #[derive(Debug)]
 pub enum Input {
     Packet(InboundPacket),
+    /// A publish with QoS 0 that is stored at this time, or earlier with the client's next other request or at its end.
+    Lingering(Message, Instant),
     /// Answers [`Output::FindEnds`].
     EndsFound(Vec<Arc<Cursor>>),
     /// Answers [`Output::Store`]. After a temporary failure the host ends the connection instead.

@@ -265,6 +265,7 @@ fn options(scenario: Scenario) -> BrokerOptions {
         rebuild_after: Duration::from_secs(2),
         rebuild_rate: 1 << 20,
         scrub_rate: 0,
+        mqtt_linger: Duration::ZERO,
         topic_defaults: TopicSettings::default(),
         memory: memory::MemoryPlan::default(),
     }

@@ -1,0 +1,157 @@
+//! Lets the QoS 0 publishes of all connections wait for a common sync (`--mqtt-linger`).
+//!
+//! They wait in their sessions until the end of the node's current period. The rounds that then begin are merged into one publish
+//! for each topic, so that its leader and its followers sync once.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_access::Permit;
+use broker_api::error::PublishError;
+use broker_api::{Acks, Publish, PublishOutcome};
+use broker_publish::PublishService;
+use futures_util::future::BoxFuture;
+use model::{Instant, Record, TopicName};
+use mqtt::session::{InboundPacket, Input};
+use mqtt::RefusalReason;
+use parking_lot::Mutex;
+use sorted::SortedMap;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+use crate::{Mqtt, refusal};
+
+/// The memory of the publishes that wait in one period. Later ones do not wait, so that no connection has to stop reading.
+const PERIOD_BYTES_MAX: usize = 512 << 10;
+/// The memory of a waiting publish besides its message and client id.
+const OVERHEAD_BYTES: usize = 384;
+/// The time in which the rounds of all connections arrive.
+const MERGE_DELAY: Duration = Duration::from_millis(10);
+/// Rounds are merged for this fraction (1/n) of a period after its end, because retained messages need a second publish.
+const MERGING_SHARE: u32 = 4;
+
+type Published = Result<PublishOutcome, PublishError>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Linger {
+    period: Mutex<Period>,
+    merging: Arc<Mutex<SortedMap<TopicName, MergedPublish>>>,
+}
+
+/// Begins with the first publish after the end of the previous one.
+#[derive(Debug, Default)]
+struct Period {
+    end: Option<Instant>,
+    previous_end: Option<Instant>,
+    bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct MergedPublish {
+    records: Vec<Record>,
+    /// The number of records of each round, and the channel for their outcome. It is dropped if they must be published alone.
+    rounds: Vec<(usize, oneshot::Sender<Published>)>,
+}
+
+impl Mqtt {
+    /// Returns the session's input for a packet of `client`.
+    pub(crate) fn input_for(&self, packet: InboundPacket, client: &str) -> Input {
+        let length = self.node.options.mqtt_linger;
+        match packet {
+            InboundPacket::Publish(None, message) if !length.is_zero() => {
+                let bytes = OVERHEAD_BYTES + client.len() + message.size();
+                let now = self.node.now();
+                let until = self.linger.period.lock().admit(now, length, bytes);
+                match until {
+                    Some(until) => Input::Lingering(message, until),
+                    None => Input::Packet(InboundPacket::Publish(None, message)),
+                }
+            }
+            packet => Input::Packet(packet),
+        }
+    }
+
+    /// Publishes the records of a round. If `may_linger`, they can share a batch with those of other connections.
+    pub(crate) fn publish_round(&self, publish: Publish, may_linger: bool) -> BoxFuture<'_, Published> {
+        let alone = |publish| self.publish.publish_each(publish, Acks::Usual, Permit::Node);
+        let length = self.node.options.mqtt_linger;
+        if !may_linger || length.is_zero() || !self.linger.period.lock().has_just_ended(self.node.now(), length) {
+            return alone(publish);
+        }
+        let merged = self.merge(&publish);
+        Box::pin(async move {
+            match merged.await {
+                Ok(published) => published,
+                Err(_) => alone(publish).await,
+            }
+        })
+    }
+
+    fn merge(&self, publish: &Publish) -> oneshot::Receiver<Published> {
+        let (reply, outcome) = oneshot::channel();
+        let mut merging = self.linger.merging.lock();
+        let merged = merging.entry(publish.topic.clone()).or_default();
+        merged.records.extend_from_slice(&publish.records);
+        merged.rounds.push((publish.records.len(), reply));
+        if merged.rounds.len() == 1 {
+            let merging = Arc::clone(&self.linger.merging);
+            let (service, topic) = (Arc::clone(&self.publish), publish.topic.clone());
+            tasks::spawn(async move {
+                sleep(MERGE_DELAY).await;
+                let merged = merging.lock().remove(&topic).unwrap_or_default();
+                merged.publish(&service, &topic).await;
+            });
+        }
+        outcome
+    }
+}
+
+impl Period {
+    /// Returns the time until which a publish waits, or `None` if the node is too busy.
+    fn admit(&mut self, now: Instant, length: Duration, bytes: usize) -> Option<Instant> {
+        if self.end.is_none_or(|end| end <= now) {
+            self.previous_end = self.end.replace(now.after(length));
+            self.bytes = 0;
+        }
+        self.bytes += bytes;
+        self.end.filter(|_| self.bytes <= PERIOD_BYTES_MAX)
+    }
+
+    fn has_just_ended(&self, now: Instant, length: Duration) -> bool {
+        let ended = self.end.filter(|end| *end <= now).or(self.previous_end);
+        self.bytes <= PERIOD_BYTES_MAX
+            && ended.is_some_and(|at| now.since(at) < length / MERGING_SHARE)
+    }
+}
+
+impl MergedPublish {
+    async fn publish(self, service: &PublishService, topic: &TopicName) {
+        let Self { records, mut rounds } = self;
+        let cancelled = async {
+            for (_, reply) in &mut rounds {
+                reply.closed().await;
+            }
+        };
+        let publish = Publish::new(topic, records);
+        let published = tokio::select! {
+            biased;
+            () = cancelled => return,
+            published = service.publish_each(publish, Acks::Usual, Permit::Node) => published,
+        };
+        let (receipts, error) = match published {
+            Ok(outcome) => (outcome.receipts, outcome.refusal),
+            Err(error) => (Vec::new(), Some(error)),
+        };
+        let is_lasting = |it: &PublishError| refusal(it.code(), it).reason != RefusalReason::Unavailable;
+        let mut all = receipts.into_iter();
+        for (count, reply) in rounds {
+            let receipts = Vec::from_iter((0..count).map(|_| all.next().flatten()));
+            let stored = receipts.iter().flatten().count();
+            // A lasting refusal may concern another client's message.
+            if stored > 0 || !error.as_ref().is_some_and(is_lasting) {
+                let refusal = error.clone().filter(|_| stored < count);
+                drop(reply.send(Ok(PublishOutcome { receipts, refusal })));
+            }
+        }
+    }
+}
