@@ -46,6 +46,8 @@ pub struct MqttConnection {
     gives_up_at: Option<Instant>,
     /// The time at which the session learns how far its feeds have come without a message for it.
     next_survey: Instant,
+    /// The time at which a replay last updated the retained index, unless a feed has delivered messages since.
+    index_updated_at: Option<Instant>,
     timer: Option<(Instant, Pin<Box<Sleep>>)>,
     is_resumed: bool,
     state: State,
@@ -95,6 +97,7 @@ impl MqttConnection {
             login_expires: None,
             gives_up_at: None,
             next_survey: service.node.now().after(SURVEY_INTERVAL),
+            index_updated_at: None,
             timer: None,
             state: State::Open,
             registration,
@@ -331,6 +334,9 @@ impl MqttConnection {
     }
 
     fn feed(&mut self, input: Input) {
+        if matches!(input, Input::Deliver(_) | Input::DeliverShared(..)) {
+            self.index_updated_at = None;
+        }
         self.session
             .handle(self.registration.service.node.now(), input);
     }

@@ -122,6 +122,9 @@ impl Mqtt {
     /// Takes the inboxes of slow subscribers back if memory is short. Returns true if it still is.
     pub(crate) fn shed_if_short(&self) -> bool {
         if self.meter.is_short() {
+            self.retained_cache.clear();
+        }
+        if self.meter.is_short() {
             for feed in self.feeds.0.lock().values() {
                 feed.fanout.lock().shed();
             }

@@ -61,7 +61,7 @@ use self::large_messages::LargeMessages;
 use self::linger::Linger;
 use self::mirror::Mirror;
 use self::registry::Registry;
-use self::retained::RetainedIndexes;
+use self::retained::{RetainedCache, RetainedIndexes};
 pub use self::rights::MqttCaller;
 use self::topics::RouteCache;
 
@@ -97,6 +97,7 @@ pub struct Mqtt {
     routes: RouteCache,
     feeds: Feeds,
     retained: RetainedIndexes,
+    retained_cache: RetainedCache,
     linger: Linger,
     mirror: Mirror,
     meter: MemoryMeter,
@@ -130,6 +131,7 @@ impl Mqtt {
         groups: Arc<Groups>,
     ) -> Arc<Self> {
         let (node, topics) = (read.node.clone(), read.topics.clone());
+        let meter = MemoryMeter::new(node.options.memory.deliveries);
         Arc::new(Self {
             boot: OnceLock::new(),
             coordinators: CoordinatorHost::new(
@@ -142,9 +144,10 @@ impl Mqtt {
             routes: RouteCache::new(&node.catalog()),
             feeds: Feeds::default(),
             retained: RetainedIndexes::default(),
+            retained_cache: RetainedCache::new(meter.clone(), node.options.memory.deliveries),
             linger: Linger::default(),
             mirror: Mirror::default(),
-            meter: MemoryMeter::new(node.options.memory.deliveries),
+            meter,
             attachments: FairPool::new(node.options.memory.sessions),
             lookups: Semaphore::new(CONCURRENT_LOOKUPS_MAX),
             small_lookups: Semaphore::new(CONCURRENT_LOOKUPS_MAX),

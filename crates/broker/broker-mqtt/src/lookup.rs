@@ -10,14 +10,14 @@ use broker_api::{
 };
 use broker_coordinator::Failover;
 use broker_partitions::topic::Topic;
-use broker_read::UnorderedCursor;
+use broker_read::{SharedResponse, UnorderedCursor};
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use mqtt::{MessageId, Position, Refusal, SharedMessage};
 use quota::Tenant;
 use sorted::{Order as _, SortedMap};
 use tokio::time::timeout;
-use wire::Cursor;
+use wire::{Batch, Cursor};
 
 use crate::route::FAILOVER_TIMEOUT;
 use crate::{Mqtt, refusal};
@@ -25,6 +25,9 @@ use crate::{Mqtt, refusal};
 const KNOWN_END_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const READ_RECORDS_MAX: usize = 1_000;
 const READ_BYTES: usize = 1 << 20;
+/// The assumed size of a record, which turns a range of offsets into the size of a read of batches.
+const RECORD_BYTES_GUESS: usize = 1 << 10;
+const BATCHES_BYTES_MIN: usize = 16 << 10;
 /// Wanted records that are at most this far apart share a read.
 const SKIPPED_RECORDS_MAX: u64 = 64;
 /// The size at which a lookup of records returns those that it has.
@@ -192,6 +195,29 @@ impl Mqtt {
         Ok(found)
     }
 
+    /// Reads the batches with the first of the sorted positions, and with those near it. Also returns the number of positions that
+    /// need no further read, at least one.
+    pub(crate) async fn read_batches(&self, sorted: &[Position]) -> Result<(Vec<Batch>, usize), Refusal> {
+        let run = sorted.get(..READ_RECORDS_MAX).unwrap_or(sorted);
+        let run = run.chunk_by(is_near).next().unwrap_or_default();
+        let ends = run.first().zip(run.last());
+        let Some((first, mut request)) = ends.and_then(|(first, last)| Some((first, self.request_for(first, last)?))) else {
+            return Ok((Vec::new(), run.len()));
+        };
+        let bytes = request.max_records * RECORD_BYTES_GUESS;
+        request.max_bytes = ReadAllowance::new(bytes.clamp(BATCHES_BYTES_MIN, READ_BYTES));
+        let read = self.through_failover(move || self.read.read(request.clone(), SharedResponse::default()));
+        let response = match read.await {
+            Ok(response) if response.cursor.topic() == first.link => response,
+            Err(refusal) if refusal.reason == mqtt::RefusalReason::Unavailable => return Err(refusal),
+            _ => return Ok((Vec::new(), run.len())),
+        };
+        let offset = response.cursor.position(first.partition).unwrap_or_default();
+        let covered = sorted.partition_point(|it| *it < Position { offset, ..*first });
+        let batches = response.parts.into_iter().flat_map(|it| it.batches).flatten();
+        Ok((batches.collect(), covered.max(1)))
+    }
+
     /// Returns those of `ids` that a topic has stored after `from`. Unlike a topic's memory of ids, this works after any time.
     pub(crate) async fn find_ids(
         &self,
@@ -225,26 +251,30 @@ impl Mqtt {
         first: Position,
         last: &Position,
     ) -> Result<Vec<model::Delivered>, Refusal> {
-        let catalog = self.node.catalog();
-        let link = catalog.topic_by_id(first.link);
-        let Some(topic) = link.map(|it| catalog.public_name(it)) else {
+        let Some(request) = self.request_for(&first, last) else {
             return Ok(Vec::new());
         };
+        match self.read_stored(request).await {
+            Ok(polled) if polled.cursor.topic() == first.link => Ok(polled.records),
+            Err(refusal) if refusal.reason == mqtt::RefusalReason::Unavailable => Err(refusal),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// Returns the read of a range of one partition, or `None` if its topic is deleted.
+    fn request_for(&self, first: &Position, last: &Position) -> Option<ReadRequest> {
+        let catalog = self.node.catalog();
+        let topic = catalog.public_name(catalog.topic_by_id(first.link)?);
         let from = Cursor::new(first.link, [(first.partition, first.offset)]);
         let span = usize::try_from(last.offset.since(first.offset)).unwrap_or(usize::MAX);
-        let polled = self.read_stored(ReadRequest {
+        Some(ReadRequest {
             max_records: span.saturating_add(1).min(READ_RECORDS_MAX),
             positions: ReadPositions::Start {
                 start: ReadStart::Cursor(from.clone()),
                 partitions: Some(vec![first.partition]),
             },
             ..request(&topic, &from, Duration::ZERO)
-        });
-        match polled.await {
-            Ok(polled) if polled.cursor.topic() == first.link => Ok(polled.records),
-            Err(refusal) if refusal.reason == mqtt::RefusalReason::Unavailable => Err(refusal),
-            _ => Ok(Vec::new()),
-        }
+        })
     }
 
     fn through_failover<'a, T: Send + 'a>(

@@ -2,6 +2,9 @@
 //!
 //! A publish writes the companion first, and a subscription joins the feed first. So a value may arrive twice, but none is missed.
 
+mod cache;
+mod replay;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
@@ -14,15 +17,15 @@ use broker_read::UnorderedCursor;
 use memory::PoolShare;
 use model::{Timestamp, TopicId, TopicName};
 use mqtt::fanout::has_reached;
-use mqtt::session::Input;
-use mqtt::{Refusal, RetainedIndex, RetainedReplay, RetainedSource, RetainedView};
+use mqtt::{Refusal, RetainedIndex, RetainedSource, RetainedView};
 use parking_lot::Mutex;
-use quota::{Quota, Tenant};
+use quota::Quota;
 use sorted::SortedMap;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 use wire::Cursor;
 
+pub(crate) use self::cache::RetainedCache;
 use crate::Mqtt;
 use crate::lookup::{READ_RECORDS_MAX, without_unresolved};
 use crate::rights::Rights;
@@ -35,6 +38,15 @@ const ROOM_BYTES_MIN: usize = 2 << 20;
 /// By the name of the companion.
 #[derive(Debug, Default)]
 pub(crate) struct RetainedIndexes(Mutex<SortedMap<TopicName, Arc<SharedIndex>>>);
+
+/// The records that an index must have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Freshness {
+    /// All that were stored before the call, which may need a call to another node.
+    Current,
+    /// Those that earlier callers have asked for.
+    Known,
+}
 
 #[derive(Debug)]
 struct SharedIndex {
@@ -115,52 +127,12 @@ impl IndexState {
 }
 
 impl Mqtt {
-    /// Returns the next retained messages of a replay, with the name after which it continues.
-    pub(crate) async fn replay(
-        &self,
-        rights: &Rights,
-        tenant: &Tenant,
-        replay: RetainedReplay,
-        max: usize,
-    ) -> Result<Input, Refusal> {
-        let page = self.view_retained(&replay.topic, rights, |view| {
-            view.positions(&replay.filter, replay.after.as_deref(), max)
-        });
-        let page = page.await?;
-        let mut entries = Vec::with_capacity(page.items.len());
-        let bytes = page.items.iter().map(|(_, size)| size).sum();
-        let positions = Vec::from_iter(page.items.iter().map(|(at, _)| *at));
-        let mut rest = positions.as_slice();
-        while !rest.is_empty() {
-            let mut found = self.read_at(tenant, rest, Some(bytes)).await?;
-            while let Some(entry) = rest.first().and_then(|it| found.remove(it)) {
-                entries.extend(entry);
-                rest.split_off_first();
-            }
-        }
-        Ok(Input::Retained {
-            replay,
-            entries,
-            after: page.after,
-        })
-    }
-
     /// Locks the index of a companion, which then has all records that were stored before the call.
     pub(crate) async fn retained_index(
         &self,
         companion: &Arc<Topic>,
     ) -> Result<OwnedMutexGuard<IndexState>, Refusal> {
-        let shared = self.shared_index(companion);
-        let ticket = shared.requests.fetch_add(1, SeqCst) + 1;
-        let mut state = Arc::clone(&shared.state).lock_owned().await;
-        if state.served < ticket {
-            let requests = shared.requests.load(SeqCst);
-            self.update_index(companion, &mut state).await?;
-            self.trim_index(companion, &mut state).await;
-            state.served = requests;
-            shared.messages.store(state.index.messages(), SeqCst);
-        }
-        Ok(state)
+        self.lock_index(companion, Freshness::Current).await
     }
 
     /// Looks at the current retained messages of a topic, as far as `rights` allow.
@@ -170,9 +142,19 @@ impl Mqtt {
         rights: &Rights,
         look: impl FnOnce(RetainedView<'_>) -> T,
     ) -> Result<T, Refusal> {
+        self.view_indexes(topic, Some(rights), Freshness::Current, look).await
+    }
+
+    async fn view_indexes<T>(
+        &self,
+        topic: &TopicName,
+        rights: Option<&Rights>,
+        freshness: Freshness,
+        look: impl FnOnce(RetainedView<'_>) -> T,
+    ) -> Result<T, Refusal> {
         let routes = self.routes();
         let lock = async |topic: Option<&TopicName>| match topic.and_then(|it| self.companion(it)) {
-            Some(companion) => self.retained_index(&companion).await.map(Some),
+            Some(companion) => self.lock_index(&companion, freshness).await.map(Some),
             None => Ok(None),
         };
         // In this order, a topic without a leader delays no other.
@@ -181,9 +163,30 @@ impl Mqtt {
         Ok(look(RetainedView {
             own: own.as_ref().map(|it| &it.index),
             inherited: inherited.as_ref().map(|it| &it.index),
-            is_wanted: &|name| routes.topic_of(name) == topic && rights.may_read(topic, name),
+            is_wanted: &|name| routes.topic_of(name) == topic && rights.is_none_or(|it| it.may_read(topic, name)),
             time: self.node.time(),
         }))
+    }
+
+    async fn lock_index(
+        &self,
+        companion: &Arc<Topic>,
+        freshness: Freshness,
+    ) -> Result<OwnedMutexGuard<IndexState>, Refusal> {
+        let shared = self.shared_index(companion);
+        let ticket = match freshness {
+            Freshness::Current => shared.requests.fetch_add(1, SeqCst) + 1,
+            Freshness::Known => shared.requests.load(SeqCst).max(1),
+        };
+        let mut state = Arc::clone(&shared.state).lock_owned().await;
+        if state.served < ticket {
+            let requests = shared.requests.load(SeqCst);
+            self.update_index(companion, &mut state).await?;
+            self.trim_index(companion, &mut state).await;
+            state.served = requests;
+            shared.messages.store(state.index.messages(), SeqCst);
+        }
+        Ok(state)
     }
 
     fn shared_index(&self, companion: &Topic) -> Arc<SharedIndex> {

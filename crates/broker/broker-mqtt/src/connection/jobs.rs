@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use broker_partitions::node::tenants::on_behalf_of;
 use futures_util::future::BoxFuture;
@@ -10,7 +11,7 @@ use model::TopicName;
 use mqtt::coordinator::{Reply, Request};
 use mqtt::session::{Input, Output};
 use mqtt::{
-    ByteString, Filter, PacketId, Position, Refusal, RefusalReason, SessionUpdate, SharedMessage,
+    ByteString, Filter, PacketId, Position, Refusal, RefusalReason, RetainedReplay, SessionUpdate, SharedMessage,
     SharedSubscription, StartCursors,
 };
 use quota::{Quota, Tenant};
@@ -21,8 +22,12 @@ use super::MqttConnection;
 use super::budget::attached_size;
 use super::membership::too_many;
 use crate::registry::{Eviction, Handle};
+use crate::retained::Freshness;
 use crate::rights::Rights;
 use crate::{Mqtt, lacking, memory_exhausted, unavailable};
+
+/// The time for which a replay may still send a message that an operator has deleted.
+const INDEX_AGE_MAX: Duration = Duration::from_secs(1);
 
 type Job = BoxFuture<'static, Result<Input, Refusal>>;
 
@@ -93,11 +98,13 @@ impl MqttConnection {
                     .reread(&publisher.rights, &publisher.tenant, open)
                     .await
             }),
-            Output::ReadRetained(replay, max) => Box::pin(async move {
-                service
-                    .replay(&publisher.rights, &publisher.tenant, replay, max)
-                    .await
-            }),
+            Output::ReadRetained(replay, max) => {
+                let freshness = self.freshness_for(&replay);
+                Box::pin(async move {
+                    let reader = (&publisher.rights, &publisher.tenant);
+                    service.replay(reader, replay, max, freshness).await
+                })
+            }
             Output::Save(update) => {
                 let handle = Arc::clone(&self.registration.handle);
                 Box::pin(async move { service.save(&handle, update).await })
@@ -105,6 +112,17 @@ impl MqttConnection {
             Output::Attach(_) | Output::Detach(_) | Output::Settle(_) => return,
         };
         self.jobs.0.push(job);
+    }
+
+    /// The later pages of a replay can do without the newest messages, which follow from the feed.
+    fn freshness_for(&mut self, replay: &RetainedReplay) -> Freshness {
+        let now = self.service().node.now();
+        let is_recent = |at| now.since(at) < INDEX_AGE_MAX;
+        if replay.after.is_some() && self.index_updated_at.is_some_and(is_recent) {
+            return Freshness::Known;
+        }
+        self.index_updated_at = Some(now);
+        Freshness::Current
     }
 }
 

@@ -1,0 +1,148 @@
+//! Keeps the retained messages that were read ahead, for all subscribers of the node.
+//!
+//! They use only the idle part of the memory for deliveries, and are dropped when that is short.
+
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mqtt::{MemoryMeter, Position, SharedMessage};
+use parking_lot::Mutex;
+use sorted::SortedMap;
+use tokio::time::{Instant, sleep};
+
+/// The time after which an unused cache is emptied, and after which unsent messages give way to others.
+const KEPT_FOR: Duration = Duration::from_secs(10);
+/// A smaller fraction (1/n) of the limit is worth neither a pass over the cache nor one over the log.
+const WORTHWHILE_SHARE: usize = 16;
+
+#[derive(Debug)]
+pub(crate) struct RetainedCache {
+    state: Arc<Mutex<CacheState>>,
+    meter: MemoryMeter,
+    /// The meter's reading up to which the cache grows.
+    limit: usize,
+    /// Held while messages are read ahead, so that subscribers who arrive together share the read.
+    pub(super) filling: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct CacheState {
+    contents: Contents,
+    /// Set while the task runs that empties an unused cache.
+    used_at: Option<Instant>,
+    /// The messages that were looked up in vain since [`RetainedCache::has_missed`] returned true.
+    misses: usize,
+}
+
+#[derive(Debug, Default)]
+struct Contents {
+    messages: SortedMap<Position, Cached>,
+    sent_bytes: usize,
+    first_filled_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Cached {
+    message: Arc<SharedMessage>,
+    is_sent: bool,
+}
+
+impl RetainedCache {
+    /// `capacity` is that of the meter. The limit stays below its half, from which subscribers get smaller inboxes.
+    pub(crate) fn new(meter: MemoryMeter, capacity: usize) -> Self {
+        Self {
+            state: Arc::default(),
+            meter,
+            limit: capacity / 8 * 3,
+            filling: tokio::sync::Mutex::default(),
+        }
+    }
+
+    pub(crate) fn clear(&self) {
+        let _dropped_without_the_lock = take(&mut self.state.lock().contents);
+    }
+
+    /// Fills the empty slots whose messages are cached, and notes those as sent. Returns the number of slots that stay empty.
+    pub(super) fn fill_slots(&self, slots: &mut [(Position, Option<Arc<SharedMessage>>)]) -> usize {
+        let mut state = self.state.lock();
+        self.note_use(&mut state);
+        let (contents, mut missing) = (&mut state.contents, 0);
+        for (position, slot) in slots.iter_mut().filter(|it| it.1.is_none()) {
+            let Some(cached) = contents.messages.get_mut(position) else {
+                missing += 1;
+                continue;
+            };
+            if !cached.is_sent {
+                cached.is_sent = true;
+                contents.sent_bytes += cached.message.size();
+            }
+            *slot = Some(Arc::clone(&cached.message));
+        }
+        missing
+    }
+
+    /// Counts misses, and returns true each time that they reach `threshold`.
+    pub(super) fn has_missed(&self, count: usize, threshold: usize) -> bool {
+        let mut state = self.state.lock();
+        state.misses += count;
+        state.misses >= threshold && take(&mut state.misses) > 0
+    }
+
+    pub(super) fn remove_cached(&self, wanted: &mut Vec<(Position, usize)>) {
+        let state = self.state.lock();
+        wanted.retain(|(position, _)| !state.contents.messages.contains_key(position));
+    }
+
+    /// Returns the bytes that may be read ahead, if they are worth it. Recent messages that no subscriber has got are kept, or
+    /// two replays would evict each other's.
+    pub(super) fn make_room(&self) -> Option<usize> {
+        let room = || self.limit.saturating_sub(self.meter.used());
+        let worthwhile = self.limit / WORTHWHILE_SHARE;
+        if room() < self.limit / 2 {
+            let contents = &mut self.state.lock().contents;
+            if contents.first_filled_at.is_some_and(|at| at.elapsed() >= KEPT_FOR) {
+                *contents = Contents::default();
+            } else if contents.sent_bytes >= worthwhile {
+                contents.messages.retain(|_, it| !it.is_sent);
+                contents.sent_bytes = 0;
+            }
+        }
+        Some(room()).filter(|it| *it >= worthwhile)
+    }
+
+    /// Returns false if other deliveries have taken the room in the meantime.
+    pub(super) fn extend(&self, messages: Vec<Arc<SharedMessage>>) -> bool {
+        if self.meter.used() > self.limit + self.limit / WORTHWHILE_SHARE {
+            return false;
+        }
+        let mut state = self.state.lock();
+        self.note_use(&mut state);
+        state.contents.first_filled_at.get_or_insert_with(Instant::now);
+        for message in messages {
+            let is_sent = false;
+            state.contents.messages.insert(message.position, Cached { message, is_sent });
+        }
+        true
+    }
+
+    fn note_use(&self, state: &mut CacheState) {
+        if state.used_at.replace(Instant::now()).is_none() {
+            tasks::spawn(empty_when_unused(Arc::clone(&self.state)));
+        }
+    }
+}
+
+async fn empty_when_unused(state: Arc<Mutex<CacheState>>) {
+    let mut left = KEPT_FOR;
+    loop {
+        sleep(left).await;
+        let mut state = state.lock();
+        left = state.used_at.map_or(Duration::ZERO, |at| KEPT_FOR.saturating_sub(at.elapsed()));
+        if left.is_zero() {
+            let unused = take(&mut *state);
+            drop(state);
+            return drop(unused);
+        }
+    }
+}

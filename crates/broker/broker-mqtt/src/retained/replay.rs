@@ -1,0 +1,183 @@
+//! Reads the retained messages of a new subscription, a page at a time.
+//!
+//! Pages follow the order of names, in which the messages are scattered over the log. So a long replay first reads as many of them
+//! as the cache takes, in one pass. Many short replays make it read all of them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_partitions::replica::tail::DecodedBatch;
+use mqtt::session::Input;
+use mqtt::{Position, Refusal, RetainedIndex, RetainedPage, RetainedReplay, SharedMessage};
+use model::Delivered;
+use quota::Tenant;
+use sorted::Order as _;
+use tokio::time::timeout;
+use wire::Batch;
+
+use super::Freshness;
+use crate::Mqtt;
+use crate::rights::Rights;
+
+/// A replay that ends with fewer missing messages looks each of them up.
+const LONG_FROM_MESSAGES: usize = 16;
+/// A lookup of one message costs as much as reading about this many in a pass.
+const LOOKUP_COST: usize = 64;
+/// The memory of a cached message besides the size of its record.
+const MESSAGE_OVERHEAD_BYTES: usize = 384;
+/// The longest wait for another replay's pass, whose topic may have lost its leader.
+const FILLING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The positions and sizes of messages, and the number of all messages of their topic.
+type Page = (RetainedPage<(Position, usize)>, usize);
+
+impl Mqtt {
+    /// Returns the next retained messages of a replay, with the name after which it continues.
+    pub(crate) async fn replay(
+        &self,
+        (rights, tenant): (&Rights, &Tenant),
+        replay: RetainedReplay,
+        max: usize,
+        freshness: Freshness,
+    ) -> Result<Input, Refusal> {
+        let (page, all) = self.page(&replay, Some(rights), max, freshness).await?;
+        let cache = &self.retained_cache;
+        let mut slots = Vec::from_iter(page.items.iter().map(|(at, _)| (*at, None)));
+        let missing = cache.fill_slots(&mut slots);
+        if missing > 0 {
+            let is_last = page.after.is_none();
+            if is_last && cache.has_missed(missing, LOOKUP_COST.max(all / LOOKUP_COST)) {
+                self.read_all_ahead(&replay).await?;
+            }
+            if !is_last || missing >= LONG_FROM_MESSAGES {
+                Box::pin(self.read_ahead(replay.clone(), Some(rights))).await?;
+            }
+            cache.fill_slots(&mut slots);
+            let bytes = page.items.iter().map(|(_, size)| size).sum();
+            self.look_up(tenant, &mut slots, bytes).await?;
+        }
+        Ok(Input::Retained {
+            replay,
+            entries: slots.into_iter().filter_map(|(_, it)| it).collect(),
+            after: page.after,
+        })
+    }
+
+    async fn page(
+        &self,
+        replay: &RetainedReplay,
+        rights: Option<&Rights>,
+        max: usize,
+        freshness: Freshness,
+    ) -> Result<Page, Refusal> {
+        let page = self.view_indexes(&replay.topic, rights, freshness, |view| {
+            let indexes = view.own.into_iter().chain(view.inherited);
+            let page = view.positions(&replay.filter, replay.after.as_deref(), max);
+            (page, indexes.map(RetainedIndex::messages).sum())
+        });
+        page.await
+    }
+
+    /// Fills the empty slots from the log, unless their records are gone.
+    async fn look_up(
+        &self,
+        tenant: &Tenant,
+        slots: &mut [(Position, Option<Arc<SharedMessage>>)],
+        bytes: usize,
+    ) -> Result<(), Refusal> {
+        let mut missing = Vec::from_iter(slots.iter().filter(|it| it.1.is_none()).map(|it| it.0));
+        missing.order();
+        while !missing.is_empty() {
+            let mut found = self.read_at(tenant, &missing, Some(bytes)).await?;
+            missing.retain(|it| !found.contains_key(it));
+            for (position, slot) in slots.iter_mut().filter(|it| it.1.is_none()) {
+                *slot = found.remove(position).flatten();
+            }
+        }
+        Ok(())
+    }
+
+    /// Ignores the client's rights, which apply when a page names the positions.
+    async fn read_all_ahead(&self, replay: &RetainedReplay) -> Result<(), Refusal> {
+        let Ok(filter) = "#".parse() else {
+            return Ok(());
+        };
+        let all = RetainedReplay {
+            filter,
+            topic: replay.topic.clone(),
+            after: None,
+        };
+        Box::pin(self.read_ahead(all, None)).await
+    }
+
+    /// Caches the next messages of a replay, up to a page that is cached already.
+    async fn read_ahead(
+        &self,
+        mut replay: RetainedReplay,
+        rights: Option<&Rights>,
+    ) -> Result<(), Refusal> {
+        let cache = &self.retained_cache;
+        let _filling = timeout(FILLING_TIMEOUT, cache.filling.lock()).await;
+        let Some(mut room) = cache.make_room() else {
+            return Ok(());
+        };
+        let mut wanted = Vec::new();
+        'pages: loop {
+            let (mut page, _) = self.page(&replay, rights, usize::MAX, Freshness::Known).await?;
+            let has_matches = !page.items.is_empty();
+            cache.remove_cached(&mut page.items);
+            for (position, size) in &page.items {
+                let Some(left) = room.checked_sub(size + MESSAGE_OVERHEAD_BYTES) else {
+                    break 'pages;
+                };
+                room = left;
+                wanted.push(*position);
+            }
+            if page.after.is_none() || has_matches && page.items.is_empty() {
+                break;
+            }
+            replay.after = page.after;
+        }
+        wanted.order();
+        let mut rest = wanted.as_slice();
+        while !rest.is_empty() {
+            let (batches, covered) = self.read_batches(rest).await?;
+            let (covered, later) = rest.split_at(covered);
+            let mut messages = Vec::with_capacity(covered.len());
+            for batch in batches {
+                self.decode(batch, covered, &mut messages).await;
+            }
+            if !cache.extend(messages) {
+                break;
+            }
+            rest = later;
+        }
+        Ok(())
+    }
+
+    /// Decodes the records of a batch that have one of the sorted positions, which all belong to its partition.
+    async fn decode(&self, batch: Batch, wanted: &[Position], messages: &mut Vec<Arc<SharedMessage>>) {
+        let header = batch.header();
+        let wanted = wanted.split_at(wanted.partition_point(|it| it.offset < header.base_offset)).1;
+        let wanted = wanted.split_at(wanted.partition_point(|it| it.offset <= header.last_offset)).0;
+        if wanted.is_empty() {
+            return;
+        }
+        let batch = DecodedBatch::once(batch);
+        let records = match batch.is_ready() {
+            true => Ok(batch.records()),
+            false => Box::pin(self.node.on_disk(move |_| batch.records())).await,
+        };
+        let Ok(Ok(mut records)) = records else {
+            return;
+        };
+        for position in wanted {
+            records.skip_to(position.offset);
+            if let Some(Ok((offset, record))) = records.next() {
+                let partition = position.partition;
+                let delivered = Delivered { partition, offset, record };
+                messages.extend(SharedMessage::of(position.link, &delivered, &self.meter));
+            }
+        }
+    }
+}
