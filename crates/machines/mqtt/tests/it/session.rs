@@ -220,3 +220,37 @@ fn a_subscription_without_room_is_refused_in_its_suback() {
     assert_eq!(subscribe(&["b", "a", "c"], 0), [false, true, false]);
     assert_eq!(subscribe(&["b"], 1000), [true]);
 }
+
+#[test]
+fn a_lingering_publish_delays_nothing_else() {
+    let due = Instant::ZERO.after(std::time::Duration::from_secs(1));
+    let lingering = || Input::Lingering(message("a"), due);
+    let acknowledged = || {
+        let message = Message {
+            qos: Qos::AtLeastOnce,
+            ..message("b")
+        };
+        Input::Packet(InboundPacket::Publish(Some(id(1)), message))
+    };
+    let ack = Input::Packet(InboundPacket::PubAck(id(1)));
+    // Two inputs, the time of the second, and the number of messages that are then stored.
+    let rows = [
+        (lingering(), lingering(), Instant::ZERO, 0),
+        (lingering(), ack, Instant::ZERO, 0),
+        (lingering(), Input::Tick, due, 1),
+        (lingering(), Input::Closing, Instant::ZERO, 1),
+        (lingering(), acknowledged(), Instant::ZERO, 2),
+        (acknowledged(), lingering(), Instant::ZERO, 2),
+    ];
+    for (row, (first, second, at, expected)) in rows.into_iter().enumerate() {
+        let mut session = resume(SessionProgress::default());
+        session.handle(Instant::ZERO, first);
+        session.handle(at, second);
+        let stored = match session.poll() {
+            Some(Output::Store(round)) => round.len(),
+            _ => 0,
+        };
+        assert_eq!(stored, expected, "row {row}");
+        assert_eq!(session.deadline() == Some(due), expected == 0, "row {row}");
+    }
+}
