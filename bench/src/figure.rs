@@ -30,6 +30,8 @@ pub(crate) enum Metric {
     FirstMessage,
     /// Bytes that the servers read from disk, relative to the consumed payload.
     DiskReads,
+    /// Bytes that the servers write to disk, extrapolated to a day.
+    DiskWrites,
     /// The longest time without any acknowledgement.
     Outage,
     /// The number of acknowledged messages that are missing after a crash, or of messages that subscribers skipped.
@@ -77,6 +79,7 @@ impl Metric {
             Self::Backlog => "backlog",
             Self::FirstMessage => "first message",
             Self::DiskReads => "from disk",
+            Self::DiskWrites => "written",
             Self::Outage => "outage",
             Self::Lost => "lost",
             Self::OutOfOrder => "repeated or out of order",
@@ -100,6 +103,7 @@ impl Metric {
             Self::P50 | Self::P99 | Self::P999 | Self::FirstMessage => " ms",
             Self::ServerCpu | Self::ClientCpu => " µs",
             Self::Background => " MB/s",
+            Self::DiskWrites => " GB a day",
             Self::Backlog
             | Self::Lost
             | Self::OutOfOrder

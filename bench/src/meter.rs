@@ -1,4 +1,4 @@
-//! Reads the CPU time, memory and disk reads of processes.
+//! Reads the CPU time, memory, disk reads and disk writes of processes.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -58,6 +58,11 @@ impl Meter {
     /// Returns the bytes read from storage, which excludes hits in the page cache.
     pub(crate) fn disk_read_bytes(&self) -> Result<u64> {
         self.sum("io", "read_bytes")
+    }
+
+    /// Returns the bytes sent to storage, which excludes the file system's own journal.
+    pub(crate) fn disk_write_bytes(&self) -> Result<u64> {
+        self.sum("io", "write_bytes")
     }
 
     /// Returns the CPU time of the JVMs' compiler threads.

@@ -1,8 +1,9 @@
-//! The MQTT workloads: version 3.1.1 with QoS 1 and persistent subscribers, on one node.
+//! The MQTT workloads: version 3.1.1 on one node. Those that measure a rate use QoS 1 and persistent subscribers.
 
 mod audit;
 mod clients;
 mod connection;
+mod costs;
 mod packet;
 mod publisher;
 mod server;
@@ -52,11 +53,20 @@ pub(crate) async fn run(
     dir: &Path,
     length: Duration,
 ) -> Result<Figures> {
-    let (run, topology) = (*run, Topology::of(run.load)?);
-    raise_file_limit(u32::try_from(topology.publishers + topology.subscribers)?)?;
+    let (run, topology) = (*run, Topology::of(run.load));
+    if let Some(topology) = topology {
+        raise_file_limit(u32::try_from(topology.publishers + topology.subscribers)?)?;
+    }
     let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
-    let (server, address) = server::start(run.kind, programs, scratch.path()).await?;
+    let (server, address) = server::start(&run, programs, scratch.path()).await?;
     let meter = Meter::new(vec![server.id()]);
+    let Some(topology) = topology else {
+        let measured = spawn_blocking(move || match run.load {
+            Load::MqttRetained => costs::replay(address, run.size, &meter),
+            _ => costs::trickle(address, run.size, &meter, length),
+        });
+        return measured.await?;
+    };
     let measured = spawn_blocking(move || measure(&run, topology, address, &meter, length));
     let (clients, figures) = measured.await??;
     // The side that closes first keeps its port in TIME_WAIT, and the clients would soon hold all free ports.
@@ -149,14 +159,15 @@ fn throughput(
 }
 
 impl Topology {
-    fn of(load: Load) -> Result<Self> {
+    /// Returns `None` for a load that measures a cost.
+    fn of(load: Load) -> Option<Self> {
         let (publishers, window, names, subscribers) = match load {
             Load::MqttFanIn => (1000, 1, 1000, 1),
             Load::MqttFanOut => (1, 64, 1, 1000),
             Load::MqttBacklog => (1, 256, 10_000, 10_000),
-            _ => bail!("{load} does not use MQTT"),
+            _ => return None,
         };
-        Ok(Self {
+        Some(Self {
             publishers,
             window,
             names,

@@ -14,7 +14,7 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1, 3],
         value_parser = clap::value_parser!(u16).range(1..=5))]
     nodes: Vec<u16>,
-    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, fan-out, transactions, share, the queues, MQTT and the synced peers].
+    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, fan-out, transactions, share, the queues, MQTT and the synced peers; 800 for mqtt-retained].
     #[arg(long, value_name = "BYTES,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(20..=500_000))]
     sizes: Vec<u32>,
@@ -92,9 +92,13 @@ impl Plan {
             return self.systems.clone();
         }
         let all = Kind::value_variants().iter().copied();
-        all.filter(|kind| peers.iter().any(|peer| kind.belongs_to(*peer)))
-            .filter(|kind| !is_redundant(*kind, load))
-            .collect()
+        all.filter(|kind| {
+            peers
+                .iter()
+                .any(|peer| kind.belongs_to(*peer) && load.belongs_to(*peer))
+        })
+        .filter(|kind| !is_redundant(*kind, load))
+        .collect()
     }
 
     fn sizes_under(&self, load: Load, kind: Kind) -> &[u32] {
@@ -103,7 +107,11 @@ impl Plan {
             || load.is_mqtt()
             || matches!(load, Load::Beside | Load::Crash | Load::FanOut)
             || matches!(kind, Kind::KafkaSynced | Kind::NatsSynced);
-        let default: &[u32] = if has_one_size { &[100] } else { &[100, 1000] };
+        let default: &[u32] = match load {
+            Load::MqttRetained => &[800],
+            _ if has_one_size => &[100],
+            _ => &[100, 1000],
+        };
         or_default(&self.sizes, default)
     }
 
@@ -196,6 +204,8 @@ mod tests {
             ("--loads crash", &Peer::ALL, 4),
             ("--loads fan-out", &Peer::ALL, 50),
             ("--loads mqtt-fan-in", &Peer::ALL, 3),
+            ("--loads mqtt-retained,mqtt-linger", &Peer::ALL, 4),
+            ("--loads mqtt-trickle", &[Peer::Nats], 0),
             ("--loads mqtt-backlog,singles", &[Peer::Mosquitto], 2),
             (
                 "--loads fan-out --systems hark --nodes 3 --subscribers 50 --rates 5",

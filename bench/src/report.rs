@@ -84,7 +84,7 @@ impl Report {
 
     fn rows(&self, peer: Peer) -> Vec<Row> {
         let mut runs = self.runs();
-        runs.retain(|run| run.kind.belongs_to(peer));
+        runs.retain(|run| run.kind.belongs_to(peer) && run.load.belongs_to(peer));
         // Hark sorts before its peers, whose runs then merge into its row.
         runs.dedup_by(|next, kept| !next.kind.is_hark() && next.with_kind(kept.kind) == *kept);
         let rows = |run: Run| {
@@ -142,6 +142,8 @@ const fn headlines(load: Load) -> &'static [Metric] {
         Load::Delivery | Load::Beside => &[Metric::P50, Metric::P99],
         // Fan-out has a table of its own.
         Load::FanOut => &[],
+        Load::MqttRetained => &[Metric::ServerCpu],
+        Load::MqttTrickle | Load::MqttLinger => &[Metric::DiskWrites],
         Load::Crash => &[Metric::Outage],
         Load::Servers => &[Metric::Start, Metric::IdleMemory, Metric::PeakMemory],
         _ => &[Metric::Rate],

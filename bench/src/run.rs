@@ -41,6 +41,12 @@ pub(crate) enum Load {
     MqttFanOut,
     /// 10,000 MQTT sessions reconnect, and each gets a backlog of 10 messages. Needs one node.
     MqttBacklog,
+    /// A new MQTT subscriber gets 5,000 retained messages. Needs one node.
+    MqttRetained,
+    /// The disk writes for ten MQTT messages a second with QoS 0, in at least 20 s. Needs one node.
+    MqttTrickle,
+    /// The same, and Hark has `--mqtt-linger 1s`.
+    MqttLinger,
     /// The start time and memory of a cluster that serves the Kafka protocol.
     #[value(skip)]
     Servers,
@@ -112,7 +118,20 @@ impl Load {
     }
 
     pub(crate) const fn is_mqtt(self) -> bool {
-        matches!(self, Self::MqttFanIn | Self::MqttFanOut | Self::MqttBacklog)
+        self.is_mosquitto_only()
+            || matches!(self, Self::MqttFanIn | Self::MqttFanOut | Self::MqttBacklog)
+    }
+
+    const fn is_mosquitto_only(self) -> bool {
+        matches!(
+            self,
+            Self::MqttRetained | Self::MqttTrickle | Self::MqttLinger
+        )
+    }
+
+    /// Returns whether this load is part of the comparison with `peer`.
+    pub(crate) fn belongs_to(self, peer: Peer) -> bool {
+        peer == Peer::Mosquitto || !self.is_mosquitto_only()
     }
 
     pub(crate) const fn needs_java(self) -> bool {
@@ -145,7 +164,7 @@ impl Kind {
             }
             Self::Hark => !load.is_kafka_only() && !load.is_mqtt(),
             Self::HarkMqtt | Self::Mosquitto => load.is_mqtt(),
-            Self::Nats | Self::NatsSynced => !load.is_kafka_only(),
+            Self::Nats | Self::NatsSynced => !load.is_kafka_only() && !load.is_mosquitto_only(),
             Self::NatsCore => matches!(load, Load::FanOut),
             Self::HarkSocket => matches!(load, Load::Singles | Load::Crash | Load::FanOut),
             Self::HarkGrpc => {
@@ -268,6 +287,9 @@ impl fmt::Display for Load {
             Self::MqttFanIn => "MQTT, 1,000 publishers",
             Self::MqttFanOut => "MQTT, 1,000 subscribers",
             Self::MqttBacklog => "MQTT, 10,000 sessions reconnect",
+            Self::MqttRetained => "MQTT, 5,000 retained messages",
+            Self::MqttTrickle => "MQTT, 10/s with QoS 0",
+            Self::MqttLinger => "MQTT, 10/s with QoS 0, lingering 1 s",
         })
     }
 }

@@ -222,7 +222,7 @@ impl Clients {
         match packet {
             Packet::ConnAck { .. } if publisher.is_some() => self.end_handshake()?,
             Packet::ConnAck { .. } if self.phase == Phase::Subscribing => {
-                packet::subscribe(output, &self.topology.filter(token));
+                packet::subscribe(output, &self.topology.filter(token), 1);
             }
             Packet::ConnAck { has_session } => {
                 ensure!(has_session, "the server has lost the session");

@@ -5,6 +5,7 @@ use anyhow::{Context as _, Result, bail};
 use crate::message;
 
 pub(super) const DISCONNECT: [u8; 2] = [0xe0, 0];
+pub(super) const SUBACK: u8 = 0x90;
 
 /// A packet from the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +35,7 @@ pub(super) fn parse(input: &[u8]) -> Result<Option<(Packet, usize)>> {
         (0x20, &[flags, 0]) => Packet::ConnAck {
             has_session: flags == 1,
         },
-        (0x90, [_, _, 1]) => Packet::SubAck,
+        (SUBACK, [_, _, 1]) => Packet::SubAck,
         // Without and with the DUP flag.
         (0x32 | 0x3a, _) => delivery(body).context("a PUBLISH has no numbered message")?,
         (0x40, &[high, low]) => Packet::PubAck {
@@ -54,8 +55,8 @@ pub(super) fn connect(client: &str, is_clean: bool) -> Vec<u8> {
     output
 }
 
-pub(super) fn subscribe(output: &mut Vec<u8>, filter: &str) {
-    let parts = [&[0, 1][..], &length_of(filter), filter.as_bytes(), &[1]];
+pub(super) fn subscribe(output: &mut Vec<u8>, filter: &str, qos: u8) {
+    let parts = [&[0, 1][..], &length_of(filter), filter.as_bytes(), &[qos]];
     write(output, 0x82, &parts);
 }
 
@@ -64,13 +65,29 @@ pub(super) fn publish(output: &mut Vec<u8>, name: &str, id: u16, payload: &[u8])
     write(output, 0x32, &[&length, name.as_bytes(), &id, payload]);
 }
 
+pub(super) fn retain(output: &mut Vec<u8>, name: &str, id: u16, payload: &[u8]) {
+    let (length, id) = (length_of(name), id.to_be_bytes());
+    write(output, 0x33, &[&length, name.as_bytes(), &id, payload]);
+}
+
+/// Publishes with QoS 0.
+pub(super) fn publish_once(output: &mut Vec<u8>, name: &str, payload: &[u8]) {
+    write(output, 0x30, &[&length_of(name), name.as_bytes(), payload]);
+}
+
+/// Returns the number of the message in a delivery with QoS 0, retained or not.
+pub(super) fn number_with_qos_0(packet: &[u8]) -> Option<u64> {
+    let (_, body, _) = frame(packet).filter(|(first, ..)| matches!(first, 0x30 | 0x31))?;
+    message::number(after_name(body)?)
+}
+
 pub(super) fn acknowledge(output: &mut Vec<u8>, id: u16) {
     let [high, low] = id.to_be_bytes();
     output.extend([0x40, 2, high, low]);
 }
 
 /// Returns the first byte, the body and the total length of the first packet, if it is complete.
-fn frame(input: &[u8]) -> Option<(u8, &[u8], usize)> {
+pub(super) fn frame(input: &[u8]) -> Option<(u8, &[u8], usize)> {
     let (&first, rest) = input.split_first()?;
     let mut length = 0;
     for (index, &byte) in rest.iter().take(4).enumerate() {
@@ -84,13 +101,16 @@ fn frame(input: &[u8]) -> Option<(u8, &[u8], usize)> {
 }
 
 fn delivery(body: &[u8]) -> Option<Packet> {
-    let (name_length, rest) = body.split_first_chunk()?;
-    let rest = rest.get(usize::from(u16::from_be_bytes(*name_length))..)?;
-    let (id, payload) = rest.split_first_chunk()?;
+    let (id, payload) = after_name(body)?.split_first_chunk()?;
     Some(Packet::Publish {
         id: u16::from_be_bytes(*id),
         number: message::number(payload)?,
     })
+}
+
+fn after_name(body: &[u8]) -> Option<&[u8]> {
+    let (name_length, rest) = body.split_first_chunk()?;
+    rest.get(usize::from(u16::from_be_bytes(*name_length))..)
 }
 
 fn write(output: &mut Vec<u8>, first: u8, parts: &[&[u8]]) {

@@ -12,16 +12,17 @@ use tokio::time::timeout;
 use super::SETUP_TIMEOUT;
 use super::packet;
 use crate::process::{Process, free_addresses};
-use crate::run::Kind;
+use crate::run::{Kind, Load, Run};
 use crate::system::{Programs, until};
 use crate::{disk, hark, nats};
 
 /// Starts the server with its data in `dir`, and returns its MQTT address once it accepts a client.
 pub(super) async fn start(
-    kind: Kind,
+    run: &Run,
     programs: &Programs,
     dir: &Path,
 ) -> Result<(Process, SocketAddr)> {
+    let kind = run.kind;
     let program = programs.path(kind)?;
     // Keeps the write-back of the previous run out of this one.
     disk::sync(dir)?;
@@ -30,7 +31,9 @@ pub(super) async fn start(
     let mut command = match kind {
         Kind::HarkMqtt => {
             let mut commands = hark::commands(&program, dir, &addresses, &others);
-            commands.pop().context("no node")?
+            let mut command = commands.pop().context("no node")?;
+            command.args((run.load == Load::MqttLinger).then_some("--mqtt-linger=1s"));
+            command
         }
         Kind::Mosquitto => configured(&program, dir, &mosquitto_config(dir, address))?,
         Kind::Nats | Kind::NatsSynced => {

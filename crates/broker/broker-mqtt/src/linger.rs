@@ -12,8 +12,8 @@ use broker_api::{Acks, Publish, PublishOutcome};
 use broker_publish::PublishService;
 use futures_util::future::BoxFuture;
 use model::{Instant, Record, TopicName};
-use mqtt::session::{InboundPacket, Input};
 use mqtt::RefusalReason;
+use mqtt::session::{InboundPacket, Input};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::oneshot;
@@ -72,10 +72,24 @@ impl Mqtt {
     }
 
     /// Publishes the records of a round. If `may_linger`, they can share a batch with those of other connections.
-    pub(crate) fn publish_round(&self, publish: Publish, may_linger: bool) -> BoxFuture<'_, Published> {
-        let alone = |publish| self.publish.publish_each(publish, Acks::Usual, Permit::Node);
+    pub(crate) fn publish_round(
+        &self,
+        publish: Publish,
+        may_linger: bool,
+    ) -> BoxFuture<'_, Published> {
+        let alone = |publish| {
+            self.publish
+                .publish_each(publish, Acks::Usual, Permit::Node)
+        };
         let length = self.node.options.mqtt_linger;
-        if !may_linger || length.is_zero() || !self.linger.period.lock().has_just_ended(self.node.now(), length) {
+        if !may_linger
+            || length.is_zero()
+            || !self
+                .linger
+                .period
+                .lock()
+                .has_just_ended(self.node.now(), length)
+        {
             return alone(publish);
         }
         let merged = self.merge(&publish);
@@ -126,7 +140,10 @@ impl Period {
 
 impl MergedPublish {
     async fn publish(self, service: &PublishService, topic: &TopicName) {
-        let Self { records, mut rounds } = self;
+        let Self {
+            records,
+            mut rounds,
+        } = self;
         let cancelled = async {
             for (_, reply) in &mut rounds {
                 reply.closed().await;
@@ -142,7 +159,8 @@ impl MergedPublish {
             Ok(outcome) => (outcome.receipts, outcome.refusal),
             Err(error) => (Vec::new(), Some(error)),
         };
-        let is_lasting = |it: &PublishError| refusal(it.code(), it).reason != RefusalReason::Unavailable;
+        let is_lasting =
+            |it: &PublishError| refusal(it.code(), it).reason != RefusalReason::Unavailable;
         let mut all = receipts.into_iter();
         for (count, reply) in rounds {
             let receipts = Vec::from_iter((0..count).map(|_| all.next().flatten()));

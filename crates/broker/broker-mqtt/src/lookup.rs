@@ -197,24 +197,39 @@ impl Mqtt {
 
     /// Reads the batches with the first of the sorted positions, and with those near it. Also returns the number of positions that
     /// need no further read, at least one.
-    pub(crate) async fn read_batches(&self, sorted: &[Position]) -> Result<(Vec<Batch>, usize), Refusal> {
+    pub(crate) async fn read_batches(
+        &self,
+        sorted: &[Position],
+    ) -> Result<(Vec<Batch>, usize), Refusal> {
         let run = sorted.get(..READ_RECORDS_MAX).unwrap_or(sorted);
         let run = run.chunk_by(is_near).next().unwrap_or_default();
         let ends = run.first().zip(run.last());
-        let Some((first, mut request)) = ends.and_then(|(first, last)| Some((first, self.request_for(first, last)?))) else {
+        let Some((first, mut request)) =
+            ends.and_then(|(first, last)| Some((first, self.request_for(first, last)?)))
+        else {
             return Ok((Vec::new(), run.len()));
         };
         let bytes = request.max_records * RECORD_BYTES_GUESS;
         request.max_bytes = ReadAllowance::new(bytes.clamp(BATCHES_BYTES_MIN, READ_BYTES));
-        let read = self.through_failover(move || self.read.read(request.clone(), SharedResponse::default()));
+        let read = self
+            .through_failover(move || self.read.read(request.clone(), SharedResponse::default()));
         let response = match read.await {
             Ok(response) if response.cursor.topic() == first.link => response,
-            Err(refusal) if refusal.reason == mqtt::RefusalReason::Unavailable => return Err(refusal),
+            Err(refusal) if refusal.reason == mqtt::RefusalReason::Unavailable => {
+                return Err(refusal);
+            }
             _ => return Ok((Vec::new(), run.len())),
         };
-        let offset = response.cursor.position(first.partition).unwrap_or_default();
+        let offset = response
+            .cursor
+            .position(first.partition)
+            .unwrap_or_default();
         let covered = sorted.partition_point(|it| *it < Position { offset, ..*first });
-        let batches = response.parts.into_iter().flat_map(|it| it.batches).flatten();
+        let batches = response
+            .parts
+            .into_iter()
+            .flat_map(|it| it.batches)
+            .flatten();
         Ok((batches.collect(), covered.max(1)))
     }
 

@@ -142,7 +142,8 @@ impl Mqtt {
         rights: &Rights,
         look: impl FnOnce(RetainedView<'_>) -> T,
     ) -> Result<T, Refusal> {
-        self.view_indexes(topic, Some(rights), Freshness::Current, look).await
+        self.view_indexes(topic, Some(rights), Freshness::Current, look)
+            .await
     }
 
     async fn view_indexes<T>(
@@ -163,7 +164,9 @@ impl Mqtt {
         Ok(look(RetainedView {
             own: own.as_ref().map(|it| &it.index),
             inherited: inherited.as_ref().map(|it| &it.index),
-            is_wanted: &|name| routes.topic_of(name) == topic && rights.is_none_or(|it| it.may_read(topic, name)),
+            is_wanted: &|name| {
+                routes.topic_of(name) == topic && rights.is_none_or(|it| it.may_read(topic, name))
+            },
             time: self.node.time(),
         }))
     }

@@ -247,7 +247,9 @@ impl Mqtt {
                 continue;
             }
             let publish = Publish::new(topic, part.iter().map(|it| it.record.clone()).collect());
-            let may_linger = part.iter().all(|it| it.publication.message.qos == Qos::AtMostOnce);
+            let may_linger = part
+                .iter()
+                .all(|it| it.publication.message.qos == Qos::AtMostOnce);
             let error = match self.publish_round(publish, may_linger).await {
                 Ok(PublishOutcome { receipts, refusal }) => {
                     stored += receipts.iter().flatten().count();

@@ -11,8 +11,8 @@ use model::TopicName;
 use mqtt::coordinator::{Reply, Request};
 use mqtt::session::{Input, Output};
 use mqtt::{
-    ByteString, Filter, PacketId, Position, Refusal, RefusalReason, RetainedReplay, SessionUpdate, SharedMessage,
-    SharedSubscription, StartCursors,
+    ByteString, Filter, PacketId, Position, Refusal, RefusalReason, RetainedReplay, SessionUpdate,
+    SharedMessage, SharedSubscription, StartCursors,
 };
 use quota::{Quota, Tenant};
 use sorted::SortedSet;

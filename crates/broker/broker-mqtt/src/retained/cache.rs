@@ -101,7 +101,10 @@ impl RetainedCache {
         let worthwhile = self.limit / WORTHWHILE_SHARE;
         if room() < self.limit / 2 {
             let contents = &mut self.state.lock().contents;
-            if contents.first_filled_at.is_some_and(|at| at.elapsed() >= KEPT_FOR) {
+            if contents
+                .first_filled_at
+                .is_some_and(|at| at.elapsed() >= KEPT_FOR)
+            {
                 *contents = Contents::default();
             } else if contents.sent_bytes >= worthwhile {
                 contents.messages.retain(|_, it| !it.is_sent);
@@ -118,10 +121,16 @@ impl RetainedCache {
         }
         let mut state = self.state.lock();
         self.note_use(&mut state);
-        state.contents.first_filled_at.get_or_insert_with(Instant::now);
+        state
+            .contents
+            .first_filled_at
+            .get_or_insert_with(Instant::now);
         for message in messages {
             let is_sent = false;
-            state.contents.messages.insert(message.position, Cached { message, is_sent });
+            state
+                .contents
+                .messages
+                .insert(message.position, Cached { message, is_sent });
         }
         true
     }
@@ -138,7 +147,9 @@ async fn empty_when_unused(state: Arc<Mutex<CacheState>>) {
     loop {
         sleep(left).await;
         let mut state = state.lock();
-        left = state.used_at.map_or(Duration::ZERO, |at| KEPT_FOR.saturating_sub(at.elapsed()));
+        left = state
+            .used_at
+            .map_or(Duration::ZERO, |at| KEPT_FOR.saturating_sub(at.elapsed()));
         if left.is_zero() {
             let unused = take(&mut *state);
             drop(state);

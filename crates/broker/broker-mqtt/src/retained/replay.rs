@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_partitions::replica::tail::DecodedBatch;
+use model::Delivered;
 use mqtt::session::Input;
 use mqtt::{Position, Refusal, RetainedIndex, RetainedPage, RetainedReplay, SharedMessage};
-use model::Delivered;
 use quota::Tenant;
 use sorted::Order as _;
 use tokio::time::timeout;
@@ -123,7 +123,9 @@ impl Mqtt {
         };
         let mut wanted = Vec::new();
         'pages: loop {
-            let (mut page, _) = self.page(&replay, rights, usize::MAX, Freshness::Known).await?;
+            let (mut page, _) = self
+                .page(&replay, rights, usize::MAX, Freshness::Known)
+                .await?;
             let has_matches = !page.items.is_empty();
             cache.remove_cached(&mut page.items);
             for (position, size) in &page.items {
@@ -156,10 +158,19 @@ impl Mqtt {
     }
 
     /// Decodes the records of a batch that have one of the sorted positions, which all belong to its partition.
-    async fn decode(&self, batch: Batch, wanted: &[Position], messages: &mut Vec<Arc<SharedMessage>>) {
+    async fn decode(
+        &self,
+        batch: Batch,
+        wanted: &[Position],
+        messages: &mut Vec<Arc<SharedMessage>>,
+    ) {
         let header = batch.header();
-        let wanted = wanted.split_at(wanted.partition_point(|it| it.offset < header.base_offset)).1;
-        let wanted = wanted.split_at(wanted.partition_point(|it| it.offset <= header.last_offset)).0;
+        let wanted = wanted
+            .split_at(wanted.partition_point(|it| it.offset < header.base_offset))
+            .1;
+        let wanted = wanted
+            .split_at(wanted.partition_point(|it| it.offset <= header.last_offset))
+            .0;
         if wanted.is_empty() {
             return;
         }
@@ -175,7 +186,11 @@ impl Mqtt {
             records.skip_to(position.offset);
             if let Some(Ok((offset, record))) = records.next() {
                 let partition = position.partition;
-                let delivered = Delivered { partition, offset, record };
+                let delivered = Delivered {
+                    partition,
+                    offset,
+                    record,
+                };
                 messages.extend(SharedMessage::of(position.link, &delivered, &self.meter));
             }
         }

@@ -332,7 +332,8 @@ fn run_checkpoint(log: &Log, stopping: &StopFlags) {
         }
         let (now, flushed) = (Instant::now(), log.flushing.lock().end);
         let is_needed = is_requested || log.is_full() || !log.garbage.lock().is_empty();
-        if (is_needed || timer.is_due(now, flushed)) && log.checkpoint_step() == StepOutcome::Worked {
+        if (is_needed || timer.is_due(now, flushed)) && log.checkpoint_step() == StepOutcome::Worked
+        {
             timer.checkpointed(now, flushed);
         }
     }

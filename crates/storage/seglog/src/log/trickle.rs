@@ -96,7 +96,11 @@ mod tests {
             (10, place(1, 4096), true),
         ] {
             let now = begin + Duration::from_secs(seconds);
-            assert_eq!(timer.is_due(now, flushed), expected, "{seconds} s, {flushed:?}");
+            assert_eq!(
+                timer.is_due(now, flushed),
+                expected,
+                "{seconds} s, {flushed:?}"
+            );
         }
     }
 }
