@@ -1,9 +1,12 @@
-//! Shows sessions and retained messages to operators, and deletes sessions. Nothing here creates a log or a topic.
+//! Shows sessions and retained messages to operators, and deletes them. Only `names` and `follow` create a log or a topic.
 //!
 //! In gossip mode a session has two copies: one in the local log of its node, and one at its coordinator in the cluster.
 
+mod bulk;
 mod deletion;
+mod follow;
 mod lists;
+mod names;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,7 +23,10 @@ use mqtt::{ByteString, ClientId, StoredSession, Subscription};
 use tokio::time::{Instant, timeout, timeout_at};
 use wire::Cursor;
 
-pub use self::lists::{MqttRetainedList, MqttSessionList};
+pub use self::bulk::MqttBulkDeletion;
+pub use self::follow::{MqttEvent, MqttFollower};
+pub use self::lists::{MqttRetainedList, MqttRetainedScope, MqttSessionList};
+pub use self::names::{MqttPublish, MqttRecord, MqttRetainedDeletion};
 use crate::Mqtt;
 use crate::route::partition_of;
 

@@ -29,7 +29,7 @@ pub use broker_api::error::*;
 pub use broker_api::*;
 pub use broker_groups::reread_progress;
 pub use broker_mqtt::{
-    MqttConnect, MqttConnection, MqttRetainedList, MqttSession, MqttSessionList, MqttStats,
+    MqttBulkDeletion, MqttEvent, MqttFollower, MqttPublish, MqttRecord, MqttRetainedDeletion, MqttRetainedScope, MqttConnect, MqttConnection, MqttRetainedList, MqttSession, MqttSessionList, MqttStats,
 };
 pub use broker_nodes::directory::{NodeNames, NodeSyntax, with_node_names};
 pub use broker_partitions::standalone::StandaloneCluster;
@@ -48,7 +48,8 @@ pub use catalog::{
 pub use client::*;
 pub use former::FormerNode;
 pub use login::{Operation, Resource};
-pub use mqtt::coordinator::SessionSummary as MqttSessionSummary;
+pub use mqtt::Qos as MqttQos;
+pub use mqtt::coordinator::{SessionFilter as MqttSessionFilter, SessionSummary as MqttSessionSummary};
 pub use rpc::RpcDispatcher;
 #[cfg(any(test, feature = "testing"))]
 pub use rpc::reread::reread;

@@ -21,7 +21,7 @@ use quota::Budget;
 use sorted::SortedSet;
 
 use self::connecting::ClosedConnections;
-pub use self::listing::SessionSummary;
+pub use self::listing::{SessionFilter, SessionSummary};
 use self::liveness::Liveness;
 pub use self::liveness::{HEARTBEAT_INTERVAL, ROUND_INTERVAL, digest};
 pub use self::protocol::{

@@ -27,6 +27,7 @@ pub struct SharedMessage {
     pub position: Position,
     pub message: Message,
     pub expires: Option<Timestamp>,
+    pub timestamp: Timestamp,
     pub(crate) publisher: Option<Bytes>,
     meter: MemoryMeter,
     size: usize,
@@ -68,10 +69,29 @@ impl SharedMessage {
             position: Position::of(link, delivered),
             message: parsed.message,
             expires: parsed.expires,
+            timestamp: delivered.record.timestamp.unwrap_or_default(),
             publisher: parsed.publisher,
             meter: meter.clone(),
             size,
         }))
+    }
+
+    /// Returns the message as a record again, with the retain flag that a subscriber sees.
+    pub fn to_delivered(&self, retain: bool) -> Delivered {
+        let lifetime = |at: Timestamp| (at.as_millis() - self.timestamp.as_millis() + 500) / 1000;
+        let message = Message {
+            retain,
+            expiry_seconds: self.expires.and_then(|at| lifetime(at).try_into().ok()),
+            ..self.message.clone()
+        };
+        let publisher = self.publisher.clone().unwrap_or_default();
+        let mut record = message.to_record(publisher, self.timestamp);
+        record.timestamp = Some(self.timestamp);
+        Delivered {
+            partition: self.position.partition,
+            offset: self.position.offset,
+            record,
+        }
     }
 
     pub const fn size(&self) -> usize {

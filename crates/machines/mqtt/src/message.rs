@@ -77,6 +77,17 @@ pub(crate) struct ParsedRecord {
 }
 
 impl Message {
+    /// Reads a record as a subscriber would get it at the time `now`. Returns `None` unless its key is a valid name.
+    pub fn of(record: &Record, now: Timestamp) -> Option<Self> {
+        let parsed = ParsedRecord::of(record)?;
+        let seconds = |at: Timestamp| ((at.as_millis() - now.as_millis()) / 1000).max(1);
+        let expiry = parsed.expires.map(seconds);
+        Some(Self {
+            expiry_seconds: expiry.map(|it| it.try_into().unwrap_or(u32::MAX)),
+            ..parsed.message
+        })
+    }
+
     /// Returns the approximate size in memory.
     pub fn size(&self) -> usize {
         let properties = self.properties.as_deref().map_or(0, Properties::size);

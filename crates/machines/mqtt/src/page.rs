@@ -32,6 +32,11 @@ impl<T> MergedPage<T> {
         self.entries.get(key)
     }
 
+    /// Returns true if entries are known to follow the page.
+    pub const fn has_overflowed(&self) -> bool {
+        self.horizon.is_some()
+    }
+
     /// Adds or replaces an entry, and drops the last ones if the page overflows.
     pub fn insert(&mut self, key: &str, entry: T) {
         if self.horizon.as_deref().is_some_and(|it| key > it) {

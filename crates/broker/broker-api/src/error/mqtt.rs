@@ -1,4 +1,4 @@
-//! The errors of listing, describing and deleting MQTT sessions.
+//! The errors of requests for MQTT sessions and names that do not arrive over MQTT.
 
 use thiserror::Error;
 
@@ -16,11 +16,28 @@ pub enum MqttError {
     PageSize(usize),
     #[error("an MQTT client id or name has at most 65535 bytes")]
     TooLong,
+    #[error("this MQTT name has no retained message")]
+    NotRetained,
+    #[error("give a condition, such as a state, so that all sessions are not deleted by mistake")]
+    NoCondition,
+    #[error("{0}")]
+    Denied(String),
+    #[error("{0}")]
+    TooLarge(String),
+    #[error("{0}")]
+    Limit(String),
+    #[error("{0}")]
+    Rejected(String),
+    #[error("{0}")]
+    Unavailable(String),
 }
 codes!(MqttError, Self::Fetch(inner) => inner {
-    Self::UnknownSession => NotFound;
-    Self::Resumed => ClusterUnavailable;
-    Self::PageSize(_) | Self::TooLong => InvalidRequest;
+    Self::UnknownSession | Self::NotRetained => NotFound;
+    Self::Resumed | Self::Unavailable(_) => ClusterUnavailable;
+    Self::PageSize(_) | Self::TooLong | Self::NoCondition | Self::Rejected(_) => InvalidRequest;
+    Self::Denied(_) => NotAuthorized;
+    Self::TooLarge(_) => MessageTooLarge;
+    Self::Limit(_) => LimitReached;
 });
 
 impl From<AccessDenied> for MqttError {

@@ -83,7 +83,7 @@ impl Mqtt {
         }
     }
 
-    async fn delete_copy(&self, client: &ClientId, copy: &SessionCopy) -> Result<bool, Outage> {
+    pub(super) async fn delete_copy(&self, client: &ClientId, copy: &SessionCopy) -> Result<bool, Outage> {
         let id = copy.session.header.connection;
         let node = id.owner.node;
         if node == self.node.id() {
@@ -100,7 +100,7 @@ impl Mqtt {
 
     /// Deletes a connection's session from the local log and from the cluster. Returns false if only the former has succeeded;
     /// the mirror then retries the latter.
-    async fn delete_stored(&self, client: &ClientId, id: ConnectionId) -> Result<bool, Outage> {
+    pub(super) async fn delete_stored(&self, client: &ClientId, id: ConnectionId) -> Result<bool, Outage> {
         let local = self.call_if_exists(LOCAL_PARTITION, deletion(client, id));
         let was_local = local.await? != Reply::Missing;
         if was_local {
@@ -115,10 +115,7 @@ impl Mqtt {
     }
 
     fn local_client_of(&self, id: ConnectionId) -> Option<ClientId> {
-        self.coordinators.get(LOCAL_PARTITION)?.query(|table| {
-            let mut sessions = table.sessions(None);
-            let found = sessions.find(|(_, it)| it.header.connection == id);
-            found.map(|(client, _)| client.clone())
-        })
+        let local = self.coordinators.get(LOCAL_PARTITION)?;
+        local.query(|table| table.client_of(id).cloned())
     }
 }

@@ -4,9 +4,10 @@ use broker_api::error::MqttError;
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::BoxFuture;
 use model::{PartitionIndex, TopicName};
-use mqtt::coordinator::{Reply, Request, SessionSummary};
+use mqtt::coordinator::{COORDINATORS, Reply, Request, SessionFilter, SessionSummary};
 use mqtt::limits::{LIST_BYTES_MAX, LIST_MAX};
-use mqtt::{ByteString, Filter, MergedPage, RetainedPage, RetainedSummary};
+use mqtt::{ByteString, ClientId, Filter, MergedPage, RetainedPage, RetainedSummary, Routes, check_name};
+use sorted::SortedMap;
 use tasks::join_all;
 use tokio::time::{Instant, timeout_at};
 
@@ -38,57 +39,99 @@ pub struct MqttRetainedList {
 }
 
 #[derive(Debug)]
+pub enum MqttRetainedScope {
+    Matching(Filter),
+    /// One level of the tree of names: that after this prefix, which is empty or ends with `/`.
+    Children(String),
+}
+
+/// The latest copy of each session, and whether it is from the local log.
+type LatestCopies = SortedMap<ClientId, (SessionSummary, bool)>;
+
+#[derive(Debug)]
 struct RetainedSearch {
-    filter: Filter,
+    scope: MqttRetainedScope,
     after: Option<String>,
     max: usize,
     rights: Rights,
     until: Instant,
 }
 
+impl MqttRetainedScope {
+    fn topics(&self, routes: &Routes) -> Result<Vec<TopicName>, MqttError> {
+        let filter = match self {
+            Self::Matching(filter) => filter.clone(),
+            // No filter matches the names with and without `$`.
+            Self::Children(prefix) if prefix.is_empty() => {
+                let claiming = routes.claims.iter().map(|it| &it.0);
+                return Ok(claiming.chain([&routes.default]).cloned().collect());
+            }
+            Self::Children(prefix) => {
+                check_length(prefix)?;
+                let below = format!("{prefix}#").parse().ok();
+                below.filter(|_| check_name(prefix).is_ok()).ok_or_else(|| {
+                    let why = "a prefix is the beginning of an MQTT name up to a '/', as in plant/7/";
+                    MqttError::Rejected(why.to_owned())
+                })?
+            }
+        };
+        Ok(routes.topics_of(&filter).cloned().collect())
+    }
+}
+
 impl Mqtt {
+    /// Lists the sessions that match. The filter applies here, because only the latest copy of a session counts.
     pub fn list_sessions(
         &self,
-        prefix: String,
-        after: Option<String>,
+        filter: SessionFilter,
+        mut after: Option<String>,
         max: usize,
     ) -> BoxFuture<'_, Result<MqttSessionList, MqttError>> {
         Box::pin(async move {
-            let mut page = MergedPage::<(SessionSummary, bool)>::new(max)
-                .ok_or(MqttError::PageSize(LIST_MAX))?;
-            check_length(&prefix)?;
+            let mut page = MergedPage::new(max).ok_or(MqttError::PageSize(LIST_MAX))?;
+            check_length(&filter.prefix)?;
             check_length(after.as_deref().unwrap_or_default())?;
-            let request = Request::List { prefix, after, max };
-            let calls = all_logs().map(|index| self.call_if_exists(index, request.clone()));
-            let replies = join_all(calls).await;
+            let until = Instant::now() + 2 * REQUEST_TIMEOUT;
             let mut unavailable = Vec::new();
-            for (index, reply) in all_logs().zip(replies) {
-                let is_local = index == LOCAL_PARTITION;
-                match reply {
-                    Ok(Reply::Sessions { sessions, has_more }) => {
-                        if let Some(last) = sessions.last().filter(|_| has_more) {
-                            page.end_at(&last.client);
-                        }
-                        self.merge_sessions(&mut page, sessions, is_local);
+            // Twice a coordinator's share of the page, which suffices unless few sessions match.
+            let mut each = (2 * max).div_ceil(COORDINATORS as usize) + 1;
+            loop {
+                let request = Request::List {
+                    prefix: filter.prefix.clone(),
+                    after,
+                    max: each,
+                };
+                let (sessions, horizon) = self.scan_sessions(request, &mut unavailable).await;
+                let time = self.node.time();
+                for (client, (session, _)) in sessions {
+                    if filter.matches(&session, time) {
+                        page.insert(&client, session);
                     }
-                    Ok(_) => {}
-                    Err(why) => unavailable.push(((!is_local).then_some(index), why.to_string())),
                 }
+                let Some(horizon) = horizon.filter(|_| !page.has_overflowed()) else {
+                    break;
+                };
+                if Instant::now() >= until {
+                    page.end_at(&horizon);
+                    break;
+                }
+                after = Some(horizon.to_string());
+                each = LIST_MAX;
             }
             let (sessions, next) = page.finish();
             Ok(MqttSessionList {
-                sessions: sessions.into_iter().map(|it| it.0).collect(),
+                sessions,
                 next,
                 unavailable,
             })
         })
     }
 
-    /// Lists the retained messages that the caller would get from a subscription to `filter`.
+    /// Lists the retained messages that the caller would get from a subscription.
     pub fn list_retained(
         &self,
         caller: MqttCaller,
-        filter: Filter,
+        scope: MqttRetainedScope,
         after: Option<String>,
         max: usize,
     ) -> BoxFuture<'_, Result<MqttRetainedList, MqttError>> {
@@ -99,14 +142,14 @@ impl Mqtt {
             let Ok(rights) = self.rights_of(&caller) else {
                 return Ok(MqttRetainedList::default());
             };
+            let topics = scope.topics(&self.routes())?;
             let search = RetainedSearch {
-                filter,
+                scope,
                 after,
                 max,
                 rights,
                 until: Instant::now() + 2 * REQUEST_TIMEOUT,
             };
-            let topics = Vec::from_iter(self.routes().topics_of(&search.filter).cloned());
             let mut unavailable = Vec::new();
             for some in topics.chunks(CONCURRENT_TOPICS_MAX) {
                 let mut searches = Vec::new();
@@ -137,19 +180,44 @@ impl Mqtt {
         })
     }
 
-    fn merge_sessions(
+    /// Asks the coordinators that have not failed yet. Returns the sessions up to the client id after which some have more, and
+    /// that id.
+    async fn scan_sessions(
         &self,
-        page: &mut MergedPage<(SessionSummary, bool)>,
-        sessions: Vec<SessionSummary>,
-        is_local: bool,
-    ) {
+        request: Request,
+        unavailable: &mut Vec<(Option<PartitionIndex>, String)>,
+    ) -> (LatestCopies, Option<ClientId>) {
+        let label = |index| (index != LOCAL_PARTITION).then_some(index);
+        let has_failed = |index| unavailable.iter().any(|it| it.0 == label(index));
+        let logs = Vec::from_iter(all_logs().filter(|it| !has_failed(*it)));
+        let mut calls = Vec::new();
+        for index in &logs {
+            calls.push(self.call_if_exists(*index, request.clone()));
+        }
+        let replies = join_all(calls).await;
+        let mut latest = LatestCopies::new();
+        let mut horizon = None;
+        for (index, reply) in logs.into_iter().zip(replies) {
+            match reply {
+                Ok(Reply::Sessions { sessions, has_more }) => {
+                    let last = sessions.last().filter(|_| has_more);
+                    horizon = last.map(|it| it.client.clone()).into_iter().chain(horizon).min();
+                    self.merge_sessions(&mut latest, sessions, index == LOCAL_PARTITION);
+                }
+                Ok(_) => {}
+                Err(why) => unavailable.push((label(index), why.to_string())),
+            }
+        }
+        latest.retain(|client, _| horizon.as_ref().is_none_or(|it| client <= it));
+        (latest, horizon)
+    }
+
+    fn merge_sessions(&self, latest: &mut LatestCopies, sessions: Vec<SessionSummary>, is_local: bool) {
         for session in sessions {
-            let (client, rank) = (session.client.clone(), self.precedence(&session, is_local));
-            if page
-                .get(&client)
-                .is_none_or(|it| self.precedence(&it.0, it.1) < rank)
-            {
-                page.insert(&client, (session, is_local));
+            let rank = self.precedence(&session, is_local);
+            let known = latest.get(&session.client);
+            if known.is_none_or(|it| self.precedence(&it.0, it.1) < rank) {
+                latest.insert(session.client.clone(), (session, is_local));
             }
         }
     }
@@ -163,8 +231,10 @@ impl Mqtt {
     ) -> Option<(Vec<RetainedSummary>, bool)> {
         let (mut found, mut after) = (Vec::new(), search.after.as_deref().map(ByteString::from));
         loop {
-            let page = self.view_retained(topic, &search.rights, |view| {
-                view.list(&search.filter, after.as_deref(), search.max - found.len())
+            let max = search.max - found.len();
+            let page = self.view_retained(topic, &search.rights, |view| match &search.scope {
+                MqttRetainedScope::Matching(filter) => view.list(filter, after.as_deref(), max),
+                MqttRetainedScope::Children(prefix) => view.children(prefix, after.as_deref(), max),
             });
             let RetainedPage { items, after: next } = page.await.ok()?;
             found.extend(items);

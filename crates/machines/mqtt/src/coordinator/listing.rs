@@ -1,5 +1,6 @@
 //! Lists sessions for operators.
 
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -20,6 +21,29 @@ pub struct SessionSummary {
     pub offline_since: Option<Timestamp>,
     pub expiry: SessionExpiry,
     pub subscriptions: usize,
+}
+
+/// The conditions by which an operator selects sessions. The default selects all.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SessionFilter {
+    /// The beginning of the client id.
+    pub prefix: String,
+    pub is_online: Option<bool>,
+    pub user: Option<String>,
+    pub node: Option<NodeId>,
+    /// The least time since the session's connection has ended.
+    pub offline_for: Option<Duration>,
+}
+
+impl SessionFilter {
+    pub fn matches(&self, session: &SessionSummary, time: Timestamp) -> bool {
+        let since = session.offline_since;
+        session.client.starts_with(&self.prefix)
+            && self.is_online.is_none_or(|it| it == since.is_none())
+            && (self.user.is_none() || self.user.as_deref() == session.user.as_deref())
+            && self.node.is_none_or(|it| it == session.node)
+            && (self.offline_for).is_none_or(|it| since.is_some_and(|at| at.after(it) <= time))
+    }
 }
 
 impl SessionSummary {

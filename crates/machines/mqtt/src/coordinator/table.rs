@@ -12,7 +12,7 @@ use sorted::{SortedMap, SortedSet};
 use super::StateRecord;
 use super::tenants::SessionHoldings;
 use crate::{
-    ClientId, Filter, NodeRun, SessionHeader, SessionUpdate, StoredSession, Subscription,
+    ClientId, ConnectionId, Filter, NodeRun, SessionHeader, SessionUpdate, StoredSession, Subscription,
     SubscriptionChange,
 };
 
@@ -26,6 +26,8 @@ pub struct SessionTable {
     timers: SortedSet<(Timestamp, ClientId)>,
     /// The open connections of each node, by number.
     connections: SortedMap<NodeRun, SortedMap<u64, ClientId>>,
+    /// The last connection of each session, open or not.
+    last_connections: SortedSet<(ConnectionId, ClientId)>,
     /// The number of members of each shared subscription.
     shares: SortedMap<Filter, usize>,
     vacated: Vec<Filter>,
@@ -78,6 +80,13 @@ impl SessionTable {
             .sessions
             .range::<str, _>((after.map_or(Unbounded, Excluded), Unbounded));
         range.map(|(client, session)| (client, &**session))
+    }
+
+    /// Returns the client whose present or last connection this is.
+    pub fn client_of(&self, connection: ConnectionId) -> Option<&ClientId> {
+        let mut following = (self.last_connections).range((connection, ClientId::from(""))..);
+        let (found, client) = following.next()?;
+        (*found == connection).then_some(client)
     }
 
     pub fn count(&self) -> usize {
@@ -176,6 +185,7 @@ impl SessionTable {
 
     fn index_header(&mut self, client: &ClientId, header: &SessionHeader) {
         self.bytes += header_size(client, header);
+        (self.last_connections).insert((header.connection, client.clone()));
         self.timers
             .extend(timer(header).map(|at| (at, client.clone())));
         if header.is_online() {
@@ -186,6 +196,7 @@ impl SessionTable {
 
     fn unindex_header(&mut self, client: &ClientId, header: &SessionHeader) {
         self.bytes -= header_size(client, header);
+        (self.last_connections).remove(&(header.connection, client.clone()));
         if let Some(at) = timer(header) {
             self.timers.remove(&(at, client.clone()));
         }

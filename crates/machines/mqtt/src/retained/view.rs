@@ -1,5 +1,6 @@
 //! Finds the retained messages of a topic by filter, a page at a time.
 
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::iter::from_fn;
@@ -14,6 +15,8 @@ use crate::{Filter, Position};
 /// The names that one page examines, so that a filter with a leading wildcard does not hold the index for long.
 const PAGE_NAMES_MAX: usize = 10_000;
 const PAGE_BYTES_MAX: usize = 256 << 10;
+/// Sorts after all characters, and is in no name. So a page that ends with a branch continues after all names below it.
+const BRANCH_END: char = char::MAX;
 
 #[derive(Clone, Copy)]
 pub struct RetainedView<'a> {
@@ -39,6 +42,13 @@ pub struct RetainedSummary {
     /// The size of the record, with the name and the properties.
     pub size: u32,
     pub timestamp: Timestamp,
+}
+
+impl RetainedSummary {
+    /// Returns the beginning of the names below, if this entry of [`RetainedView::children`] is a branch.
+    pub fn branch(&self) -> Option<&str> {
+        self.name.strip_suffix(BRANCH_END)
+    }
 }
 
 impl RetainedView<'_> {
@@ -70,6 +80,42 @@ impl RetainedView<'_> {
             };
             (summary, name.len())
         })
+    }
+
+    /// Describes up to `max` messages and [branches](RetainedSummary::branch) in the level that follows `prefix`. It skips the
+    /// names below a branch, so its cost does not depend on their number.
+    pub fn children(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        max: usize,
+    ) -> RetainedPage<RetainedSummary> {
+        let mut after = after.map(ByteString::from);
+        let mut items = Vec::new();
+        let mut bytes = 0;
+        for _ in 0..PAGE_NAMES_MAX {
+            let Some((name, it)) = self.names_from(prefix, true, after.as_deref()).next() else {
+                return RetainedPage { items, after: None };
+            };
+            if items.len() >= max || bytes >= PAGE_BYTES_MAX {
+                break;
+            }
+            let mut key = String::from(name);
+            if it.size > 0 && it.expires > self.time && (self.is_wanted)(name) {
+                let rest = name.strip_prefix(prefix).unwrap_or_default();
+                if let Some((level, _)) = rest.split_once('/') {
+                    key = format!("{prefix}{level}/{BRANCH_END}");
+                }
+                bytes += key.len();
+                items.push(RetainedSummary {
+                    name: key.clone(),
+                    size: it.size,
+                    timestamp: it.timestamp,
+                });
+            }
+            after = Some(key.into());
+        }
+        RetainedPage { items, after }
     }
 
     /// `item` returns an item of the page, and its size.
@@ -104,7 +150,16 @@ impl RetainedView<'_> {
         after: Option<&'a str>,
     ) -> impl Iterator<Item = (&'a str, &'a Retained)> {
         let prefix = filter.prefix();
-        let has_wildcard = prefix != filter.as_str();
+        self.names_from(prefix, prefix != filter.as_str(), after)
+    }
+
+    /// Without a wildcard, only `prefix` itself is a candidate.
+    fn names_from<'a>(
+        &'a self,
+        prefix: &'a str,
+        has_wildcard: bool,
+        after: Option<&'a str>,
+    ) -> impl Iterator<Item = (&'a str, &'a Retained)> {
         let from = after.filter(|it| *it >= prefix);
         let range = (from.map_or(Included(prefix), Excluded), Unbounded);
         let [mut own, mut inherited] = [self.own, self.inherited].map(|index| {

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use broker_api::error::MqttError;
 use broker_mqtt::{
-    MqttCaller, MqttConnect, MqttConnection, MqttRetainedList, MqttSession, MqttSessionList,
+    MqttBulkDeletion, MqttFollower, MqttPublish, MqttRecord, MqttRetainedDeletion, MqttRetainedScope, MqttCaller, MqttConnect, MqttConnection, MqttRetainedList, MqttSession, MqttSessionList,
 };
+use mqtt::coordinator::SessionFilter;
 use mqtt::{ClientId, Filter, Refusal};
 
 use super::Operation::{Alter, Describe};
@@ -19,15 +20,15 @@ impl Client {
         self.services.mqtt.connect(self.mqtt_caller(), request)
     }
 
-    /// Returns up to `max` sessions whose client ids begin with `prefix` and follow `after`.
+    /// Returns up to `max` matching sessions whose client ids follow `after`.
     pub fn mqtt_sessions(
         &self,
-        prefix: String,
+        filter: SessionFilter,
         after: Option<String>,
         max: usize,
     ) -> Call<'_, MqttSessionList, MqttError> {
         call_boxed(self.authorize(Describe, Cluster), |services| {
-            services.mqtt.list_sessions(prefix, after, max)
+            services.mqtt.list_sessions(filter, after, max)
         })
     }
 
@@ -52,16 +53,69 @@ impl Client {
         }))
     }
 
-    /// Returns up to `max` of the retained messages that match `filter`, follow `after`, and the caller may read.
-    pub fn mqtt_retained(
+    /// Ends up to `max` matching sessions whose client ids follow `after`. `described` names the filter in the log.
+    #[inline]
+    pub fn delete_mqtt_sessions(
+        &self,
+        filter: SessionFilter,
+        described: &str,
+        after: Option<String>,
+        max: usize,
+    ) -> Call<'_, MqttBulkDeletion, MqttError> {
+        let entry = self.audit("deleted MQTT sessions", described);
+        entry.around(Box::pin(async move {
+            let services = self.authorize_confirmed(Alter, Cluster).await?;
+            services.mqtt.delete_sessions(filter, after, max).await
+        }))
+    }
+
+    pub fn publish_mqtt(&self, publish: MqttPublish) -> Call<'_, (), MqttError> {
+        call_boxed(self.authorize_login(), |services| {
+            services.mqtt.publish_to_name(self.mqtt_caller(), publish)
+        })
+    }
+
+    /// Subscribes to MQTT filters for as long as the caller polls the result.
+    pub fn follow_mqtt(
+        &self,
+        filters: Vec<Filter>,
+        wants_retained: bool,
+    ) -> Call<'_, MqttFollower, MqttError> {
+        call_boxed(self.authorize_login(), |services| {
+            (services.mqtt).follow_filters(self.mqtt_caller(), filters, wants_retained)
+        })
+    }
+
+    pub fn read_mqtt_retained(&self, name: String) -> Call<'_, MqttRecord, MqttError> {
+        call_boxed(self.authorize_login(), |services| {
+            services.mqtt.read_retained(self.mqtt_caller(), name)
+        })
+    }
+
+    /// Deletes up to `max` of the retained messages that match `filter` and follow `after`.
+    #[inline]
+    pub fn delete_mqtt_retained(
         &self,
         filter: Filter,
+        after: Option<String>,
+        max: usize,
+    ) -> Call<'_, MqttRetainedDeletion, MqttError> {
+        let entry = self.audit("deleted retained MQTT messages", &filter);
+        entry.around(call_boxed(self.authorize_login(), |services| {
+            (services.mqtt).delete_retained(self.mqtt_caller(), filter, after, max)
+        }))
+    }
+
+    /// Returns up to `max` of the retained messages in `scope` that follow `after`, and that the caller may read.
+    pub fn mqtt_retained(
+        &self,
+        scope: MqttRetainedScope,
         after: Option<String>,
         max: usize,
     ) -> Call<'_, MqttRetainedList, MqttError> {
         let caller = self.mqtt_caller();
         call_boxed(self.authorize(Describe, Cluster), |services| {
-            services.mqtt.list_retained(caller, filter, after, max)
+            services.mqtt.list_retained(caller, scope, after, max)
         })
     }
 

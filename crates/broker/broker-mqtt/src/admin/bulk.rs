@@ -1,0 +1,133 @@
+//! Deletes a page of the sessions that match a filter.
+//!
+//! Each session is looked up again, and the deletion names its connection. So a session stays if its client has returned since
+//! the list was made, even during the deletion.
+
+use broker_api::error::{MqttError, Outage};
+use futures_util::future::BoxFuture;
+use model::{NodeId, PartitionIndex};
+use mqtt::ClientId;
+use mqtt::coordinator::{Reply, SessionFilter, SessionSummary};
+use tasks::join_all;
+use tokio::time::Instant;
+
+use super::{REQUEST_TIMEOUT, SessionCopy};
+use crate::Mqtt;
+use crate::route::{deletion, partition_of};
+
+/// The deletions that share the syncs of their coordinators.
+const DELETIONS_AT_ONCE: usize = 250;
+
+#[derive(Debug, Default)]
+pub struct MqttBulkDeletion {
+    pub deleted: u64,
+    /// The deleted sessions whose nodes did not respond.
+    pub unconfirmed: u64,
+    /// The client id after which the next page begins.
+    pub next: Option<String>,
+    /// The coordinators that did not respond, with the reasons. `None` is this node's local log.
+    pub unavailable: Vec<(Option<PartitionIndex>, String)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Deleted,
+    Unconfirmed,
+    /// The session has ended, or no longer matches.
+    Skipped,
+}
+
+impl Mqtt {
+    /// Ends up to `max` matching sessions without their wills.
+    pub fn delete_sessions(
+        &self,
+        filter: SessionFilter,
+        after: Option<String>,
+        max: usize,
+    ) -> BoxFuture<'_, Result<MqttBulkDeletion, MqttError>> {
+        Box::pin(async move {
+            if filter == SessionFilter::default() {
+                return Err(MqttError::NoCondition);
+            }
+            let list = self.list_sessions(filter.clone(), after, max).await?;
+            let until = Instant::now() + REQUEST_TIMEOUT;
+            let mut result = MqttBulkDeletion {
+                next: list.next,
+                unavailable: list.unavailable,
+                ..MqttBulkDeletion::default()
+            };
+            let mut silent = Vec::new();
+            for part in list.sessions.chunks(DELETIONS_AT_ONCE) {
+                let mut deletions = Vec::new();
+                for session in part {
+                    deletions.push(self.delete_matching(&session.client, &filter, &silent));
+                }
+                let outcomes = join_all(deletions).await;
+                for (session, outcome) in part.iter().zip(outcomes) {
+                    if outcome == Ok(Outcome::Unconfirmed) && !silent.contains(&session.node) {
+                        silent.push(session.node);
+                    }
+                    result.count(&session.client, outcome);
+                }
+                if Instant::now() >= until {
+                    result.next = part.last().map(|it| it.client.to_string());
+                    break;
+                }
+            }
+            Ok(result)
+        })
+    }
+
+    /// Does not wait for the `silent` nodes again.
+    async fn delete_matching(
+        &self,
+        client: &ClientId,
+        filter: &SessionFilter,
+        silent: &[NodeId],
+    ) -> Result<Outcome, Outage> {
+        let (mut copies, outage) = self.copies_of(client).await;
+        outage.map_or(Ok(()), Err)?;
+        let summary = |it: &SessionCopy| SessionSummary::of(client, &it.session);
+        let rank = |it: &&SessionCopy| self.precedence(&summary(it), it.is_local);
+        let latest = copies.iter().max_by_key(rank).map(summary);
+        if latest.is_none_or(|it| !filter.matches(&it, self.node.time())) {
+            return Ok(Outcome::Skipped);
+        }
+        copies.dedup_by_key(|it| it.session.header.connection);
+        let mut outcome = Outcome::Deleted;
+        for copy in &copies {
+            let header = &copy.session.header;
+            let id = header.connection;
+            if !header.is_online() && !copy.is_local && !self.works_alone() {
+                // No node besides the coordinator knows this session.
+                let deleted = self.call_if_exists(partition_of(client), deletion(client, id));
+                if deleted.await? == Reply::Missing {
+                    outcome = Outcome::Skipped;
+                }
+            } else if silent.contains(&id.owner.node) && id.owner.node != self.node.id() {
+                self.delete_stored(client, id).await?;
+                outcome = Outcome::Unconfirmed;
+            } else if !self.delete_copy(client, copy).await? {
+                outcome = Outcome::Unconfirmed;
+            }
+        }
+        Ok(outcome)
+    }
+}
+
+impl MqttBulkDeletion {
+    fn count(&mut self, client: &str, outcome: Result<Outcome, Outage>) {
+        match outcome {
+            Ok(outcome) => {
+                self.deleted += u64::from(outcome != Outcome::Skipped);
+                self.unconfirmed += u64::from(outcome == Outcome::Unconfirmed);
+            }
+            Err(why) => {
+                let index = Some(partition_of(client));
+                if self.unavailable.iter().all(|it| it.0 != index) {
+                    self.unavailable.push((index, why.to_string()));
+                }
+            }
+        }
+    }
+}

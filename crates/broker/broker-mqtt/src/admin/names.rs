@@ -1,0 +1,191 @@
+//! Publishes to MQTT names, and reads and deletes retained messages, for a client of another protocol. It has the rights that it
+//! would have over MQTT, and no session.
+
+use std::sync::Arc;
+
+use broker_api::error::MqttError;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use model::{Delivered, Record, TopicName};
+use mqtt::session::{Input, Publication};
+use mqtt::{
+    Filter, Message, MessageId, NameError, Qos, Refusal, RefusalReason, RetainedReplay,
+    SharedMessage,
+};
+
+use super::MqttRetainedScope;
+use crate::store::Publisher;
+use crate::{Mqtt, MqttCaller};
+
+/// The client id in the records of these publishes.
+const CLIENT: &[u8] = b"hark-http";
+/// Keeps a caller's ids apart from those of sessions, which count from 0.
+const FIRST_ID: u64 = 1 << 63;
+
+#[derive(Debug)]
+pub struct MqttPublish {
+    /// The name as the key, and the properties as the headers.
+    pub template: Record,
+    pub payloads: Vec<Bytes>,
+    pub qos: Qos,
+    pub retain: bool,
+    /// A repeated request with the same number stores nothing twice.
+    pub id: Option<u64>,
+}
+
+/// A message as a subscriber gets it, in the form of a record.
+#[derive(Debug)]
+pub struct MqttRecord {
+    /// `None` if the caller may not know it.
+    pub topic: Option<TopicName>,
+    pub delivered: Delivered,
+    /// Counts the payload against the memory for deliveries.
+    _memory: Arc<SharedMessage>,
+}
+
+#[derive(Debug)]
+pub struct MqttRetainedDeletion {
+    pub deleted: usize,
+    /// The name after which the next page begins.
+    pub next: Option<String>,
+    /// The topics whose retained messages could not be read in time.
+    pub unavailable: Vec<TopicName>,
+}
+
+impl Mqtt {
+    /// Stores messages in their order. After a failure some of them may be stored.
+    pub fn publish_to_name(
+        &self,
+        caller: MqttCaller,
+        publish: MqttPublish,
+    ) -> BoxFuture<'_, Result<(), MqttError>> {
+        Box::pin(async move {
+            let template = Message::of(&publish.template, self.node.time());
+            let template = template.ok_or_else(|| invalid(NameError::Disallowed))?;
+            let mut round = Vec::new();
+            for (payload, number) in publish.payloads.into_iter().zip(FIRST_ID..) {
+                let message = Message {
+                    payload,
+                    qos: publish.qos,
+                    retain: publish.retain,
+                    ..template.clone()
+                };
+                round.push(publication(message, publish.id.map(|it| MessageId(it, number))));
+            }
+            self.store_for(&caller, &round).await.map_err(error_of)
+        })
+    }
+
+    pub fn read_retained(
+        &self,
+        caller: MqttCaller,
+        name: String,
+    ) -> BoxFuture<'_, Result<MqttRecord, MqttError>> {
+        Box::pin(async move {
+            mqtt::check_name(&name).map_err(invalid)?;
+            let filter = name.parse::<Filter>().map_err(invalid)?;
+            let rights = self.rights_of(&caller).map_err(error_of)?;
+            let routes = self.routes();
+            (rights.check_subscription(&routes, &filter)).map_err(error_of)?;
+            let replay = RetainedReplay {
+                topic: routes.topic_of(&name).clone(),
+                filter,
+                after: None,
+            };
+            let tenant = self.access.tenant_of(&caller.principal);
+            let found = self.replay(&rights, &tenant, replay, 1).await;
+            let entry = match found.map_err(error_of)? {
+                Input::Retained { entries, .. } => entries.into_iter().next(),
+                _ => None,
+            };
+            Ok(self.record_of(&caller, entry.ok_or(MqttError::NotRetained)?, true))
+        })
+    }
+
+    /// Deletes up to `max` of the matching messages that the caller may read. It publishes an empty retained message to each name, so
+    /// that subscribers learn of it. Deletes nothing if the caller may not write one of them.
+    pub fn delete_retained(
+        &self,
+        caller: MqttCaller,
+        filter: Filter,
+        after: Option<String>,
+        max: usize,
+    ) -> BoxFuture<'_, Result<MqttRetainedDeletion, MqttError>> {
+        Box::pin(async move {
+            let rights = self.rights_of(&caller).map_err(error_of)?;
+            (rights.check_subscription(&self.routes(), &filter)).map_err(error_of)?;
+            let scope = MqttRetainedScope::Matching(filter);
+            let list = self.list_retained(caller.clone(), scope, after, max).await?;
+            let mut round = Vec::new();
+            for (topic, retained) in list.messages {
+                (rights.check_write(&topic, &retained.name)).map_err(error_of)?;
+                let message = Message {
+                    name: retained.name.into(),
+                    qos: Qos::AtLeastOnce,
+                    retain: true,
+                    ..Message::default()
+                };
+                round.push(publication(message, None));
+            }
+            self.store_for(&caller, &round).await.map_err(error_of)?;
+            Ok(MqttRetainedDeletion {
+                deleted: round.len(),
+                next: list.next,
+                unavailable: list.unavailable,
+            })
+        })
+    }
+
+    pub(super) fn record_of(
+        &self,
+        caller: &MqttCaller,
+        entry: Arc<SharedMessage>,
+        retain: bool,
+    ) -> MqttRecord {
+        let catalog = self.node.catalog();
+        let topic = catalog.topic_by_id(entry.position.link);
+        let is_visible = |name: &TopicName| {
+            let topic = login::Resource::Topic(name);
+            !(self.access).is_hidden(&caller.login, &caller.principal, topic)
+        };
+        MqttRecord {
+            topic: topic.map(|it| catalog.public_name(it)).filter(is_visible),
+            delivered: entry.to_delivered(retain),
+            _memory: entry,
+        }
+    }
+
+    async fn store_for(&self, caller: &MqttCaller, round: &[Publication]) -> Result<(), Refusal> {
+        let publisher = Publisher {
+            client: Bytes::from_static(CLIENT),
+            rights: self.rights_of(caller)?,
+            tenant: self.access.tenant_of(&caller.principal),
+            address: caller.address,
+            stops_at_refusal: true,
+        };
+        self.store(&publisher, round).await?.into_iter().collect()
+    }
+}
+
+pub(super) fn error_of(refusal: Refusal) -> MqttError {
+    let text = refusal.to_string();
+    match refusal.reason {
+        RefusalReason::NotAuthorized => MqttError::Denied(text),
+        RefusalReason::TooLarge => MqttError::TooLarge(text),
+        RefusalReason::Quota => MqttError::Limit(text),
+        RefusalReason::Unavailable => MqttError::Unavailable(text),
+        _ => MqttError::Rejected(text),
+    }
+}
+
+fn invalid(why: NameError) -> MqttError {
+    MqttError::Rejected(why.to_string())
+}
+
+const fn publication(message: Message, id: Option<MessageId>) -> Publication {
+    Publication {
+        message,
+        id,
+        search_from: None,
+    }
+}
