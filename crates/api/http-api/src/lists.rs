@@ -41,6 +41,8 @@ list_fields! {
     Brokers, "brokers", PEERS_SOUGHT_MAX;
     ConfinedUsers, "users", 1 << 10;
     Audiences, "audiences", 1 << 10;
+    MqttFilters, "filters", 256;
+    MqttPayloads, "messages", 1_000;
     Partitions, "partition", PARTITIONS_PER_TOPIC_MAX as usize;
 }
 
@@ -74,6 +76,7 @@ list_fields! {
     Groups, "groups", GROUPS_MAX * NODES;
     Members, "members", NODES;
     Users, "users", 1 << 20;
+    MqttBranches, "branches", 1 << 16;
     MqttSessions, "sessions", 1 << 16;
     MqttSubscriptions, "subscriptions", 1 << 16;
     Tokens, "tokens", 1 << 16;

@@ -3,13 +3,13 @@
 use serde::{Deserialize, Serialize};
 
 use crate::lists::{
-    AllTopics, Messages, MqttSessions, MqttSubscriptions, UnavailableEntries, list,
+    AllTopics, Messages, MqttBranches, MqttFilters, MqttPayloads, MqttSessions, MqttSubscriptions, UnavailableEntries, list,
 };
+use crate::{Encoding, Headers, NodeRef};
 
-/// The parameters of `/admin/mqtt/sessions`.
+/// A page of all MQTT sessions, or of those with a prefix. [`MqttSessionQuery`] has further conditions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MqttSessionsRequest {
     /// Selects the client ids that begin with this text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -22,11 +22,55 @@ pub struct MqttSessionsRequest {
     pub max: Option<usize>,
 }
 
+/// Selects a page of the MQTT sessions that meet all given conditions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "MqttSessionsRequest"))]
+pub struct MqttSessionQuery {
+    /// Selects the client ids that begin with this text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+    /// Selects the sessions with a connection, or those without.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub online: Option<bool>,
+    /// Selects the sessions of this user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// Selects the sessions whose current or last connection is on this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeRef>,
+    /// Selects the sessions that have been offline for at least this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offline_for_ms: Option<u64>,
+    /// The `next` of the previous page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// The maximum number of sessions, from 1 to 1,000. Defaults to 100.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max: Option<usize>,
+}
+
+/// The result of deleting one page of MQTT sessions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct MqttSessionsDeletedAnswer {
+    pub deleted: u64,
+    /// The deleted sessions that may reappear, because a node with their connection or a copy did not respond.
+    pub unconfirmed: u64,
+    /// The `after` of the following page. Omitted on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// The coordinators that did not respond. Their sessions may remain.
+    #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
+    pub unavailable: Vec<MqttCoordinatorOutage>,
+}
+
 /// One page of MQTT sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MqttSessionsAnswer {
-    /// The sessions, by client id. A page of long ids may have fewer than `max`.
+    /// The sessions, by client id. A page may have fewer than `max` although more follow.
     #[serde(deserialize_with = "list::<MqttSessions, _, _>")]
     pub sessions: Vec<MqttSessionSummary>,
     /// The `after` of the following page. Omitted on the last page.
@@ -162,4 +206,110 @@ pub struct MqttRetainedMessage {
     pub bytes: u64,
     #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
     pub timestamp: i64,
+}
+
+/// The body of `POST /admin/mqtt/retained/tree`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct MqttTreeRequest {
+    /// A branch, such as `plant/7/`. Defaults to the root.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+    /// The `next` of the previous page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// The maximum number of branches and messages together, from 1 to 1,000. Defaults to 100.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max: Option<usize>,
+}
+
+/// One page of one level of the names with retained messages that the client may read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct MqttTreeAnswer {
+    /// The prefixes of the next level. Each ends with `/`.
+    #[serde(deserialize_with = "list::<MqttBranches, _, _>")]
+    pub branches: Vec<String>,
+    /// The messages whose names end in this level.
+    #[serde(deserialize_with = "list::<Messages, _, _>")]
+    pub messages: Vec<MqttRetainedMessage>,
+    /// The `after` of the following page. Omitted on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// The topics whose retained messages could not be read in time.
+    #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
+    pub unavailable: Vec<String>,
+}
+
+/// The body of `POST /admin/mqtt/retained/read`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct MqttNameRequest {
+    /// An MQTT name.
+    pub name: String,
+}
+
+/// The result of deleting one page of retained MQTT messages.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct MqttRetainedDeletedAnswer {
+    pub deleted: u64,
+    /// The `after` of the following page. Omitted on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// The topics whose retained messages could not be read in time, and remain.
+    #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
+    pub unavailable: Vec<String>,
+}
+
+/// The body of `POST /mqtt/publish`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct MqttPublishRequest {
+    /// An MQTT name.
+    pub name: String,
+    /// Up to 1,000 payloads, which are published in this order.
+    #[serde(deserialize_with = "list::<MqttPayloads, _, _>")]
+    pub messages: Vec<String>,
+    /// The encoding of `messages`.
+    #[serde(default, skip_serializing_if = "Encoding::is_utf8")]
+    pub message_encoding: Encoding,
+    /// The properties of each message, as the headers of its record.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(!default))]
+    pub headers: Headers,
+    /// The highest QoS with which subscribers get the messages: 0, 1 or 2. Defaults to 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub qos: Option<u16>,
+    /// Whether the last message is retained. An empty one deletes the retained message.
+    #[serde(default)]
+    pub retain: bool,
+    /// A random number. A repeat of the request within five minutes then stores no message twice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<u64>,
+}
+
+/// The response to `POST /mqtt/publish`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct MqttPublishedAnswer {
+    pub name: String,
+    /// The number of messages, which are on disk.
+    pub published: u64,
+}
+
+/// The body of `POST /mqtt/stream`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct MqttStreamRequest {
+    /// From 1 to 256 MQTT filters.
+    #[serde(deserialize_with = "list::<MqttFilters, _, _>")]
+    pub filters: Vec<String>,
+    /// Leaves out the retained messages, with which the stream otherwise begins.
+    #[serde(default)]
+    pub skip_retained: bool,
 }

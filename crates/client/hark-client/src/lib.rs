@@ -84,7 +84,7 @@ pub use http_api::{
     ConfigRequest as TopicUpdate, CreateTopicRequest as NewTopic, GapAnswer as Gap,
     GroupAnswer as GroupDescription, MessagePosition, ModeName as Mode,
     MqttDeletedAnswer as MqttSessionDeleted, MqttRetainedAnswer as MqttRetainedPage,
-    MqttRetainedRequest, MqttSessionAnswer as MqttSession, MqttSessionsAnswer as MqttSessionPage,
+    MqttPublishRequest as MqttPublish, MqttPublishedAnswer as MqttPublished, MqttRetainedDeletedAnswer as MqttRetainedDeleted, MqttSessionQuery, MqttSessionsDeletedAnswer as MqttSessionsDeleted, MqttRetainedRequest, MqttSessionAnswer as MqttSession, MqttSessionsAnswer as MqttSessionPage,
     MqttSessionsRequest, PartitionAnswer as PartitionDescription, ProgressAnswer as TopicProgress,
     QUOTA_UNLIMITED, QueueConfigRequest as QueueSettings, QueueMessagesAnswer as QueueMessagePage,
     QuotaUsageAnswer as QuotaUsage, QuotaValues, Receipt, RedriveAnswer as Redriven,

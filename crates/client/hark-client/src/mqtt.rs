@@ -1,9 +1,9 @@
-//! Administration of MQTT sessions and retained messages.
+//! Publishing to MQTT names, and the administration of MQTT sessions and retained messages.
 
-use http_api::MqttSessionRequest;
+use http_api::{MqttNameRequest, MqttSessionRequest, RecordAnswer};
 
 use crate::{
-    Client, Error, MqttRetainedPage, MqttRetainedRequest, MqttSession, MqttSessionDeleted,
+    Client, Error, MqttPublish, MqttPublished, MqttRetainedDeleted, MqttSessionQuery, MqttSessionsDeleted, MqttRetainedPage, MqttRetainedRequest, MqttSession, MqttSessionDeleted,
     MqttSessionPage, MqttSessionsRequest, Request,
 };
 
@@ -15,6 +15,19 @@ impl Client {
     ) -> Result<MqttSessionPage, Error> {
         let request = Request::post(&["admin", "mqtt", "sessions"]).json(page);
         Ok(self.call(&request.harmless()).await?)
+    }
+
+    /// Returns one page of the MQTT sessions that meet some conditions, by client id.
+    pub async fn find_mqtt_sessions(&self, query: &MqttSessionQuery) -> Result<MqttSessionPage, Error> {
+        let request = Request::post(&["admin", "mqtt", "sessions"]).json(query);
+        Ok(self.call(&request.harmless()).await?)
+    }
+
+    /// Ends one page of the MQTT sessions that meet some conditions, without their wills. Repeat it with the
+    /// result's `next` as `after`, until there is none.
+    pub async fn delete_mqtt_sessions(&self, query: &MqttSessionQuery) -> Result<MqttSessionsDeleted, Error> {
+        let request = Request::post(&["admin", "mqtt", "sessions", "delete-matching"]).json(query);
+        Ok(self.call(&request).await?)
     }
 
     /// Describes an MQTT session. Fails with `not_found` if the client has none.
@@ -35,6 +48,27 @@ impl Client {
     ) -> Result<MqttRetainedPage, Error> {
         let request = Request::post(&["admin", "mqtt", "retained"]).json(page);
         Ok(self.call(&request.harmless()).await?)
+    }
+
+    /// Returns the retained message of an MQTT name. Fails with `not_found` if it has none.
+    pub async fn read_mqtt_retained(&self, name: &str) -> Result<RecordAnswer<'static>, Error> {
+        let name = name.to_owned();
+        let request = Request::post(&["admin", "mqtt", "retained", "read"]);
+        Ok(self.call(&request.json(&MqttNameRequest { name }).harmless()).await?)
+    }
+
+    /// Deletes one page of the retained MQTT messages that match a filter. Repeat it with the result's `next` as `after`, until
+    /// there is none.
+    pub async fn delete_mqtt_retained(&self, page: &MqttRetainedRequest) -> Result<MqttRetainedDeleted, Error> {
+        let request = Request::post(&["admin", "mqtt", "retained", "delete"]).json(page);
+        Ok(self.call(&request).await?)
+    }
+
+    /// Publishes messages to an MQTT name, as an MQTT client would. It is retried after a lost response only if it has an `id`.
+    pub async fn publish_mqtt(&self, publish: &MqttPublish) -> Result<MqttPublished, Error> {
+        let mut request = Request::post(&["mqtt", "publish"]).json(publish);
+        request.is_idempotent = publish.id.is_some();
+        Ok(self.call(&request).await?)
     }
 }
 

@@ -10,7 +10,7 @@ pub use groups::group_answer;
 pub(crate) use groups::groups_answer;
 pub use nodes::{node_names, numbers};
 pub(crate) use records::{
-    assignment, batch_receipt, cursor, gap_answer, line_record, multi_cursor, popped_gap,
+    assignment, batch_receipt, cursor, decode, gap_answer, headers, line_record, multi_cursor, popped_gap,
     popped_record, receipt, request_record, unavailable, unavailable_frame, unavailable_in,
 };
 pub use topics::{mode_name, mode_of, silent};

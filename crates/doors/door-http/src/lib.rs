@@ -25,6 +25,7 @@ pub mod last;
 mod leases;
 pub mod lists;
 mod log_in;
+mod mqtt_names;
 mod mqtt_port;
 mod origin;
 mod paced;

@@ -10,7 +10,7 @@ use crate::error::HttpError;
 use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
-    Origin, batches, browse, cors, fetch, groups, index, last, leases, lists, poll, publish,
+    Origin, batches, browse, cors, fetch, groups, index, last, leases, lists, mqtt_names, poll, publish,
     scheduled, stream, subscriptions, transactions, ws,
 };
 
@@ -56,6 +56,8 @@ static DATA_ROUTES: &[Route] = &[
     route("GET", "/topics/{topic}/last", || get(last::last)),
     route("GET", "/topics/{topic}/browse", || get(browse::browse)),
     route("POST", "/topics/{topic}/browse", || post(browse::browse)),
+    route("POST", "/mqtt/publish", || post(mqtt_names::publish)),
+    route("POST", "/mqtt/stream", || post(mqtt_names::stream)),
     route("POST", "/transactions", || post(transactions::transact)),
     route("GET", "/topics/{topic}/scheduled", || get(scheduled::list)),
     route("DELETE", "/topics/{topic}/scheduled/{id}", || {

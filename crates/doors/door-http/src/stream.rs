@@ -190,7 +190,7 @@ fn write_item(to: &mut Vec<u8>, topic: Option<&TopicName>, item: &Delivery, id: 
     }
 }
 
-fn event(to: &mut Vec<u8>, name: &str, id: Option<&str>, data: &impl Serialize) {
+pub(crate) fn event(to: &mut Vec<u8>, name: &str, id: Option<&str>, data: &impl Serialize) {
     begin_event(to, name, id);
     if let Err(error) = serde_json::to_writer(&mut *to, data) {
         tracing::error!(%error, "an event cannot be written as JSON");

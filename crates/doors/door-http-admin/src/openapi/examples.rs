@@ -236,7 +236,7 @@ fn mqtt(schemas: &mut Components) {
     let subscription = json!({"filter": "plant/7/#", "qos": 1});
     let lag = json!({"topic": "mqtt", "lag": 12});
     let message = json!({"name": "plant/7/temp", "topic": "mqtt", "bytes": 48, "timestamp": TIME});
-    schemas.add::<MqttSessionsRequest>(&json!({"prefix": "pump", "after": "pump-6", "max": 1}));
+    schemas.add::<MqttSessionQuery>(&json!({"prefix": "pump", "online": true, "after": "pump-6", "max": 1}));
     schemas.add::<MqttSessionSummary>(&session);
     schemas.add::<MqttCoordinatorOutage>(&outage);
     schemas.add::<MqttSessionsAnswer>(&json!({"sessions": [session], "next": "pump-7", "unavailable": [outage]}));
@@ -251,6 +251,14 @@ fn mqtt(schemas: &mut Components) {
     schemas.add::<MqttRetainedRequest>(&json!({"filter": "plant/+/temp", "after": "plant/6/temp", "max": 1}));
     schemas.add::<MqttRetainedMessage>(&message);
     schemas.add::<MqttRetainedAnswer>(&json!({"messages": [message], "next": "plant/7/temp", "unavailable": []}));
+    schemas.add::<MqttSessionsDeletedAnswer>(&json!({"deleted": 100, "unconfirmed": 0, "next": "pump-7", "unavailable": []}));
+    schemas.add::<MqttTreeRequest>(&json!({"prefix": "plant/7/", "max": 100}));
+    schemas.add::<MqttTreeAnswer>(&json!({"branches": ["plant/7/valves/"], "messages": [message], "unavailable": []}));
+    schemas.add::<MqttNameRequest>(&json!({"name": "plant/7/temp"}));
+    schemas.add::<MqttRetainedDeletedAnswer>(&json!({"deleted": 1, "unavailable": []}));
+    schemas.add::<MqttPublishRequest>(&json!({"name": "plant/7/temp", "messages": ["21"], "headers": {}, "retain": true}));
+    schemas.add::<MqttPublishedAnswer>(&json!({"name": "plant/7/temp", "published": 1}));
+    schemas.add::<MqttStreamRequest>(&json!({"filters": ["plant/#"], "skip_retained": false}));
 }
 
 #[rustfmt::skip]

@@ -238,19 +238,38 @@ fn mqtt() -> Vec<Operation> {
     let in_body = "Takes the parameters in the body, which allows longer values.";
     let sessions = "One page of sessions.";
     let retained = "One page of messages, without their payloads.";
+    let events = "An unnamed event holds a `Record` whose key is the name. A retained message has the header `mqtt-retain`, and \
+                  the event `live` follows the last of them. An `error` event holds an `ErrorBody` and ends the stream.";
+    let repeat = "Repeat it with `next` as `after`, until there is none.";
     vec![
+        op("POST /mqtt/publish", "publishMqtt", "Publish to an MQTT name")
+            .describe(&["Needs the right that an MQTT client needs. After an error, some of the messages may be stored."])
+            .body::<MqttPublishRequest>().ok::<MqttPublishedAnswer>("The messages are on disk."),
+        op("POST /mqtt/stream", "streamMqtt", "Follow MQTT filters with server-sent events")
+            .describe(&["The stream is a clean MQTT session with QoS 0, so it cannot be resumed."])
+            .body::<MqttStreamRequest>().response(200, events, &[("text/event-stream", reference::<String>())]),
         op("GET /admin/mqtt/sessions", "listMqttSessions", "List MQTT sessions")
-            .query::<MqttSessionsRequest>().ok::<MqttSessionsAnswer>(sessions),
+            .query::<MqttSessionQuery>().ok::<MqttSessionsAnswer>(sessions),
         op("POST /admin/mqtt/sessions", "listMqttSessionsWithBody", "List MQTT sessions, with a body")
-            .describe(&[in_body]).body::<MqttSessionsRequest>().ok::<MqttSessionsAnswer>(sessions),
+            .describe(&[in_body]).body::<MqttSessionQuery>().ok::<MqttSessionsAnswer>(sessions),
         op("POST /admin/mqtt/sessions/describe", "describeMqttSession", "Describe an MQTT session")
             .body::<MqttSessionRequest>().ok::<MqttSessionAnswer>("The session."),
         op("POST /admin/mqtt/sessions/delete", "deleteMqttSession", "Delete an MQTT session without its will")
             .body::<MqttSessionRequest>().ok::<MqttDeletedAnswer>("The session has ended."),
+        op("POST /admin/mqtt/sessions/delete-matching", "deleteMqttSessions", "Delete a page of MQTT sessions without their wills")
+            .describe(&["Needs at least one condition. A session that no longer meets them stays.", repeat])
+            .body::<MqttSessionQuery>().ok::<MqttSessionsDeletedAnswer>("The sessions have ended."),
         op("GET /admin/mqtt/retained", "listMqttRetained", "List retained MQTT messages")
             .query::<MqttRetainedRequest>().ok::<MqttRetainedAnswer>(retained),
         op("POST /admin/mqtt/retained", "listMqttRetainedWithBody", "List retained MQTT messages, with a body")
             .describe(&[in_body]).body::<MqttRetainedRequest>().ok::<MqttRetainedAnswer>(retained),
+        op("POST /admin/mqtt/retained/tree", "listMqttRetainedLevel", "List one level of the retained MQTT names")
+            .body::<MqttTreeRequest>().ok::<MqttTreeAnswer>("One page of the level."),
+        op("POST /admin/mqtt/retained/read", "readMqttRetained", "Read a retained MQTT message")
+            .body::<MqttNameRequest>().ok::<RecordAnswer<'_>>("The message, with its name as the key."),
+        op("POST /admin/mqtt/retained/delete", "deleteMqttRetained", "Delete a page of retained MQTT messages")
+            .describe(&["`filter` is required. Subscribers get an empty message for each name.", repeat])
+            .body::<MqttRetainedRequest>().ok::<MqttRetainedDeletedAnswer>("The messages are deleted."),
     ]
 }
 

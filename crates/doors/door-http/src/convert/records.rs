@@ -58,7 +58,7 @@ fn bytes_of(text: Cow<'_, str>, block: &Bytes) -> Bytes {
     }
 }
 
-fn decode(field: &str, bytes: Bytes, encoding: Encoding) -> Result<Bytes, HttpError> {
+pub(crate) fn decode(field: &str, bytes: Bytes, encoding: Encoding) -> Result<Bytes, HttpError> {
     match encoding {
         Encoding::Utf8 => Ok(bytes),
         Encoding::Base64 => STANDARD.decode(&bytes).map(Bytes::from).map_err(|_| {
@@ -68,7 +68,7 @@ fn decode(field: &str, bytes: Bytes, encoding: Encoding) -> Result<Bytes, HttpEr
 }
 
 /// Flattens JSON headers into record headers. Headers with the same name share one allocation for it.
-fn headers(headers: Headers) -> Result<Vec<Header>, HttpError> {
+pub(crate) fn headers(headers: Headers) -> Result<Vec<Header>, HttpError> {
     let mut all = Vec::new();
     for (name, values) in headers.0 {
         let name = Bytes::from(name);

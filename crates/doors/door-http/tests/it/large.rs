@@ -19,7 +19,7 @@ const MANY_HEADERS: &str = r#"{"topic":"t","message":1,"headers":{"h":["h","h","
 type Case = (&'static str, [&'static str; 3]);
 
 #[rustfmt::skip]
-const CASES: [Case; 79] = [
+const CASES: [Case; 86] = [
     ("POST /subscribe", [r#"{"topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"group":"g","consumer":"c","topics":["t""#, r#","t""#, "]}"]),
     ("POST /subscribe", [r#"{"consumer":"c","topic":"t","group":""#, "g", r#""}"#]),
@@ -61,6 +61,13 @@ const CASES: [Case; 79] = [
     ("POST /admin/mqtt/sessions/describe", [r#"{"client_id":""#, "c", r#""}"#]),
     ("POST /admin/mqtt/sessions/delete", [r#"{"client_id":""#, "c", r#""}"#]),
     ("POST /admin/mqtt/retained", [r#"{"filter":""#, "c", r#""}"#]),
+    ("POST /admin/mqtt/sessions/delete-matching", [r#"{"prefix":""#, "c", r#""}"#]),
+    ("POST /admin/mqtt/retained/tree", [r#"{"prefix":""#, "c", r#""}"#]),
+    ("POST /admin/mqtt/retained/read", [r#"{"name":""#, "c", r#""}"#]),
+    ("POST /admin/mqtt/retained/delete", [r#"{"filter":""#, "c", r#""}"#]),
+    ("POST /mqtt/publish", [r#"{"name":"a","messages":["""#, r#","""#, "]}"]),
+    ("POST /mqtt/publish", [r#"{"messages":[],"name":""#, "c", r#""}"#]),
+    ("POST /mqtt/stream", [r#"{"filters":["a""#, r#","a""#, "]}"]),
     ("POST /admin/topics", [r#"{"name":""#, "t", r#""}"#]),
     ("POST /admin/topics", [r#"{"name":"t","config":{""#, "t", r#"":1}}"#]),
     // Floats that the parser rewrites as integers.

@@ -108,6 +108,8 @@ POST /admin/mqtt/sessions | {} | see MQTT sessions
 POST /admin/mqtt/sessions/describe | {"client_id":"c"} | see MQTT sessions
 GET /admin/mqtt/retained | | see MQTT sessions
 POST /admin/mqtt/retained | {} | see MQTT sessions
+POST /admin/mqtt/retained/tree | {} | see MQTT sessions
+POST /admin/mqtt/sessions/delete-matching | {"online":false} | delete an MQTT session
 POST /admin/mqtt/sessions/delete | {"client_id":"c"} | delete an MQTT session
 POST /admin/nodes/{node}/drain | | drain
 POST /admin/nodes/{node}/activate | | drain
@@ -128,6 +130,14 @@ DELETE /admin/issuers/{issuer} | | manage other users
 POST /admin/acls | {"principal":"eve","operation":"all","resource":"cluster"} | manage other users
 DELETE /admin/acls?principal=eve&operation=all&resource=cluster | | manage other users
 "#;
+
+/// The routes that need the rights of an MQTT client, with their bodies.
+const NAME_ROUTES: [(&str, &str); 4] = [
+    ("POST /mqtt/publish", r#"{"name":"a/b","messages":["m"]}"#),
+    ("POST /mqtt/stream", r#"{"filters":["a/b"]}"#),
+    ("POST /admin/mqtt/retained/read", r#"{"name":"a/b"}"#),
+    ("POST /admin/mqtt/retained/delete", r#"{"filter":"a/b"}"#),
+];
 
 const EVERYTHING: [&str; 4] = [
     "all topic *",
@@ -276,6 +286,14 @@ async fn every_route_needs_a_login_and_each_of_its_rights() {
     assert_eq!(execute(request(&node, backup, "")).await.0, 401);
     assert_eq!(as_ann(&node, backup, "").await.0, 403);
     tried.insert(backup.to_owned());
+    let denial = rule(Effect::Deny, "all mqtt a/#");
+    node.broker.add_rule(&denial).await.unwrap();
+    for (route, body) in NAME_ROUTES {
+        assert_eq!(execute(request(&node, route, body)).await.0, 401, "{route}");
+        assert_eq!(as_ann(&node, route, body).await.0, 403, "{route}");
+        tried.insert(route.to_owned());
+    }
+    node.broker.remove_rule(&denial).await.unwrap();
     assert_eq!(state(), before);
     let (_, index) = as_ann(&node, "GET /", "").await;
     let (_, routes) = index.as_str().unwrap().split_once(".json:\n\n").unwrap();

@@ -1,0 +1,198 @@
+//! `/mqtt/publish` and `/mqtt/stream`: MQTT names and filters for clients that speak only HTTP.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+
+use axum::body::Body;
+use axum::http::{HeaderValue, StatusCode};
+use broker::{MqttEvent, MqttFollower, MqttPublish, MqttQos, MqttRecord};
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use http_api::{MqttPublishRequest, MqttPublishedAnswer, MqttStreamRequest};
+use listener::{LimitError, PIECE_BYTES};
+use listener_http::Connection;
+use model::{ErrorCode, Header, Record};
+use system::panics::contain;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+use wire::mqtt::{Filter, check_name};
+
+use crate::convert::{decode, headers};
+use crate::door::Door;
+use crate::error::HttpError;
+use crate::event_source::EVENTS;
+use crate::input::{Json, NoQuery, Reader};
+use crate::record_text::{RecordText, TextPosition};
+use crate::reply::{self, Reply};
+use crate::stream::event;
+
+const HEARTBEAT: &[u8] = b": heartbeat\n\n";
+
+/// Moves events from a session to a response. It is a task, because the session must also run while the client does not read.
+struct Pump {
+    door: Door,
+    connection: Arc<Connection>,
+    follower: MqttFollower,
+    pieces: mpsc::Sender<Bytes>,
+    piece: Vec<u8>,
+}
+
+/// The reason for ending a stream, unless the client cannot be given one.
+type End = Option<HttpError>;
+
+pub(crate) async fn publish(
+    door: Door,
+    _: NoQuery,
+    Json(request, mut memory): Json<MqttPublishRequest>,
+) -> Reply {
+    check_name(&request.name).map_err(HttpError::invalid_request)?;
+    let qos = match request.qos {
+        Some(0) => MqttQos::AtMostOnce,
+        Some(1) | None => MqttQos::AtLeastOnce,
+        Some(2) => MqttQos::ExactlyOnce,
+        Some(_) => return Err(HttpError::invalid_request("'qos' is 0, 1 or 2")),
+    };
+    let template = Record {
+        key: Some(request.name.clone().into()),
+        headers: headers(request.headers)?,
+        ..Record::default()
+    };
+    // Each message repeats the name and the headers.
+    let repeated = template.size() + template.headers.len() * size_of::<Header>();
+    let lengths = request.messages.iter().map(|it| repeated + it.len());
+    let bytes: usize = lengths.sum();
+    if bytes > door.limits().body_bytes_max {
+        let why = "these messages are too large for one request, with their name and headers; send fewer";
+        return Err(HttpError::new(ErrorCode::BodyTooLarge, why));
+    }
+    door.budget().grow(&mut memory, bytes).await?;
+    let mut payloads = Vec::new();
+    for text in request.messages {
+        payloads.push(decode("a message", text.into(), request.message_encoding)?);
+    }
+    let answer = MqttPublishedAnswer {
+        name: request.name,
+        published: payloads.len() as u64,
+    };
+    let publish = MqttPublish {
+        template,
+        payloads,
+        qos,
+        retain: request.retain,
+        id: request.id,
+    };
+    door.client().publish_mqtt(publish).await?;
+    reply::ok(&answer)
+}
+
+pub(crate) async fn stream(
+    door: Door,
+    _: NoQuery,
+    reader: Reader,
+    Json(request, _memory): Json<MqttStreamRequest>,
+) -> Reply {
+    if request.filters.is_empty() {
+        return Err(HttpError::invalid_request("'filters' needs an MQTT filter"));
+    }
+    let filters = request.filters.iter().map(|it| it.parse::<Filter>());
+    let filters = filters.collect::<Result<_, _>>().map_err(HttpError::invalid_request)?;
+    let slot = door.reader_slot()?;
+    let follower = door.client().follow_mqtt(filters, !request.skip_retained).await?;
+    let (pieces, mut receiver) = mpsc::channel(1);
+    let pump = Pump {
+        door,
+        connection: reader.connection,
+        follower,
+        pieces,
+        piece: HEARTBEAT.to_vec(),
+    };
+    tasks::spawn(contain(async move {
+        pump.run().await;
+        drop(slot);
+    }));
+    let pieces = futures_util::stream::poll_fn(move |cx| {
+        receiver.poll_recv(cx).map(|it| it.map(Ok::<_, Infallible>))
+    });
+    let mut response = reply::plain(StatusCode::OK, EVENTS, Body::from_stream(pieces));
+    let unbuffered = HeaderValue::from_static("no");
+    response.headers_mut().insert("x-accel-buffering", unbuffered);
+    Ok(response)
+}
+
+impl Pump {
+    async fn run(mut self) {
+        let door = self.door.clone();
+        let ended = door.unless_closing(self.forward()).await;
+        self.follower.close().await;
+        if let Ok(Err(Some(error))) = ended {
+            event(&mut self.piece, "error", None, &error.into_body());
+            let _ = door.unless_closing(self.pieces.send(self.piece.into())).await;
+        }
+    }
+
+    async fn forward(&mut self) -> Result<Infallible, End> {
+        loop {
+            let ready = poll_fn(|cx| self.follower.poll_event(cx)).now_or_never();
+            let next = match ready {
+                Some(next) => next,
+                None if !self.piece.is_empty() => {
+                    self.flush().await?;
+                    continue;
+                }
+                None => tokio::select! {
+                    biased;
+                    next = poll_fn(|cx| self.follower.poll_event(cx)) => next,
+                    () = self.pieces.closed() => return Err(None),
+                    // A write reveals whether a half-closed client has disconnected.
+                    () = self.connection.half_closed() => Ok(MqttEvent::Idle),
+                    () = sleep(self.door.options().heartbeat) => Ok(MqttEvent::Idle),
+                },
+            };
+            match next.map_err(|it| Some(it.into()))? {
+                MqttEvent::Message(record) => self.write(&record).await?,
+                MqttEvent::Live => self.piece.extend_from_slice(b"event: live\ndata: {}\n\n"),
+                MqttEvent::Idle => self.piece.extend_from_slice(HEARTBEAT),
+            }
+        }
+    }
+
+    /// Encodes a record at the client's pace.
+    async fn write(&mut self, record: &MqttRecord) -> Result<(), End> {
+        let mut text = RecordText::new(&record.delivered, &mut None);
+        if let Some(topic) = &record.topic {
+            text = text.with_topic(topic);
+        }
+        self.piece.extend_from_slice(b"data: ");
+        let mut from = TextPosition::default();
+        while let Some(rest) = text.write(from, &mut self.piece, PIECE_BYTES) {
+            // No error event fits into the middle of a record.
+            self.flush().await.map_err(|_| None)?;
+            from = rest;
+        }
+        self.piece.extend_from_slice(b"\n\n");
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<(), End> {
+        loop {
+            let failure = poll_fn(|cx| match self.follower.drive(cx) {
+                Ok(()) => Poll::Pending,
+                Err(error) => Poll::Ready(error),
+            });
+            tokio::select! {
+                biased;
+                room = self.pieces.reserve() => {
+                    room.map_err(|_| None)?.send(std::mem::take(&mut self.piece).into());
+                    return Ok(());
+                }
+                error = failure => return Err(Some(error.into())),
+                () = sleep(self.door.limits().slow_timeout) => {}
+            }
+            if self.follower.is_memory_short() {
+                return Err(Some(LimitError::TooSlow.into()));
+            }
+        }
+    }
+}
