@@ -96,7 +96,7 @@ pub(crate) enum Command {
     /// List and abort the transactions that hold readers back.
     #[command(subcommand)]
     Transaction(crate::commands::transaction::TransactionCommand),
-    /// Show MQTT sessions and retained messages, and delete sessions.
+    /// Show and delete MQTT sessions and retained messages.
     #[command(subcommand)]
     Mqtt(crate::commands::mqtt::MqttCommand),
     /// List, add, drain, replace, remove and recover nodes of the cluster.

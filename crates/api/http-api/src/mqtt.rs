@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::lists::{
-    AllTopics, Messages, MqttBranches, MqttFilters, MqttPayloads, MqttSessions, MqttSubscriptions, UnavailableEntries, list,
+    AllTopics, Messages, MqttBranches, MqttFilters, MqttPayloads, MqttSessions, MqttSubscriptions,
+    UnavailableEntries, list,
 };
 use crate::{Encoding, Headers, NodeRef};
 

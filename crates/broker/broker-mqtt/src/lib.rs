@@ -52,7 +52,10 @@ use mqtt::{MemoryMeter, NodeRun, Refusal, RefusalReason};
 use quota::{BudgetUsage, Quota, Shortage};
 use tokio::sync::Semaphore;
 
-pub use self::admin::{MqttBulkDeletion, MqttEvent, MqttFollower, MqttPublish, MqttRecord, MqttRetainedDeletion, MqttRetainedScope, MqttRetainedList, MqttSession, MqttSessionList, MqttStats};
+pub use self::admin::{
+    MqttBulkDeletion, MqttEvent, MqttFollower, MqttPublish, MqttRecord, MqttRetainedDeletion,
+    MqttRetainedList, MqttRetainedScope, MqttSession, MqttSessionList, MqttStats,
+};
 pub use self::connect::MqttConnect;
 pub use self::connection::MqttConnection;
 use self::coordinator::Coordinator;

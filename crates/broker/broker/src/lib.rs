@@ -29,7 +29,9 @@ pub use broker_api::error::*;
 pub use broker_api::*;
 pub use broker_groups::reread_progress;
 pub use broker_mqtt::{
-    MqttBulkDeletion, MqttEvent, MqttFollower, MqttPublish, MqttRecord, MqttRetainedDeletion, MqttRetainedScope, MqttConnect, MqttConnection, MqttRetainedList, MqttSession, MqttSessionList, MqttStats,
+    MqttBulkDeletion, MqttConnect, MqttConnection, MqttEvent, MqttFollower, MqttPublish,
+    MqttRecord, MqttRetainedDeletion, MqttRetainedList, MqttRetainedScope, MqttSession,
+    MqttSessionList, MqttStats,
 };
 pub use broker_nodes::directory::{NodeNames, NodeSyntax, with_node_names};
 pub use broker_partitions::standalone::StandaloneCluster;
@@ -49,7 +51,9 @@ pub use client::*;
 pub use former::FormerNode;
 pub use login::{Operation, Resource};
 pub use mqtt::Qos as MqttQos;
-pub use mqtt::coordinator::{SessionFilter as MqttSessionFilter, SessionSummary as MqttSessionSummary};
+pub use mqtt::coordinator::{
+    SessionFilter as MqttSessionFilter, SessionSummary as MqttSessionSummary,
+};
 pub use rpc::RpcDispatcher;
 #[cfg(any(test, feature = "testing"))]
 pub use rpc::reread::reread;

@@ -5,6 +5,7 @@
 pub mod browse;
 pub mod key;
 pub mod last;
+mod mqtt_names;
 mod open_args;
 pub mod publish;
 pub mod subscribe;

@@ -9,6 +9,7 @@
 
 mod args;
 mod delayed;
+mod mqtt;
 
 use std::fs::File;
 use std::io::{IsTerminal as _, Read, stdin};
@@ -26,6 +27,7 @@ use tokio::sync::mpsc::{self, Receiver};
 use user_input::prompt::prompt;
 
 pub use self::args::PublishArgs;
+use crate::mqtt_names::{invalid, is_mqtt};
 
 pub fn run(args: PublishArgs, context: Context) -> Outcome {
     block_on(Box::pin(publish(args, context)))
@@ -34,19 +36,25 @@ pub fn run(args: PublishArgs, context: Context) -> Outcome {
 async fn publish(args: PublishArgs, context: Context) -> Outcome {
     args.check_csv()?;
     let sealing = SealingKeys::new(&args.seal)?;
-    let at_terminal = stdin().is_terminal();
     let topic = match &args.topic {
-        Some(topic) => topic.clone(),
-        None if at_terminal => crate::topic_prompt::prompt_topic(&context.client).await?,
+        Some(name) if args.mqtt || is_mqtt(name) => {
+            return Box::pin(mqtt::run(name, &args, sealing, context)).await;
+        }
+        None if args.mqtt => {
+            return Err(Failure::usage(
+                "give the name: hark pub --mqtt NAME [MESSAGE]",
+            ));
+        }
+        _ if args.retain || args.qos.is_some() => {
+            return Err(Failure::usage(
+                "--retain and --qos need an MQTT name, such as plant/1/temp; add --mqtt for one without a '/'",
+            ));
+        }
+        Some(topic) => topic.parse().map_err(|why| invalid(topic, why))?,
+        None if stdin().is_terminal() => crate::topic_prompt::prompt_topic(&context.client).await?,
         None => return Err(Failure::usage("name the topic: hark pub TOPIC [MESSAGE]")),
     };
-    let message = match (&args.file, &args.message) {
-        _ if args.csv => None,
-        (Some(path), _) => Some(read_whole(path)?),
-        (None, None) if at_terminal => Some(prompt("Message:")?.into()),
-        (None, given) => given.clone().map(Bytes::from),
-    };
-    match message {
+    match single_message(&args)? {
         Some(message) => publish_one(&topic, message, &args, sealing, context).await,
         None if args.id.is_some() => Err(Failure::usage(
             "--id names one message; for lines of standard input use --id-field, and for all of it --file -",
@@ -81,6 +89,16 @@ pub async fn publish_records(
     });
     let options = PublishArgs::default().send_options(topic, &context.client, None);
     sender::run(options, context, chunks).await
+}
+
+/// Returns the message, unless the input has one in each line or row.
+fn single_message(args: &PublishArgs) -> Outcome<Option<Bytes>> {
+    Ok(match (&args.file, &args.message) {
+        _ if args.csv => None,
+        (Some(path), _) => Some(read_whole(path)?),
+        (None, None) if stdin().is_terminal() => Some(prompt("Message:")?.into()),
+        (None, given) => given.clone().map(Bytes::from),
+    })
 }
 
 /// Opens a file, or standard input if there is none or its name is `-`.

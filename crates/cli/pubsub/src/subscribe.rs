@@ -18,6 +18,7 @@ mod idle;
 mod leave;
 mod member;
 mod missing_topic;
+mod mqtt;
 mod per_topic;
 mod reader_probe;
 mod retry;
@@ -91,6 +92,7 @@ pub fn run(args: SubscribeArgs, context: Context) -> Outcome {
 }
 
 async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
+    let names = mqtt::parse_targets(&mut args)?;
     if args.failed_topic.is_some() {
         args.open.set_aside_by_default();
     }
@@ -122,6 +124,9 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
         has_named_consumer,
         args,
     };
+    if let Some(request) = names {
+        return mqtt::run(&subscription, &request).await;
+    }
     let Some(topic) = subscription.args.only_topic() else {
         return match combined::run(&subscription).await? {
             Some(()) => Ok(()),
@@ -187,6 +192,7 @@ impl Subscription {
             stdout: self.stdout.clone(),
             until,
             is_at_end: false,
+            ends_after_retained: false,
             held_back: Default::default(),
             overrun: None,
             retry,

@@ -3,8 +3,9 @@
 use http_api::{MqttNameRequest, MqttSessionRequest, RecordAnswer};
 
 use crate::{
-    Client, Error, MqttPublish, MqttPublished, MqttRetainedDeleted, MqttSessionQuery, MqttSessionsDeleted, MqttRetainedPage, MqttRetainedRequest, MqttSession, MqttSessionDeleted,
-    MqttSessionPage, MqttSessionsRequest, Request,
+    Client, Error, MqttPublish, MqttPublished, MqttRetainedDeleted, MqttRetainedPage,
+    MqttRetainedRequest, MqttSession, MqttSessionDeleted, MqttSessionPage, MqttSessionQuery,
+    MqttSessionsDeleted, MqttSessionsRequest, Request,
 };
 
 impl Client {
@@ -18,14 +19,20 @@ impl Client {
     }
 
     /// Returns one page of the MQTT sessions that meet some conditions, by client id.
-    pub async fn find_mqtt_sessions(&self, query: &MqttSessionQuery) -> Result<MqttSessionPage, Error> {
+    pub async fn find_mqtt_sessions(
+        &self,
+        query: &MqttSessionQuery,
+    ) -> Result<MqttSessionPage, Error> {
         let request = Request::post(&["admin", "mqtt", "sessions"]).json(query);
         Ok(self.call(&request.harmless()).await?)
     }
 
     /// Ends one page of the MQTT sessions that meet some conditions, without their wills. Repeat it with the
     /// result's `next` as `after`, until there is none.
-    pub async fn delete_mqtt_sessions(&self, query: &MqttSessionQuery) -> Result<MqttSessionsDeleted, Error> {
+    pub async fn delete_mqtt_sessions(
+        &self,
+        query: &MqttSessionQuery,
+    ) -> Result<MqttSessionsDeleted, Error> {
         let request = Request::post(&["admin", "mqtt", "sessions", "delete-matching"]).json(query);
         Ok(self.call(&request).await?)
     }
@@ -54,12 +61,17 @@ impl Client {
     pub async fn read_mqtt_retained(&self, name: &str) -> Result<RecordAnswer<'static>, Error> {
         let name = name.to_owned();
         let request = Request::post(&["admin", "mqtt", "retained", "read"]);
-        Ok(self.call(&request.json(&MqttNameRequest { name }).harmless()).await?)
+        Ok(self
+            .call(&request.json(&MqttNameRequest { name }).harmless())
+            .await?)
     }
 
     /// Deletes one page of the retained MQTT messages that match a filter. Repeat it with the result's `next` as `after`, until
     /// there is none.
-    pub async fn delete_mqtt_retained(&self, page: &MqttRetainedRequest) -> Result<MqttRetainedDeleted, Error> {
+    pub async fn delete_mqtt_retained(
+        &self,
+        page: &MqttRetainedRequest,
+    ) -> Result<MqttRetainedDeleted, Error> {
         let request = Request::post(&["admin", "mqtt", "retained", "delete"]).json(page);
         Ok(self.call(&request).await?)
     }

@@ -90,14 +90,20 @@ static ADMIN_ROUTES: &[Route] = &[
         post(mqtt::describe)
     }),
     route("POST", "/admin/mqtt/sessions/delete", || post(mqtt::delete)),
-    route("POST", "/admin/mqtt/sessions/delete-matching", || post(mqtt::delete_matching)),
+    route("POST", "/admin/mqtt/sessions/delete-matching", || {
+        post(mqtt::delete_matching)
+    }),
     route("GET", "/admin/mqtt/retained", || get(mqtt::retained)),
     route("POST", "/admin/mqtt/retained", || {
         post(mqtt::retained_by_body)
     }),
     route("POST", "/admin/mqtt/retained/tree", || post(mqtt::tree)),
-    route("POST", "/admin/mqtt/retained/read", || post(mqtt::read_retained)),
-    route("POST", "/admin/mqtt/retained/delete", || post(mqtt::delete_retained)),
+    route("POST", "/admin/mqtt/retained/read", || {
+        post(mqtt::read_retained)
+    }),
+    route("POST", "/admin/mqtt/retained/delete", || {
+        post(mqtt::delete_retained)
+    }),
     route("GET", "/admin/nodes", || get(nodes::list)),
     route("DELETE", "/admin/nodes/{node}", || delete(nodes::remove)),
     route("POST", "/admin/nodes/{node}/drain", || post(nodes::drain)),

@@ -9,9 +9,11 @@ use door_http::error::HttpError;
 use door_http::input::{Json, NoQuery, Query};
 use door_http::reply::{self, Reply};
 use http_api::{
-    MqttCoordinatorOutage, MqttDeletedAnswer, MqttRetainedAnswer, MqttRetainedMessage,
-    MqttRetainedRequest, MqttSessionAnswer, MqttSessionRequest, MqttSessionSummary,
-    MqttSessionsAnswer, MqttSessionQuery, MqttNameRequest, MqttRetainedDeletedAnswer, MqttSessionsDeletedAnswer, MqttTreeAnswer, MqttTreeRequest, NodeRef, RecordAnswer, record_answer, MqttSubscription, MqttTopicLag,
+    MqttCoordinatorOutage, MqttDeletedAnswer, MqttNameRequest, MqttRetainedAnswer,
+    MqttRetainedDeletedAnswer, MqttRetainedMessage, MqttRetainedRequest, MqttSessionAnswer,
+    MqttSessionQuery, MqttSessionRequest, MqttSessionSummary, MqttSessionsAnswer,
+    MqttSessionsDeletedAnswer, MqttSubscription, MqttTopicLag, MqttTreeAnswer, MqttTreeRequest,
+    NodeRef, RecordAnswer, record_answer,
 };
 use model::PartitionIndex;
 use wire::mqtt::{ALL_LEVELS, Filter};
@@ -23,7 +25,10 @@ const LOGGED_CHARS_MAX: usize = 200;
 pub(crate) async fn sessions(door: Door, Query(query): Query<MqttSessionQuery>) -> Reply {
     let filter = session_filter(&door, &query)?;
     let max = query.max.unwrap_or(PAGE_DEFAULT);
-    let list = door.client().mqtt_sessions(filter, query.after, max).await?;
+    let list = door
+        .client()
+        .mqtt_sessions(filter, query.after, max)
+        .await?;
     reply::ok(&MqttSessionsAnswer {
         sessions: list.sessions.iter().map(summary).collect(),
         next: list.next,
@@ -90,7 +95,10 @@ pub(crate) async fn delete_matching(
     let filter = session_filter(&door, &query)?;
     let max = query.max.unwrap_or(PAGE_DEFAULT);
     let described = conditions(&filter);
-    let result = door.client().delete_mqtt_sessions(filter, &described, query.after, max).await?;
+    let result = door
+        .client()
+        .delete_mqtt_sessions(filter, &described, query.after, max)
+        .await?;
     reply::ok(&MqttSessionsDeletedAnswer {
         deleted: result.deleted,
         unconfirmed: result.unconfirmed,
@@ -121,13 +129,21 @@ pub(crate) async fn retained_by_body(
 }
 
 /// `POST /admin/mqtt/retained/tree`
-pub(crate) async fn tree(door: Door, _: NoQuery, Json(request, _memory): Json<MqttTreeRequest>) -> Reply {
+pub(crate) async fn tree(
+    door: Door,
+    _: NoQuery,
+    Json(request, _memory): Json<MqttTreeRequest>,
+) -> Reply {
     let scope = MqttRetainedScope::Children(request.prefix.unwrap_or_default());
     reply::ok(&retained_page(&door, scope, request.after, request.max).await?)
 }
 
 /// `POST /admin/mqtt/retained/read`
-pub(crate) async fn read_retained(door: Door, _: NoQuery, Json(request, _memory): Json<MqttNameRequest>) -> Reply {
+pub(crate) async fn read_retained(
+    door: Door,
+    _: NoQuery,
+    Json(request, _memory): Json<MqttNameRequest>,
+) -> Reply {
     let record = door.client().read_mqtt_retained(request.name).await?;
     reply::ok(&RecordAnswer {
         topic: record.topic.as_ref().map(|it| it.as_str().into()),
@@ -141,10 +157,14 @@ pub(crate) async fn delete_retained(
     _: NoQuery,
     Json(request, _memory): Json<MqttRetainedRequest>,
 ) -> Reply {
-    let missing = || HttpError::invalid_request("give the MQTT name or filter to delete in 'filter'");
+    let missing =
+        || HttpError::invalid_request("give the MQTT name or filter to delete in 'filter'");
     let filter = parse_filter(&request.filter.ok_or_else(missing)?)?;
     let max = request.max.unwrap_or(PAGE_DEFAULT);
-    let result = door.client().delete_mqtt_retained(filter, request.after, max).await?;
+    let result = door
+        .client()
+        .delete_mqtt_retained(filter, request.after, max)
+        .await?;
     reply::ok(&MqttRetainedDeletedAnswer {
         deleted: result.deleted as u64,
         next: result.next,
@@ -214,10 +234,12 @@ fn conditions(filter: &MqttSessionFilter) -> String {
 }
 
 fn outages(unavailable: Vec<(Option<PartitionIndex>, String)>) -> Vec<MqttCoordinatorOutage> {
-    let outages = unavailable.into_iter().map(|(partition, why)| MqttCoordinatorOutage {
-        partition: partition.map(|it| it.0),
-        reason: broker::with_node_names(&why),
-    });
+    let outages = unavailable
+        .into_iter()
+        .map(|(partition, why)| MqttCoordinatorOutage {
+            partition: partition.map(|it| it.0),
+            reason: broker::with_node_names(&why),
+        });
     outages.collect()
 }
 

@@ -64,7 +64,8 @@ pub(crate) async fn publish(
     let lengths = request.messages.iter().map(|it| repeated + it.len());
     let bytes: usize = lengths.sum();
     if bytes > door.limits().body_bytes_max {
-        let why = "these messages are too large for one request, with their name and headers; send fewer";
+        let why =
+            "these messages are too large for one request, with their name and headers; send fewer";
         return Err(HttpError::new(ErrorCode::BodyTooLarge, why));
     }
     door.budget().grow(&mut memory, bytes).await?;
@@ -97,9 +98,14 @@ pub(crate) async fn stream(
         return Err(HttpError::invalid_request("'filters' needs an MQTT filter"));
     }
     let filters = request.filters.iter().map(|it| it.parse::<Filter>());
-    let filters = filters.collect::<Result<_, _>>().map_err(HttpError::invalid_request)?;
+    let filters = filters
+        .collect::<Result<_, _>>()
+        .map_err(HttpError::invalid_request)?;
     let slot = door.reader_slot()?;
-    let follower = door.client().follow_mqtt(filters, !request.skip_retained).await?;
+    let follower = door
+        .client()
+        .follow_mqtt(filters, !request.skip_retained)
+        .await?;
     let (pieces, mut receiver) = mpsc::channel(1);
     let pump = Pump {
         door,
@@ -117,7 +123,9 @@ pub(crate) async fn stream(
     });
     let mut response = reply::plain(StatusCode::OK, EVENTS, Body::from_stream(pieces));
     let unbuffered = HeaderValue::from_static("no");
-    response.headers_mut().insert("x-accel-buffering", unbuffered);
+    response
+        .headers_mut()
+        .insert("x-accel-buffering", unbuffered);
     Ok(response)
 }
 
@@ -128,7 +136,9 @@ impl Pump {
         self.follower.close().await;
         if let Ok(Err(Some(error))) = ended {
             event(&mut self.piece, "error", None, &error.into_body());
-            let _ = door.unless_closing(self.pieces.send(self.piece.into())).await;
+            let _ = door
+                .unless_closing(self.pieces.send(self.piece.into()))
+                .await;
         }
     }
 

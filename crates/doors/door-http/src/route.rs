@@ -10,8 +10,8 @@ use crate::error::HttpError;
 use crate::hosts::Hosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
-    Origin, batches, browse, cors, fetch, groups, index, last, leases, lists, mqtt_names, poll, publish,
-    scheduled, stream, subscriptions, transactions, ws,
+    Origin, batches, browse, cors, fetch, groups, index, last, leases, lists, mqtt_names, poll,
+    publish, scheduled, stream, subscriptions, transactions, ws,
 };
 
 /// The routes that a door serves. The router, the index page and the OpenAPI test read this table.

@@ -1,18 +1,23 @@
-//! `hark mqtt`: shows MQTT sessions and retained messages, and deletes sessions.
+//! `hark mqtt`: shows and deletes MQTT sessions and retained messages.
+
+mod bulk;
 
 use std::time::Duration;
 
 use clap::Subcommand;
 use hark_client::Request;
+use hark_client::consumer::decode_field;
 use http_api::{
-    MqttDeletedAnswer, MqttRetainedAnswer, MqttRetainedRequest, MqttSessionAnswer,
-    MqttSessionRequest, MqttSessionSummary, MqttSessionsAnswer, MqttSessionsRequest,
+    MqttDeletedAnswer, MqttNameRequest, MqttRetainedAnswer, MqttRetainedRequest, MqttSessionAnswer,
+    MqttSessionQuery, MqttSessionRequest, MqttSessionSummary, MqttSessionsAnswer, RecordAnswer,
 };
 use terminal::context::Context;
 use terminal::exit::Outcome;
-use terminal::output::{Table, note};
+use terminal::output::{Format, Table, note};
 use terminal::text::{escaped, excerpt, or_dash, or_unknown, quoted};
 use terminal::time::{ago, now, rough};
+
+use self::bulk::Conditions;
 
 /// The number of characters that a table shows of a client id, name or filter. One long cell would widen all rows.
 const CELL_CHARS_MAX: usize = 120;
@@ -22,9 +27,8 @@ const CELL_CHARS_MAX: usize = 120;
 pub(crate) enum MqttCommand {
     /// List the sessions of MQTT clients, by client id.
     Sessions {
-        /// Only client ids that begin with this text.
-        #[arg(long, env = "HARK_MQTT_SESSIONS_PREFIX", value_name = "TEXT")]
-        prefix: Option<String>,
+        #[command(flatten)]
+        conditions: Conditions,
         /// Maximum number of sessions, up to 1000 [default: 100].
         #[arg(long, env = "HARK_MQTT_SESSIONS_MAX", value_name = "N")]
         max: Option<usize>,
@@ -44,6 +48,27 @@ pub(crate) enum MqttCommand {
         #[arg(value_name = "ID")]
         client_id: String,
     },
+    /// Delete all sessions that meet some conditions, without publishing their wills.
+    DeleteSessions {
+        #[command(flatten)]
+        conditions: Conditions,
+        /// Do not ask for confirmation; needed in scripts.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Print the retained message of a name.
+    Read {
+        /// An MQTT name, such as plant/1/temp.
+        name: String,
+    },
+    /// Delete the retained message of a name, or all that match a filter. Subscribers get an empty message.
+    DeleteRetained {
+        /// An MQTT name or filter, such as 'plant/7/#'.
+        filter: String,
+        /// Do not ask for confirmation; needed in scripts for a filter with a wildcard.
+        #[arg(long)]
+        yes: bool,
+    },
     /// List retained messages with their size and age, by name.
     Retained {
         /// An MQTT filter, such as 'plant/+/temp'. Without one, all names are listed.
@@ -59,8 +84,17 @@ pub(crate) enum MqttCommand {
 
 pub(crate) async fn run(command: MqttCommand, mut context: Context) -> Outcome {
     match command {
-        MqttCommand::Sessions { prefix, max, after } => {
-            sessions(&MqttSessionsRequest { prefix, after, max }, &mut context).await
+        MqttCommand::Sessions {
+            conditions,
+            max,
+            after,
+        } => sessions(&conditions.query(after, max), &mut context).await,
+        MqttCommand::DeleteSessions { conditions, yes } => {
+            bulk::delete_sessions(&conditions, yes, &mut context).await
+        }
+        MqttCommand::Read { name } => read(name, &mut context).await,
+        MqttCommand::DeleteRetained { filter, yes } => {
+            bulk::delete_retained(filter, yes, &mut context).await
         }
         MqttCommand::Describe { client_id } => {
             let request = session_request("describe", client_id).harmless();
@@ -84,7 +118,7 @@ pub(crate) async fn run(command: MqttCommand, mut context: Context) -> Outcome {
     }
 }
 
-async fn sessions(wanted: &MqttSessionsRequest, context: &mut Context) -> Outcome {
+async fn sessions(wanted: &MqttSessionQuery, context: &mut Context) -> Outcome {
     let request = Request::post(&["admin", "mqtt", "sessions"]).json(wanted);
     let page: MqttSessionsAnswer = context.client.call(&request.harmless()).await?;
     context.out.show(&page, || session_table(&page.sessions))?;
@@ -100,6 +134,22 @@ async fn sessions(wanted: &MqttSessionsRequest, context: &mut Context) -> Outcom
         ));
     }
     Ok(())
+}
+
+async fn read(name: String, context: &mut Context) -> Outcome {
+    let request = Request::post(&["admin", "mqtt", "retained", "read"]);
+    let request = request.json(&MqttNameRequest { name }).harmless();
+    let record: RecordAnswer<'_> = context.client.call(&request).await?;
+    if context.out.format == Format::Json {
+        context.out.json(&record)?;
+    } else {
+        let payload = decode_field(record.message.as_deref(), record.message_encoding)?;
+        context.out.content(&payload.unwrap_or_default())?;
+        if context.out.terminal {
+            context.out.bytes(b"\n")?;
+        }
+    }
+    context.out.flush()
 }
 
 async fn retained(wanted: &MqttRetainedRequest, context: &mut Context) -> Outcome {

@@ -32,6 +32,7 @@ mod local;
 mod lossy;
 mod minority;
 mod mqtt_commands;
+mod mqtt_names;
 mod mqtt_ports;
 mod names;
 mod node;

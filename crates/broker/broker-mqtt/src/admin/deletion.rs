@@ -83,7 +83,11 @@ impl Mqtt {
         }
     }
 
-    pub(super) async fn delete_copy(&self, client: &ClientId, copy: &SessionCopy) -> Result<bool, Outage> {
+    pub(super) async fn delete_copy(
+        &self,
+        client: &ClientId,
+        copy: &SessionCopy,
+    ) -> Result<bool, Outage> {
         let id = copy.session.header.connection;
         let node = id.owner.node;
         if node == self.node.id() {
@@ -100,7 +104,11 @@ impl Mqtt {
 
     /// Deletes a connection's session from the local log and from the cluster. Returns false if only the former has succeeded;
     /// the mirror then retries the latter.
-    pub(super) async fn delete_stored(&self, client: &ClientId, id: ConnectionId) -> Result<bool, Outage> {
+    pub(super) async fn delete_stored(
+        &self,
+        client: &ClientId,
+        id: ConnectionId,
+    ) -> Result<bool, Outage> {
         let local = self.call_if_exists(LOCAL_PARTITION, deletion(client, id));
         let was_local = local.await? != Reply::Missing;
         if was_local {

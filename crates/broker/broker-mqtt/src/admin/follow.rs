@@ -116,7 +116,8 @@ impl MqttFollower {
             }
         }
         let session = self.connection.session();
-        if self.stage == Stage::Replaying && !session.has_replays() && session.unsent_packets() == 0 {
+        if self.stage == Stage::Replaying && !session.has_replays() && session.unsent_packets() == 0
+        {
             self.stage = Stage::Live;
             return Poll::Ready(Ok(MqttEvent::Live));
         }

@@ -6,7 +6,9 @@ use futures_util::future::BoxFuture;
 use model::{PartitionIndex, TopicName};
 use mqtt::coordinator::{COORDINATORS, Reply, Request, SessionFilter, SessionSummary};
 use mqtt::limits::{LIST_BYTES_MAX, LIST_MAX};
-use mqtt::{ByteString, ClientId, Filter, MergedPage, RetainedPage, RetainedSummary, Routes, check_name};
+use mqtt::{
+    ByteString, ClientId, Filter, MergedPage, RetainedPage, RetainedSummary, Routes, check_name,
+};
 use sorted::SortedMap;
 use tasks::join_all;
 use tokio::time::{Instant, timeout_at};
@@ -69,10 +71,13 @@ impl MqttRetainedScope {
             Self::Children(prefix) => {
                 check_length(prefix)?;
                 let below = format!("{prefix}#").parse().ok();
-                below.filter(|_| check_name(prefix).is_ok()).ok_or_else(|| {
-                    let why = "a prefix is the beginning of an MQTT name up to a '/', as in plant/7/";
-                    MqttError::Rejected(why.to_owned())
-                })?
+                below
+                    .filter(|_| check_name(prefix).is_ok())
+                    .ok_or_else(|| {
+                        let why =
+                            "a prefix is the beginning of an MQTT name up to a '/', as in plant/7/";
+                        MqttError::Rejected(why.to_owned())
+                    })?
             }
         };
         Ok(routes.topics_of(&filter).cloned().collect())
@@ -201,7 +206,11 @@ impl Mqtt {
             match reply {
                 Ok(Reply::Sessions { sessions, has_more }) => {
                     let last = sessions.last().filter(|_| has_more);
-                    horizon = last.map(|it| it.client.clone()).into_iter().chain(horizon).min();
+                    horizon = last
+                        .map(|it| it.client.clone())
+                        .into_iter()
+                        .chain(horizon)
+                        .min();
                     self.merge_sessions(&mut latest, sessions, index == LOCAL_PARTITION);
                 }
                 Ok(_) => {}
@@ -212,7 +221,12 @@ impl Mqtt {
         (latest, horizon)
     }
 
-    fn merge_sessions(&self, latest: &mut LatestCopies, sessions: Vec<SessionSummary>, is_local: bool) {
+    fn merge_sessions(
+        &self,
+        latest: &mut LatestCopies,
+        sessions: Vec<SessionSummary>,
+        is_local: bool,
+    ) {
         for session in sessions {
             let rank = self.precedence(&session, is_local);
             let known = latest.get(&session.client);

@@ -70,7 +70,10 @@ impl Mqtt {
                     retain: publish.retain,
                     ..template.clone()
                 };
-                round.push(publication(message, publish.id.map(|it| MessageId(it, number))));
+                round.push(publication(
+                    message,
+                    publish.id.map(|it| MessageId(it, number)),
+                ));
             }
             self.store_for(&caller, &round).await.map_err(error_of)
         })
@@ -115,7 +118,9 @@ impl Mqtt {
             let rights = self.rights_of(&caller).map_err(error_of)?;
             (rights.check_subscription(&self.routes(), &filter)).map_err(error_of)?;
             let scope = MqttRetainedScope::Matching(filter);
-            let list = self.list_retained(caller.clone(), scope, after, max).await?;
+            let list = self
+                .list_retained(caller.clone(), scope, after, max)
+                .await?;
             let mut round = Vec::new();
             for (topic, retained) in list.messages {
                 (rights.check_write(&topic, &retained.name)).map_err(error_of)?;

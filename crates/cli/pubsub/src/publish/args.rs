@@ -18,12 +18,22 @@ use terminal::units::Span;
 /// Options of `hark pub`.
 #[derive(Debug, Default, Args)]
 pub struct PublishArgs {
-    /// The topic; without it, the command asks for one.
-    pub(super) topic: Option<TopicName>,
+    /// The topic; without it, the command asks for one. With a '/' it is an MQTT name, such as
+    /// plant/1/temp.
+    pub(super) topic: Option<String>,
     /// The message; without it, each line of standard input is a message. Of JSON over several
     /// lines, each element of an array and each other value is one.
     #[arg(allow_negative_numbers = true)]
     pub(super) message: Option<String>,
+    /// Take the first argument as an MQTT name, even if it looks like a topic.
+    #[arg(long, env = "HARK_PUB_MQTT", value_parser = BoolishValueParser::new())]
+    pub(super) mqtt: bool,
+    /// Retain the message for later subscribers of its MQTT name; an empty one deletes the retained message.
+    #[arg(long, short, env = "HARK_PUB_RETAIN", value_parser = BoolishValueParser::new())]
+    pub(super) retain: bool,
+    /// QoS of a message to an MQTT name; only with 2 does a retry never publish it twice [default: 1].
+    #[arg(long, short, env = "HARK_PUB_QOS", value_name = "N", value_parser = clap::value_parser!(u16).range(0..=2))]
+    pub(super) qos: Option<u16>,
     /// Publish this whole file as one message, byte for byte, or with --csv its rows; `-` is standard input.
     #[arg(
         long,

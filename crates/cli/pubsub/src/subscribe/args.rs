@@ -20,16 +20,25 @@ use crate::open_args::OpenArgs;
 #[command(group(ArgGroup::new("shared").args(["group", "queue"])))]
 pub struct SubscribeArgs {
     /// The topics; without any, the command asks for one. In a pattern such as 'orders.*' a star
-    /// stands for any characters, and topics that are created later are followed too.
+    /// stands for any characters, and topics that are created later are followed too. With
+    /// '/', '+' or '#' they are MQTT filters, such as 'plant/#': each message is printed after its
+    /// name, beginning with the retained ones.
     #[arg(value_name = "TOPIC")]
+    pub(super) targets: Vec<String>,
+    /// The targets, unless they are MQTT filters.
+    #[arg(skip)]
     pub(super) topics: Vec<TopicSelector>,
+    /// Take the arguments as MQTT filters, even if they look like topics.
+    #[arg(long, env = "HARK_SUB_MQTT", value_parser = BoolishValueParser::new())]
+    pub(super) mqtt: bool,
     /// Start position: earliest, latest, an offset, an age (1h), a date (2026-01-31, midnight UTC),
     /// an RFC 3339 time or @MILLISECONDS [default: latest; in a group its last commit, or earliest
-    /// if there is none; earliest for a new queue].
+    /// if there is none; earliest for a new queue]. With MQTT filters only `latest`, which leaves out
+    /// the retained messages.
     #[arg(long, short, env = "HARK_SUB_FROM", value_name = "POSITION", value_parser = checked_start)]
     pub(super) from: Option<String>,
     /// Stop position: `end` means everything published before the command started; with --queue,
-    /// that no message is unfinished.
+    /// that no message is unfinished; with MQTT filters, the last retained message.
     #[arg(long, env = "HARK_SUB_UNTIL", value_name = "POSITION")]
     pub(super) until: Option<Until>,
     /// Read only these partitions, separated by commas.

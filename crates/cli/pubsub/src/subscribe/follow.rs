@@ -82,7 +82,7 @@ async fn read_once(
     }
 }
 
-async fn read_events(
+pub(super) async fn read_events(
     reader: &mut TopicReader,
     position: &mut Position,
     mut response: Response,
@@ -146,7 +146,7 @@ async fn next_chunk(response: &mut Response) -> Result<Bytes, CallError> {
 
 /// Prints the buffered events. Returns the error event that ends the stream, for example after the topic was deleted.
 fn show_all(reader: &mut TopicReader, parser: &mut Parser) -> Outcome<Option<CallError>> {
-    while !reader.printer.is_done()
+    while !reader.is_done()
         && let Some(event) = parser.next_event()
     {
         reader.enter(parser.last_id());
@@ -175,6 +175,11 @@ fn show(reader: &mut TopicReader, event: &Event) -> Outcome {
             if let SocketFrame::Unavailable { unavailable } = decode_event(&event.data)? {
                 reader.unavailable.update(unavailable);
             }
+            Ok(())
+        }
+        "live" => {
+            reader.retry.succeeded();
+            reader.is_at_end = reader.ends_after_retained;
             Ok(())
         }
         // Newer servers may send other event types.

@@ -53,6 +53,8 @@ pub(super) struct TopicReader {
     pub stdout: StdoutWriter,
     pub until: Option<EndsByTopic>,
     pub is_at_end: bool,
+    /// Whether MQTT filters are read with `--until end`.
+    pub ends_after_retained: bool,
     pub held_back: HeldBack,
     /// The time at which a member with several topics received a record beyond the end, until it has reacted.
     pub overrun: Option<Instant>,

@@ -12,8 +12,8 @@ use sorted::{SortedMap, SortedSet};
 use super::StateRecord;
 use super::tenants::SessionHoldings;
 use crate::{
-    ClientId, ConnectionId, Filter, NodeRun, SessionHeader, SessionUpdate, StoredSession, Subscription,
-    SubscriptionChange,
+    ClientId, ConnectionId, Filter, NodeRun, SessionHeader, SessionUpdate, StoredSession,
+    Subscription, SubscriptionChange,
 };
 
 /// The size of a session besides its variable parts, with its entries in the indexes.

@@ -249,15 +249,24 @@ fn expired_and_deleted_names_can_give_their_memory_back() {
 
 #[test]
 fn a_level_lists_each_branch_with_a_wanted_message_once() {
-    let names = ["$a/1", "/", "a", "a-1", "a/", "a//1", "a/1/x", "a/1/y", "a/2", "a0/1", "hidden/1"];
-    let records = names.iter().zip(1..).map(|(name, second)| record(name, "m", 0, second, None));
+    let names = [
+        "$a/1", "/", "a", "a-1", "a/", "a//1", "a/1/x", "a/1/y", "a/2", "a0/1", "hidden/1",
+    ];
+    let records = names
+        .iter()
+        .zip(1..)
+        .map(|(name, second)| record(name, "m", 0, second, None));
     let deleted = record("deleted/1", "", 0, 20, None);
     let index = index_of(records.chain([deleted]), true);
     let view = RetainedView {
         is_wanted: &|name| !name.starts_with("hidden") && name != "a/1/x",
         ..view(&index, 30)
     };
-    let rows = [("", "$a/* /* a a-1 a/* a0/*"), ("a/", "a/ a//* a/1/* a/2"), ("b/", "")];
+    let rows = [
+        ("", "$a/* /* a a-1 a/* a0/*"),
+        ("a/", "a/ a//* a/1/* a/2"),
+        ("b/", ""),
+    ];
     for (prefix, expected) in rows {
         for max in [1, 100] {
             let mut found = Vec::new();
@@ -265,7 +274,10 @@ fn a_level_lists_each_branch_with_a_wanted_message_once() {
             loop {
                 let page = view.children(prefix, after.as_deref(), max);
                 for item in &page.items {
-                    found.push(item.branch().map_or_else(|| item.name.clone(), |it| format!("{it}*")));
+                    found.push(
+                        item.branch()
+                            .map_or_else(|| item.name.clone(), |it| format!("{it}*")),
+                    );
                 }
                 after = page.after;
                 if after.is_none() {

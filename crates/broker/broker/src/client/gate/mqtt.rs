@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use broker_api::error::MqttError;
 use broker_mqtt::{
-    MqttBulkDeletion, MqttFollower, MqttPublish, MqttRecord, MqttRetainedDeletion, MqttRetainedScope, MqttCaller, MqttConnect, MqttConnection, MqttRetainedList, MqttSession, MqttSessionList,
+    MqttBulkDeletion, MqttCaller, MqttConnect, MqttConnection, MqttFollower, MqttPublish,
+    MqttRecord, MqttRetainedDeletion, MqttRetainedList, MqttRetainedScope, MqttSession,
+    MqttSessionList,
 };
 use mqtt::coordinator::SessionFilter;
 use mqtt::{ClientId, Filter, Refusal};

@@ -1,0 +1,34 @@
+//! Tells MQTT names from topics in the arguments of `hark pub` and `hark sub`.
+
+use std::fmt::Display;
+
+use hark_client::{CallError, ErrorCode};
+use terminal::exit::{Failure, Outcome};
+
+/// Returns true for an MQTT name or filter that can be no topic or pattern. A URL is more likely a misplaced server.
+pub(crate) fn is_mqtt(text: &str) -> bool {
+    (text.contains(['/', '+', '#']) || text.starts_with('$')) && !text.contains("://")
+}
+
+pub(crate) fn invalid(text: &str, why: impl Display) -> Failure {
+    Failure::usage(format!("invalid value '{text}': {why}"))
+}
+
+/// Fails at the first option that is given. Each row has that fact, the option, and advice.
+pub(crate) fn refuse_options(rows: &[(bool, &str, &str)]) -> Outcome {
+    match rows.iter().find(|it| it.0) {
+        Some((_, option, advice)) => Err(Failure::usage(format!(
+            "{option} does not work with MQTT names: {advice}"
+        ))),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn check_supported(error: &CallError) -> Outcome {
+    match error.code() {
+        Some(ErrorCode::NotFound) => Err(Failure::refused(
+            "this server runs an earlier release, which takes MQTT names only over MQTT; upgrade it, or use an MQTT client",
+        )),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,180 @@
+//! `hark pub` with an MQTT name. The node publishes as an MQTT client would, so claims and the rules for names apply.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use hark_client::{Backoff, Client, Request};
+use http_api::{Encoding, HeaderValue, Headers, MqttPublishRequest, MqttPublishedAnswer};
+use pubsub_records::publish::{LineOptions, input};
+use pubsub_records::sealing::SealingKeys;
+use terminal::context::Context;
+use terminal::exit::{Failure, Outcome};
+use terminal::stop::StopSignal;
+use terminal::text::counted;
+use wire::mqtt::check_name;
+
+use super::{PublishArgs, line_options, open, single_message};
+use crate::mqtt_names::{check_supported, invalid, refuse_options};
+
+const REQUEST_MESSAGES_MAX: usize = 1_000;
+/// The size at which a request takes no further message, with the name and the headers that each repeats.
+const REQUEST_BYTES: usize = 1 << 20;
+const RETRY_PERIOD: Duration = Duration::from_secs(60);
+
+struct Sender<'a> {
+    name: &'a str,
+    args: &'a PublishArgs,
+    sealing: Option<SealingKeys>,
+    client: &'a Client,
+    published: u64,
+}
+
+pub(super) async fn run(
+    name: &str,
+    args: &PublishArgs,
+    sealing: Option<SealingKeys>,
+    mut context: Context,
+) -> Outcome {
+    check_name(name).map_err(|why| invalid(name, why))?;
+    check_options(args)?;
+    let mut sender = Sender {
+        name,
+        args,
+        sealing,
+        client: &context.client,
+        published: 0,
+    };
+    let end = match single_message(args)? {
+        Some(message) => {
+            sender.send(vec![message]).await?;
+            Ok(())
+        }
+        None => {
+            let mut stop = StopSignal::new()?;
+            tokio::select! {
+                _ = stop.next() => Err(Failure::interrupted()),
+                end = sender.send_lines() => end,
+            }
+        }
+    };
+    let answer = MqttPublishedAnswer {
+        name: name.to_owned(),
+        published: sender.published,
+    };
+    let rest = if end.is_ok() {
+        ""
+    } else {
+        "; some later ones may be published too"
+    };
+    let count = counted(answer.published, "message");
+    context.out.show_line(
+        &answer,
+        &format!("published {count} to the MQTT name {name}{rest}"),
+    )?;
+    end
+}
+
+fn check_options(args: &PublishArgs) -> Outcome {
+    let key = "the name is the key";
+    let once = "--qos 2 stores each message once";
+    let records = "publish to the topic that stores them, usually `mqtt`, with the name as --key";
+    refuse_options(&[
+        (args.key.is_some(), "--key", key),
+        (args.key_separator.is_some(), "--key-separator", key),
+        (args.key_field.is_some(), "--key-field", key),
+        (args.id.is_some(), "--id", once),
+        (args.id_field.is_some(), "--id-field", once),
+        (args.delay.is_some(), "--delay", records),
+        (args.at.is_some(), "--at", records),
+        (args.partition.is_some(), "--partition", records),
+        (args.acks.is_some(), "--acks", records),
+        (args.acks_file.is_some(), "--acks-file", records),
+    ])
+}
+
+impl Sender<'_> {
+    async fn send_lines(&mut self) -> Outcome {
+        let options = LineOptions {
+            headers: Vec::new(),
+            ..line_options(self.args)?
+        };
+        let headers = self.args.header.iter();
+        let headers =
+            headers.map(|(name, value)| name.len() + value.len() + size_of::<model::Header>());
+        let repeated = self.name.len() + headers.sum::<usize>();
+        let mut chunks = input::read(open(self.args.file.as_deref())?, options);
+        while let Some(chunk) = chunks.recv().await {
+            let mut payloads = Vec::new();
+            let mut bytes = 0;
+            for record in chunk?.records {
+                if payloads.len() == REQUEST_MESSAGES_MAX || bytes >= REQUEST_BYTES {
+                    self.send(std::mem::take(&mut payloads)).await?;
+                    bytes = 0;
+                }
+                let payload = record.value.unwrap_or_default();
+                bytes += repeated + payload.len();
+                payloads.push(payload);
+            }
+            self.send(payloads).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, payloads: Vec<Bytes>) -> Outcome {
+        let request = Request::post(&["mqtt", "publish"]).json(&self.request(payloads)?);
+        let backoff = match self.args.retry_for {
+            Some(span) => Backoff::lasting(span.0),
+            None if self.published == 0 => Backoff::brief(),
+            None => Backoff::lasting(RETRY_PERIOD),
+        };
+        let answer = self
+            .client
+            .call_with::<MqttPublishedAnswer>(&request.harmless(), backoff)
+            .await;
+        answer.as_ref().err().map_or(Ok(()), check_supported)?;
+        let is_first = self.published == 0;
+        self.published += answer?.published;
+        if is_first && self.args.message.is_none() {
+            self.client.discover_servers().await;
+        }
+        Ok(())
+    }
+
+    fn request(&self, mut payloads: Vec<Bytes>) -> Outcome<MqttPublishRequest> {
+        if let Some(sealing) = &self.sealing {
+            let key = sealing.recipients().batch_key();
+            let mut key = key.map_err(|error| Failure::failed(error.to_string()))?;
+            // An empty retained message must stay empty to delete its predecessor.
+            for payload in payloads
+                .iter_mut()
+                .filter(|it| !(self.args.retain && it.is_empty()))
+            {
+                *payload = key.seal(Some(self.name.as_bytes()), payload).into();
+            }
+        }
+        let mut headers = Headers::default();
+        for (name, value) in &self.args.header {
+            let value = HeaderValue::Text(value.clone());
+            match headers.0.iter_mut().find(|it| it.0 == *name) {
+                Some((_, values)) => values.push(value),
+                None => headers.0.push((name.clone(), vec![value])),
+            }
+        }
+        Ok(MqttPublishRequest {
+            name: self.name.to_owned(),
+            // Unlike the escapes of JSON, base64 keeps the largest message within a request.
+            messages: payloads
+                .iter()
+                .map(|it| BASE64_STANDARD.encode(it))
+                .collect(),
+            message_encoding: Encoding::Base64,
+            headers,
+            qos: self.args.qos,
+            retain: self.args.retain,
+            id: (self.args.qos == Some(2)).then(|| RandomState::new().hash_one(())),
+        })
+    }
+}
