@@ -40,6 +40,8 @@ list_fields! {
     TransactionMessages, "messages", TRANSACTION_MESSAGES_MAX;
     Brokers, "brokers", PEERS_SOUGHT_MAX;
     ConfinedUsers, "users", 1 << 10;
+    ImportedUsers, "users", crate::IMPORT_ENTRIES_MAX;
+    ImportedAcls, "acls", crate::IMPORT_ENTRIES_MAX;
     Audiences, "audiences", 1 << 10;
     MqttFilters, "filters", 256;
     MqttPayloads, "messages", 1_000;

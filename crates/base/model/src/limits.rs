@@ -212,7 +212,7 @@ pub const TOPICS_EVER_MAX: usize = 1_000_000;
 pub const TOPIC_CHANGES_REMEMBERED_MAX: usize = 4096;
 pub const PARTITIONS_PER_CLUSTER_MAX: usize = 1_000_000;
 pub const REPLICAS_MAX: usize = 16;
-pub const USERS_MAX: usize = 100_000;
+pub const USERS_MAX: usize = 128_000;
 pub const USER_NAME_BYTES_MAX: usize = 249;
 /// Maximum size of a user's credential: the password-derived keys and the tokens.
 pub const CREDENTIAL_BYTES_MAX: usize = 16 * KIB;
@@ -223,7 +223,9 @@ pub const JWT_BYTES_MAX: usize = 15 * KIB;
 /// Maximum cached successful logins per node, and maximum tracked clients with failed logins.
 pub const LOGINS_REMEMBERED_MAX: usize = 65_536;
 pub const TLS_FILE_BYTES_MAX: usize = MIB;
+/// Maximum number of rules, apart from those for MQTT names.
 pub const ACLS_MAX: usize = 10_000;
+pub const MQTT_ACLS_MAX: usize = 256_000;
 pub const COMMAND_BYTES_MAX: usize = 64 * KIB;
 pub const CATALOG_BYTES_MAX: usize = 128 * MIB;
 

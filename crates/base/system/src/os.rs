@@ -67,6 +67,9 @@ pub trait Platform: fmt::Debug + Send + Sync {
         None
     }
 
+    /// Lets the process's other threads run before the calling one. An unprivileged thread cannot undo this.
+    fn lower_thread_priority(&self) {}
+
     fn allow_huge_pages(&self, _is_allowed: bool) {}
 
     fn prefer_huge_pages(&self, _pages: &MmapMut) {}

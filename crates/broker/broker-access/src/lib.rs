@@ -3,6 +3,8 @@
 //! The node that a client connects to checks rights against its local catalog; requests between nodes carry no
 //! principal. A change also needs a [`Permit`], which checks the right again when the change is applied.
 
+mod checks;
+mod import;
 mod issuers;
 mod jwt_login;
 mod keys;
@@ -23,9 +25,11 @@ use broker_remote::RpcClient;
 use catalog::Catalog;
 use login::{Denial, Operation, Resource, Rules, Subject, Target, UserRights};
 use parking_lot::RwLock;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
+use self::checks::CheckQueues;
+pub use self::import::{AccessImport, ImportOutcome};
 use self::issuers::Fetches;
 pub use self::issuers::{IssuerDescription, KeyFetcher};
 use self::jwt_login::JwtSessions;
@@ -35,9 +39,6 @@ pub use self::permit::{Permit, RequiredAccess, Right};
 use self::principal::Identity;
 pub use self::principal::Principal;
 pub use self::quotas::is_administrator;
-
-/// Maximum number of concurrent password checks, so that a flood of logins cannot starve publishers of CPU.
-const CONCURRENT_CHECKS_MAX: usize = 2;
 
 #[derive(Debug)]
 pub struct AccessControl {
@@ -50,7 +51,7 @@ pub struct AccessControl {
     logins: Logins,
     jwt_sessions: RwLock<JwtSessions>,
     fetches: Fetches,
-    checks: Arc<Semaphore>,
+    checks: CheckQueues,
 }
 
 impl AccessControl {
@@ -61,7 +62,7 @@ impl AccessControl {
             logins: Logins::default(),
             jwt_sessions: RwLock::default(),
             fetches: Fetches::default(),
-            checks: Arc::new(Semaphore::new(CONCURRENT_CHECKS_MAX)),
+            checks: CheckQueues::default(),
             node,
             remote,
         })

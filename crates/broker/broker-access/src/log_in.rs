@@ -17,6 +17,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::AccessControl;
+use super::checks::Lane;
 use super::jwt_login::jwt_in;
 use super::principal::{Identity, LoginMethod, Principal, Session, account_of};
 
@@ -62,6 +63,7 @@ impl AccessControl {
             return Some(Principal::OWNER);
         }
         let catalog = self.node.catalog();
+        let proof = &*proof.resolved(&catalog);
         if let Some(token) = jwt_in(proof, &catalog)
             && self.mode(options, &catalog) != LoginMode::Off
         {
@@ -98,9 +100,11 @@ impl AccessControl {
         }
         let (client, deadline) = (address(client), Instant::now() + THROTTLE_TIMEOUT);
         self.refresh_catalog().await;
+        let proof = &*proof.resolved(&self.node.catalog());
         if let Some(token) = jwt_in(proof, &self.node.catalog()) {
             return Box::pin(self.log_in_with_jwt(token, client)).await;
         }
+        let lane = Lane::of(proof, &self.node.catalog());
         let permit = loop {
             // A client often opens many connections at once; they all reuse the result of the first check.
             if let Some(outcome) = self.cached_outcome(options, proof, client) {
@@ -108,7 +112,7 @@ impl AccessControl {
             }
             let delay = self.throttle_delay(proof, client);
             if delay.is_zero() {
-                let permit = Arc::clone(&self.checks).acquire_owned().await;
+                let permit = Box::pin(self.checks.turn(lane)).await?;
                 if let Some(outcome) = self.cached_outcome(options, proof, client) {
                     return outcome;
                 }
@@ -126,7 +130,7 @@ impl AccessControl {
         // The check runs to completion, so a client cannot avoid the throttle by disconnecting.
         let checked = unblock(move || {
             let _permit = permit;
-            access.verify(&proof, client)
+            access.verify(&proof, client, lane)
         });
         let stopping = |_| AccessError::Unavailable(Outage::Stopping);
         checked.await.map_err(stopping)?
@@ -192,7 +196,7 @@ impl AccessControl {
                 account.token(&token.hash)?.expires,
             ),
             LoginProof::Certificate { expires, .. } => (LoginMethod::Certificate, Some(*expires)),
-            LoginProof::None | LoginProof::Jwt(_) | LoginProof::Malformed(_) => return None,
+            LoginProof::None | LoginProof::Joined(_) | LoginProof::Jwt(_) | LoginProof::Malformed(_) => return None,
         };
         Some(Session {
             user: Arc::clone(user),
@@ -214,11 +218,11 @@ impl AccessControl {
     }
 
     /// Verifies a proof that is not cached. Hashing a password blocks for milliseconds.
-    fn verify(&self, proof: &LoginProof, client: IpAddr) -> Result<Principal, AccessError> {
+    fn verify(&self, proof: &LoginProof, client: IpAddr, lane: Lane) -> Result<Principal, AccessError> {
         let catalog = self.node.catalog();
         let keys = password_keys(&catalog, proof);
         let keys = keys.as_ref();
-        self.remember_if_right(client, keys, proof);
+        self.remember_if_right(client, keys, proof, lane);
         let attempt = LoginAttempt {
             client,
             proof,
@@ -274,7 +278,7 @@ impl AccessControl {
         }
     }
 
-    fn remember_if_right(&self, client: IpAddr, keys: Option<&PasswordKeys>, proof: &LoginProof) {
+    fn remember_if_right(&self, client: IpAddr, keys: Option<&PasswordKeys>, proof: &LoginProof, lane: Lane) {
         let remember = |credential: &ScramCredential, secret: &[u8]| {
             let mut verified = self.logins.verified.write();
             let verified = verified.get_or_insert_with(|| VerifiedLogins::new(&*self.node.entropy));
@@ -282,7 +286,7 @@ impl AccessControl {
         };
         match proof {
             LoginProof::Password { password, .. } => {
-                if let Some(credential) = PasswordKeys::accept(keys, password.exposed()) {
+                if let Some(credential) = lane.accept(keys, password.exposed()) {
                     remember(credential, password.exposed().as_bytes());
                 }
             }

@@ -6,12 +6,13 @@ use broker_api::environment::ProposeError;
 use broker_api::error::{AccessDenied, AccessError, LimitExceeded, Outage};
 use broker_api::{TokenDescription, UserChanges, UserDescription};
 use broker_partitions::blocking::unblock;
-use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_MQTT, VERSION_OF_USERS};
-use catalog::{Catalog, Command, EARLIER_USERS_MAX, Refusal, User};
-use login::{Account, AclEntry, PasswordKeys, Pattern, Secret, Token, TokenEntry};
+use broker_remote::version::{VERSION_OF_KAFKA, VERSION_OF_USERS};
+use catalog::{Catalog, Command, Refusal, User, version_for_counts};
+use login::{Account, AclEntry, PasswordKeys, Secret, Token, TokenEntry};
 use model::Timestamp;
 use model::limits::TOKENS_PER_USER_MAX;
 
+use super::checks::Lane;
 use super::principal::account_of;
 use super::{AccessControl, Permit};
 
@@ -135,18 +136,16 @@ impl AccessControl {
     pub async fn add_rule(&self, rule: AclEntry, permit: Permit<'_>) -> Result<(), AccessError> {
         login::check_rule(&rule)?;
         let catalog = self.catalog_to_change(permit).await?;
-        let version = match rule.resource {
-            _ if login::needs_issuer_version(&rule) => catalog::VERSION_OF_ISSUERS,
-            Pattern::Mqtt(_) => VERSION_OF_MQTT,
-            _ => VERSION_OF_USERS,
-        };
+        let for_count = version_for_counts(0, catalog.rule_count() + 1);
+        let version = login::version_for_rule(&rule).max(for_count);
+        let version = version.max(VERSION_OF_USERS);
         let proposed = self.propose_with_version(version, &catalog, Command::PutAcl(rule), permit);
         Ok(proposed.await??)
     }
 
     pub async fn remove_rule(&self, rule: AclEntry, permit: Permit<'_>) -> Result<(), AccessError> {
         let catalog = self.catalog_to_change(permit).await?;
-        if !catalog.rules_of(&rule.principal).any(|it| *it == rule) {
+        if !catalog.has_rule(&rule) {
             return Err(AccessError::UnknownRule);
         }
         Ok(self.propose(Command::DeleteAcl(rule), permit).await??)
@@ -177,21 +176,17 @@ impl AccessControl {
                 let known = self.remote.require_version(VERSION_OF_KAFKA).await;
                 known.map_err(unavailable)?;
             }
-            if is_new && catalog.user_count() >= EARLIER_USERS_MAX {
-                let known = self.remote.require_version(VERSION_OF_MQTT).await;
-                known.map_err(unavailable)?;
-            }
+            let for_count = |it: &Catalog| version_for_counts(it.user_count() + usize::from(is_new), 0);
+            let version = login::version_for_user(&name, &account).max(for_count(&catalog));
             let credential = account.encode();
             let user = User { name, credential };
             let before = before.map(|user| user.credential.clone());
             let command = Command::SwapUser { user, before };
-            match self.propose(command, permit).await? {
+            match self.propose_with_version(version, &catalog, command, permit).await? {
                 Err(ProposeError::Refused(Refusal::Stale)) => {}
                 // Concurrent additions have reached the limit of earlier versions.
                 Err(ProposeError::Refused(Refusal::Limit(_)))
-                    if catalog.version() < VERSION_OF_MQTT
-                        && catalog.user_count() < EARLIER_USERS_MAX
-                        && self.node.catalog().user_count() >= EARLIER_USERS_MAX => {}
+                    if for_count(&self.node.catalog()) > version.max(catalog.version()) => {}
                 swapped => return Ok(swapped.map(|()| account)?),
             }
         }
@@ -221,9 +216,10 @@ impl AccessControl {
         permit: Permit<'_>,
     ) -> Result<Result<(), ProposeError>, AccessError> {
         if catalog.version() < version {
-            let mut tried = catalog.clone();
+            let mut tried = with_version(catalog, version);
+            let before = tried.revision();
             let outcome = tried.apply(&command);
-            if tried.revision() == catalog.revision() {
+            if tried.revision() == before {
                 return Ok(outcome.map(drop).map_err(ProposeError::Refused));
             }
             let known = self.remote.require_version(version).await;
@@ -241,8 +237,13 @@ impl AccessControl {
         if let Err(error) = permit.propose(&self.node, command).await? {
             return Ok(Err(error));
         }
-        // A node persists the commit index only with the next entry that it stores. That takes one more entry on the
-        // controller and two on its followers, so propose two no-ops. The change is committed even if they fail.
+        self.persist_commit_index().await;
+        Ok(Ok(()))
+    }
+
+    /// A node persists the commit index only with the next entry that it stores. That takes one more entry on the
+    /// controller and two on its followers, so this proposes two no-ops. Earlier changes are committed even if they fail.
+    pub(super) async fn persist_commit_index(&self) {
         for _ in 0..2 {
             let version = VERSION_OF_USERS;
             let no_op = Command::RaiseVersion { version };
@@ -250,12 +251,11 @@ impl AccessControl {
                 break;
             }
         }
-        Ok(Ok(()))
     }
 
     async fn derive_keys(&self, password: Secret) -> Result<PasswordKeys, AccessError> {
         login::check_password(password.exposed())?;
-        let slot = Arc::clone(&self.checks).acquire_owned().await;
+        let slot = self.checks.turn(Lane::Express).await?;
         let entropy = Arc::clone(&self.node.entropy);
         let keys = unblock(move || {
             let _slot = slot;
@@ -266,7 +266,14 @@ impl AccessControl {
     }
 }
 
-fn unavailable(error: impl Into<Outage>) -> AccessError {
+/// Returns a copy on which to try commands.
+pub(super) fn with_version(catalog: &Catalog, version: u8) -> Catalog {
+    let mut copy = catalog.clone();
+    let _ = copy.apply(&Command::RaiseVersion { version });
+    copy
+}
+
+pub(super) fn unavailable(error: impl Into<Outage>) -> AccessError {
     AccessError::Unavailable(error.into())
 }
 
@@ -277,6 +284,7 @@ fn describe_user(name: &str, account: Account) -> UserDescription {
         has_password: account.password.is_some(),
         scram_iterations: (account.password.iter())
             .flat_map(PasswordKeys::credentials)
+            .filter(|it| !it.is_weak())
             .map(|it| (it.mechanism(), it.iterations()))
             .collect(),
         tokens: account.tokens.into_iter().map(describe_token).collect(),

@@ -113,4 +113,5 @@ pub enum ListKind {
     Groups,
     GroupNames,
     Users,
+    Rules,
 }

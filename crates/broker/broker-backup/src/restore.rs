@@ -10,9 +10,7 @@ use broker_api::error::{BackupError, PublishError, TopicError};
 use broker_partitions::replica::jumps::fill_hole;
 use broker_partitions::replica::{Replica, bytes_of};
 use broker_partitions::topic::{Topic, led_locally};
-use catalog::{
-    Catalog, Command, ConfinementChanges, EARLIER_USERS_MAX, Refusal, Resource, VERSION_OF_MQTT,
-};
+use catalog::{Catalog, Command, ConfinementChanges, Refusal};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, TopicId};
 use seglog::Store;
@@ -103,12 +101,13 @@ impl Backups {
                 .require_version(broker_remote::version::VERSION_OF_BACKUPS)
                 .await?;
         }
-        let has_mqtt_rules =
-            (access.rules.iter()).any(|it| matches!(it.resource, Resource::Mqtt(_)));
-        if has_mqtt_rules || catalog.user_count() + new.len() > EARLIER_USERS_MAX {
-            self.remote.require_version(VERSION_OF_MQTT).await?;
+        let mut rules = access.rules;
+        rules.retain(|it| !catalog.has_rule(it));
+        let version = version_for(&catalog, &new, &rules);
+        if version > catalog.version() {
+            self.remote.require_version(version).await?;
         }
-        if !access.issuers.is_empty() || access.rules.iter().any(login::needs_issuer_version) {
+        if !access.issuers.is_empty() {
             self.remote
                 .require_version(catalog::VERSION_OF_ISSUERS)
                 .await?;
@@ -134,11 +133,11 @@ impl Backups {
         };
         let (admins, others): (Vec<_>, Vec<_>) = new.into_iter().partition(is_admin);
         let add = |user| Command::SwapUser { user, before: None };
-        self.propose_all(access.rules.into_iter().map(Command::PutAcl).collect())
+        self.propose_access(rules.into_iter().map(Command::PutAcl).collect())
             .await?;
-        self.propose_all(admins.into_iter().map(add).collect())
+        self.propose_access(admins.into_iter().map(add).collect())
             .await?;
-        self.propose_all(others.into_iter().map(add).collect())
+        self.propose_access(others.into_iter().map(add).collect())
             .await?;
         // Like a user, an issuer that exists keeps its settings.
         let add = |issuer| Command::SwapIssuer {
@@ -185,6 +184,21 @@ impl Backups {
             self.remote.require_version(version).await?;
         }
         self.propose_all(commands).await
+    }
+
+    /// Proposes users or rules in batches, if the cluster's version has them.
+    async fn propose_access(&self, commands: Vec<Command>) -> Result<(), BackupError> {
+        if self.node.catalog().version() < catalog::VERSION_OF_IMPORTS {
+            return self.propose_all(commands).await;
+        }
+        for batch in catalog::CommandBatch::pack(commands) {
+            let proposed = self.node.cluster.propose(Command::Batch(batch.clone()));
+            // Alone, each command succeeds or reports its own refusal.
+            if proposed.await.is_err() {
+                self.propose_all(batch.into_commands()).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn propose_all(&self, commands: Vec<Command>) -> Result<(), BackupError> {
@@ -238,4 +252,16 @@ fn continuation(
     }
     all.extend(fill_hole(end, until)?);
     Ok(all)
+}
+
+/// Returns the version that a cluster needs for these new users and rules.
+fn version_for(catalog: &Catalog, users: &[catalog::User], rules: &[catalog::AclEntry]) -> u8 {
+    let of_users = users.iter().filter_map(|user| {
+        let account = login::Account::decode(&user.credential).ok()?;
+        Some(login::version_for_user(&user.name, &account))
+    });
+    let user_count = catalog.user_count() + users.len();
+    let of_counts = catalog::version_for_counts(user_count, catalog.rule_count() + rules.len());
+    let of_rules = rules.iter().map(login::version_for_rule);
+    of_users.chain(of_rules).fold(of_counts, u8::max)
 }

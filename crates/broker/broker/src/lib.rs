@@ -24,7 +24,7 @@ mod trimming;
 
 pub use admin::nodes::NodeChange;
 pub use broker::Broker;
-pub use broker_access::{IssuerDescription, KeyFetcher, Principal};
+pub use broker_access::{AccessImport, ImportOutcome, IssuerDescription, KeyFetcher, Principal};
 pub use broker_api::error::*;
 pub use broker_api::*;
 pub use broker_groups::reread_progress;

@@ -175,7 +175,8 @@ impl AccessOptions {
             (None, ..) => {
                 "there is a password, but no user: set HARK_USER, or use --user".to_owned()
             }
-            (Some(user), ..) if user.contains(':') => {
+            // A name may contain colons, but without a password this is more likely NAME:PASSWORD.
+            (Some(user), None, None) if user.contains(':') => {
                 format!("--user takes only a name; the password goes in {PASSWORD_VARIABLE}")
             }
             (user, Some(path), _) => return Ok((None, Some(SecretFile { path, user }))),

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use axum::http::HeaderValue;
-use broker::{AccessError, Client, Resource, TokenDescription, UserChanges, UserDescription};
+use broker::{AccessError, AccessImport, ChangeMode, Client, Resource, TokenDescription, UserChanges, UserDescription};
 use door_http::door::Door;
 use door_http::error::HttpError;
 use door_http::input::{Json, NoQuery, Param, Query};
 use door_http::reply::{self, Reply};
 use http_api::{
     Acl, AclsAnswer, ChangeUserRequest, CreateTokenRequest, CreateUserRequest, DeletedAnswer,
-    EffectName, SecretText, TokenAnswer, UserAnswer, UsersAnswer, WARNING_HEADER, WhoamiAnswer,
+    EffectName, ImportAnswer, ImportRequest, SecretText, TokenAnswer, UserAnswer, UsersAnswer, WARNING_HEADER, WhoamiAnswer,
 };
 use login::{AclEntry, Effect};
 use model::ErrorCode;
@@ -131,7 +131,8 @@ pub(crate) async fn revoke_token(
 }
 
 pub(crate) async fn rules(door: Door, _: NoQuery) -> Reply {
-    let acls = door.client().rules().iter().map(acl).collect();
+    let _memory = door.client().reserve_list(broker::ListKind::Rules).await;
+    let acls = door.client().rules().into_iter().map(|it| acl(&it)).collect();
     reply::ok(&AclsAnswer { acls })
 }
 
@@ -150,6 +151,37 @@ pub(crate) async fn remove_rule(door: Door, Query(query): Query<Acl>) -> Reply {
     let rule = rule(query)?;
     door.client().remove_rule(&rule).await?;
     reply::ok(&acl(&rule))
+}
+
+pub(crate) async fn import(
+    door: Door,
+    _: NoQuery,
+    body: Result<Json<ImportRequest>, HttpError>,
+) -> Reply {
+    let fields = "up to 1000 'users' with 'name' and optionally 'password_hash', up to 1000 'acls', and optionally the flag 'dry_run'";
+    let Json(request, _memory) = body.map_err(|refusal| unquoted(refusal, fields))?;
+    let mut import = AccessImport {
+        users: Vec::new(),
+        rules: request.acls.into_iter().map(rule).collect::<Result<_, _>>()?,
+        mode: match request.dry_run {
+            true => ChangeMode::Validate,
+            false => ChangeMode::Apply,
+        },
+    };
+    for user in request.users {
+        let keys = user.password_hash.map(|it| login::mosquitto::parse_hash(&it.0));
+        let keys = keys.transpose().map_err(AccessError::from)?;
+        import.users.push((user.name, keys));
+    }
+    let outcome = door.client().import_access(&import).await?;
+    reply::ok(&ImportAnswer {
+        users_added: outcome.users_added,
+        passwords_changed: outcome.passwords_changed,
+        passwords_kept: outcome.passwords_kept,
+        acls_added: outcome.rules_added,
+        users_free: outcome.users_free,
+        mqtt_acls_free: outcome.mqtt_rules_free,
+    })
 }
 
 /// Replaces a JSON type error by a fixed message, because the parser would quote the value, which may be a password.

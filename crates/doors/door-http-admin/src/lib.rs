@@ -149,6 +149,7 @@ static ADMIN_ROUTES: &[Route] = &[
     route("GET", "/admin/acls", || get(access::rules)),
     route("POST", "/admin/acls", || post(access::add_rule)),
     route("DELETE", "/admin/acls", || delete(access::remove_rule)),
+    route("POST", "/admin/import", || post(access::import)),
     route("GET", "/whoami", || get(access::whoami)),
     route("GET", "/replicas/{topic}", || get(topics::replicas)),
     route("POST", "/internal/brokers", || post(brokers::receive)),

@@ -103,10 +103,10 @@ pub const fn scram_mechanism_code(mechanism: ScramMechanism) -> i8 {
     }
 }
 
-/// Returns Kafka's code of an operation. `Admin` stands for several operations and has none.
+/// Returns Kafka's code of an operation. `Admin` stands for several operations and has none, like those of MQTT.
 pub const fn operation_code(operation: Operation) -> Option<i8> {
     Some(match operation {
-        Operation::Admin => return None,
+        Operation::Admin | Operation::FilterReads | Operation::DropWrites => return None,
         Operation::All => 2,
         Operation::Read => 3,
         Operation::Write => 4,

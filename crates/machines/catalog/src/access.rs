@@ -3,14 +3,35 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use model::limits::ACLS_MAX;
+
+use crate::VERSION_OF_MQTT;
+
 /// The principal that matches every logged-in user.
 pub const EVERYBODY: &str = "*";
 /// The principal that matches clients that have not logged in.
 pub const ANONYMOUS: &str = "anonymous";
 
-/// The limit on users before [`VERSION_OF_MQTT`](crate::VERSION_OF_MQTT). Nodes of earlier releases refuse more, and all
-/// nodes must apply a command alike.
+/// Adds [`Command::Batch`](crate::Command::Batch), higher limits on users and rules, `:` in the names of stored users,
+/// and the password hashes, placeholders and operations that Mosquitto's files need.
+pub const VERSION_OF_IMPORTS: u8 = 21;
+
+/// The limit on users before [`VERSION_OF_MQTT`]. Nodes of earlier releases refuse more, and all nodes must apply a command
+/// alike.
 pub const EARLIER_USERS_MAX: usize = 10_000;
+/// The limit on users from then on, and before [`VERSION_OF_IMPORTS`].
+pub const USERS_BEFORE_IMPORTS_MAX: usize = 100_000;
+
+/// Returns the version from which a catalog can have this many users and rules.
+pub const fn version_for_counts(users: usize, rules: usize) -> u8 {
+    if users > USERS_BEFORE_IMPORTS_MAX || rules > ACLS_MAX {
+        VERSION_OF_IMPORTS
+    } else if users > EARLIER_USERS_MAX {
+        VERSION_OF_MQTT
+    } else {
+        0
+    }
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct User {
@@ -58,8 +79,12 @@ pub enum Operation {
     ClusterAction,
     /// Get a producer id without naming a topic.
     IdempotentWrite,
-    /// Every operation. Only used in rules.
+    /// Every operation above. Only used in rules.
     All,
+    /// Subscribe to MQTT names without the right to read them all, and get only the readable messages.
+    FilterReads,
+    /// Stay connected after a denied MQTT publish that the protocol cannot refuse. The message is dropped.
+    DropWrites,
 }
 
 /// The resources that a rule matches. A name that ends with `*` matches by prefix; `\*` is a literal star.
@@ -69,7 +94,7 @@ pub enum Resource {
     Topic(String),
     Group(String),
     TransactionalId(String),
-    /// An MQTT filter, in which a level may be `{user}`. A `*` has no special meaning here.
+    /// An MQTT filter, which may contain `{user}` and `{client}`. A `*` has no special meaning here.
     Mqtt(String),
 }
 

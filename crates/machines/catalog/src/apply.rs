@@ -20,7 +20,7 @@ use switching::Successor;
 use topics::{NewTopic, Placement};
 
 impl Catalog {
-    /// Applies one command atomically. The revision grows by one if anything changed.
+    /// Applies one command atomically. The revision grows by one if anything changed, or by one for each command of a batch.
     ///
     /// Commands are idempotent: a retry gets the same response and changes nothing. There are two exceptions.
     /// [`Command::TakeProducerIds`] allocates again, because unused ids cost nothing. A [`Command::Guarded`] that
@@ -138,6 +138,7 @@ impl Catalog {
             Command::WithholdUser { name } => self.withhold_user(name),
             Command::PutAcl(entry) => self.put_acl(entry),
             Command::DeleteAcl(entry) => self.delete_acl(entry),
+            Command::Batch(batch) => self.apply_batch(batch),
             Command::SwapIssuer { issuer, before } => self.swap_issuer(issuer, *before),
             Command::RemoveIssuer { name } => Ok(self.remove_issuer(name)),
             Command::Guarded(guarded) => self.apply_guarded(guarded),

@@ -173,6 +173,7 @@ pub enum Command {
     },
     PutAcl(AclEntry),
     DeleteAcl(AclEntry),
+    Batch(crate::CommandBatch),
     /// Adds or replaces an issuer if the present one has the fingerprint `before` (compare-and-swap).
     SwapIssuer {
         issuer: Arc<Issuer>,

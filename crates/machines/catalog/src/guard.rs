@@ -10,8 +10,8 @@ use alloc::string::String;
 use sha2::{Digest as _, Sha256};
 
 use crate::codec::Writer;
-use crate::{ANONYMOUS, AclEntry, Catalog, Command, EVERYBODY, Effect};
-use crate::{CommandOutcome, Operation, Refusal, Resource, issuer_of};
+use crate::{ANONYMOUS, AclEntry, Catalog, Command, EVERYBODY};
+use crate::{CommandOutcome, Refusal, issuer_of};
 
 /// The part of the users and rules that an authorization depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,16 +90,5 @@ impl Catalog {
             bytes.put(rule);
         }
         Sha256::digest(bytes.finish()).into()
-    }
-
-    pub fn rules_of<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = &'a AclEntry> {
-        let lowest = AclEntry {
-            principal: principal.into(),
-            operation: Operation::Read,
-            resource: Resource::Cluster,
-            effect: Effect::Allow,
-        };
-        let rules = self.acls.range(lowest..);
-        rules.take_while(move |rule| rule.principal == principal)
     }
 }

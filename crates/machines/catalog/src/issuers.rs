@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use sha2::{Digest as _, Sha256};
 
 use crate::codec::Writer;
-use crate::{Catalog, CommandOutcome, ExceededLimit, Refusal};
+use crate::{AclEntry, Catalog, CommandOutcome, ExceededLimit, Refusal};
 
 /// Adds issuers, rules for their users and roles, and `{user}` in the names of topics, groups and transactional ids.
 pub const VERSION_OF_ISSUERS: u8 = 21;
@@ -21,7 +21,7 @@ const ISSUER_BYTES_MAX: usize = 48 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Issuer {
-    /// Begins the names of its users, which are `NAME:SUBJECT`. No stored user has a colon in its name.
+    /// Begins the names of its users, which are `NAME:SUBJECT`. No stored user's name begins like that.
     pub name: String,
     pub settings: IssuerSettings,
     /// The last usable keys. They do not expire, so logins work while the issuer is down.
@@ -67,7 +67,7 @@ pub enum KeyMaterial {
     Ed25519(Vec<u8>),
 }
 
-/// Returns the issuer's name, if a principal is a user of an issuer, all its users, or one of its roles.
+/// Returns the issuer's name, if a principal has the form of a user of an issuer, of all its users, or of one of its roles.
 pub fn issuer_of(principal: &str) -> Option<&str> {
     let qualified = principal.strip_prefix(ROLE_PREFIX).unwrap_or(principal);
     qualified.split_once(':').map(|(issuer, _)| issuer)
@@ -101,7 +101,12 @@ impl Catalog {
 
     /// Returns true if a name is that of a stored user, or if tokens of an issuer can log in under it.
     pub fn knows_user(&self, name: &str) -> bool {
-        self.user(name).is_some() || issuer_of(name).is_some_and(|it| self.issuer(it).is_some())
+        self.user(name).is_some() || self.issuer_owning(name).is_some()
+    }
+
+    /// Returns the issuer to which a principal belongs. A stored user belongs to none, even with `:` in its name.
+    pub fn issuer_owning(&self, principal: &str) -> Option<&Arc<Issuer>> {
+        self.issuer(issuer_of(principal)?)
     }
 
     pub(crate) fn swap_issuer(
@@ -115,6 +120,12 @@ impl Catalog {
         }
         if present.map(|it| it.fingerprint()) != before {
             return Err(Refusal::Stale);
+        }
+        if let Some(user) = self.first_user_with_prefix(&format!("{}:", issuer.name)) {
+            return Err(Refusal::Invalid(format!(
+                "the issuer's users would have names like that of the stored user '{}'; choose another name for the issuer",
+                user.name
+            )));
         }
         let other = self.issuer_identified_by(&issuer.settings.identifier);
         if let Some(other) = other.filter(|it| it.name != issuer.name) {
@@ -140,7 +151,9 @@ impl Catalog {
         if self.issuer(name).is_some() {
             self.issuers.remove_mut(name);
             // A later issuer of the same name must not inherit these rules and quotas.
-            Arc::make_mut(&mut self.acls).retain(|rule| issuer_of(&rule.principal) != Some(name));
+            let is_own = |rule: &&AclEntry| issuer_of(&rule.principal) == Some(name);
+            let rules = self.acls().filter(is_own).cloned().collect();
+            self.acls.remove(rules);
             let quotas = self.quotas.clone();
             for user in quotas.keys().filter(|it| issuer_of(it) == Some(name)) {
                 self.quotas.remove_mut(user);

@@ -12,6 +12,7 @@ extern crate alloc;
 mod access;
 mod admit;
 mod apply;
+mod batch;
 mod codec;
 mod command;
 mod deletions;
@@ -32,6 +33,7 @@ mod reads;
 mod recovery;
 mod refusal;
 mod restore;
+mod rules;
 mod succession;
 mod topic;
 mod totals;
@@ -44,13 +46,15 @@ use alloc::sync::Arc;
 use load::Loads;
 use model::{ClusterId, NodeId, PartitionIndex, Slot, TopicId};
 use properties::PropertyTable;
+use rules::RuleSet;
 use sorted::{SortedMap, SortedSet};
 use touched::RecentChanges;
 
 pub use access::{
-    ANONYMOUS, AclEntry, EARLIER_USERS_MAX, EVERYBODY, Effect, Operation, Resource, User,
+    ANONYMOUS, AclEntry, EARLIER_USERS_MAX, EVERYBODY, Effect, Operation, Resource, USERS_BEFORE_IMPORTS_MAX, User, VERSION_OF_IMPORTS, version_for_counts,
 };
 pub use admit::PeerIdentity;
+pub use batch::CommandBatch;
 pub use codec::{decode_result, encode_result};
 pub use command::{
     Command, CommandOutcome, PartitionChange, Registration, TopicDefinition, TopicUpdate,
@@ -114,7 +118,7 @@ pub struct Catalog {
     users: Map<Arc<str>, Arc<User>>,
     /// The total [size](User::size) of the users, derived from them.
     user_bytes: usize,
-    acls: Arc<SortedSet<AclEntry>>,
+    acls: RuleSet,
     issuers: Map<Arc<str>, Arc<Issuer>>,
     version: u8,
     /// Replication settings, only for topics that override a default.

@@ -51,8 +51,8 @@ impl Catalog {
 
     /// Returns the quotas that apply to a user: its own, then those of `ISSUER:*` for the user of a JWT, then the defaults.
     pub fn quotas_of(&self, user: &str) -> Quotas {
-        let of_issuer =
-            crate::issuer_of(user).map(|it| self.own_quotas(&format!("{it}:{EVERYBODY}")));
+        let issuer = self.issuer_owning(user);
+        let of_issuer = issuer.map(|it| self.own_quotas(&format!("{}:{EVERYBODY}", it.name)));
         let own = self.own_quotas(user).or(&of_issuer.unwrap_or_default());
         own.or(&self.own_quotas(EVERYBODY))
     }

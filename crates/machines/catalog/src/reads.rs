@@ -7,7 +7,7 @@ use model::{ClusterId, NodeId, PartitionId, PartitionIndex, Slot, StorageId, Top
 use sorted::Order as _;
 
 use crate::{
-    AclEntry, Catalog, Node, PartitionState, PublicKey, ReplicaLoad, ReplicationSettings, Topic,
+    Catalog, Node, PartitionState, PublicKey, ReplicaLoad, ReplicationSettings, Topic,
     User,
 };
 
@@ -16,7 +16,7 @@ impl Catalog {
         self.cluster
     }
 
-    /// Returns the revision, which every command that changes the catalog increments.
+    /// Returns the revision, which every change of the catalog increments.
     pub const fn revision(&self) -> u64 {
         self.revision
     }
@@ -151,8 +151,10 @@ impl Catalog {
         self.users.get(name)
     }
 
-    pub fn acls(&self) -> impl Iterator<Item = &AclEntry> {
-        self.acls.iter()
+    /// Returns the first user whose name begins with `prefix`.
+    pub fn first_user_with_prefix(&self, prefix: &str) -> Option<&Arc<User>> {
+        let (_, user) = self.users.range(Arc::<str>::from(prefix)..).next()?;
+        user.name.starts_with(prefix).then_some(user)
     }
 
     /// Returns true if both catalogs have the same users, issuers and rules. Compares pointers only, so it may return false for
@@ -165,7 +167,7 @@ impl Catalog {
 
     /// Like [`Self::shares_access_with`], for the rules alone.
     pub fn shares_rules_with(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.acls, &other.acls)
+        self.acls.entries.ptr_eq(&other.acls.entries)
     }
 }
 

@@ -8,14 +8,17 @@
 //! token      name: text · SHA-256 of its bytes · created: timestamp · expires: option timestamp
 //! ```
 //!
+//! In a credential, 0 iterations stand for one digest of the password and the salt.
+//!
 //! Release 0.3.0 accepts no further field, so an expired token without a name holds the time at which the account was created.
 
+use catalog::VERSION_OF_IMPORTS;
 use model::Timestamp;
 use model::limits::TOKENS_PER_USER_MAX;
 use wire::codec::{Coded, DecodeError, Format, Reader, Writer};
 use wire::coded;
 
-use crate::scram::SALT_BYTES;
+use crate::scram::{SALT_BYTES, SINGLE_DIGEST};
 use crate::{Hash, PasswordKeys, ScramCredential, ScramMechanism};
 
 const VERSION: u8 = 1;
@@ -57,6 +60,15 @@ impl Format for CredentialFormat {
 coded! { CredentialFormat:
     enum ScramMechanism { 0 => Sha256, 1 => Sha512 }
     struct TokenEntry { name, hash, created, expires }
+}
+
+/// Returns the version that all nodes need for a user's name and keys, or 0 if release 0.3.0 can read them.
+pub fn version_for_user(name: &str, account: &Account) -> u8 {
+    let mut credentials = account.password.iter().flat_map(PasswordKeys::credentials);
+    match name.contains(':') || credentials.any(|it| it.iterations == SINGLE_DIGEST) {
+        true => VERSION_OF_IMPORTS,
+        false => 0,
+    }
 }
 
 impl Account {
@@ -137,6 +149,7 @@ impl Coded<CredentialFormat> for PasswordKeys {
 
     fn read(from: &mut Reader<'_, CredentialFormat>) -> Result<Self, DecodeError> {
         let (salt, iterations) = (from.raw(SALT_BYTES)?, from.get()?);
+        from.check(iterations != SINGLE_DIGEST, "iteration count")?;
         let read = |mechanism| read_credential(from, mechanism, salt, iterations);
         let credentials = ScramMechanism::ALL.into_iter().map(read);
         Ok(Self {
@@ -177,7 +190,6 @@ fn read_credential(
     salt: &[u8],
     iterations: u32,
 ) -> Result<ScramCredential, DecodeError> {
-    from.check(iterations > 0, "iteration count")?;
     Ok(ScramCredential {
         mechanism,
         salt: salt.to_vec(),

@@ -1,11 +1,12 @@
 //! Warns about valid rules that will not have their obvious effect.
 
-use catalog::{Catalog, issuer_of};
+use catalog::Catalog;
 use wire::mqtt::Filter;
 
 use crate::Operation::{
     Admin, All, Alter, AlterConfigs, Describe, DescribeConfigs, IdempotentWrite,
 };
+use crate::mqtt::CLIENT;
 use crate::rules::{NameScope, Verdict};
 use crate::{ANONYMOUS, Account, AclEntry, EVERYBODY, Effect, Pattern};
 
@@ -39,11 +40,11 @@ fn about_principal(
             "rules apply only once the cluster has a user; until then every client may do everything"
         }
         ANONYMOUS | EVERYBODY => return None,
-        name if name.contains(':') => match issuer_of(name).and_then(|it| catalog.issuer(it)) {
-            None => "there is no issuer of this name yet; the part before ':' names one",
-            Some(_) => return None,
-        },
+        name if catalog.issuer_owning(name).is_some() => return None,
         name => match catalog.user(name) {
+            None if name.contains(':') => {
+                "there is no user and no issuer of this name yet; the part before ':' names an issuer"
+            }
             None => "there is no user of this name yet; names are case-sensitive",
             Some(user) if is_admin(&user.credential) => {
                 "this user is an administrator, and rules do not apply to administrators"
@@ -69,6 +70,9 @@ fn about_name(resource: &Pattern) -> Option<&'static str> {
         }
         Pattern::Mqtt(filter) if filter.contains('*') => {
             "in an MQTT filter '*' matches itself; the wildcards are '+' and '#'"
+        }
+        Pattern::Mqtt(filter) if filter.contains(CLIENT) => {
+            "a client can choose any client id, so {client} prevents mistakes, but only {user} keeps clients apart"
         }
         Pattern::Group(name) if name.trim() != name => {
             "the group's name begins or ends with a space, which must match too"
@@ -215,6 +219,7 @@ mod tests {
             ("allow * write mqtt d/{user}/#", ""),
             ("allow * write mqtt d/{user}/cmd", "denial always wins"),
             ("allow ann read mqtt d/*", "matches itself"),
+            ("allow ann read mqtt d/{client}", "any client id"),
             ("allow ann admin cluster", "every other right"),
             ("allow ann alter-configs cluster", "no more than"),
             ("deny ann alter-configs group g", "no effect"),

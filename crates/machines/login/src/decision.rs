@@ -10,11 +10,11 @@ use std::sync::Arc;
 use catalog::Catalog;
 use model::TopicName;
 use thiserror::Error;
-use wire::mqtt::{DEFAULT_TOPIC, Filter};
+use wire::mqtt::{ALL_LEVELS, DEFAULT_TOPIC, Filter};
 
 pub use self::sources::has_mqtt_names;
 use self::sources::{MqttSource, source_groups};
-use crate::Operation::{Read, Write};
+use crate::Operation::{DropWrites, FilterReads, Read, Write};
 use crate::{Effect, Operation, Resource, Rules, Subject};
 
 /// The first level of the names that tools take for the broker's own.
@@ -81,18 +81,21 @@ pub enum Denial {
 struct Filters {
     allowed: Vec<Filter>,
     denied: Vec<Filter>,
+    /// The names for which a missing right is no error.
+    tolerated: Vec<Filter>,
 }
 
 impl UserRights {
     pub fn new(rules: Arc<Rules>, subject: Subject<'_>) -> Self {
-        let filters = |operation| Filters {
+        let filters = |operation, tolerance| Filters {
             allowed: rules.mqtt_filters(subject, operation, Effect::Allow),
             denied: rules.mqtt_filters(subject, operation, Effect::Deny),
+            tolerated: rules.mqtt_filters(subject, tolerance, Effect::Allow),
         };
         Self {
             subject: subject.text(|it| rules.name(it)).into(),
-            read: filters(Read),
-            write: filters(Write),
+            read: filters(Read, FilterReads),
+            write: filters(Write, DropWrites),
             rules,
         }
     }
@@ -122,6 +125,13 @@ impl UserRights {
         };
         require(is_allowed, Denial::Direct)?;
         self.check_denials(operation, target)
+    }
+
+    /// Returns true if a rule asks to leave out what the client may not read or write of these MQTT names, instead of refusing
+    /// it. Here, `#` includes the names that begin with `$`.
+    pub fn tolerates(&self, operation: Operation, names: Names<'_>) -> bool {
+        let mut filters = self.filters(operation).tolerated.iter();
+        filters.any(|it| it.as_str() == ALL_LEVELS || names.are_within(it))
     }
 
     /// Does the part of [`Self::decide`] that holds whatever is allowed.

@@ -7,6 +7,7 @@
 mod account;
 mod advice;
 mod decision;
+pub mod mosquitto;
 mod mqtt;
 mod names;
 mod order;
@@ -20,7 +21,7 @@ mod throttle;
 mod token;
 mod verified;
 
-pub use account::{Account, TokenEntry};
+pub use account::{Account, TokenEntry, version_for_user};
 pub use advice::rule_warnings;
 pub use catalog::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource as Pattern};
 pub use decision::{Denial, Names, Target, UserRights, has_mqtt_names};
@@ -32,7 +33,7 @@ pub use names::{
 pub use order::change_order;
 pub use proof::{LoginProof, Secret, is_jwt};
 pub use rejected::{LoginAttempt, RejectedLogins, RejectionKind};
-pub use rules::{NameScope, Resource, Rules, needs_issuer_version};
+pub use rules::{NameScope, Resource, Rules, version_for_rule};
 pub use sasl::{ScramExchange, ScramProof, ScramStart};
 pub use scram::{PasswordKeys, ScramCredential, ScramMechanism};
 pub use subject::{Subject, check_issuer_name, user_in_names};

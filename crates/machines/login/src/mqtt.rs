@@ -1,48 +1,79 @@
-//! The patterns of rules for MQTT names: filters in which a whole level may stand for the user's name.
+//! The patterns of rules for MQTT names: filters with placeholders for the user's name and the client id.
 
-use wire::mqtt::{Filter, ONE_LEVEL};
+use std::borrow::Cow;
 
-use crate::{Effect, ValidationError};
+use wire::mqtt::{Filter, ONE_LEVEL, is_reserved};
 
-const USER_LEVEL: &str = "{user}";
+use crate::{Effect, Subject, ValidationError};
+
+pub(crate) const USER: &str = "{user}";
+pub(crate) const CLIENT: &str = "{client}";
+/// A connection holds a copy of its client id for each rule with the placeholder.
+const CLIENT_BYTES_MAX: usize = 256;
 
 /// Refuses an invalid filter, and placeholders that would silently match only themselves.
 pub(crate) fn check_pattern(pattern: &str) -> Result<(), ValidationError> {
     let filter = catalog::parse_mqtt_filter(pattern);
     let filter = filter.map_err(|why| ValidationError(why.to_string()))?;
-    let mut literals = filter.levels().filter(|level| *level != USER_LEVEL);
-    match literals.find_map(placeholder_error) {
+    let literal = |level: &str| level.replace(USER, "_").replace(CLIENT, "_");
+    match filter.levels().find_map(|it| placeholder_error(&literal(it))) {
         Some(why) => Err(ValidationError(why.to_owned())),
         None => Ok(()),
     }
 }
 
-/// Returns the filter that a pattern means for a user. If the user's name cannot be one literal level, an allowance
-/// matches nothing and a denial matches any level.
-pub(crate) fn filter_for(pattern: &Filter, user: Option<&str>, effect: Effect) -> Option<Filter> {
-    if !pattern.levels().any(|level| level == USER_LEVEL) {
+/// Returns true if a pattern has a placeholder other than a whole level `{user}`, which is all that release 0.3.0 replaces.
+pub(crate) fn has_later_placeholders(pattern: &str) -> bool {
+    let mut levels = pattern.split('/');
+    levels.any(|it| it != USER && has_placeholder(it))
+}
+
+pub(crate) fn has_placeholder(text: &str) -> bool {
+    text.contains(USER) || text.contains(CLIENT)
+}
+
+/// Returns the filter that a pattern means for a client. If a placeholder has no value that fits one literal level, an
+/// allowance matches nothing, and a denial matches any level there.
+pub(crate) fn filter_for(pattern: &Filter, subject: Subject<'_>, effect: Effect) -> Option<Filter> {
+    if !has_placeholder(pattern.as_str()) {
         return Some(pattern.clone());
     }
-    let name = match (user.filter(|it| !it.contains(['/', '+', '#'])), effect) {
-        (Some(name), _) => name,
-        (None, Effect::Allow) => return None,
-        (None, Effect::Deny) => ONE_LEVEL,
-    };
-    let levels = pattern.levels();
-    let levels = levels.map(|level| if level == USER_LEVEL { name } else { level });
-    Vec::from_iter(levels).join("/").parse().ok()
+    let is_literal = |name: &&str| !name.contains(['/', '+', '#']);
+    let user = subject.user().filter(is_literal);
+    // With `{client}/#`, the id `$SYS` must not open the broker's own names.
+    let is_harmless = |id: &&str| id.len() <= CLIENT_BYTES_MAX && !is_reserved(id);
+    let client = subject.client().filter(is_literal).filter(is_harmless);
+    let any = (effect == Effect::Deny).then_some(ONE_LEVEL);
+    let levels = pattern.levels().map(|level| {
+        let replaced = replace(level, user, client).map(Cow::Owned);
+        replaced.or_else(|| any.map(Cow::Borrowed))
+    });
+    levels.collect::<Option<Vec<_>>>()?.join("/").parse().ok()
+}
+
+/// Replaces in one pass, because a name may look like a placeholder.
+fn replace(level: &str, user: Option<&str>, client: Option<&str>) -> Option<String> {
+    let mut text = String::new();
+    for (index, part) in level.split(USER).enumerate() {
+        if index > 0 {
+            text.push_str(user?);
+        }
+        match part.contains(CLIENT) {
+            true => text.push_str(&part.replace(CLIENT, client?)),
+            false => text.push_str(part),
+        }
+    }
+    Some(text)
 }
 
 fn placeholder_error(level: &str) -> Option<&'static str> {
     let has_braces = level
         .split_once('{')
         .is_some_and(|(_, it)| it.contains('}'));
-    Some(if level.contains(USER_LEVEL) {
-        "{user} must be a whole level of the MQTT filter, as in devices/{user}/#"
-    } else if level.contains("%u") {
-        "write {user} in place of Mosquitto's %u, as a whole level: devices/{user}/#"
-    } else if has_braces || has_client_id(level) {
-        "the only placeholder in an MQTT filter is {user}, as in devices/{user}/#; there is none for the client id, because a client can choose any"
+    Some(if level.contains("%u") || has_client_id(level) {
+        "write {user} and {client} in place of Mosquitto's %u and %c, as in devices/{user}/#"
+    } else if has_braces {
+        "the only placeholders in an MQTT filter are {user} and {client}, as in devices/{user}/#"
     } else {
         return None;
     })
@@ -58,7 +89,7 @@ fn has_client_id(level: &str) -> bool {
 mod tests {
     use crate::Operation::{Read, Write};
     use crate::rules::tests::rule;
-    use crate::{Effect, Resource, Rules, check_rule};
+    use crate::{Effect, Resource, Rules, Subject, check_rule, version_for_rule};
 
     #[test]
     fn invalid_patterns_are_explained() {
@@ -70,11 +101,11 @@ mod tests {
             ("describe mqtt #", "but read, write, all"),
             ("admin mqtt #", "but read, write, all"),
             ("read mqtt a/#/b", "comes last"),
-            ("read mqtt dev-{user}/#", "whole level"),
-            ("read mqtt a/{client}", "client id"),
+            ("read mqtt dev-{user}/{client}:{client}", ""),
+            ("filter-reads mqtt #", ""),
             ("read mqtt a/{User}", "only placeholder"),
             ("read mqtt a/${username}", "only placeholder"),
-            ("read mqtt a/%c/#", "client id"),
+            ("read mqtt a/%c/#", "Mosquitto"),
             ("read mqtt a/%u/#", "Mosquitto"),
             ("read mqtt $share/g/a", "filter that follows"),
             (&long, "1024 bytes"),
@@ -116,6 +147,46 @@ mod tests {
             let filters = rules.mqtt_filters(user.into(), operation, effect);
             let filters = Vec::from_iter(filters.iter().map(|it| it.as_str())).join(" ");
             assert_eq!(filters, expected, "{user:?} {operation:?} {effect:?}");
+        }
+    }
+
+    #[test]
+    fn a_client_id_cannot_widen_a_rule() {
+        let rules = [
+            "allow * read mqtt {client}/{user}-{client}",
+            "deny * read mqtt x/id-{client}",
+        ];
+        let rules = Rules::new(&rules.map(rule));
+        let long = "a".repeat(257);
+        let rows = [
+            ("ann", Some("7"), "7/ann-7 x/id-7"),
+            ("{client}", Some("{user}"), "{user}/{client}-{user} x/id-{user}"),
+            ("ann", Some("#"), "x/+"),
+            ("ann", Some("a/b"), "x/+"),
+            ("ann", Some("$SYS"), "x/+"),
+            ("ann", Some(&long), "x/+"),
+            ("ann", None, "x/+"),
+        ];
+        for (user, client, expected) in rows {
+            let subject = Subject::parse(user).with_client(client);
+            let filters = [Effect::Allow, Effect::Deny].map(|it| rules.mqtt_filters(subject, Read, it));
+            let filters = Vec::from_iter(filters.iter().flatten().map(|it| it.as_str()));
+            assert_eq!(filters.join(" "), expected);
+        }
+    }
+
+    #[test]
+    fn a_rule_that_release_0_3_0_would_misread_needs_a_later_version() {
+        let rows = [
+            ("a read topic t", 0),
+            ("a read mqtt a/{user}", 20),
+            ("a read mqtt a-{user}", 21),
+            ("a read mqtt {client}", 21),
+            ("a drop-writes mqtt #", 21),
+            ("a:b read topic t", 21),
+        ];
+        for (text, version) in rows {
+            assert_eq!(version_for_rule(&rule(&format!("+ {text}"))), version, "{text}");
         }
     }
 

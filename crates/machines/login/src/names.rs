@@ -1,5 +1,6 @@
 //! Parses the keywords of ACL rules, and validates names, passwords and rules.
 
+use catalog::ROLE_PREFIX;
 use model::TopicName;
 use model::limits::{
     GROUP_NAME_BYTES_MAX, PASSWORD_BYTES_MAX, TOKEN_NAME_BYTES_MAX, TOPIC_NAME_BYTES_MAX,
@@ -9,13 +10,13 @@ use thiserror::Error;
 
 use crate::Operation::{
     Admin, All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
-    IdempotentWrite, Read, Write,
+    DropWrites, FilterReads, IdempotentWrite, Read, Write,
 };
 use crate::rules::example_of;
 use crate::subject::check_principal;
-use crate::{ANONYMOUS, AclEntry, Operation, Pattern, Resource, Token, is_jwt};
+use crate::{ANONYMOUS, AclEntry, Effect, Operation, Pattern, Resource, Token, is_jwt};
 
-const OPERATIONS: [Operation; 12] = [
+const OPERATIONS: [Operation; 14] = [
     Read,
     Write,
     Create,
@@ -28,6 +29,8 @@ const OPERATIONS: [Operation; 12] = [
     IdempotentWrite,
     Admin,
     All,
+    FilterReads,
+    DropWrites,
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -48,6 +51,8 @@ pub const fn operation_name(operation: Operation) -> &'static str {
         IdempotentWrite => "idempotent-write",
         Admin => "admin",
         All => "all",
+        FilterReads => "filter-reads",
+        DropWrites => "drop-writes",
     }
 }
 
@@ -86,7 +91,8 @@ pub fn parse_pattern(kind: &str, name: Option<String>) -> Result<Pattern, Valida
 
 pub const fn applies_to(operation: Operation, pattern: &Pattern) -> bool {
     match pattern {
-        Pattern::Mqtt(_) => matches!(operation, Read | Write | All),
+        Pattern::Mqtt(_) => matches!(operation, Read | Write | All | FilterReads | DropWrites),
+        _ if matches!(operation, FilterReads | DropWrites) => false,
         _ if matches!(operation, Describe | Admin | All) => true,
         Pattern::Cluster => !matches!(operation, Read | Write | Delete),
         Pattern::Topic(_) => !matches!(operation, ClusterAction | IdempotentWrite),
@@ -129,6 +135,10 @@ pub fn check_rule(rule: &AclEntry) -> Result<(), ValidationError> {
             listed(|it| applies_to(it, &rule.resource))
         )));
     }
+    if rule.effect == Effect::Deny && matches!(rule.operation, FilterReads | DropWrites) {
+        let why = "'filter-reads' and 'drop-writes' give no access, so they cannot be denied; remove the rule that allows them";
+        return Err(ValidationError(why.to_owned()));
+    }
     let has_user = rule.principal != ANONYMOUS;
     match &rule.resource {
         Pattern::Cluster => Ok(()),
@@ -150,7 +160,12 @@ pub fn check_user_name(name: &str) -> Result<(), ValidationError> {
         _ if name.eq_ignore_ascii_case(ANONYMOUS) => {
             "'anonymous', in lower case, stands for clients that have not logged in"
         }
-        _ if name.contains([':', '*']) => "a user's name has no ':' and no '*'",
+        _ if name.contains('*') => "a user's name has no '*'",
+        _ if name.starts_with(':') || name.ends_with(':') => {
+            "a user's name neither begins nor ends with ':'"
+        }
+        _ if name.starts_with(ROLE_PREFIX) => "names that begin with 'role:' stand for the roles in JWTs",
+        _ if name.starts_with("User:") => "leave out 'User:', which only Kafka's tools need",
         _ if name.trim() != name => "a user's name neither begins nor ends with a space",
         "." | ".." => "a user's name is more than dots",
         _ => return Ok(()),
@@ -247,6 +262,8 @@ mod tests {
             ("allow ann read cluster", false),
             ("allow User:ann read topic t", false),
             ("allow Anonymous read topic t", false),
+            ("allow ann filter-reads topic t", false),
+            ("deny ann drop-writes mqtt #", false),
             ("allow a* read topic t", false),
         ];
         for (text, is_valid) in rows {
@@ -263,14 +280,15 @@ mod tests {
 
     #[test]
     fn user_names_are_validated() {
-        for name in ["ann", "Ann Smith", "ann@example.org", "a/b", "ü"] {
+        for name in ["ann", "Ann Smith", "ann@example.org", "a/b", "ü", "a:b:c"] {
             assert_eq!(check_user_name(name), Ok(()));
         }
         for name in [
             "",
             "*",
             "anonymous",
-            "a:b",
+            ":a",
+            "role:a:b",
             " a",
             "a\n",
             "..",

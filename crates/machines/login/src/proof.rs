@@ -1,10 +1,13 @@
 //! The credentials that a client presents.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_PAD_INDIFFERENT, URL_SAFE_NO_PAD};
+use catalog::Catalog;
 use model::Timestamp;
+use model::limits::USER_NAME_BYTES_MAX;
 use zeroize::Zeroizing;
 
 use crate::{ScramProof, Token};
@@ -22,6 +25,8 @@ pub enum LoginProof {
         user: String,
         password: Secret,
     },
+    /// `NAME:PASSWORD` with several colons, so that only the list of users shows where the name ends.
+    Joined(Secret),
     Scram(Box<ScramProof>),
     Token(Token),
     /// A JSON Web Token.
@@ -77,8 +82,22 @@ impl LoginProof {
             Self::Password { user, .. } | Self::Certificate { user, .. } => Some(user),
             Self::Scram(proof) => Some(&proof.user),
             Self::Token(token) => Some(&token.user),
-            Self::None | Self::Jwt(_) | Self::Malformed(_) => None,
+            Self::None | Self::Joined(_) | Self::Jwt(_) | Self::Malformed(_) => None,
         }
+    }
+
+    /// Splits a [`Self::Joined`] after the longest name of a user, or else at its first colon.
+    pub fn resolved(&self, catalog: &Catalog) -> Cow<'_, Self> {
+        let Self::Joined(text) = self else {
+            return Cow::Borrowed(self);
+        };
+        let text = text.exposed();
+        let ends = text.match_indices(':').map(|(at, _)| at);
+        let ends = ends.take_while(|at| *at <= USER_NAME_BYTES_MAX);
+        let logins = ends.filter_map(|at| text.get(..at).zip(text.get(at + 1..)));
+        let known = logins.filter(|(name, _)| catalog.user(name).is_some()).last();
+        let (user, password) = known.or_else(|| text.split_once(':')).unwrap_or_default();
+        Cow::Owned(Self::of_password(user, password))
     }
 
     fn of_basic(encoded: &str) -> Option<Self> {
@@ -89,7 +108,10 @@ impl LoginProof {
             Err(_) => bytes.iter().copied().map(from_windows_1252).collect(),
         });
         let (user, password) = text.split_once(':')?;
-        Some(Self::of_password(user, password))
+        Some(match password.contains(':') {
+            true => Self::Joined(Secret(text)),
+            false => Self::of_password(user, password),
+        })
     }
 }
 
@@ -155,9 +177,25 @@ mod tests {
             (String::new(), None),
         ];
         for (header, expected) in rows {
-            let read = Some(LoginProof::of_header(header.as_bytes()));
+            let read = LoginProof::of_header(header.as_bytes());
+            let read = Some(read.resolved(&Catalog::default()).into_owned());
             let read = read.filter(|it| !matches!(it, LoginProof::Malformed(_)));
             assert_eq!(read, expected, "{header}");
+        }
+    }
+
+    #[test]
+    fn the_longest_name_of_a_user_ends_where_the_password_begins() {
+        let mut catalog = Catalog::default();
+        let cluster = model::ClusterId::from_bytes([1; 16]);
+        catalog.apply(&catalog::Command::Found { cluster }).unwrap();
+        for name in ["a", "a:b:c"] {
+            let user = catalog::User { name: name.to_owned(), credential: vec![1] };
+            catalog.apply(&catalog::Command::PutUser(user)).unwrap();
+        }
+        for (user, password) in [("a:b:c", "d:e"), ("a", "b:c"), ("a", "b:x:d"), ("x", ":y")] {
+            let joined = LoginProof::Joined(format!("{user}:{password}").into());
+            assert_eq!(*joined.resolved(&catalog), LoginProof::of_password(user, password));
         }
     }
 

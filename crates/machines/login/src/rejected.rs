@@ -87,6 +87,7 @@ impl RejectedLogins {
             // A proof depends on the nonces, so a repeated password cannot be recognised.
             LoginProof::Scram(proof) => (5, &proof.bytes),
             LoginProof::Jwt(token) => (6, token.exposed().as_bytes()),
+            LoginProof::Joined(text) => (7, text.exposed().as_bytes()),
         };
         let user = attempt.proof.user().unwrap_or_default();
         let mut hash = hmac::Context::with_key(&self.key);

@@ -12,9 +12,9 @@ use wire::mqtt::Filter;
 
 use self::personal::ResourceRules;
 pub(crate) use self::personal::example_of;
-pub use self::personal::needs_issuer_version;
+pub use self::personal::version_for_rule;
 use crate::Operation::{
-    Admin, All, Alter, AlterConfigs, Create, Describe, DescribeConfigs, IdempotentWrite, Read,
+    Admin, All, Alter, AlterConfigs, Create, Describe, DescribeConfigs, DropWrites, FilterReads, IdempotentWrite, Read,
     Write,
 };
 use crate::{ANONYMOUS, AclEntry, Effect, Operation, Pattern, Subject};
@@ -36,11 +36,17 @@ pub struct Rules(HashMap<String, Rights>);
 struct Rights {
     has_allowance: bool,
     has_denial: bool,
+    /// Absent for a principal with only rules for MQTT names, of which a fleet has very many.
+    resources: Option<Box<ResourceRights>>,
+    mqtt: Vec<(Filter, Operation, Effect)>,
+}
+
+#[derive(Debug, Default)]
+struct ResourceRights {
     cluster: Verdict,
     topics: ResourceRules,
     groups: ResourceRules,
     transactional_ids: ResourceRules,
-    mqtt: Vec<(Filter, Operation, Effect)>,
 }
 
 #[derive(Debug, Default)]
@@ -72,11 +78,15 @@ impl Rules {
             let rights = index.entry(rule.principal.clone()).or_default();
             rights.has_allowance |= rule.effect == Effect::Allow;
             rights.has_denial |= rule.effect == Effect::Deny;
+            let resources = &mut rights.resources;
             let verdict = match &rule.resource {
-                Pattern::Cluster => &mut rights.cluster,
-                Pattern::Topic(pattern) => rights.topics.entry(pattern),
-                Pattern::Group(pattern) => rights.groups.entry(pattern),
-                Pattern::TransactionalId(pattern) => rights.transactional_ids.entry(pattern),
+                Pattern::Cluster => &mut resources.get_or_insert_default().cluster,
+                Pattern::Topic(it) => resources.get_or_insert_default().topics.entry(it),
+                Pattern::Group(it) => resources.get_or_insert_default().groups.entry(it),
+                Pattern::TransactionalId(it) => {
+                    let ids = &mut resources.get_or_insert_default().transactional_ids;
+                    ids.entry(it)
+                }
                 Pattern::Mqtt(pattern) => {
                     // The catalog accepts only valid filters.
                     let parsed = pattern.parse().map(|it| (it, rule.operation, rule.effect));
@@ -106,8 +116,7 @@ impl Rules {
         self.verdict_on(subject, operation, resource).denied & bit(operation) != 0
     }
 
-    /// Returns the filters of the MQTT rules with this effect that apply to a user, with `{user}` replaced. If the name
-    /// cannot be one literal level, or there is no user, an allowance with `{user}` is omitted and a denial gets `+`.
+    /// Returns the filters of the MQTT rules with this effect that apply to a client, with their placeholders replaced.
     pub fn mqtt_filters(
         &self,
         subject: Subject<'_>,
@@ -117,7 +126,7 @@ impl Rules {
         let rules = self.rights_of(subject).flat_map(|rights| &rights.mqtt);
         rules
             .filter(|(_, named, its)| *its == effect && covered_by(*named) & bit(operation) != 0)
-            .filter_map(|(pattern, ..)| crate::mqtt::filter_for(pattern, subject.user(), effect))
+            .filter_map(|(pattern, ..)| crate::mqtt::filter_for(pattern, subject, effect))
             .collect()
     }
 
@@ -148,7 +157,7 @@ impl Rules {
     }
 
     fn verdict(&self, subject: Subject<'_>, resource: Resource<'_>) -> Verdict {
-        let verdicts = self.rights_of(subject).map(|rights| {
+        let verdicts = self.resource_rights_of(subject).map(|rights| {
             let (rules, name) = match resource {
                 Resource::Cluster => return rights.cluster,
                 Resource::Topic(name) => (&rights.topics, name.as_str()),
@@ -158,6 +167,11 @@ impl Rules {
             rules.verdict(subject.user(), name, NameIndex::verdict)
         });
         verdicts.fold(Verdict::default(), Verdict::and)
+    }
+
+    fn resource_rights_of(&self, subject: Subject<'_>) -> impl Iterator<Item = &ResourceRights> {
+        let rights = self.rights_of(subject);
+        rights.filter_map(|it| it.resources.as_deref())
     }
 
     fn rights_of(&self, subject: Subject<'_>) -> impl Iterator<Item = &Rights> {
@@ -252,8 +266,8 @@ impl Verdict {
 
 const fn covered_by(operation: Operation) -> u16 {
     match operation {
-        All => u16::MAX,
-        Admin => !(bit(Read) | bit(Write) | bit(IdempotentWrite)),
+        All => !(bit(FilterReads) | bit(DropWrites)),
+        Admin => covered_by(All) & !(bit(Read) | bit(Write) | bit(IdempotentWrite)),
         Alter => bit(Alter) | bit(AlterConfigs),
         operation => bit(operation),
     }

@@ -15,6 +15,10 @@ use crate::{Hash, ValidationError, sha256};
 const ITERATIONS: u32 = 8192;
 /// The iteration counts that Kafka's clients and brokers accept.
 const ITERATIONS_ALLOWED: RangeInclusive<u32> = 4096..=16384;
+/// The iteration count of a credential whose salted password is one digest of the password and the salt, as in Mosquitto 1.
+pub(crate) const SINGLE_DIGEST: u32 = 0;
+/// These take about as long as starting a thread. Mosquitto 2.0 uses 101.
+const CHEAP_ITERATIONS_MAX: u32 = 128;
 pub(crate) const SALT_BYTES: usize = 16;
 pub(crate) const SALT_BYTES_MAX: usize = 256;
 
@@ -29,7 +33,7 @@ pub enum ScramMechanism {
 pub struct ScramCredential {
     pub(crate) mechanism: ScramMechanism,
     pub(crate) salt: Vec<u8>,
-    /// Rounds of PBKDF2, at least 1.
+    /// Rounds of PBKDF2, or [`SINGLE_DIGEST`].
     pub(crate) iterations: u32,
     /// `StoredKey`, which verifies the client's proof.
     pub(crate) stored_key: Vec<u8>,
@@ -76,7 +80,10 @@ impl ScramMechanism {
             Self::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
             Self::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
         };
-        let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
+        let Some(rounds) = NonZeroU32::new(iterations) else {
+            let text = Zeroizing::new([password.as_bytes(), salt].concat());
+            return Zeroizing::new(self.digest(&text).as_ref().to_vec());
+        };
         let mut salted = Zeroizing::new(vec![0; self.key_bytes()]);
         pbkdf2::derive(algorithm, rounds, salt, password.as_bytes(), &mut salted);
         salted
@@ -137,6 +144,11 @@ impl ScramCredential {
         self.iterations
     }
 
+    /// Returns true if the credential has fewer iterations than SCRAM clients accept. Only an imported hash can.
+    pub const fn is_weak(&self) -> bool {
+        self.iterations < *ITERATIONS_ALLOWED.start()
+    }
+
     /// Returns a value that changes with the password, even if a client reuses the salt.
     pub fn fingerprint(&self) -> Hash {
         sha256(&self.stored_key)
@@ -147,7 +159,7 @@ impl ScramCredential {
         Self::of_salted(mechanism, salt, iterations, &salted)
     }
 
-    fn of_salted(mechanism: ScramMechanism, salt: &[u8], iterations: u32, salted: &[u8]) -> Self {
+    pub(crate) fn of_salted(mechanism: ScramMechanism, salt: &[u8], iterations: u32, salted: &[u8]) -> Self {
         let client_key = mechanism.sign(salted, b"Client Key");
         Self {
             mechanism,
@@ -175,12 +187,12 @@ impl PasswordKeys {
         }
     }
 
-    /// Adds a credential that a client derived. It replaces a password from [`new`](Self::new) for all mechanisms:
+    /// Adds a credential that a client derived. It replaces a weak one, or a password from [`new`](Self::new), for all mechanisms:
     /// otherwise the old password would still work.
     pub fn with_imported(keys: Option<Self>, credential: ScramCredential) -> Self {
         let imported = keys.filter(|keys| keys.is_imported);
         let mut credentials = imported.map_or_else(Vec::new, |keys| keys.credentials);
-        credentials.retain(|it| it.mechanism != credential.mechanism);
+        credentials.retain(|it| it.mechanism != credential.mechanism && !it.is_weak());
         credentials.push(credential);
         credentials.order_by_key(|it| it.mechanism);
         Self {
@@ -200,22 +212,36 @@ impl PasswordKeys {
         &self.credentials
     }
 
-    pub fn credential(&self, mechanism: ScramMechanism) -> Option<&ScramCredential> {
-        self.credentials.iter().find(|it| it.mechanism == mechanism)
+    /// Returns true unless the node derived the keys from a password.
+    pub const fn is_imported(&self) -> bool {
+        self.is_imported
     }
 
-    /// Returns the credential that `password` matches. Without keys it returns `None` after the same work, so that
-    /// timing does not reveal which users exist.
+    /// Returns the credential for a SCRAM login. The challenge for a weak one would reveal that its user exists.
+    pub fn credential(&self, mechanism: ScramMechanism) -> Option<&ScramCredential> {
+        let mut credentials = self.credentials.iter();
+        credentials.find(|it| it.mechanism == mechanism && !it.is_weak())
+    }
+
+    /// Does the part of [`Self::accept`] that takes little time.
+    pub fn accept_cheaply(&self, password: &str) -> Option<&ScramCredential> {
+        let mut credentials = self.credentials.iter();
+        credentials.find(|it| it.iterations <= CHEAP_ITERATIONS_MAX && it.accepts(password))
+    }
+
+    /// Returns the credential that `password` matches. Without keys, or with weak ones, a failure takes the usual time,
+    /// so that timing does not reveal which users exist.
     #[must_use]
     pub fn accept<'a>(keys: Option<&'a Self>, password: &str) -> Option<&'a ScramCredential> {
-        let Some(keys) = keys else {
+        let credentials = keys.map_or(&[][..], Self::credentials);
+        let passwords = if keys.is_some_and(Self::is_imported) { usize::MAX } else { 1 };
+        let mut candidates = credentials.iter().take(passwords);
+        let accepted = candidates.find(|it| it.accepts(password));
+        if accepted.is_none() && credentials.iter().all(ScramCredential::is_weak) {
             let decoy = ScramCredential::decoy(ScramMechanism::Sha256, "", &[]);
             std::hint::black_box(decoy.accepts(password));
-            return None;
-        };
-        let passwords = if keys.is_imported { usize::MAX } else { 1 };
-        let mut candidates = keys.credentials.iter().take(passwords);
-        candidates.find(|it| it.accepts(password))
+        }
+        accepted
     }
 }
 

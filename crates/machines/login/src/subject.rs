@@ -1,6 +1,7 @@
 //! The names under which rules find a client: its user, and for a JWT also its issuer and its roles.
 //!
-//! The user of a JWT is `ISSUER:USER`. No stored user has a colon in its name, so a token never logs in as one.
+//! The user of a JWT is `ISSUER:USER`. The catalog refuses a stored user whose name begins with that of an issuer and a
+//! colon, and such an issuer, so a token never logs in as a stored user.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -21,13 +22,14 @@ pub struct Subject<'a> {
     user: Option<&'a str>,
     /// Further principals, one on each line.
     memberships: &'a str,
+    /// The client id of an MQTT connection.
+    client: Option<&'a str>,
 }
 
 /// A stored user, or an anonymous client. Neither has roles.
 impl<'a> From<Option<&'a str>> for Subject<'a> {
     fn from(user: Option<&'a str>) -> Self {
-        let memberships = "";
-        Self { user, memberships }
+        Self { user, memberships: "", client: None }
     }
 }
 
@@ -36,7 +38,16 @@ impl<'a> Subject<'a> {
     pub fn parse(text: &'a str) -> Self {
         let (user, memberships) = text.split_once('\n').unwrap_or((text, ""));
         let user = Some(user).filter(|it| *it != ANONYMOUS);
-        Self { user, memberships }
+        Self { user, memberships, client: None }
+    }
+
+    #[must_use]
+    pub const fn with_client(self, client: Option<&'a str>) -> Self {
+        Self { client, ..self }
+    }
+
+    pub(crate) const fn client(self) -> Option<&'a str> {
+        self.client
     }
 
     /// Returns the text for a token's user and roles. Omits the roles that no rule could name.
@@ -95,7 +106,7 @@ pub fn user_in_names(user: &str) -> Cow<'_, str> {
     if user.bytes().all(|it| is_plain(it) || it == b'_') && !user.contains("__") {
         return user.into();
     }
-    // A stored user counts as one of an issuer without a name.
+    // A name without a colon counts as one of an issuer without a name. No name begins with a colon.
     let mut escaped = String::from(if user.contains(':') { "" } else { "__" });
     for byte in user.bytes() {
         match byte {
@@ -127,7 +138,9 @@ pub(crate) fn check_principal(principal: &str) -> Result<(), ValidationError> {
         None if [EVERYBODY, ANONYMOUS].contains(&principal) => Ok(()),
         None => check_user_name(principal),
         Some((issuer, EVERYBODY)) => check_issuer_name(issuer),
-        Some(_) => check_qualified(principal),
+        Some(_) if check_qualified(principal).is_ok() => Ok(()),
+        Some(_) if principal.starts_with(ROLE_PREFIX) => check_qualified(principal),
+        Some(_) => check_user_name(principal),
     }
 }
 
@@ -141,7 +154,7 @@ fn check_qualified(principal: &str) -> Result<(), ValidationError> {
     match is_issuer && !name.is_empty() && !name.contains('*') && name.trim_end() == name {
         true => Ok(()),
         false => Err(ValidationError(
-            "a name with ':' is ISSUER:USER, ISSUER:* or role:ISSUER:ROLE, with the issuer in lower case and no other '*'".to_owned(),
+            "the names of an issuer are ISSUER:USER, ISSUER:* and role:ISSUER:ROLE, with the issuer in lower case and no other '*'".to_owned(),
         )),
     }
 }
@@ -189,6 +202,8 @@ mod tests {
             "*",
             "ann",
             "corp:*",
+            "00:1B:44:11:3A:B7",
+            "/:guest",
             "corp:a:b|c",
             "role:corp:Domain Admins",
         ] {

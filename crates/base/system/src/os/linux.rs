@@ -82,6 +82,11 @@ impl Platform for Linux {
         cgroup::memory_limit(Path::new("/"))
     }
 
+    fn lower_thread_priority(&self) {
+        // On Linux, each thread has its own value. With 10, it still gets a tenth of a busy processor.
+        let _ = rustix::process::nice(10);
+    }
+
     fn allow_huge_pages(&self, is_allowed: bool) {
         // Ignore errors: a kernel without huge page support may reject the call.
         let _ = rustix::thread::disable_transparent_huge_pages(!is_allowed);

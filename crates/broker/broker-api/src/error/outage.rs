@@ -37,6 +37,8 @@ pub enum Outage {
         "the JWT's 'kid' names no known key of its issuer, and this node cannot fetch the issuer's keys"
     )]
     IssuerUnreachable,
+    #[error("too many logins are waiting for this node to check their passwords")]
+    LoginBacklog,
 
     // The Raft group that replicates the catalog.
     #[error("{NO_MAJORITY}")]

@@ -1,7 +1,7 @@
 //! Distinguishes a user from a deleted one of the same name, for a coordinator that has missed the deletion.
 //!
 //! A record of state names its holder with a *stamp*: the user's name, a tab, and the time at which its account was created, or 0
-//! if that is unknown. A replay gives what an earlier account held to [`DELETED_USER`], which is freed like any other deleted user.
+//! if that is unknown or the user is that of a JWT. A replay gives what an earlier account held to [`DELETED_USER`], which is freed like any other deleted user.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,8 @@ pub const DELETED_USER: &str = "*deleted*";
 
 /// Returns the bare name for a user whose account this node does not have.
 pub fn stamp<'a>(catalog: &Catalog, name: &'a str) -> Cow<'a, str> {
-    match catalog.user(name).and_then(|it| created(it)) {
+    let of_token = || catalog.issuer_owning(name).map(|_| 0);
+    match catalog.user(name).and_then(|it| created(it)).or_else(of_token) {
         Some(created) => format!("{name}\t{created}").into(),
         None => name.into(),
     }
@@ -25,14 +26,19 @@ pub fn user_of_stamp<'a>(catalog: &Catalog, stamp: &'a str) -> &'a str {
         return stamp;
     };
     let current = catalog.user(name).and_then(|it| created(it));
-    match stamped.parse().is_ok_and(|it| Some(it) < current) {
+    let is_of_token = catalog.issuer_owning(name).is_some();
+    match stamped.parse().is_ok_and(|it| Some(it) < current || is_of_token && it > 0) {
         true => DELETED_USER,
         false => name,
     }
 }
 
-/// Returns true if a user was deleted and added again between two catalogs.
+/// Returns true if a user was deleted and added again between two catalogs, or a name has passed between a stored user and
+/// an issuer.
 pub fn reuses_name(before: &Catalog, after: &Catalog) -> bool {
+    if has_names_of_users(before, after) || has_names_of_users(after, before) {
+        return true;
+    }
     // That takes two changes which add no user.
     let changes = after.revision().saturating_sub(before.revision());
     let added = after.user_count().saturating_sub(before.user_count());
@@ -43,6 +49,12 @@ pub fn reuses_name(before: &Catalog, after: &Catalog) -> bool {
         let new = after.user(&old.name).filter(|it| *it != old);
         new.is_some_and(|new| created(old).is_some_and(|it| Some(it) < created(new)))
     })
+}
+
+/// Returns true if the issuers of one catalog have names that stored users have in the other.
+fn has_names_of_users(issuers: &Catalog, users: &Catalog) -> bool {
+    let mut prefixes = issuers.issuers().map(|it| format!("{}:", it.name));
+    prefixes.any(|it| users.first_user_with_prefix(&it).is_some())
 }
 
 fn created(user: &User) -> Option<i64> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_access::Right;
+use broker_access::{AccessImport, ImportOutcome, Right};
 use broker_api::error::AccessError;
 use broker_api::{ScramChange, TokenDescription, UserChanges, UserDescription};
 use login::{AclEntry, Secret};
@@ -66,6 +66,21 @@ impl<'a> Client {
                 self.caller().principal.check_own_password()?;
             }
             services.access.change_scram(name, change, permit).await
+        }))
+    }
+
+    /// Adds users with hashed passwords, and rules.
+    #[inline]
+    pub fn import_access(&'a self, import: &'a AccessImport) -> Change<'a, ImportOutcome> {
+        let entry = self.audit("imported users and rules", describe_import(import));
+        let granted = self.authorize_change(MANAGE);
+        let entry = entry.with_mode(import.mode);
+        entry.around(call(granted, move |(services, permit)| async move {
+            let mut users = import.users.iter();
+            if users.any(|(name, keys)| keys.is_some() && self.is_user(name)) {
+                self.caller().principal.check_own_password()?;
+            }
+            services.access.import(import, permit).await
         }))
     }
 
@@ -150,6 +165,13 @@ pub(super) fn describe_rule(rule: &AclEntry) -> String {
     let (kind, name) = login::pattern_parts(&rule.resource);
     let name = name.map_or_else(String::new, |name| format!(" '{name}'"));
     format!("{effect} {} {operation} {kind}{name}", rule.principal)
+}
+
+fn describe_import(import: &AccessImport) -> String {
+    let range = import.users.first().zip(import.users.last());
+    let range = range.map(|(first, last)| format!(" from {} to {}", first.0, last.0));
+    let users = format!("{} users{}", import.users.len(), range.unwrap_or_default());
+    format!("{users}, {} rules", import.rules.len())
 }
 
 fn describe_changes(user: &str, changes: &UserChanges) -> String {

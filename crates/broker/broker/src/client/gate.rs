@@ -369,11 +369,13 @@ impl Client {
     /// Returns all rules, or only those that apply to the caller if the caller may not manage rules.
     pub fn rules(&self) -> Vec<AclEntry> {
         let sees_all = self.may(Operation::Alter, Resource::Cluster);
-        let own = Vec::from_iter(self.caller.principal.subject().principals());
-        let applies = |rule: &&AclEntry| own.contains(&rule.principal.as_str());
         let catalog = self.services.node.catalog();
-        let visible = catalog.acls().filter(|rule| sees_all || applies(rule));
-        visible.cloned().collect()
+        if sees_all {
+            return catalog.acls().cloned().collect();
+        }
+        let own = sorted::SortedSet::from_iter(self.caller.principal.subject().principals());
+        let rules = own.into_iter().flat_map(|it| catalog.rules_of(it));
+        rules.cloned().collect()
     }
 
     /// Returns the user topics in the local catalog, sorted by name.

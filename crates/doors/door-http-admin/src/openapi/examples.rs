@@ -330,6 +330,11 @@ fn users(schemas: &mut Components) {
         "principal": "alice", "effect": "allow", "operation": "read", "resource": "topic", "name": "orders.*",
     }));
     schemas.add::<AclsAnswer>(&json!({"acls": [acl]}));
+    let imported = schemas.add::<ImportedUser>(&json!({"name": "sensor"}));
+    schemas.add::<ImportRequest>(&json!({"users": [imported], "acls": [acl], "dry_run": true}));
+    schemas.add::<ImportAnswer>(&json!({
+        "users_added": 1, "passwords_changed": 0, "passwords_kept": [], "acls_added": 1, "users_free": 127_999, "mqtt_acls_free": 256_000,
+    }));
 }
 
 #[rustfmt::skip]

@@ -360,5 +360,7 @@ fn users() -> Vec<Operation> {
         op("POST /admin/acls", "addAcl", "Add an access rule").body::<Acl>().ok::<Acl>("The added rule.")
             .response_header(WARNING_HEADER, "A reason why the rule will not work as expected. May be repeated."),
         op("DELETE /admin/acls", "removeAcl", "Remove an access rule").query::<Acl>().ok::<Acl>("The removed rule."),
+        op("POST /admin/import", "importAccess", "Add many users with hashed passwords, and many rules")
+            .body::<ImportRequest>().ok::<ImportAnswer>("What has changed, or would."),
     ]
 }

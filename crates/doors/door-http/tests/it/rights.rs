@@ -127,6 +127,7 @@ DELETE /admin/users/{user} | | manage other users
 GET /admin/issuers | | manage other users
 POST /admin/issuers | {"name":"corp","iss":"app","audiences":["hark"],"keys":"{}"} | manage other users
 DELETE /admin/issuers/{issuer} | | manage other users
+POST /admin/import | {"users":[{"name":"eve"}],"dry_run":true} | manage other users
 POST /admin/acls | {"principal":"eve","operation":"all","resource":"cluster"} | manage other users
 DELETE /admin/acls?principal=eve&operation=all&resource=cluster | | manage other users
 "#;

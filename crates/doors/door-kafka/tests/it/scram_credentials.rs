@@ -110,7 +110,7 @@ async fn invalid_changes_and_a_first_user_are_refused() {
     let rows = [
         (("nobody", 1, 0, ""), NOT_FOUND),
         (("", 1, 4096, "x"), UNACCEPTABLE),
-        (("a:b", 1, 4096, "x"), UNACCEPTABLE),
+        (("a*b", 1, 4096, "x"), UNACCEPTABLE),
         (("few", 1, -1, "x"), UNACCEPTABLE),
         (("many", 1, 16385, "x"), UNACCEPTABLE),
         (("other", 3, 4096, "x"), 33),

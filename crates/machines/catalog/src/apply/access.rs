@@ -5,14 +5,14 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 
 use model::limits::{
-    ACLS_MAX, CREDENTIAL_BYTES_MAX, GROUP_NAME_BYTES_MAX, TOPIC_NAME_BYTES_MAX,
+    CREDENTIAL_BYTES_MAX, GROUP_NAME_BYTES_MAX, TOPIC_NAME_BYTES_MAX,
     USER_NAME_BYTES_MAX, USERS_MAX,
 };
 
 use super::{check_count, check_name, limit};
 use crate::{
     AclEntry, Catalog, CommandOutcome, EARLIER_USERS_MAX, EVERYBODY, Refusal, Resource, User,
-    VERSION_OF_MQTT, parse_mqtt_filter,
+    USERS_BEFORE_IMPORTS_MAX, VERSION_OF_IMPORTS, VERSION_OF_MQTT, parse_mqtt_filter,
 };
 
 /// The maximum total size of the users, which keeps a snapshot below its own limit.
@@ -25,13 +25,20 @@ impl Catalog {
             let message = "no user can be named '*', which stands for everybody";
             return Err(Refusal::Invalid(message.to_string()));
         }
+        if let Some(issuer) = self.issuer_owning(&user.name) {
+            return Err(Refusal::Invalid(format!(
+                "'{}' is the name of a user of the issuer '{}'; a stored user needs another",
+                user.name, issuer.name
+            )));
+        }
         if user.credential.len() > CREDENTIAL_BYTES_MAX {
             let message = format!("a credential has at most {CREDENTIAL_BYTES_MAX} bytes");
             return Err(Refusal::Invalid(message));
         }
-        let (count_max, bytes_max) = match self.version >= VERSION_OF_MQTT {
-            true => (USERS_MAX, USER_BYTES_MAX),
-            false => (EARLIER_USERS_MAX, usize::MAX),
+        let (count_max, bytes_max) = match self.version {
+            VERSION_OF_IMPORTS.. => (USERS_MAX, USER_BYTES_MAX),
+            VERSION_OF_MQTT => (USERS_BEFORE_IMPORTS_MAX, USER_BYTES_MAX),
+            _ => (EARLIER_USERS_MAX, usize::MAX),
         };
         let replaced = match self.user(&user.name) {
             Some(present) if **present == *user => return Ok(CommandOutcome::Done),
@@ -85,9 +92,8 @@ impl Catalog {
             return Err(Refusal::LastUser);
         }
         // A later user of the same name must not inherit these rules.
-        if self.rules_of(name).next().is_some() {
-            Arc::make_mut(&mut self.acls).retain(|rule| rule.principal != name);
-        }
+        let rules = self.rules_of(name).cloned().collect();
+        self.acls.remove(rules);
         if self.quotas.contains_key(name) {
             self.quotas.remove_mut(name);
         }
@@ -111,17 +117,17 @@ impl Catalog {
             }
             Resource::Mqtt(filter) => parse_mqtt_filter(filter).map(drop),
         }?;
-        if !self.acls.contains(entry) {
-            check_count("rules", self.acls.len(), ACLS_MAX)?;
-            Arc::make_mut(&mut self.acls).insert(entry.clone());
+        if !self.has_rule(entry) {
+            self.check_room_for(entry)?;
+            self.acls.insert(entry.clone());
             self.changed();
         }
         Ok(CommandOutcome::Done)
     }
 
     pub(super) fn delete_acl(&mut self, entry: &AclEntry) -> Result<CommandOutcome, Refusal> {
-        if self.acls.contains(entry) {
-            Arc::make_mut(&mut self.acls).remove(entry);
+        if self.has_rule(entry) {
+            self.acls.remove([entry.clone()].into());
             self.changed();
         }
         Ok(CommandOutcome::Done)

@@ -38,7 +38,7 @@ impl Coded<Compact> for Catalog {
         self.next_slot.write(to);
         self.next_producer_id.write(to);
         to.list(self.users.values());
-        to.list(self.acls.iter());
+        to.list(self.acls.entries.iter());
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -66,7 +66,7 @@ impl Coded<Compact> for Catalog {
                 users.map(|it| (it.name.as_str().into(), it)).collect()
             },
             user_bytes: 0,
-            acls: Arc::new(read_set(from)?.collect()),
+            acls: read_set(from)?.collect(),
             issuers: Map::default(),
             version: 0,
             copies: Map::default(),

@@ -2,6 +2,7 @@
 //! existing entries must never change. New variants get new tags.
 
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use model::{Mode, Site};
@@ -10,7 +11,7 @@ use wire::coded;
 
 use super::{Compact, Reader, Writer};
 use crate::{
-    AclEntry, Addresses, AuthorizationBasis, Command, CommandOutcome, Confinement,
+    AclEntry, Addresses, AuthorizationBasis, Command, CommandBatch, CommandOutcome, Confinement,
     ConfinementChanges, Effect, ExceededLimit, FinalOffset, GuardedCommand, Issuer, IssuerKey,
     IssuerSettings, KeyMaterial, KeySource, Node, NodeState, Operation, PartitionChange,
     PartitionState, QuotaUpdate, RaftId, Refusal, Registration, ReplicationChanges,
@@ -59,6 +60,7 @@ coded! { Compact:
         39 => RemoveIssuer { name },
         40 => ConfineNode { id, changes },
         41 => WithholdUser { name },
+        42 => Batch(batch),
     }
     struct Confinement { topics, users, users_changed }
     struct ConfinementChanges { topics, users }
@@ -85,6 +87,7 @@ coded! { Compact:
     enum Operation {
         0 => Read, 1 => Write, 2 => Admin, 3 => Create, 4 => Delete, 5 => Alter, 6 => Describe,
         7 => DescribeConfigs, 8 => AlterConfigs, 9 => ClusterAction, 10 => IdempotentWrite, 11 => All,
+        12 => FilterReads, 13 => DropWrites,
     }
     enum Resource { 0 => Cluster, 1 => Topic(name), 2 => Group(name), 3 => TransactionalId(name), 4 => Mqtt(filter) }
     enum Effect { 0 => Allow, 1 => Deny }
@@ -151,6 +154,27 @@ impl Coded<Compact> for GuardedCommand {
             digest,
             command,
         })
+    }
+}
+
+/// The tags of the commands that a batch may contain: those that put, swap or withhold a user, or put a rule.
+const BATCHED: [u8; 4] = [12, 14, 25, 41];
+
+/// Encoded as a list of commands.
+impl Coded<Compact> for CommandBatch {
+    fn write(&self, to: &mut Writer) {
+        to.put(&self.0);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut commands = Vec::new();
+        for _ in 0..from.get::<usize>()? {
+            let tag = from.remaining().first();
+            let is_allowed = tag.is_some_and(|it| BATCHED.contains(it));
+            from.check(is_allowed, "command in a batch")?;
+            commands.push(from.get()?);
+        }
+        Ok(Self(commands))
     }
 }
 

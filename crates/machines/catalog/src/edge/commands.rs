@@ -109,6 +109,7 @@ impl EdgeRights<'_> {
             | Command::SwapIssuer { .. }
             | Command::RemoveIssuer { .. }
             | Command::UpdateQuotas(_)
+            | Command::Batch(_)
             | Command::PutAcl(_)
             | Command::DeleteAcl(_) => Err(EdgeRefusal::HubOnly),
         }

@@ -6,7 +6,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::{Catalog, Command, CommandOutcome, Confinement, Refusal, User};
+use crate::{Catalog, Command, CommandBatch, CommandOutcome, Confinement, Refusal, User};
 
 impl User {
     /// Returns true if this node may not have the user's credential.
@@ -42,6 +42,10 @@ impl Confinement {
     #[must_use]
     pub fn redact_command(&self, command: &Command) -> Command {
         let command = command.unguarded();
+        if let Command::Batch(CommandBatch(commands)) = command {
+            let redacted = commands.iter().map(|it| self.redact_command(it));
+            return Command::Batch(CommandBatch(redacted.collect()));
+        }
         let (Command::PutUser(user) | Command::SwapUser { user, .. }) = command else {
             return command.clone();
         };

@@ -159,18 +159,19 @@ fn invalid_names_and_credentials_are_refused() {
 
 #[test]
 fn the_limit_on_users_rises_with_the_version() {
-    let (mut catalog, version) = (rules(), catalog::VERSION_OF_MQTT);
+    let mut catalog = rules();
     let first = catalog.clone();
-    for limit in [catalog::EARLIER_USERS_MAX, model::limits::USERS_MAX] {
+    for limit in [10_000, 100_000, model::limits::USERS_MAX] {
         for n in catalog.user_count()..limit {
             // A node keeps the previous catalog, so each command works on a shared one.
             let _previous = catalog.clone();
             catalog
-                .apply(&swap(&format!("device-{n}"), None, &[0; 400]))
+                .apply(&swap(&format!("device-{n}"), None, &[0; 300]))
                 .unwrap();
         }
         let why = catalog.apply(&swap("more", None, b"")).unwrap_err();
         assert!(why.to_string().contains(&format!("{limit} users")), "{why}");
+        let version = catalog::version_for_counts(limit + 1, 0);
         catalog.apply(&Command::RaiseVersion { version }).unwrap();
     }
     assert!(catalog.shares_rules_with(&first));

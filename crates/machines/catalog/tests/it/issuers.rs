@@ -108,3 +108,27 @@ fn an_issuer_has_default_quotas_until_it_is_removed() {
     applied(&mut catalog, &Command::RemoveIssuer { name });
     assert_eq!(catalog.quotas().count(), 1);
 }
+
+#[test]
+fn a_stored_user_and_an_issuer_never_share_names() {
+    let add = |name: &str| {
+        Command::PutUser(catalog::User {
+            name: name.to_owned(),
+            credential: vec![1],
+        })
+    };
+    let mut catalog = with_corp();
+    let taken = refused(&mut catalog, &add("corp:ann"));
+    assert!(taken.to_string().contains("issuer 'corp'"), "{taken}");
+    applied(&mut catalog, &add("ab:cd:ef"));
+    let taken = refused(&mut catalog, &swap(issuer("ab", "b", 1), None));
+    assert!(taken.to_string().contains("'ab:cd:ef'"), "{taken}");
+    applied(&mut catalog, &swap(issuer("a", "b", 1), None));
+
+    let quota = QuotaUpdate {
+        user: "ab:*".to_owned(),
+        changes: vec![(Sessions, Some(2))],
+    };
+    applied(&mut catalog, &Command::UpdateQuotas(quota));
+    assert_eq!(catalog.quotas_of("ab:cd:ef").get(Sessions), None);
+}

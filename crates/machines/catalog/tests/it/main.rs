@@ -8,6 +8,7 @@
 
 mod access;
 mod admission;
+mod batches;
 mod clusters;
 mod codec;
 mod configuration;

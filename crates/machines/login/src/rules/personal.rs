@@ -1,9 +1,11 @@
 //! Rules with `{user}` in the name of a topic, group or transactional id.
 
-use super::{NameIndex, Verdict};
-use crate::{AclEntry, Pattern, ValidationError, user_in_names};
+use catalog::{VERSION_OF_IMPORTS, VERSION_OF_ISSUERS, VERSION_OF_MQTT};
 
-const USER: &str = "{user}";
+use super::{NameIndex, Verdict};
+use crate::Operation::{DropWrites, FilterReads};
+use crate::mqtt::{USER, has_later_placeholders};
+use crate::{AclEntry, Pattern, ValidationError, user_in_names};
 
 /// The rules of one principal for one kind of resource.
 #[derive(Debug, Default)]
@@ -13,15 +15,18 @@ pub(super) struct ResourceRules {
     personal: Vec<(String, NameIndex)>,
 }
 
-/// Returns true if a release without issuers would misread the rule.
-pub fn needs_issuer_version(rule: &AclEntry) -> bool {
-    let name = match &rule.resource {
+/// Returns the version that all nodes need to read a rule correctly, or 0 if any with users can.
+pub fn version_for_rule(rule: &AclEntry) -> u8 {
+    match &rule.resource {
+        _ if rule.principal.contains(':') => VERSION_OF_ISSUERS,
+        _ if matches!(rule.operation, FilterReads | DropWrites) => VERSION_OF_IMPORTS,
         Pattern::Topic(name) | Pattern::Group(name) | Pattern::TransactionalId(name) => {
-            name.as_str()
+            split(name).map_or(0, |_| VERSION_OF_ISSUERS)
         }
-        Pattern::Cluster | Pattern::Mqtt(_) => "",
-    };
-    rule.principal.contains(':') || split(name).is_some()
+        Pattern::Mqtt(pattern) if has_later_placeholders(pattern) => VERSION_OF_IMPORTS,
+        Pattern::Mqtt(_) => VERSION_OF_MQTT,
+        Pattern::Cluster => 0,
+    }
 }
 
 /// Returns the pattern with a name in place of `{user}`, for validation.

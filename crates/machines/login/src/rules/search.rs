@@ -24,7 +24,7 @@ impl Rules {
     /// Returns whether a rule allows the operation on `*`, and none denies it on any topic.
     #[must_use]
     pub fn allow_every_topic(&self, subject: Subject<'_>, operation: Operation) -> bool {
-        let (indexes, mut all) = (self.topic_indexes(subject), self.rights_of(subject));
+        let (indexes, mut all) = (self.topic_indexes(subject), self.resource_rights_of(subject));
         let verdicts = indexes
             .iter()
             .map(|(_, it)| it.exact.values().chain(it.prefixes.values()));
@@ -43,7 +43,7 @@ impl Rules {
     ) -> bool {
         let exact =
             |index: &NameIndex, name: &str| index.exact.get(name).copied().unwrap_or_default();
-        let mut rights = self.rights_of(subject);
+        let mut rights = self.resource_rights_of(subject);
         rights.any(|it| {
             it.topics
                 .verdict(subject.user(), topic.as_str(), exact)
@@ -60,7 +60,7 @@ impl Rules {
     }
 
     fn topic_indexes(&self, subject: Subject<'_>) -> Vec<(String, &NameIndex)> {
-        let rights = self.rights_of(subject);
+        let rights = self.resource_rights_of(subject);
         rights
             .flat_map(|it| it.topics.indexes(subject.user()))
             .collect()
@@ -76,7 +76,7 @@ impl Rules {
         if !matches!(prefix, "" | "." | "..") && user_topic(prefix).is_none() {
             return false;
         }
-        let verdicts = self.rights_of(subject).map(|rights| {
+        let verdicts = self.resource_rights_of(subject).map(|rights| {
             let verdict = rights
                 .topics
                 .verdict(subject.user(), prefix, NameIndex::prefix_verdict);

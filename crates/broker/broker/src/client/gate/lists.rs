@@ -24,6 +24,8 @@ use crate::client::{Call, Operation, Resource, call};
 const LISTED_PARTITION_BYTES: usize = 1024;
 /// The memory for a listed user with one token: its description, and that as JSON.
 const LISTED_USER_BYTES: usize = 600;
+/// The memory for a listed rule: its copy, its form in the door, and that as JSON.
+const LISTED_RULE_BYTES: usize = 500;
 
 impl Client {
     /// Returns a page of the topic names in the local catalog.
@@ -64,7 +66,10 @@ impl Client {
             ListKind::Users if self.may(Operation::Alter, Resource::Cluster) => {
                 catalog.user_count() * LISTED_USER_BYTES
             }
-            ListKind::Users => 0,
+            ListKind::Rules if self.may(Operation::Alter, Resource::Cluster) => {
+                catalog.rule_count() * LISTED_RULE_BYTES
+            }
+            ListKind::Users | ListKind::Rules => 0,
         };
         Box::pin(node.budget.reserve_list(bytes))
     }

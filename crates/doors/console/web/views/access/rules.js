@@ -24,6 +24,8 @@ const OPERATIONS = {
 	"idempotent-write": "idempotent-write",
 	admin: "admin (all but reading and writing)",
 	all: "all",
+	"filter-reads": "filter-reads (MQTT)",
+	"drop-writes": "drop-writes (MQTT)",
 };
 /** @type {Record<Api.Rule["resource"], string>} */
 const RESOURCES = {
@@ -90,7 +92,7 @@ export function AddRule({ users }) {
 	const suggestions = [...names.slice(0, SUGGESTIONS_MAX), "*", "anonymous"].map((value) => h("option", { value }));
 	const hint =
 		values.resource === "mqtt"
-			? "An MQTT filter, in which a level may be {user}, such as devices/{user}/#"
+			? "An MQTT filter, which may contain {user} and {client}, such as devices/{user}/#"
 			: "A name, or a prefix followed by *, such as orders.*";
 	return form(
 		{ verb: "Add rule", call, done: "Added the rule" },

@@ -1,0 +1,91 @@
+//! Schedules the checks of logins, so that a fleet that logs in at once delays neither connected clients nor administrators.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use broker_api::error::{AccessError, Outage};
+use catalog::Catalog;
+use login::{LoginProof, PasswordKeys, ScramCredential};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use super::is_administrator;
+
+/// The number of concurrent checks of ordinary users' passwords.
+const BULK_CHECKS_MAX: usize = 2;
+/// Bounds the connections that wait in a queue after their clients have given up. The check at its head is never wasted,
+/// because the client's next attempt finds the result in a cache.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
+const STACK_BYTES: usize = 256 << 10;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lane {
+    /// The passwords of ordinary and unknown users.
+    Bulk,
+    /// The passwords of administrators, new passwords, and proofs that need no hashing.
+    Express,
+}
+
+#[derive(Debug)]
+pub(super) struct CheckQueues {
+    bulk: Arc<Semaphore>,
+    express: Arc<Semaphore>,
+}
+
+impl Default for CheckQueues {
+    fn default() -> Self {
+        Self {
+            bulk: Arc::new(Semaphore::new(BULK_CHECKS_MAX)),
+            express: Arc::new(Semaphore::new(1)),
+        }
+    }
+}
+
+impl CheckQueues {
+    /// Waits for a turn, in the order of arrival.
+    pub(super) async fn turn(&self, lane: Lane) -> Result<OwnedSemaphorePermit, AccessError> {
+        let queue = match lane {
+            Lane::Bulk => &self.bulk,
+            Lane::Express => &self.express,
+        };
+        match timeout(QUEUE_TIMEOUT, Arc::clone(queue).acquire_owned()).await {
+            Ok(Ok(turn)) => Ok(turn),
+            _ => Err(AccessError::Unavailable(Outage::LoginBacklog)),
+        }
+    }
+}
+
+impl Lane {
+    pub(super) fn of(proof: &LoginProof, catalog: &Catalog) -> Self {
+        match proof {
+            LoginProof::Password { user, .. } if !is_administrator(catalog, user) => Self::Bulk,
+            _ => Self::Express,
+        }
+    }
+
+    /// Runs [`PasswordKeys::accept`]. Blocks for milliseconds.
+    pub(super) fn accept<'a>(
+        self,
+        keys: Option<&'a PasswordKeys>,
+        password: &str,
+    ) -> Option<&'a ScramCredential> {
+        let accept = || PasswordKeys::accept(keys, password);
+        if self == Self::Express {
+            return accept();
+        }
+        if let Some(credential) = keys.and_then(|it| it.accept_cheaply(password)) {
+            return Some(credential);
+        }
+        // A thread cannot raise its priority again, so one of the runtime's pool will not do.
+        thread::scope(|scope| {
+            let builder = thread::Builder::new().stack_size(STACK_BYTES);
+            let started = builder.spawn_scoped(scope, || {
+                system::os::NATIVE.lower_thread_priority();
+                accept()
+            });
+            let accepted = started.ok().and_then(|it| it.join().ok());
+            accepted.unwrap_or_else(accept)
+        })
+    }
+}

@@ -1,0 +1,119 @@
+//! Translates Mosquitto's `password_file` and `acl_file` into users and rules. See mosquitto.conf(5).
+
+mod acl;
+mod hash;
+#[cfg(test)]
+mod tests;
+
+use sorted::SortedMap;
+
+pub use self::hash::parse_hash;
+use crate::{AclEntry, ValidationError, check_no_credential, check_user_name};
+
+/// The users and rules that Mosquitto's files stand for. It borrows their text.
+#[derive(Debug, Default)]
+pub struct Translation<'a> {
+    pub users: SortedMap<&'a str, UserEntry<'a>>,
+    /// Without repeats, and denials first: an interrupted import then allows no more than a complete one.
+    pub rules: Vec<AclEntry>,
+    pub remarks: Vec<Remark>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct UserEntry<'a> {
+    /// `None` for a user that only the ACL file names.
+    pub hash: Option<&'a str>,
+    pub line: Line,
+}
+
+/// The settings that Mosquitto's files do not contain.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Settings {
+    /// Mosquitto's `allow_anonymous`.
+    pub allows_anonymous: bool,
+    /// Leaves out the rules for `filter-reads` and `drop-writes`.
+    pub is_strict: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Line {
+    pub file: File,
+    /// Counted from 1.
+    pub number: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum File {
+    Passwords,
+    Acl,
+}
+
+/// A remark on one line. It never quotes a password or a hash.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Remark {
+    pub line: Line,
+    pub severity: Severity,
+    pub text: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Severity {
+    /// Clients will notice no difference.
+    Note,
+    /// A client may lack a login or a right that the line gives it.
+    Lost,
+    /// Without the line, a client could gain a right. Nothing must be imported.
+    Fatal,
+}
+
+impl<'a> Translation<'a> {
+    pub fn new(passwords: Option<&'a str>, acl: Option<&'a str>, settings: Settings) -> Self {
+        let mut translation = Self::default();
+        for (line, text) in lines(File::Passwords, passwords.unwrap_or_default()) {
+            if let Err(ValidationError(why)) = translation.add_password(line, text) {
+                translation.remark(line, Severity::Lost, why);
+            }
+        }
+        if let Some(acl) = acl {
+            translation.add_acl(acl, settings, passwords.is_some());
+        }
+        translation
+    }
+
+    fn add_password(&mut self, line: Line, text: &'a str) -> Result<(), ValidationError> {
+        // Mosquitto ends the name at the first colon. Files from other tools have names that contain some.
+        let name_bytes = text.find(":$").or_else(|| text.find(':'));
+        let why = || ValidationError("a line has the form NAME:HASH".to_owned());
+        let (name, rest) = text.split_at(name_bytes.ok_or_else(why)?);
+        let name = name.trim_ascii();
+        let hash = rest.split(':').nth(1).unwrap_or_default().trim_ascii();
+        check_name(name)?;
+        hash::check(hash)?;
+        let hash = Some(hash);
+        if let Some(earlier) = self.users.insert(name, UserEntry { hash, line }) {
+            let why = format!("line {} has the same user, and replaces this one", line.number);
+            self.remark(earlier.line, Severity::Note, why);
+        }
+        Ok(())
+    }
+
+    fn remark(&mut self, line: Line, severity: Severity, text: impl Into<String>) {
+        self.remarks.push(Remark {
+            line,
+            severity,
+            text: text.into(),
+        });
+    }
+}
+
+/// Returns the lines that are neither blank nor comments.
+fn lines(file: File, text: &str) -> impl Iterator<Item = (Line, &str)> {
+    let numbered = (1..).map(move |number| Line { file, number });
+    let lines = numbered.zip(text.lines().map(str::trim_ascii));
+    lines.filter(|(_, text)| !text.is_empty() && !text.starts_with('#'))
+}
+
+fn check_name(name: &str) -> Result<(), ValidationError> {
+    check_user_name(name)?;
+    check_no_credential(name)
+}

@@ -1,0 +1,190 @@
+//! The lines of an ACL file:
+//!
+//! ```text
+//! user NAME                                   begins the `topic` lines of a user. Those before the first are for anonymous clients
+//! topic [read|write|readwrite|deny] FILTER
+//! pattern [read|write|readwrite|deny] FILTER  applies to all clients, with %u for the user and %c for the client id
+//! ```
+//!
+//! Mosquitto consults patterns only if no `topic` line of the user matches. In Hark, a denial always wins.
+
+use sorted::SortedSet;
+use wire::mqtt::{ALL_LEVELS, Filter, ONE_LEVEL, SHARE_PREFIX};
+
+use super::Severity::{Fatal, Lost, Note};
+use super::{File, Line, Settings, Translation, UserEntry, check_name, lines};
+use crate::Effect::{Allow, Deny};
+use crate::Operation::{All, DropWrites, FilterReads, Read, Write};
+use crate::mqtt::{CLIENT, USER, filter_for, has_placeholder};
+use crate::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Pattern, Subject, check_rule};
+
+/// A valid `topic` or `pattern` line.
+#[derive(Debug)]
+struct Entry<'a> {
+    line: Line,
+    /// [`EVERYBODY`] for a pattern.
+    principal: &'a str,
+    operation: Operation,
+    effect: Effect,
+    filter: Filter,
+}
+
+impl<'a> Translation<'a> {
+    pub(super) fn add_acl(&mut self, text: &'a str, settings: Settings, has_passwords: bool) {
+        let entries = self.read_acl(text, settings, has_passwords);
+        let (mut patterns, topics): (Vec<_>, Vec<_>) =
+            entries.into_iter().partition(|it| it.principal == EVERYBODY);
+        self.resolve_denials(&mut patterns, &topics);
+
+        let mut rules = SortedSet::from_iter(topics.iter().map(|it| it.rule(it.principal)));
+        let spanning = Vec::from_iter(self.users.keys().copied().filter(|it| spans_levels(it)));
+        for pattern in &patterns {
+            rules.insert(pattern.rule(EVERYBODY));
+            if pattern.filter.as_str().contains(USER) {
+                let own = spanning.iter().map(|user| pattern.rule_with_name(user));
+                rules.extend(own.filter(|it| check_rule(it).is_ok()));
+            } else if settings.allows_anonymous {
+                rules.insert(pattern.rule(ANONYMOUS));
+            }
+        }
+        let principals = [Some(EVERYBODY), settings.allows_anonymous.then_some(ANONYMOUS)];
+        for principal in principals.into_iter().flatten().filter(|_| !settings.is_strict) {
+            rules.extend([FilterReads, DropWrites].map(|it| rule(principal, it, Allow, ALL_LEVELS)));
+        }
+        let (denials, allowances): (Vec<_>, Vec<_>) = rules.into_iter().partition(|it| it.effect == Deny);
+        self.rules = denials;
+        self.rules.extend(allowances);
+    }
+
+    fn read_acl(&mut self, text: &'a str, settings: Settings, has_passwords: bool) -> Vec<Entry<'a>> {
+        let mut entries = Vec::new();
+        // The principal of the `topic` lines, or the reason to leave them out.
+        let mut section = match settings.allows_anonymous {
+            true => Ok(ANONYMOUS),
+            false => Err((Note, "left out: it is for clients without a login; add --allow-anonymous if Mosquitto admits them")),
+        };
+        for (line, text) in lines(File::Acl, text) {
+            match (text.split_once(' '), section) {
+                (Some(("user", name)), _) => {
+                    let user = self.add_acl_user(line, name.trim_ascii(), has_passwords);
+                    section = user.ok_or((Lost, "left out with its user"));
+                }
+                (Some(("pattern", rest)), _) => entries.extend(self.read_entry(line, EVERYBODY, rest)),
+                (Some(("topic", rest)), Ok(user)) => entries.extend(self.read_entry(line, user, rest)),
+                (Some(("topic", _)), Err((severity, why))) => self.remark(line, severity, why),
+                _ => self.remark(line, Fatal, "a line begins with 'user', 'topic' or 'pattern', a space and a name"),
+            }
+        }
+        entries
+    }
+
+    fn add_acl_user(&mut self, line: Line, name: &'a str, has_passwords: bool) -> Option<&'a str> {
+        if let Err(why) = check_name(name) {
+            self.remark(line, Lost, why.0);
+            return None;
+        }
+        if !self.users.contains_key(name) {
+            self.users.insert(name, UserEntry { hash: None, line });
+            if has_passwords {
+                self.remark(line, Note, "no password was read for this user; it can log in with a certificate or a token");
+            }
+        }
+        Some(name)
+    }
+
+    fn read_entry(&mut self, line: Line, principal: &'a str, text: &str) -> Option<Entry<'a>> {
+        let text = text.trim_ascii();
+        let (access, filter) = text.split_once(' ').unwrap_or(("readwrite", text));
+        let filter = filter.trim_ascii();
+        let (operation, effect) = match access {
+            "read" => (Read, Allow),
+            "write" => (Write, Allow),
+            "readwrite" => (All, Allow),
+            "deny" => (All, Deny),
+            _ => {
+                self.remark(line, Fatal, "the access is read, write, readwrite or deny; a filter with a space needs one");
+                return None;
+            }
+        };
+        if filter.starts_with(SHARE_PREFIX) {
+            self.remark(line, Note, "left out: '$share/GROUP/' is not part of a name, so the line matches no message");
+            return None;
+        }
+        match translate(filter, principal == EVERYBODY) {
+            Ok(filter) => Some(Entry { line, principal, operation, effect, filter }),
+            Err(why) => {
+                self.remark(line, if effect == Deny { Fatal } else { Lost }, why);
+                None
+            }
+        }
+    }
+
+    /// Finds the `topic` lines that override a denying pattern. The denial stays if it restricts another pattern.
+    fn resolve_denials(&mut self, patterns: &mut Vec<Entry<'_>>, topics: &[Entry<'_>]) {
+        let is_allowance = |it: &&Entry<'_>| it.effect == Allow;
+        let allowed = Vec::from_iter(patterns.iter().filter(is_allowance).filter_map(|it| it.widest(None)));
+        let has_spanning_user = self.users.keys().any(|it| spans_levels(it));
+        patterns.retain(|denial| {
+            let Some(widest) = denial.widest(None).filter(|_| denial.effect == Deny) else {
+                return true;
+            };
+            if !has_spanning_user && !allowed.iter().any(|it| it.overlaps(&widest)) {
+                self.remark(denial.line, Note, "left out: it restricts no other pattern, and so has no effect in Mosquitto");
+                return false;
+            }
+            for topic in topics.iter().filter(is_allowance) {
+                let user = Subject::parse(topic.principal).user();
+                let applies = user.is_some() || !denial.filter.as_str().contains(USER);
+                if applies && denial.widest(user).is_some_and(|it| it.overlaps(&topic.filter)) {
+                    let number = denial.line.number;
+                    let why = format!("kept without the names that line {number} denies: in Hark, a denial always wins");
+                    self.remark(topic.line, Lost, why);
+                }
+            }
+            true
+        });
+    }
+}
+
+impl Entry<'_> {
+    fn rule(&self, principal: &str) -> AclEntry {
+        rule(principal, self.operation, self.effect, self.filter.as_str())
+    }
+
+    fn rule_with_name(&self, user: &str) -> AclEntry {
+        let filter = self.filter.as_str().replace(USER, user);
+        rule(user, self.operation, self.effect, &filter)
+    }
+
+    /// Returns a filter for all names that the line can match, with any client id, and with any user unless one is given.
+    fn widest(&self, user: Option<&str>) -> Option<Filter> {
+        filter_for(&self.filter, user.into(), Deny)
+    }
+}
+
+/// Returns true for a name that Mosquitto 2.0 inserts as several levels, and that `{user}` does not match.
+fn spans_levels(user: &str) -> bool {
+    user.contains('/') && !user.contains(ONE_LEVEL) && !user.contains(ALL_LEVELS) && !has_placeholder(user)
+}
+
+fn translate(filter: &str, is_pattern: bool) -> Result<Filter, String> {
+    if has_placeholder(filter) {
+        return Err(format!("{USER} and {CLIENT} are placeholders in Hark's rules, but text in Mosquitto's"));
+    }
+    let filter = match is_pattern {
+        true => filter.replace("%u", USER).replace("%c", CLIENT),
+        false if filter.contains("%u") => return Err("Mosquitto replaces %u only in a 'pattern' line".to_owned()),
+        false => filter.to_owned(),
+    };
+    check_rule(&rule(EVERYBODY, All, Allow, &filter)).map_err(|why| why.0)?;
+    filter.parse::<Filter>().map_err(|why| why.to_string())
+}
+
+fn rule(principal: &str, operation: Operation, effect: Effect, filter: &str) -> AclEntry {
+    AclEntry {
+        principal: principal.to_owned(),
+        operation,
+        resource: Pattern::Mqtt(filter.to_owned()),
+        effect,
+    }
+}

@@ -1,0 +1,96 @@
+use super::*;
+use crate::{Account, PasswordKeys, ScramMechanism, operation_name, pattern_parts, version_for_user};
+
+/// Hashes of the password `secret`.
+const SHA_512: &str = "$6$dHdlbHZlIGJ5dGVz$oVMYq+bpyGSukllfY8G/BwgLqTIAw9BrXgAOPSc8vg1V/thNI/ExEbZhTQHqP/DIk0w9bWIDUve2ZYQQLGvYUw==";
+const PBKDF2: &str = "$7$101$dHdlbHZlIGJ5dGVz$v/lj6L3NtZzRH+EyeyPkX06ZV2hBBVZqta7rtt0tD+UEtFehuQLthWWy1s9ZSdmRV5IZqoUymx/Udzry8Wtupw==";
+
+const STRICT: Settings = Settings {
+    allows_anonymous: false,
+    is_strict: true,
+};
+
+/// Returns the rules, and then the line and severity of each remark.
+fn translated(acl: &str, settings: Settings) -> String {
+    let translation = Translation::new(None, Some(acl), settings);
+    let rules = translation.rules.iter().map(|it| {
+        assert_eq!(crate::check_rule(it), Ok(()));
+        let operation = operation_name(it.operation);
+        let filter = pattern_parts(&it.resource).1.unwrap();
+        format!("{:?} {} {operation} {filter}", it.effect, it.principal)
+    });
+    Vec::from_iter(rules.chain(remarks(&translation))).join("; ")
+}
+
+fn remarks(translation: &Translation<'_>) -> Vec<String> {
+    let remarks = translation.remarks.iter();
+    remarks.map(|it| format!("{} {:?}", it.line.number, it.severity)).collect()
+}
+
+#[test]
+fn both_hashes_accept_only_their_password() {
+    for (hash, version) in [(SHA_512, 21), (PBKDF2, 0)] {
+        let account = Account {
+            password: Some(parse_hash(hash).unwrap()),
+            ..Account::default()
+        };
+        assert_eq!(version_for_user("ann", &account), version);
+        let keys = Account::decode(&account.encode()).unwrap().password.unwrap();
+        assert!(keys.accept_cheaply("secret").is_some());
+        assert!(PasswordKeys::accept(Some(&keys), "secret").is_some());
+        assert_eq!(PasswordKeys::accept(Some(&keys), "Secret"), None);
+        assert_eq!(keys.credential(ScramMechanism::Sha512), None);
+    }
+}
+
+#[test]
+fn each_bad_password_line_is_named_without_its_secret() {
+    let text = format!(
+        "# users\r\n a b : {SHA_512} :comment\r\n\nab:cd:{PBKDF2}\nab:cd:{SHA_512}\nplain:sesame\nsesame\nanonymous:{PBKDF2}\n\
+         cut:{}\nslow:{}\nnew:$argon2id$v=19$sesame\ncrypt:$2y$10$sesame\nempty:",
+        &PBKDF2[..PBKDF2.len() - 4],
+        PBKDF2.replace("$101$", "$1000001$"),
+    );
+    let translation = Translation::new(Some(&text), None, STRICT);
+    let users = Vec::from_iter(translation.users.iter().map(|(name, it)| (*name, it.hash)));
+    assert_eq!(users, [("a b", Some(SHA_512)), ("ab:cd", Some(SHA_512))]);
+    let expected = "4 Note, 6 Lost, 7 Lost, 8 Lost, 9 Lost, 10 Lost, 11 Lost, 12 Lost, 13 Lost";
+    assert_eq!(remarks(&translation).join(", "), expected);
+    assert!(translation.remarks.iter().all(|it| !it.text.contains("sesame")));
+}
+
+#[test]
+fn acl_lines_become_rules_or_remarks() {
+    let rows = [
+        ("user a b\ntopic  read  x y \r\ntopic z\ntopic deny z/1\ntopic z", "Deny a b all z/1; Allow a b read x y; Allow a b all z"),
+        ("user a\ntopic read", "Allow a all read"),
+        ("user a\npattern write d/%u/id-%c", "Allow * write d/{user}/id-{client}"),
+        ("user a/b\npattern read d/%u", "Allow * read d/{user}; Allow a/b read d/a/b"),
+        ("topic #\nuser a", "1 Note"),
+        ("user anonymous\ntopic #\nuser *\ntopic #", "1 Lost; 2 Lost; 3 Lost; 4 Lost"),
+        ("user a\ntopic d/{user}\ntopic d/%u\ntopic a#", "2 Lost; 3 Lost; 4 Lost"),
+        ("user a\ntopic deny a#\ntopic x y\nUser b\nuser\ntopic\tx", "2 Fatal; 3 Fatal; 4 Fatal; 5 Fatal; 6 Fatal"),
+        ("user a\ntopic deny $share/g/x", "2 Note"),
+        ("pattern deny x/#\nuser a\ntopic #", "Allow a all #; 1 Note"),
+        (
+            "pattern d/%u/#\npattern deny d/%u/key\nuser a\ntopic #\ntopic d/b/key",
+            "Deny * all d/{user}/key; Allow * all d/{user}/#; Allow a all #; Allow a all d/b/key; 4 Lost",
+        ),
+    ];
+    for (acl, expected) in rows {
+        assert_eq!(translated(acl, STRICT), expected, "{acl}");
+    }
+}
+
+#[test]
+fn anonymous_clients_get_the_patterns_without_a_user() {
+    let settings = Settings {
+        allows_anonymous: true,
+        is_strict: false,
+    };
+    assert_eq!(
+        translated("topic read a\npattern write %u\npattern write %c", settings),
+        "Allow * write {client}; Allow * write {user}; Allow * filter-reads #; Allow * drop-writes #; Allow anonymous read a; \
+         Allow anonymous write {client}; Allow anonymous filter-reads #; Allow anonymous drop-writes #"
+    );
+}
