@@ -47,12 +47,10 @@ impl Mqtt {
         request: MqttConnect,
     ) -> BoxFuture<'_, Result<MqttConnection, Refusal>> {
         Box::pin(async move {
-            let rights = self.rights_of(&caller)?;
-            if let Some(Will { message, .. }) = &request.will {
-                rights.check_write(self.routes().topic_of(&message.name), &message.name)?;
-            }
-            self.check_own_confinement(request.will.as_ref())?;
             let client = request.client.unwrap_or_else(|| self.new_client_id());
+            let rights = self.rights_of(&caller, Some(&client))?;
+            let will = self.allowed_will(&rights, &client, request.will)?;
+            self.check_own_confinement(will.as_ref())?;
             let registration = Registration::new(self, client, self.works_alone());
             let handle = &*registration.handle;
             self.prepare(handle.home).await.map_err(unavailable)?;
@@ -65,7 +63,7 @@ impl Mqtt {
                 connection: handle.id,
                 is_clean: request.is_clean,
                 expiry: request.expiry.unwrap_or_else(|| self.default_expiry()),
-                will: request.will.map(Arc::new),
+                will: will.map(Arc::new),
                 evicted: None,
             };
             let mut stored = self.take_session(handle, connect).await?;

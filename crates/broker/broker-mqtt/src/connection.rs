@@ -275,7 +275,8 @@ impl MqttConnection {
     /// Fails if the login has ended, or if a subscription that was allowed no longer is.
     fn check_rights(&mut self) -> Result<(), Refusal> {
         let known = &self.publisher.rights;
-        let Some(rights) = self.service().changed_rights(&self.caller, known)? else {
+        let changed = (self.service()).changed_rights(&self.caller, self.client_id(), known);
+        let Some(rights) = changed? else {
             return Ok(());
         };
         let before = std::mem::replace(&mut self.publisher.rights, rights);

@@ -9,7 +9,8 @@ use catalog::Catalog;
 use login::Operation::{Create, Read, Write};
 use login::{Denial, Names, Resource, Subject, Target, UserRights};
 use model::TopicName;
-use mqtt::{Filter, Refusal, RefusalReason, Routes, SharedSubscription};
+use mqtt::coordinator::DueWill;
+use mqtt::{Filter, Refusal, RefusalReason, Routes, SharedSubscription, Will};
 
 use crate::Mqtt;
 
@@ -37,14 +38,14 @@ impl MqttCaller {
 }
 
 impl Mqtt {
-    /// Fails if a login is required, or is no longer valid.
-    pub(crate) fn rights_of(&self, caller: &MqttCaller) -> Result<Rights, Refusal> {
+    /// Fails if a login is required, or is no longer valid. `client` is the id of the caller's MQTT connection.
+    pub(crate) fn rights_of(&self, caller: &MqttCaller, client: Option<&str>) -> Result<Rights, Refusal> {
         let catalog = self.node.catalog();
         let principal = &caller.principal;
         let has_all = (self.access).has_all_rights(&caller.login, principal, &catalog);
         match has_all {
             Ok(true) => Ok(Rights(None)),
-            Ok(false) => Ok(self.limited(&catalog, principal.subject())),
+            Ok(false) => Ok(self.limited(&catalog, principal.subject().with_client(client))),
             Err(denied) => Err(Refusal::new(RefusalReason::NotAuthorized, denied)),
         }
     }
@@ -53,6 +54,7 @@ impl Mqtt {
     pub(crate) fn changed_rights(
         &self,
         caller: &MqttCaller,
+        client: &str,
         known: &Rights,
     ) -> Result<Option<Rights>, Refusal> {
         let catalog = self.node.catalog();
@@ -62,14 +64,15 @@ impl Mqtt {
             (Ok(false), Some(it)) => Arc::ptr_eq(it.rules(), &self.access.rules(&catalog)),
             _ => false,
         };
-        (!is_same).then(|| self.rights_of(caller)).transpose()
+        (!is_same).then(|| self.rights_of(caller, Some(client))).transpose()
     }
 
     /// Returns the present rights of a will's user, or `None` if the user was deleted.
-    pub(crate) fn rights_by_name(&self, user: Option<&str>, will: &str) -> Option<Rights> {
+    pub(crate) fn rights_of_will(&self, due: &DueWill) -> Option<Rights> {
         let catalog = self.node.catalog();
-        if let Some(user) = user.filter(|it| it.contains(':')) {
-            return self.rights_of_token_user(&catalog, user, will);
+        let user = due.user.as_deref();
+        if let Some(user) = user.filter(|it| catalog.issuer_owning(it).is_some()) {
+            return self.rights_of_token_user(&catalog, user, due);
         }
         let has_all = match user {
             Some(OWNER) => true,
@@ -79,7 +82,7 @@ impl Mqtt {
         Some(if has_all {
             Rights(None)
         } else {
-            self.limited(&catalog, user.into())
+            self.limited(&catalog, Subject::from(user).with_client(Some(&due.client)))
         })
     }
 
@@ -89,22 +92,38 @@ impl Mqtt {
         &self,
         catalog: &Arc<Catalog>,
         user: &str,
-        will: &str,
+        due: &DueWill,
     ) -> Option<Rights> {
-        let issuer = &catalog.issuer(catalog::issuer_of(user)?)?.name;
+        let issuer = &catalog.issuer_owning(user)?.name;
         let prefix = format!("{}{issuer}:", catalog::ROLE_PREFIX);
-        let principals = catalog.acls().map(|it| it.principal.as_str());
-        let mut roles = Vec::from_iter(principals.filter(|it| it.starts_with(&prefix)));
+        let rules = catalog.rules_with_prefix(&prefix);
+        let mut roles = Vec::from_iter(rules.map(|it| it.principal.as_str()));
         roles.dedup();
         let routes = self.routes();
+        let will = &due.will.message.name;
         std::iter::once("").chain(roles).find_map(|role| {
             let text = format!("{user}\n{issuer}:*\n{role}");
-            let rights = self.limited(catalog, Subject::parse(&text));
+            let rights = self.limited(catalog, Subject::parse(&text).with_client(Some(&due.client)));
             rights
                 .check_write(routes.topic_of(will), will)
                 .is_ok()
                 .then_some(rights)
         })
+    }
+
+    /// Checks a will at CONNECT. Returns `None` if there is none, or if it is denied and dropped.
+    pub(crate) fn allowed_will(&self, rights: &Rights, client: &str, will: Option<Will>) -> Result<Option<Will>, Refusal> {
+        let Some(name) = will.as_ref().map(|it| &it.message.name) else {
+            return Ok(None);
+        };
+        match rights.check_write(self.routes().topic_of(name), name) {
+            Ok(()) => Ok(will),
+            Err(why) if rights.drops_denied(name) => {
+                tracing::debug!(%client, %why, "dropped an MQTT will");
+                Ok(None)
+            }
+            Err(why) => Err(why),
+        }
     }
 
     fn limited(&self, catalog: &Arc<Catalog>, user: Subject<'_>) -> Rights {
@@ -127,6 +146,11 @@ impl Rights {
         }
     }
 
+    /// Returns true if a denied publish of this name is dropped where its refusal would end the connection.
+    pub(crate) fn drops_denied(&self, name: &str) -> bool {
+        (self.0.as_ref()).is_some_and(|it| it.tolerates(Write, Names::One(name)))
+    }
+
     /// Returns true unless a rule denies creating this topic. As for any publish, no allowance is needed.
     pub(crate) fn may_create(&self, topic: &TopicName) -> bool {
         let is_denied = |it: &UserRights| {
@@ -142,7 +166,7 @@ impl Rights {
         self.may_read_names(topic, Names::Each(filter))
     }
 
-    /// Checks a subscription as the client wrote it. Unless it is shared, denials of a part apply to each delivery.
+    /// Checks a subscription as the client wrote it. Unless it is shared, the rights apply to each delivery too.
     pub(crate) fn check_subscription(
         &self,
         routes: &Routes,
@@ -155,6 +179,7 @@ impl Rights {
         };
         let (filter, names) = match &share {
             Some(share) => (&share.filter, Names::Each(&share.filter)),
+            None if rights.tolerates(Read, Names::Some(filter)) => return Ok(()),
             None => (filter, Names::Some(filter)),
         };
         if !routes

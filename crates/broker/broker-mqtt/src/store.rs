@@ -64,6 +64,11 @@ impl Mqtt {
                 Some(refusal) => Err(Refusal::clone(refusal)),
                 None => publisher.rights.check_write(topic, &message.name),
             };
+            let is_fatal = publisher.stops_at_refusal || message.qos == Qos::AtMostOnce;
+            if outcome.is_err() && stopped.is_none() && is_fatal && publisher.rights.drops_denied(&message.name) {
+                *outcome = Ok(());
+                continue;
+            }
             if let Err(why) = self.access.check_confinement(topic) {
                 *outcome = Err(Refusal::new(RefusalReason::NotAuthorized, why));
             }

@@ -80,7 +80,7 @@ impl Mqtt {
 
     /// The will's id keeps a new coordinator from storing it again.
     async fn store_will(&self, due: &DueWill, header: &SessionHeader) -> Result<(), Refusal> {
-        let Some(rights) = self.rights_by_name(due.user.as_deref(), &due.will.message.name) else {
+        let Some(rights) = self.rights_of_will(due) else {
             return Ok(());
         };
         let publisher = Publisher {

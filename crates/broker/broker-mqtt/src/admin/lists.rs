@@ -144,7 +144,7 @@ impl Mqtt {
             let mut page = MergedPage::new(max).ok_or(MqttError::PageSize(LIST_MAX))?;
             check_length(after.as_deref().unwrap_or_default())?;
             // The login has ended since the request was authorized.
-            let Ok(rights) = self.rights_of(&caller) else {
+            let Ok(rights) = self.rights_of(&caller, None) else {
                 return Ok(MqttRetainedList::default());
             };
             let topics = scope.topics(&self.routes())?;
