@@ -5,6 +5,7 @@ pub(crate) mod completions;
 pub(crate) mod group;
 pub(crate) mod init;
 pub(crate) mod issuer;
+pub(crate) mod mosquitto;
 pub(crate) mod mqtt;
 pub(crate) mod node;
 pub(crate) mod quota;

@@ -26,6 +26,7 @@ pub enum Exit {
     /// `hark status`: the node reaches no majority of the voters.
     NoMajority = 8,
     /// `hark backup` and `hark restore --check`: the backup is usable, but lacks a part of the cluster or is not consistent.
+    /// `hark mqtt import`: some lines were not kept.
     Incomplete = 9,
     /// The login failed, a permission is missing, or the connection is not trusted.
     Denied = 77,
@@ -46,7 +47,7 @@ Exit codes:
     6  the server cannot do this now (disk full, limit reached); try again later
     7  the time given with --timeout ran out
     8  no majority of the voters answers (hark status)
-    9  the backup is usable, but incomplete or inconsistent (hark backup, restore --check)
+    9  usable, but incomplete or inconsistent (hark backup, restore --check, mqtt import)
    77  the login has failed, a right is lacking, or TLS is refused or missing
    78  the configuration is invalid
   130  interrupted with Ctrl-C";

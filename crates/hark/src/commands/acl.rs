@@ -36,7 +36,7 @@ pub(crate) struct RuleArgs {
     /// role:ISSUER:ROLE.
     who: String,
     /// read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write,
-    /// admin or all; separate several with commas.
+    /// admin or all, and for MQTT filters filter-reads or drop-writes; separate several with commas.
     #[arg(value_name = "OPERATION,…", value_parser = operations)]
     operations: Operations,
     /// Topics; a name that ends with `*` matches every topic with that prefix, and `{user}` is the user's name.
@@ -51,7 +51,7 @@ pub(crate) struct RuleArgs {
     /// A transactional id, or a prefix and `*`; can be repeated.
     #[arg(long, env = "HARK_ACL_TRANSACTIONAL_ID", value_name = "ID")]
     transactional_id: Vec<String>,
-    /// An MQTT filter, in which a level may be `{user}`, as in 'devices/{user}/#'; can be repeated.
+    /// An MQTT filter, which may contain `{user}` and `{client}`, as in 'devices/{user}/#'; can be repeated.
     #[arg(long, env = "HARK_ACL_MQTT", value_name = "FILTER")]
     mqtt: Vec<String>,
 }
@@ -165,16 +165,8 @@ impl RuleArgs {
     }
 
     fn rules(&self, effect: EffectName) -> Vec<Acl> {
-        let rules = self.pairs().into_iter().map(|(operation, resource)| {
-            let (kind, name) = login::pattern_parts(&resource);
-            Acl {
-                principal: self.who.clone(),
-                effect,
-                operation: login::operation_name(operation).to_owned(),
-                resource: kind.to_owned(),
-                name: name.map(str::to_owned),
-            }
-        });
+        let pairs = self.pairs().into_iter();
+        let rules = pairs.map(|(operation, resource)| acl(&self.who, effect, operation, &resource));
         rules.collect()
     }
 
@@ -204,6 +196,17 @@ impl RuleArgs {
         let filters = self.mqtt.iter().cloned().map(Pattern::Mqtt);
         let named = topics.chain(groups).chain(ids).chain(filters);
         named.chain(cluster).collect()
+    }
+}
+
+pub(super) fn acl(who: &str, effect: EffectName, operation: Operation, resource: &Pattern) -> Acl {
+    let (kind, name) = login::pattern_parts(resource);
+    Acl {
+        principal: who.to_owned(),
+        effect,
+        operation: login::operation_name(operation).to_owned(),
+        resource: kind.to_owned(),
+        name: name.map(str::to_owned),
     }
 }
 

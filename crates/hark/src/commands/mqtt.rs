@@ -80,10 +80,13 @@ pub(crate) enum MqttCommand {
         #[arg(long, env = "HARK_MQTT_RETAINED_AFTER", value_name = "NAME")]
         after: Option<String>,
     },
+    /// Add the users and rules of Mosquitto's password and ACL files. Can be repeated, and removes nothing.
+    Import(super::mosquitto::ImportArgs),
 }
 
 pub(crate) async fn run(command: MqttCommand, mut context: Context) -> Outcome {
     match command {
+        MqttCommand::Import(args) => super::mosquitto::import(&args, &mut context).await,
         MqttCommand::Sessions {
             conditions,
             max,
