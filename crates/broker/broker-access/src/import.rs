@@ -46,7 +46,8 @@ impl AccessControl {
             let catalog = fresh.map_err(unavailable)?;
             permit.check()?;
             let (commands, outcome) = self.plan(import, &catalog);
-            let batches = Vec::from_iter(CommandBatch::pack(commands).into_iter().map(Command::Batch));
+            let batches =
+                Vec::from_iter(CommandBatch::pack(commands).into_iter().map(Command::Batch));
             let mut tried = with_version(&catalog, VERSION_OF_IMPORTS);
             for batch in &batches {
                 tried.apply(batch).map_err(ProposeError::Refused)?;
@@ -71,7 +72,10 @@ impl AccessControl {
     /// Returns only commands that change `catalog`.
     fn plan(&self, import: &AccessImport, catalog: &Catalog) -> (Vec<Command>, ImportOutcome) {
         let mut seen = SortedSet::new();
-        let new = import.rules.iter().filter(|it| !catalog.has_rule(it) && seen.insert(*it));
+        let new = import
+            .rules
+            .iter()
+            .filter(|it| !catalog.has_rule(it) && seen.insert(*it));
         let mut commands = Vec::from_iter(new.cloned().map(Command::PutAcl));
         let mut outcome = ImportOutcome {
             rules_added: commands.len(),
@@ -90,7 +94,9 @@ impl AccessControl {
                     }
                 }
                 Some(it) if keys.is_none() || it.password == *keys => continue,
-                Some(it) if it.is_admin || it.password.as_ref().is_some_and(|it| !it.is_imported()) => {
+                Some(it)
+                    if it.is_admin || it.password.as_ref().is_some_and(|it| !it.is_imported()) =>
+                {
                     outcome.passwords_kept.push(name.clone());
                     continue;
                 }

@@ -196,7 +196,10 @@ impl AccessControl {
                 account.token(&token.hash)?.expires,
             ),
             LoginProof::Certificate { expires, .. } => (LoginMethod::Certificate, Some(*expires)),
-            LoginProof::None | LoginProof::Joined(_) | LoginProof::Jwt(_) | LoginProof::Malformed(_) => return None,
+            LoginProof::None
+            | LoginProof::Joined(_)
+            | LoginProof::Jwt(_)
+            | LoginProof::Malformed(_) => return None,
         };
         Some(Session {
             user: Arc::clone(user),
@@ -218,7 +221,12 @@ impl AccessControl {
     }
 
     /// Verifies a proof that is not cached. Hashing a password blocks for milliseconds.
-    fn verify(&self, proof: &LoginProof, client: IpAddr, lane: Lane) -> Result<Principal, AccessError> {
+    fn verify(
+        &self,
+        proof: &LoginProof,
+        client: IpAddr,
+        lane: Lane,
+    ) -> Result<Principal, AccessError> {
         let catalog = self.node.catalog();
         let keys = password_keys(&catalog, proof);
         let keys = keys.as_ref();
@@ -278,7 +286,13 @@ impl AccessControl {
         }
     }
 
-    fn remember_if_right(&self, client: IpAddr, keys: Option<&PasswordKeys>, proof: &LoginProof, lane: Lane) {
+    fn remember_if_right(
+        &self,
+        client: IpAddr,
+        keys: Option<&PasswordKeys>,
+        proof: &LoginProof,
+        lane: Lane,
+    ) {
         let remember = |credential: &ScramCredential, secret: &[u8]| {
             let mut verified = self.logins.verified.write();
             let verified = verified.get_or_insert_with(|| VerifiedLogins::new(&*self.node.entropy));

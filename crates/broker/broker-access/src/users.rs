@@ -176,13 +176,17 @@ impl AccessControl {
                 let known = self.remote.require_version(VERSION_OF_KAFKA).await;
                 known.map_err(unavailable)?;
             }
-            let for_count = |it: &Catalog| version_for_counts(it.user_count() + usize::from(is_new), 0);
+            let for_count =
+                |it: &Catalog| version_for_counts(it.user_count() + usize::from(is_new), 0);
             let version = login::version_for_user(&name, &account).max(for_count(&catalog));
             let credential = account.encode();
             let user = User { name, credential };
             let before = before.map(|user| user.credential.clone());
             let command = Command::SwapUser { user, before };
-            match self.propose_with_version(version, &catalog, command, permit).await? {
+            match self
+                .propose_with_version(version, &catalog, command, permit)
+                .await?
+            {
                 Err(ProposeError::Refused(Refusal::Stale)) => {}
                 // Concurrent additions have reached the limit of earlier versions.
                 Err(ProposeError::Refused(Refusal::Limit(_)))

@@ -39,7 +39,11 @@ impl MqttCaller {
 
 impl Mqtt {
     /// Fails if a login is required, or is no longer valid. `client` is the id of the caller's MQTT connection.
-    pub(crate) fn rights_of(&self, caller: &MqttCaller, client: Option<&str>) -> Result<Rights, Refusal> {
+    pub(crate) fn rights_of(
+        &self,
+        caller: &MqttCaller,
+        client: Option<&str>,
+    ) -> Result<Rights, Refusal> {
         let catalog = self.node.catalog();
         let principal = &caller.principal;
         let has_all = (self.access).has_all_rights(&caller.login, principal, &catalog);
@@ -64,7 +68,9 @@ impl Mqtt {
             (Ok(false), Some(it)) => Arc::ptr_eq(it.rules(), &self.access.rules(&catalog)),
             _ => false,
         };
-        (!is_same).then(|| self.rights_of(caller, Some(client))).transpose()
+        (!is_same)
+            .then(|| self.rights_of(caller, Some(client)))
+            .transpose()
     }
 
     /// Returns the present rights of a will's user, or `None` if the user was deleted.
@@ -103,7 +109,10 @@ impl Mqtt {
         let will = &due.will.message.name;
         std::iter::once("").chain(roles).find_map(|role| {
             let text = format!("{user}\n{issuer}:*\n{role}");
-            let rights = self.limited(catalog, Subject::parse(&text).with_client(Some(&due.client)));
+            let rights = self.limited(
+                catalog,
+                Subject::parse(&text).with_client(Some(&due.client)),
+            );
             rights
                 .check_write(routes.topic_of(will), will)
                 .is_ok()
@@ -112,7 +121,12 @@ impl Mqtt {
     }
 
     /// Checks a will at CONNECT. Returns `None` if there is none, or if it is denied and dropped.
-    pub(crate) fn allowed_will(&self, rights: &Rights, client: &str, will: Option<Will>) -> Result<Option<Will>, Refusal> {
+    pub(crate) fn allowed_will(
+        &self,
+        rights: &Rights,
+        client: &str,
+        will: Option<Will>,
+    ) -> Result<Option<Will>, Refusal> {
         let Some(name) = will.as_ref().map(|it| &it.message.name) else {
             return Ok(None);
         };

@@ -65,7 +65,11 @@ impl Mqtt {
                 None => publisher.rights.check_write(topic, &message.name),
             };
             let is_fatal = publisher.stops_at_refusal || message.qos == Qos::AtMostOnce;
-            if outcome.is_err() && stopped.is_none() && is_fatal && publisher.rights.drops_denied(&message.name) {
+            if outcome.is_err()
+                && stopped.is_none()
+                && is_fatal
+                && publisher.rights.drops_denied(&message.name)
+            {
                 *outcome = Ok(());
                 continue;
             }

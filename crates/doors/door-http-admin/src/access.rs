@@ -3,14 +3,18 @@
 use std::time::Duration;
 
 use axum::http::HeaderValue;
-use broker::{AccessError, AccessImport, ChangeMode, Client, Resource, TokenDescription, UserChanges, UserDescription};
+use broker::{
+    AccessError, AccessImport, ChangeMode, Client, Resource, TokenDescription, UserChanges,
+    UserDescription,
+};
 use door_http::door::Door;
 use door_http::error::HttpError;
 use door_http::input::{Json, NoQuery, Param, Query};
 use door_http::reply::{self, Reply};
 use http_api::{
     Acl, AclsAnswer, ChangeUserRequest, CreateTokenRequest, CreateUserRequest, DeletedAnswer,
-    EffectName, ImportAnswer, ImportRequest, SecretText, TokenAnswer, UserAnswer, UsersAnswer, WARNING_HEADER, WhoamiAnswer,
+    EffectName, ImportAnswer, ImportRequest, SecretText, TokenAnswer, UserAnswer, UsersAnswer,
+    WARNING_HEADER, WhoamiAnswer,
 };
 use login::{AclEntry, Effect};
 use model::ErrorCode;
@@ -132,7 +136,12 @@ pub(crate) async fn revoke_token(
 
 pub(crate) async fn rules(door: Door, _: NoQuery) -> Reply {
     let _memory = door.client().reserve_list(broker::ListKind::Rules).await;
-    let acls = door.client().rules().into_iter().map(|it| acl(&it)).collect();
+    let acls = door
+        .client()
+        .rules()
+        .into_iter()
+        .map(|it| acl(&it))
+        .collect();
     reply::ok(&AclsAnswer { acls })
 }
 
@@ -162,14 +171,20 @@ pub(crate) async fn import(
     let Json(request, _memory) = body.map_err(|refusal| unquoted(refusal, fields))?;
     let mut import = AccessImport {
         users: Vec::new(),
-        rules: request.acls.into_iter().map(rule).collect::<Result<_, _>>()?,
+        rules: request
+            .acls
+            .into_iter()
+            .map(rule)
+            .collect::<Result<_, _>>()?,
         mode: match request.dry_run {
             true => ChangeMode::Validate,
             false => ChangeMode::Apply,
         },
     };
     for user in request.users {
-        let keys = user.password_hash.map(|it| login::mosquitto::parse_hash(&it.0));
+        let keys = user
+            .password_hash
+            .map(|it| login::mosquitto::parse_hash(&it.0));
         let keys = keys.transpose().map_err(AccessError::from)?;
         import.users.push((user.name, keys));
     }

@@ -24,10 +24,20 @@ const FILE_BYTES_MAX: usize = 64 << 20;
 #[command(group(ArgGroup::new("files").required(true).multiple(true)))]
 pub(crate) struct ImportArgs {
     /// Mosquitto's `password_file`.
-    #[arg(long, env = "HARK_MQTT_IMPORT_PASSWORDS", value_name = "FILE", group = "files")]
+    #[arg(
+        long,
+        env = "HARK_MQTT_IMPORT_PASSWORDS",
+        value_name = "FILE",
+        group = "files"
+    )]
     passwords: Option<PathBuf>,
     /// Mosquitto's `acl_file`.
-    #[arg(long, env = "HARK_MQTT_IMPORT_ACL", value_name = "FILE", group = "files")]
+    #[arg(
+        long,
+        env = "HARK_MQTT_IMPORT_ACL",
+        value_name = "FILE",
+        group = "files"
+    )]
     acl: Option<PathBuf>,
     /// Also import the rules for clients without a login, as with Mosquitto's `allow_anonymous true`.
     #[arg(long, env = "HARK_MQTT_IMPORT_ALLOW_ANONYMOUS", requires = "acl")]
@@ -69,7 +79,8 @@ pub(super) async fn import(args: &ImportArgs, context: &mut Context) -> Outcome 
         translation.remarks.push(Remark {
             line: user.line,
             severity: Severity::Lost,
-            text: "this user is an administrator or has a password from `hark user`, which stays".to_owned(),
+            text: "this user is an administrator or has a password from `hark user`, which stays"
+                .to_owned(),
         });
     }
     print_remarks(args, &mut translation.remarks);
@@ -83,7 +94,9 @@ pub(super) async fn import(args: &ImportArgs, context: &mut Context) -> Outcome 
     context.out.show_line(&report, &report.text())?;
     context.out.flush()?;
     if args.acl.is_none() && report.users_added > 0 {
-        note("hark: users may do only what rules allow; import them with --acl, or allow all names: hark acl allow '*' all --mqtt '#'");
+        note(
+            "hark: users may do only what rules allow; import them with --acl, or allow all names: hark acl allow '*' all --mqtt '#'",
+        );
     }
     match report.lines_lost {
         0 => Ok(()),
@@ -96,7 +109,11 @@ pub(super) async fn import(args: &ImportArgs, context: &mut Context) -> Outcome 
 }
 
 /// Tries everything first, so that a conflict or a limit does not leave a part imported.
-async fn send(args: &ImportArgs, translation: &Translation<'_>, context: &Context) -> Outcome<ImportAnswer> {
+async fn send(
+    args: &ImportArgs,
+    translation: &Translation<'_>,
+    context: &Context,
+) -> Outcome<ImportAnswer> {
     if !args.dry_run && whoami(context).await?.login == "off" {
         return Err(Failure::refused(
             "the first user turns logins on, so add an administrator before the import: hark user add NAME --admin",
@@ -109,7 +126,9 @@ async fn send(args: &ImportArgs, translation: &Translation<'_>, context: &Contex
         ("rules", tried.acls_added, tried.mqtt_acls_free),
     ];
     if let Some((what, new, free)) = limits.into_iter().find(|(_, new, free)| new > free) {
-        let why = format!("nothing was imported: the files have {new} new {what}, and the cluster has room for {free}");
+        let why = format!(
+            "nothing was imported: the files have {new} new {what}, and the cluster has room for {free}"
+        );
         return Err(Failure::refused(why));
     }
     if args.dry_run || tried.users_added + tried.passwords_changed + tried.acls_added == 0 {
@@ -117,7 +136,9 @@ async fn send(args: &ImportArgs, translation: &Translation<'_>, context: &Contex
     }
     requests.iter_mut().for_each(|it| it.dry_run = false);
     let sent = send_all(&requests, context).await;
-    sent.inspect_err(|_| note("hark: a part may have been imported; repeat the command to complete it"))
+    sent.inspect_err(|_| {
+        note("hark: a part may have been imported; repeat the command to complete it")
+    })
 }
 
 /// Returns dry runs. The rules come first, so that no user logs in before its denials exist.
@@ -126,7 +147,11 @@ fn requests(translation: &Translation<'_>) -> Vec<ImportRequest> {
         name: (**name).to_owned(),
         password_hash: entry.hash.map(|it| SecretText(it.to_owned())),
     };
-    let request = |acls, users| ImportRequest { users, acls, dry_run: true };
+    let request = |acls, users| ImportRequest {
+        users,
+        acls,
+        dry_run: true,
+    };
     let users = Vec::from_iter(translation.users.iter());
     let rules = translation.rules.chunks(IMPORT_ENTRIES_MAX);
     let rules = rules.map(|it| request(it.iter().map(acl).collect(), Vec::new()));
@@ -141,7 +166,9 @@ async fn send_all(requests: &[ImportRequest], context: &Context) -> Outcome<Impo
         let request = Request::post(&["admin", "import"]).json(body);
         let answer: ImportAnswer = match context.client.call(&request.secret().harmless()).await {
             Err(error) if error.code() == Some(ErrorCode::NotFound) => {
-                return Err(Failure::failed("the node runs a release without imports; upgrade all nodes first"));
+                return Err(Failure::failed(
+                    "the node runs a release without imports; upgrade all nodes first",
+                ));
             }
             answer => answer?,
         };
@@ -173,7 +200,12 @@ fn read(path: &Path) -> Outcome<String> {
 
 fn print_remarks(args: &ImportArgs, remarks: &mut [Remark]) {
     remarks.sort_by_key(|it| it.line);
-    for Remark { line, severity, text } in remarks {
+    for Remark {
+        line,
+        severity,
+        text,
+    } in remarks
+    {
         let path = match line.file {
             File::Passwords => &args.passwords,
             File::Acl => &args.acl,
@@ -184,7 +216,11 @@ fn print_remarks(args: &ImportArgs, remarks: &mut [Remark]) {
             Severity::Fatal => "error",
         };
         if let Some(path) = path {
-            note(&format!("{}:{}: {label}: {text}", path.display(), line.number));
+            note(&format!(
+                "{}:{}: {label}: {text}",
+                path.display(),
+                line.number
+            ));
         }
     }
 }

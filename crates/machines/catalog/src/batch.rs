@@ -22,7 +22,10 @@ impl CommandBatch {
         let mut batches = Vec::<Self>::new();
         let mut bytes = 0;
         for command in commands {
-            assert!(matches!(command, Command::SwapUser { .. } | Command::PutAcl(_)));
+            assert!(matches!(
+                command,
+                Command::SwapUser { .. } | Command::PutAcl(_)
+            ));
             let size = command.encode().len();
             bytes += size;
             match batches.last_mut() {

@@ -51,7 +51,8 @@ use sorted::{SortedMap, SortedSet};
 use touched::RecentChanges;
 
 pub use access::{
-    ANONYMOUS, AclEntry, EARLIER_USERS_MAX, EVERYBODY, Effect, Operation, Resource, USERS_BEFORE_IMPORTS_MAX, User, VERSION_OF_IMPORTS, version_for_counts,
+    ANONYMOUS, AclEntry, EARLIER_USERS_MAX, EVERYBODY, Effect, Operation, Resource,
+    USERS_BEFORE_IMPORTS_MAX, User, VERSION_OF_IMPORTS, version_for_counts,
 };
 pub use admit::PeerIdentity;
 pub use batch::CommandBatch;

@@ -7,8 +7,7 @@ use model::{ClusterId, NodeId, PartitionId, PartitionIndex, Slot, StorageId, Top
 use sorted::Order as _;
 
 use crate::{
-    Catalog, Node, PartitionState, PublicKey, ReplicaLoad, ReplicationSettings, Topic,
-    User,
+    Catalog, Node, PartitionState, PublicKey, ReplicaLoad, ReplicationSettings, Topic, User,
 };
 
 impl Catalog {

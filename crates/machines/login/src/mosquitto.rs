@@ -91,7 +91,10 @@ impl<'a> Translation<'a> {
         hash::check(hash)?;
         let hash = Some(hash);
         if let Some(earlier) = self.users.insert(name, UserEntry { hash, line }) {
-            let why = format!("line {} has the same user, and replaces this one", line.number);
+            let why = format!(
+                "line {} has the same user, and replaces this one",
+                line.number
+            );
             self.remark(earlier.line, Severity::Note, why);
         }
         Ok(())

@@ -16,7 +16,10 @@ pub(crate) fn check_pattern(pattern: &str) -> Result<(), ValidationError> {
     let filter = catalog::parse_mqtt_filter(pattern);
     let filter = filter.map_err(|why| ValidationError(why.to_string()))?;
     let literal = |level: &str| level.replace(USER, "_").replace(CLIENT, "_");
-    match filter.levels().find_map(|it| placeholder_error(&literal(it))) {
+    match filter
+        .levels()
+        .find_map(|it| placeholder_error(&literal(it)))
+    {
         Some(why) => Err(ValidationError(why.to_owned())),
         None => Ok(()),
     }
@@ -160,7 +163,11 @@ mod tests {
         let long = "a".repeat(257);
         let rows = [
             ("ann", Some("7"), "7/ann-7 x/id-7"),
-            ("{client}", Some("{user}"), "{user}/{client}-{user} x/id-{user}"),
+            (
+                "{client}",
+                Some("{user}"),
+                "{user}/{client}-{user} x/id-{user}",
+            ),
             ("ann", Some("#"), "x/+"),
             ("ann", Some("a/b"), "x/+"),
             ("ann", Some("$SYS"), "x/+"),
@@ -169,7 +176,8 @@ mod tests {
         ];
         for (user, client, expected) in rows {
             let subject = Subject::parse(user).with_client(client);
-            let filters = [Effect::Allow, Effect::Deny].map(|it| rules.mqtt_filters(subject, Read, it));
+            let filters =
+                [Effect::Allow, Effect::Deny].map(|it| rules.mqtt_filters(subject, Read, it));
             let filters = Vec::from_iter(filters.iter().flatten().map(|it| it.as_str()));
             assert_eq!(filters.join(" "), expected);
         }
@@ -186,7 +194,11 @@ mod tests {
             ("a:b read topic t", 21),
         ];
         for (text, version) in rows {
-            assert_eq!(version_for_rule(&rule(&format!("+ {text}"))), version, "{text}");
+            assert_eq!(
+                version_for_rule(&rule(&format!("+ {text}"))),
+                version,
+                "{text}"
+            );
         }
     }
 

@@ -164,7 +164,9 @@ pub fn check_user_name(name: &str) -> Result<(), ValidationError> {
         _ if name.starts_with(':') || name.ends_with(':') => {
             "a user's name neither begins nor ends with ':'"
         }
-        _ if name.starts_with(ROLE_PREFIX) => "names that begin with 'role:' stand for the roles in JWTs",
+        _ if name.starts_with(ROLE_PREFIX) => {
+            "names that begin with 'role:' stand for the roles in JWTs"
+        }
         _ if name.starts_with("User:") => "leave out 'User:', which only Kafka's tools need",
         _ if name.trim() != name => "a user's name neither begins nor ends with a space",
         "." | ".." => "a user's name is more than dots",

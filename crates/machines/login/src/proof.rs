@@ -95,7 +95,9 @@ impl LoginProof {
         let ends = text.match_indices(':').map(|(at, _)| at);
         let ends = ends.take_while(|at| *at <= USER_NAME_BYTES_MAX);
         let logins = ends.filter_map(|at| text.get(..at).zip(text.get(at + 1..)));
-        let known = logins.filter(|(name, _)| catalog.user(name).is_some()).last();
+        let known = logins
+            .filter(|(name, _)| catalog.user(name).is_some())
+            .last();
         let (user, password) = known.or_else(|| text.split_once(':')).unwrap_or_default();
         Cow::Owned(Self::of_password(user, password))
     }
@@ -190,12 +192,18 @@ mod tests {
         let cluster = model::ClusterId::from_bytes([1; 16]);
         catalog.apply(&catalog::Command::Found { cluster }).unwrap();
         for name in ["a", "a:b:c"] {
-            let user = catalog::User { name: name.to_owned(), credential: vec![1] };
+            let user = catalog::User {
+                name: name.to_owned(),
+                credential: vec![1],
+            };
             catalog.apply(&catalog::Command::PutUser(user)).unwrap();
         }
         for (user, password) in [("a:b:c", "d:e"), ("a", "b:c"), ("a", "b:x:d"), ("x", ":y")] {
             let joined = LoginProof::Joined(format!("{user}:{password}").into());
-            assert_eq!(*joined.resolved(&catalog), LoginProof::of_password(user, password));
+            assert_eq!(
+                *joined.resolved(&catalog),
+                LoginProof::of_password(user, password)
+            );
         }
     }
 

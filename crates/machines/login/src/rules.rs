@@ -14,8 +14,8 @@ use self::personal::ResourceRules;
 pub(crate) use self::personal::example_of;
 pub use self::personal::version_for_rule;
 use crate::Operation::{
-    Admin, All, Alter, AlterConfigs, Create, Describe, DescribeConfigs, DropWrites, FilterReads, IdempotentWrite, Read,
-    Write,
+    Admin, All, Alter, AlterConfigs, Create, Describe, DescribeConfigs, DropWrites, FilterReads,
+    IdempotentWrite, Read, Write,
 };
 use crate::{ANONYMOUS, AclEntry, Effect, Operation, Pattern, Subject};
 

@@ -159,7 +159,12 @@ impl ScramCredential {
         Self::of_salted(mechanism, salt, iterations, &salted)
     }
 
-    pub(crate) fn of_salted(mechanism: ScramMechanism, salt: &[u8], iterations: u32, salted: &[u8]) -> Self {
+    pub(crate) fn of_salted(
+        mechanism: ScramMechanism,
+        salt: &[u8],
+        iterations: u32,
+        salted: &[u8],
+    ) -> Self {
         let client_key = mechanism.sign(salted, b"Client Key");
         Self {
             mechanism,
@@ -234,7 +239,11 @@ impl PasswordKeys {
     #[must_use]
     pub fn accept<'a>(keys: Option<&'a Self>, password: &str) -> Option<&'a ScramCredential> {
         let credentials = keys.map_or(&[][..], Self::credentials);
-        let passwords = if keys.is_some_and(Self::is_imported) { usize::MAX } else { 1 };
+        let passwords = if keys.is_some_and(Self::is_imported) {
+            usize::MAX
+        } else {
+            1
+        };
         let mut candidates = credentials.iter().take(passwords);
         let accepted = candidates.find(|it| it.accepts(password));
         if accepted.is_none() && credentials.iter().all(ScramCredential::is_weak) {

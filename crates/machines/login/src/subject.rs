@@ -29,7 +29,11 @@ pub struct Subject<'a> {
 /// A stored user, or an anonymous client. Neither has roles.
 impl<'a> From<Option<&'a str>> for Subject<'a> {
     fn from(user: Option<&'a str>) -> Self {
-        Self { user, memberships: "", client: None }
+        Self {
+            user,
+            memberships: "",
+            client: None,
+        }
     }
 }
 
@@ -38,7 +42,11 @@ impl<'a> Subject<'a> {
     pub fn parse(text: &'a str) -> Self {
         let (user, memberships) = text.split_once('\n').unwrap_or((text, ""));
         let user = Some(user).filter(|it| *it != ANONYMOUS);
-        Self { user, memberships, client: None }
+        Self {
+            user,
+            memberships,
+            client: None,
+        }
     }
 
     #[must_use]

@@ -14,7 +14,11 @@ pub const DELETED_USER: &str = "*deleted*";
 /// Returns the bare name for a user whose account this node does not have.
 pub fn stamp<'a>(catalog: &Catalog, name: &'a str) -> Cow<'a, str> {
     let of_token = || catalog.issuer_owning(name).map(|_| 0);
-    match catalog.user(name).and_then(|it| created(it)).or_else(of_token) {
+    match catalog
+        .user(name)
+        .and_then(|it| created(it))
+        .or_else(of_token)
+    {
         Some(created) => format!("{name}\t{created}").into(),
         None => name.into(),
     }
@@ -27,7 +31,10 @@ pub fn user_of_stamp<'a>(catalog: &Catalog, stamp: &'a str) -> &'a str {
     };
     let current = catalog.user(name).and_then(|it| created(it));
     let is_of_token = catalog.issuer_owning(name).is_some();
-    match stamped.parse().is_ok_and(|it| Some(it) < current || is_of_token && it > 0) {
+    match stamped
+        .parse()
+        .is_ok_and(|it| Some(it) < current || is_of_token && it > 0)
+    {
         true => DELETED_USER,
         false => name,
     }

@@ -5,14 +5,14 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 
 use model::limits::{
-    CREDENTIAL_BYTES_MAX, GROUP_NAME_BYTES_MAX, TOPIC_NAME_BYTES_MAX,
-    USER_NAME_BYTES_MAX, USERS_MAX,
+    CREDENTIAL_BYTES_MAX, GROUP_NAME_BYTES_MAX, TOPIC_NAME_BYTES_MAX, USER_NAME_BYTES_MAX,
+    USERS_MAX,
 };
 
 use super::{check_count, check_name, limit};
 use crate::{
-    AclEntry, Catalog, CommandOutcome, EARLIER_USERS_MAX, EVERYBODY, Refusal, Resource, User,
-    USERS_BEFORE_IMPORTS_MAX, VERSION_OF_IMPORTS, VERSION_OF_MQTT, parse_mqtt_filter,
+    AclEntry, Catalog, CommandOutcome, EARLIER_USERS_MAX, EVERYBODY, Refusal, Resource,
+    USERS_BEFORE_IMPORTS_MAX, User, VERSION_OF_IMPORTS, VERSION_OF_MQTT, parse_mqtt_filter,
 };
 
 /// The maximum total size of the users, which keeps a snapshot below its own limit.

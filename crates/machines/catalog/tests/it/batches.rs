@@ -1,8 +1,8 @@
 //! Batches of users and rules, and the limits on rules.
 
 use catalog::{
-    AclEntry, AuthorizationBasis, Catalog, Command, CommandBatch, Confinement, Effect, Operation, Refusal,
-    Resource, User, VERSION_OF_IMPORTS,
+    AclEntry, AuthorizationBasis, Catalog, Command, CommandBatch, Confinement, Effect, Operation,
+    Refusal, Resource, User, VERSION_OF_IMPORTS,
 };
 use model::limits::{ACLS_MAX, USER_NAME_BYTES_MAX};
 
@@ -65,7 +65,10 @@ fn an_edge_node_gets_only_the_credentials_of_its_users() {
 fn guarded_batches_fit_the_log_and_do_not_nest() {
     let mut catalog = cluster(1);
     let users = (0..10_000).map(|n| add(&n.to_string()));
-    for batch in CommandBatch::pack(users.collect()).into_iter().map(Command::Batch) {
+    for batch in CommandBatch::pack(users.collect())
+        .into_iter()
+        .map(Command::Batch)
+    {
         let basis = AuthorizationBasis::Account("a".repeat(USER_NAME_BYTES_MAX));
         let command = Command::decode(&catalog.guard(basis, &batch).encode());
         catalog.apply(&command.unwrap()).unwrap();

@@ -32,8 +32,9 @@ struct Entry<'a> {
 impl<'a> Translation<'a> {
     pub(super) fn add_acl(&mut self, text: &'a str, settings: Settings, has_passwords: bool) {
         let entries = self.read_acl(text, settings, has_passwords);
-        let (mut patterns, topics): (Vec<_>, Vec<_>) =
-            entries.into_iter().partition(|it| it.principal == EVERYBODY);
+        let (mut patterns, topics): (Vec<_>, Vec<_>) = entries
+            .into_iter()
+            .partition(|it| it.principal == EVERYBODY);
         self.resolve_denials(&mut patterns, &topics);
 
         let mut rules = SortedSet::from_iter(topics.iter().map(|it| it.rule(it.principal)));
@@ -47,21 +48,38 @@ impl<'a> Translation<'a> {
                 rules.insert(pattern.rule(ANONYMOUS));
             }
         }
-        let principals = [Some(EVERYBODY), settings.allows_anonymous.then_some(ANONYMOUS)];
-        for principal in principals.into_iter().flatten().filter(|_| !settings.is_strict) {
-            rules.extend([FilterReads, DropWrites].map(|it| rule(principal, it, Allow, ALL_LEVELS)));
+        let principals = [
+            Some(EVERYBODY),
+            settings.allows_anonymous.then_some(ANONYMOUS),
+        ];
+        for principal in principals
+            .into_iter()
+            .flatten()
+            .filter(|_| !settings.is_strict)
+        {
+            rules
+                .extend([FilterReads, DropWrites].map(|it| rule(principal, it, Allow, ALL_LEVELS)));
         }
-        let (denials, allowances): (Vec<_>, Vec<_>) = rules.into_iter().partition(|it| it.effect == Deny);
+        let (denials, allowances): (Vec<_>, Vec<_>) =
+            rules.into_iter().partition(|it| it.effect == Deny);
         self.rules = denials;
         self.rules.extend(allowances);
     }
 
-    fn read_acl(&mut self, text: &'a str, settings: Settings, has_passwords: bool) -> Vec<Entry<'a>> {
+    fn read_acl(
+        &mut self,
+        text: &'a str,
+        settings: Settings,
+        has_passwords: bool,
+    ) -> Vec<Entry<'a>> {
         let mut entries = Vec::new();
         // The principal of the `topic` lines, or the reason to leave them out.
         let mut section = match settings.allows_anonymous {
             true => Ok(ANONYMOUS),
-            false => Err((Note, "left out: it is for clients without a login; add --allow-anonymous if Mosquitto admits them")),
+            false => Err((
+                Note,
+                "left out: it is for clients without a login; add --allow-anonymous if Mosquitto admits them",
+            )),
         };
         for (line, text) in lines(File::Acl, text) {
             match (text.split_once(' '), section) {
@@ -69,10 +87,18 @@ impl<'a> Translation<'a> {
                     let user = self.add_acl_user(line, name.trim_ascii(), has_passwords);
                     section = user.ok_or((Lost, "left out with its user"));
                 }
-                (Some(("pattern", rest)), _) => entries.extend(self.read_entry(line, EVERYBODY, rest)),
-                (Some(("topic", rest)), Ok(user)) => entries.extend(self.read_entry(line, user, rest)),
+                (Some(("pattern", rest)), _) => {
+                    entries.extend(self.read_entry(line, EVERYBODY, rest))
+                }
+                (Some(("topic", rest)), Ok(user)) => {
+                    entries.extend(self.read_entry(line, user, rest))
+                }
                 (Some(("topic", _)), Err((severity, why))) => self.remark(line, severity, why),
-                _ => self.remark(line, Fatal, "a line begins with 'user', 'topic' or 'pattern', a space and a name"),
+                _ => self.remark(
+                    line,
+                    Fatal,
+                    "a line begins with 'user', 'topic' or 'pattern', a space and a name",
+                ),
             }
         }
         entries
@@ -102,16 +128,30 @@ impl<'a> Translation<'a> {
             "readwrite" => (All, Allow),
             "deny" => (All, Deny),
             _ => {
-                self.remark(line, Fatal, "the access is read, write, readwrite or deny; a filter with a space needs one");
+                self.remark(
+                    line,
+                    Fatal,
+                    "the access is read, write, readwrite or deny; a filter with a space needs one",
+                );
                 return None;
             }
         };
         if filter.starts_with(SHARE_PREFIX) {
-            self.remark(line, Note, "left out: '$share/GROUP/' is not part of a name, so the line matches no message");
+            self.remark(
+                line,
+                Note,
+                "left out: '$share/GROUP/' is not part of a name, so the line matches no message",
+            );
             return None;
         }
         match translate(filter, principal == EVERYBODY) {
-            Ok(filter) => Some(Entry { line, principal, operation, effect, filter }),
+            Ok(filter) => Some(Entry {
+                line,
+                principal,
+                operation,
+                effect,
+                filter,
+            }),
             Err(why) => {
                 self.remark(line, if effect == Deny { Fatal } else { Lost }, why);
                 None
@@ -122,7 +162,12 @@ impl<'a> Translation<'a> {
     /// Finds the `topic` lines that override a denying pattern. The denial stays if it restricts another pattern.
     fn resolve_denials(&mut self, patterns: &mut Vec<Entry<'_>>, topics: &[Entry<'_>]) {
         let is_allowance = |it: &&Entry<'_>| it.effect == Allow;
-        let allowed = Vec::from_iter(patterns.iter().filter(is_allowance).filter_map(|it| it.widest(None)));
+        let allowed = Vec::from_iter(
+            patterns
+                .iter()
+                .filter(is_allowance)
+                .filter_map(|it| it.widest(None)),
+        );
         let has_spanning_user = self.users.keys().any(|it| spans_levels(it));
         patterns.retain(|denial| {
             let Some(widest) = denial.widest(None).filter(|_| denial.effect == Deny) else {
@@ -164,16 +209,23 @@ impl Entry<'_> {
 
 /// Returns true for a name that Mosquitto 2.0 inserts as several levels, and that `{user}` does not match.
 fn spans_levels(user: &str) -> bool {
-    user.contains('/') && !user.contains(ONE_LEVEL) && !user.contains(ALL_LEVELS) && !has_placeholder(user)
+    user.contains('/')
+        && !user.contains(ONE_LEVEL)
+        && !user.contains(ALL_LEVELS)
+        && !has_placeholder(user)
 }
 
 fn translate(filter: &str, is_pattern: bool) -> Result<Filter, String> {
     if has_placeholder(filter) {
-        return Err(format!("{USER} and {CLIENT} are placeholders in Hark's rules, but text in Mosquitto's"));
+        return Err(format!(
+            "{USER} and {CLIENT} are placeholders in Hark's rules, but text in Mosquitto's"
+        ));
     }
     let filter = match is_pattern {
         true => filter.replace("%u", USER).replace("%c", CLIENT),
-        false if filter.contains("%u") => return Err("Mosquitto replaces %u only in a 'pattern' line".to_owned()),
+        false if filter.contains("%u") => {
+            return Err("Mosquitto replaces %u only in a 'pattern' line".to_owned());
+        }
         false => filter.to_owned(),
     };
     check_rule(&rule(EVERYBODY, All, Allow, &filter)).map_err(|why| why.0)?;

@@ -25,7 +25,8 @@ struct Parts {
 
 pub fn parse_hash(text: &str) -> Result<PasswordKeys, ValidationError> {
     let parts = split(text)?;
-    let credential = ScramCredential::of_salted(Sha512, &parts.salt, parts.iterations, &parts.digest);
+    let credential =
+        ScramCredential::of_salted(Sha512, &parts.salt, parts.iterations, &parts.digest);
     Ok(PasswordKeys::with_imported(None, credential))
 }
 
@@ -42,16 +43,28 @@ fn split(text: &str) -> Result<Parts, ValidationError> {
             _ => return invalid(&format!("a hash has 1 to {ITERATIONS_MAX} iterations")),
         },
         ["", kind, _, ..] if kind.starts_with("argon2") => {
-            return invalid("Argon2 is not supported; hash the password with `mosquitto_passwd -H sha512-pbkdf2`");
+            return invalid(
+                "Argon2 is not supported; hash the password with `mosquitto_passwd -H sha512-pbkdf2`",
+            );
         }
-        ["", _, _, ..] => return invalid("a hash has the form $6$SALT$DIGEST or $7$ITERATIONS$SALT$DIGEST"),
-        _ => return invalid("the password is not hashed; `mosquitto_passwd -U` hashes a file of plain passwords"),
+        ["", _, _, ..] => {
+            return invalid("a hash has the form $6$SALT$DIGEST or $7$ITERATIONS$SALT$DIGEST");
+        }
+        _ => {
+            return invalid(
+                "the password is not hashed; `mosquitto_passwd -U` hashes a file of plain passwords",
+            );
+        }
     };
     match [salt, digest].map(|it| STANDARD_PAD_INDIFFERENT.decode(it)) {
         [Ok(salt), Ok(digest)]
             if (1..=SALT_BYTES_MAX).contains(&salt.len()) && digest.len() == Sha512.key_bytes() =>
         {
-            Ok(Parts { iterations, salt, digest })
+            Ok(Parts {
+                iterations,
+                salt,
+                digest,
+            })
         }
         _ => invalid("the hash is damaged, or was not made by mosquitto_passwd"),
     }

@@ -1,5 +1,7 @@
 use super::*;
-use crate::{Account, PasswordKeys, ScramMechanism, operation_name, pattern_parts, version_for_user};
+use crate::{
+    Account, PasswordKeys, ScramMechanism, operation_name, pattern_parts, version_for_user,
+};
 
 /// Hashes of the password `secret`.
 const SHA_512: &str = "$6$dHdlbHZlIGJ5dGVz$oVMYq+bpyGSukllfY8G/BwgLqTIAw9BrXgAOPSc8vg1V/thNI/ExEbZhTQHqP/DIk0w9bWIDUve2ZYQQLGvYUw==";
@@ -24,7 +26,9 @@ fn translated(acl: &str, settings: Settings) -> String {
 
 fn remarks(translation: &Translation<'_>) -> Vec<String> {
     let remarks = translation.remarks.iter();
-    remarks.map(|it| format!("{} {:?}", it.line.number, it.severity)).collect()
+    remarks
+        .map(|it| format!("{} {:?}", it.line.number, it.severity))
+        .collect()
 }
 
 #[test]
@@ -35,7 +39,10 @@ fn both_hashes_accept_only_their_password() {
             ..Account::default()
         };
         assert_eq!(version_for_user("ann", &account), version);
-        let keys = Account::decode(&account.encode()).unwrap().password.unwrap();
+        let keys = Account::decode(&account.encode())
+            .unwrap()
+            .password
+            .unwrap();
         assert!(keys.accept_cheaply("secret").is_some());
         assert!(PasswordKeys::accept(Some(&keys), "secret").is_some());
         assert_eq!(PasswordKeys::accept(Some(&keys), "Secret"), None);
@@ -56,20 +63,43 @@ fn each_bad_password_line_is_named_without_its_secret() {
     assert_eq!(users, [("a b", Some(SHA_512)), ("ab:cd", Some(SHA_512))]);
     let expected = "4 Note, 6 Lost, 7 Lost, 8 Lost, 9 Lost, 10 Lost, 11 Lost, 12 Lost, 13 Lost";
     assert_eq!(remarks(&translation).join(", "), expected);
-    assert!(translation.remarks.iter().all(|it| !it.text.contains("sesame")));
+    assert!(
+        translation
+            .remarks
+            .iter()
+            .all(|it| !it.text.contains("sesame"))
+    );
 }
 
 #[test]
 fn acl_lines_become_rules_or_remarks() {
     let rows = [
-        ("user a b\ntopic  read  x y \r\ntopic z\ntopic deny z/1\ntopic z", "Deny a b all z/1; Allow a b read x y; Allow a b all z"),
+        (
+            "user a b\ntopic  read  x y \r\ntopic z\ntopic deny z/1\ntopic z",
+            "Deny a b all z/1; Allow a b read x y; Allow a b all z",
+        ),
         ("user a\ntopic read", "Allow a all read"),
-        ("user a\npattern write d/%u/id-%c", "Allow * write d/{user}/id-{client}"),
-        ("user a/b\npattern read d/%u", "Allow * read d/{user}; Allow a/b read d/a/b"),
+        (
+            "user a\npattern write d/%u/id-%c",
+            "Allow * write d/{user}/id-{client}",
+        ),
+        (
+            "user a/b\npattern read d/%u",
+            "Allow * read d/{user}; Allow a/b read d/a/b",
+        ),
         ("topic #\nuser a", "1 Note"),
-        ("user anonymous\ntopic #\nuser *\ntopic #", "1 Lost; 2 Lost; 3 Lost; 4 Lost"),
-        ("user a\ntopic d/{user}\ntopic d/%u\ntopic a#", "2 Lost; 3 Lost; 4 Lost"),
-        ("user a\ntopic deny a#\ntopic x y\nUser b\nuser\ntopic\tx", "2 Fatal; 3 Fatal; 4 Fatal; 5 Fatal; 6 Fatal"),
+        (
+            "user anonymous\ntopic #\nuser *\ntopic #",
+            "1 Lost; 2 Lost; 3 Lost; 4 Lost",
+        ),
+        (
+            "user a\ntopic d/{user}\ntopic d/%u\ntopic a#",
+            "2 Lost; 3 Lost; 4 Lost",
+        ),
+        (
+            "user a\ntopic deny a#\ntopic x y\nUser b\nuser\ntopic\tx",
+            "2 Fatal; 3 Fatal; 4 Fatal; 5 Fatal; 6 Fatal",
+        ),
         ("user a\ntopic deny $share/g/x", "2 Note"),
         ("pattern deny x/#\nuser a\ntopic #", "Allow a all #; 1 Note"),
         (
