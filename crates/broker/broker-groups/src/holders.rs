@@ -92,7 +92,7 @@ pub(crate) fn with_holders<'a>(
     let (mut text, mut last) = (String::new(), None);
     for user in users {
         if user != std::mem::replace(&mut last, user) {
-            text.push_str(&user.map_or(NO_USER.into(), |it| stamp(catalog, it)));
+            text.push_str(&user.map_or_else(|| NO_USER.into(), |it| stamp(catalog, it)));
         }
         text.push('\n');
     }

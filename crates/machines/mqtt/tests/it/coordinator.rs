@@ -205,3 +205,13 @@ fn without_room_a_session_opens_no_publishes_beyond_the_receive_maximum() {
         assert_eq!(reply, expected, "{row:?}");
     }
 }
+
+#[test]
+fn a_late_connect_does_not_revive_a_connection_whose_will_a_new_coordinator_has_published() {
+    let (mut host, id) = (Host::new(0), connection(1, 1));
+    host.connect(connect(id, 0, Some(0)));
+    host.disconnect(id, None, false);
+    host.restart(owner(2));
+    host.confirm_will(id);
+    assert_eq!(host.connect(connect(id, 0, Some(0))), Reply::Fenced);
+}
