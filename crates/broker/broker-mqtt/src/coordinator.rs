@@ -94,6 +94,9 @@ impl Mqtt {
             };
             match job {
                 Some(Output::PublishWill(will)) => running.push(Box::pin(async move {
+                    if coordinator.index() == LOCAL_PARTITION {
+                        self.mirror.mark(&will.client, None);
+                    }
                     self.publish_will(coordinator, &will, attempts).await;
                     coordinator.feed(Input::WillPublished(will.client, will.connection));
                 })),

@@ -8,7 +8,8 @@ use std::task::Waker;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{PollResponse, ReadMode, ReadRequest, ReadStart};
+use broker_api::{PollResponse, ReadMode, ReadOrder, ReadRequest, ReadStart};
+use broker_partitions::topic::Topic;
 use model::TopicName;
 use mqtt::fanout::{CatchUpStrategy, Fanout, ReadChunk, SubscriberId};
 use mqtt::{ClientId, Filter, MemoryMeter};
@@ -158,6 +159,7 @@ impl Mqtt {
             () = self.read_live(&feed) => {}
             () = self.catch_up(&feed, CatchUpStrategy::Sweep) => {}
             () = self.catch_up(&feed, CatchUpStrategy::Turn) => {}
+            () = self.audit_regularly(&feed) => {}
             never = feed.admit_arrivals() => match never {},
         }
     }
@@ -173,7 +175,7 @@ impl Mqtt {
                 }
                 continue;
             };
-            if let Some(polled) = self.read_chunk(topic, &from, LIVE_WAIT).await {
+            if let Some(polled) = self.read_chunk(feed, &from, LIVE_WAIT).await {
                 let dispatched = feed.fanout.lock().on_live(self.chunk(&from, &polled));
                 self.counts.unnamed.fetch_add(dispatched.unnamed, Relaxed);
                 if dispatched.needs_catch_up {
@@ -204,7 +206,7 @@ impl Mqtt {
     async fn read_ahead(&self, feed: &Feed, kind: CatchUpStrategy, mut from: Cursor) -> Vec<Waker> {
         let (until, mut wakers) = (Instant::now() + READ_AHEAD_MAX, Vec::new());
         loop {
-            let polled = self.read_chunk(&feed.source.0, &from, CATCH_UP_WAIT).await;
+            let polled = self.read_chunk(feed, &from, CATCH_UP_WAIT).await;
             // A failed read counts as a turn too.
             let polled = polled.unwrap_or_else(|| PollResponse {
                 cursor: from.clone(),
@@ -223,12 +225,8 @@ impl Mqtt {
     }
 
     /// Returns `None` after a pause if the read has failed.
-    async fn read_chunk(
-        &self,
-        topic: &TopicName,
-        from: &Cursor,
-        wait: Duration,
-    ) -> Option<PollResponse> {
+    async fn read_chunk(&self, feed: &Feed, from: &Cursor, wait: Duration) -> Option<PollResponse> {
+        let topic = &feed.source.0;
         let mut polled = match self.poll_any_link(topic, from, wait).await {
             Ok(polled) => polled,
             Err(error) => {
@@ -246,6 +244,8 @@ impl Mqtt {
             tracing::warn!(%topic, %partition, %from, %to, "records were deleted or damaged before an MQTT session had read them");
             self.counts.missed.fetch_add(to.since(from), Relaxed);
         }
+        let is_audited = has_several_origins(self.topics.by_name(topic));
+        feed.fanout.lock().set_audited(is_audited);
         self.shed_if_short();
         Some(polled)
     }
@@ -258,9 +258,16 @@ impl Mqtt {
         from: &Cursor,
         wait: Duration,
     ) -> Result<PollResponse, FetchError> {
+        // A client may have published through several nodes. A read can pass from a predecessor into its successor.
+        let is_merged = has_several_origins(self.topics.by_id(from.topic()))
+            || has_several_origins(self.topics.by_name(topic));
         let poll = |from: &Cursor| {
             self.read.poll(ReadRequest {
                 max_records: CHUNK_RECORDS_MAX,
+                order: match is_merged {
+                    true => ReadOrder::StoredTime,
+                    false => ReadOrder::Partition,
+                },
                 ..request(topic, from, wait)
             })
         };
@@ -289,6 +296,10 @@ impl Mqtt {
             later: self.read.ids_ahead_of(polled.cursor.topic()),
         }
     }
+}
+
+fn has_several_origins(topic: Option<Arc<Topic>>) -> bool {
+    topic.is_some_and(|it| !it.needs_leaders() && it.partition_count() > 1)
 }
 
 fn next_catch_up(feed: &Feed, kind: CatchUpStrategy) -> Option<Cursor> {

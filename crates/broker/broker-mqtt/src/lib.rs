@@ -10,6 +10,7 @@
 //! `docs/decisions/2026-12-31-mqtt.md`.
 
 mod admin;
+mod audit;
 mod backup;
 mod connect;
 mod connection;
@@ -24,6 +25,7 @@ mod lookup;
 mod mirror;
 mod registry;
 mod retained;
+mod retaining;
 mod rights;
 mod route;
 pub mod rpc;

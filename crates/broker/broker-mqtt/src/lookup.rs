@@ -261,7 +261,7 @@ impl Mqtt {
         Ok(found)
     }
 
-    async fn read_run(
+    pub(crate) async fn read_run(
         &self,
         first: Position,
         last: &Position,

@@ -1,15 +1,17 @@
 //! Copies the sessions of the local log to the cluster's coordinators, so that their clients can move to other nodes.
 //!
 //! The copy of a connected session has its will, which the cluster publishes if this node is lost. After a disconnect the will is
-//! this node's job.
+//! this node's job, and the cluster steps in only if a delayed one is overdue.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_coordinator::LOCAL_PARTITION;
+use model::Timestamp;
 use mqtt::coordinator::{Reply, Request};
-use mqtt::{ClientId, ConnectionId, Refusal, StoredSession};
+use mqtt::{ClientId, ConnectionId, Refusal, SessionHeader, StoredSession, Will};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 use tasks::join_all;
@@ -25,6 +27,8 @@ const CONCURRENT_UPLOADS_MAX: usize = 64;
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 /// The time for which a connect waits for the cluster's copy. A later one is merged.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time in which a node publishes a delayed will, and withdraws the cluster's copy of it.
+const WILL_GRACE_SECONDS: u32 = 5;
 
 #[derive(Debug, Default)]
 pub(crate) struct Mirror {
@@ -185,7 +189,7 @@ impl Mqtt {
     ) -> Result<(), Outage> {
         let (id, index) = (session.header.connection, partition_of(client));
         if !session.header.is_online() && !self.mirror.is_final.load(SeqCst) {
-            session.header.will = None;
+            session.header.will = overdue_will(&session.header, self.node.time());
         }
         let handle = self.connections.get(id);
         match &handle {
@@ -255,4 +259,12 @@ impl Mqtt {
         }
         Ok(())
     }
+}
+
+/// Returns the will of an offline session as the cluster gets it: due a little later, and only while its delay is running.
+fn overdue_will(header: &SessionHeader, time: Timestamp) -> Option<Arc<Will>> {
+    let mut will = header.will.clone()?;
+    let delay = &mut Arc::make_mut(&mut will).delay_seconds;
+    *delay = delay.saturating_add(WILL_GRACE_SECONDS);
+    (header.will_due_at()? > time).then_some(will)
 }

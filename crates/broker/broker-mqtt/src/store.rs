@@ -7,23 +7,19 @@ use std::sync::atomic::Ordering::Relaxed;
 use broker_api::error::{PublishError, TopicError};
 use broker_api::{ID_HEADER, Publish, PublishOutcome};
 use broker_coordinator::Failover;
-use broker_partitions::node::tenants::{budget_of, with_tenant};
-use broker_partitions::topic::Topic;
 use broker_publish::sources::PublishSource;
 use bytes::Bytes;
 use model::limits::RECORD_HEADERS_MAX;
 use model::{Header, Record, TopicName};
 use mqtt::session::Publication;
-use mqtt::{Qos, Refusal, RefusalReason, RetainedIndex};
-use quota::{Quota, Tenant};
+use mqtt::{Qos, Refusal, RefusalReason, mark_as_will};
+use quota::Tenant;
 use sorted::SortedMap;
 
 use crate::rights::Rights;
 use crate::route::FAILOVER_TIMEOUT;
-use crate::{Mqtt, lacking, refusal, unavailable};
+use crate::{Mqtt, refusal};
 
-/// The size of a batch header, and of the fields of its one record.
-const BATCH_OVERHEAD_BYTES: usize = 96;
 /// The most headers that the node adds to a message's user properties.
 const OWN_HEADERS_MAX: usize = 10;
 
@@ -41,10 +37,10 @@ pub(crate) struct Publisher {
 
 /// A message that is not stored yet, with its place in the round.
 #[derive(Debug, Clone)]
-struct Pending<'a> {
-    index: usize,
-    publication: &'a Publication,
-    record: Record,
+pub(crate) struct Pending<'a> {
+    pub(crate) index: usize,
+    pub(crate) publication: &'a Publication,
+    pub(crate) record: Record,
 }
 
 impl Mqtt {
@@ -78,7 +74,10 @@ impl Mqtt {
             }
             stopped = outcome.clone().err().filter(|_| publisher.stops_at_refusal);
             if outcome.is_ok() {
-                let record = message.to_record(publisher.client.clone(), time);
+                let mut record = message.to_record(publisher.client.clone(), time);
+                if publication.id.is_some_and(|it| it.is_of_will()) {
+                    mark_as_will(&mut record);
+                }
                 if record.headers.len() + usize::from(publication.id.is_some()) > RECORD_HEADERS_MAX
                 {
                     *outcome = Err(too_many_properties());
@@ -123,9 +122,19 @@ impl Mqtt {
             Box::pin(self.drop_stored(name, &mut messages)).await?;
         }
         if messages.iter().any(|it| it.publication.message.retain) {
-            Box::pin(self.retain(&publisher.tenant, &topic, &messages, outcomes)).await?;
-            messages.retain(|it| is_ok(outcomes, it.index));
+            let retained = self.retain_and_append(&publisher.tenant, &topic, messages, outcomes);
+            return Box::pin(retained).await;
         }
+        self.append_once(name, messages, outcomes).await
+    }
+
+    /// Like [`Self::append`], with the ids that keep a topic from storing a message twice.
+    pub(crate) async fn append_once(
+        &self,
+        topic: &TopicName,
+        mut messages: Vec<Pending<'_>>,
+        outcomes: &mut [Outcome],
+    ) -> Result<usize, Refusal> {
         for message in &mut messages {
             let value = message.publication.id.map(|it| it.header_value());
             message.record.headers.extend(value.map(|it| Header {
@@ -133,7 +142,7 @@ impl Mqtt {
                 value: Some(it),
             }));
         }
-        self.append(name, messages, outcomes).await
+        self.append(topic, messages, outcomes).await
     }
 
     /// Removes the messages that an earlier connection has stored.
@@ -165,84 +174,8 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Writes the messages that have the retain flag to the companion.
-    async fn retain(
-        &self,
-        tenant: &Tenant,
-        topic: &Topic,
-        messages: &[Pending<'_>],
-        outcomes: &mut [Outcome],
-    ) -> Result<(), Refusal> {
-        let companion = self.companion(&topic.name);
-        let companion = companion.ok_or_else(|| {
-            unavailable(format_args!(
-                "topic '{}.retained' cannot be created now",
-                topic.name
-            ))
-        })?;
-        let state = self.retained_index(&companion).await?;
-        let memory = budget_of(&self.node.budget.sessions, state.memory.room());
-        let (mut names, mut bytes, mut accepted) = (0, 0, Vec::new());
-        for pending in messages.iter().filter(|it| it.publication.message.retain) {
-            let (message, mut pending) = (&pending.publication.message, pending.clone());
-            let is_new = !message.payload.is_empty() && !state.index.has_value(&message.name);
-            let cost = match is_new && !state.index.contains(&message.name) {
-                true => RetainedIndex::cost_of(&message.name),
-                false => 0,
-            };
-            let fits = match is_new {
-                true => tenant.check(Quota::RetainedNames, names + 1, bytes + cost, memory),
-                false => Ok(()),
-            };
-            // A message that its topic will refuse must not be retained.
-            let size = pending.record.size() + BATCH_OVERHEAD_BYTES;
-            let max = topic.max_message_bytes();
-            if size > max {
-                let error = PublishError::TooLarge { size, max };
-                let refusal = Refusal::new(RefusalReason::TooLarge, error);
-                refuse(outcomes, pending.index, refusal);
-            } else if let Err(shortage) = fits {
-                refuse(outcomes, pending.index, lacking(shortage));
-            } else {
-                names += usize::from(is_new);
-                bytes += cost;
-                pending.record = with_tenant(pending.record, tenant.name());
-                pending.record.value.take_if(|it| it.is_empty());
-                accepted.push(pending);
-            }
-        }
-        drop(state);
-        self.append(&companion.name, accepted, outcomes).await?;
-        self.delete_inherited(&topic.name, messages, outcomes).await
-    }
-
-    /// Deletes the values that the default topic has retained for these names before `topic` claimed them.
-    async fn delete_inherited(
-        &self,
-        topic: &TopicName,
-        messages: &[Pending<'_>],
-        outcomes: &mut [Outcome],
-    ) -> Result<(), Refusal> {
-        let routes = self.routes();
-        let Some(companion) =
-            (self.companion(&routes.default)).filter(|_| *topic != routes.default)
-        else {
-            return Ok(());
-        };
-        let state = self.retained_index(&companion).await?;
-        let replaced = messages.iter().filter(|it| {
-            let message = &it.publication.message;
-            message.retain && is_ok(outcomes, it.index) && state.index.has_value(&message.name)
-        });
-        let mut tombstones = Vec::from_iter(replaced.cloned());
-        drop(state);
-        tombstones.iter_mut().for_each(|it| it.record.value = None);
-        let appended = self.append(&companion.name, tombstones, outcomes);
-        appended.await.map(drop)
-    }
-
     /// Appends records in their order, and returns the number of those that were not refused.
-    async fn append(
+    pub(crate) async fn append(
         &self,
         topic: &TopicName,
         messages: Vec<Pending<'_>>,
@@ -276,6 +209,9 @@ impl Mqtt {
             let refused = refusal(error.code(), &error);
             if refused.reason == RefusalReason::Unavailable {
                 if !prepare_retry(&error, &mut part) || !failover.wait(&self.node).await {
+                    for left in parts.iter().flatten().chain(&part) {
+                        refuse(outcomes, left.index, refused.clone());
+                    }
                     return Err(refused);
                 }
                 parts.push(part);
@@ -330,12 +266,12 @@ fn too_many_properties() -> Refusal {
     Refusal::new(RefusalReason::Rejected, text)
 }
 
-fn refuse(outcomes: &mut [Outcome], index: usize, refusal: Refusal) {
+pub(crate) fn refuse(outcomes: &mut [Outcome], index: usize, refusal: Refusal) {
     if let Some(outcome) = outcomes.get_mut(index) {
         *outcome = Err(refusal);
     }
 }
 
-fn is_ok(outcomes: &[Outcome], index: usize) -> bool {
+pub(crate) fn is_ok(outcomes: &[Outcome], index: usize) -> bool {
     outcomes.get(index).is_some_and(Result::is_ok)
 }

@@ -8,7 +8,7 @@ use broker_coordinator::LOCAL_PARTITION;
 use bytes::Bytes;
 use mqtt::coordinator::{DueWill, Reply, Request};
 use mqtt::session::Publication;
-use mqtt::{ClientId, Refusal, SessionHeader};
+use mqtt::{ClientId, Refusal, SessionHeader, is_will, publisher_of};
 use quota::TenantRegistry as _;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -83,6 +83,11 @@ impl Mqtt {
         let Some(rights) = self.rights_of_will(due) else {
             return Ok(());
         };
+        if due.will.message.retain && self.is_overtaken(due, header).await? {
+            let (client, name) = (&due.client, &due.will.message.name);
+            tracing::debug!(%client, %name, "dropped a late MQTT will, because its name has a newer retained message");
+            return Ok(());
+        }
         let publisher = Publisher {
             client: Bytes::copy_from_slice(due.client.as_bytes()),
             rights,
@@ -99,6 +104,28 @@ impl Mqtt {
             tracing::warn!(client = %due.client, %why, "an MQTT will was refused");
         }
         Ok(())
+    }
+
+    /// Returns true if another client has retained a message under the will's name since the connection was last known to be
+    /// open. That is usually the same device with a new client id. Other wills do not count, because devices may share a name.
+    async fn is_overtaken(&self, due: &DueWill, header: &SessionHeader) -> Result<bool, Refusal> {
+        let name = &due.will.message.name;
+        let Some(companion) = self.companion(self.routes().topic_of(name)) else {
+            return Ok(false);
+        };
+        // Without other nodes, no client can have published while this one was down.
+        let is_alone = self.node.catalog().nodes().nth(1).is_none();
+        let heard = due.last_heard.or(header.offline_since.filter(|_| is_alone));
+        let open_until = heard
+            .min(header.offline_since)
+            .max(Some(header.connected_at));
+        let latest = self.retained_index(&companion).await?.index.latest(name);
+        let Some(latest) = latest.filter(|it| Some(it.timestamp) > open_until) else {
+            return Ok(false);
+        };
+        let record = self.record_at(latest.position).await?;
+        Ok(record
+            .is_some_and(|it| !is_will(&it) && publisher_of(&it) != Some(due.client.as_bytes())))
     }
 
     /// Returns the position from which an earlier coordinator may have stored a will, if the topic may have forgotten its id.

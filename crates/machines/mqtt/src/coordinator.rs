@@ -171,6 +171,7 @@ impl Coordinator {
                     user,
                     connection,
                     will,
+                    last_heard: self.liveness.last_heard(connection.owner),
                 }));
             }
         }

@@ -6,6 +6,7 @@
 //! and they rejoin the live read when they have reached it. Subscribers that join far behind are *arrivals*: they wait
 //! until the host admits them together.
 
+mod audit;
 mod dispatch;
 mod subscriber;
 mod tree;
@@ -19,6 +20,7 @@ use quota::Tenant;
 use sorted::SortedSet;
 use wire::Cursor;
 
+pub use self::audit::{AUDIT_INTERVAL, Conflict};
 pub use self::subscriber::has_reached;
 pub(crate) use self::subscriber::is_before;
 use self::subscriber::{Subscriber, advance};
@@ -43,6 +45,7 @@ pub struct Fanout {
     arrivals: SortedSet<SubscriberId>,
     /// Orders takes and reads, to find the subscribers that have waited longest.
     sequence: u64,
+    is_audited: bool,
 }
 
 /// The result of one read.
@@ -90,6 +93,7 @@ impl Fanout {
             lagging: SortedSet::new(),
             arrivals: SortedSet::new(),
             sequence: 0,
+            is_audited: false,
         }
     }
 
@@ -125,6 +129,7 @@ impl Fanout {
             return;
         };
         subscriber.clear(&self.meter);
+        subscriber.values.clear(&self.meter);
         subscriber
             .filters
             .keys()
@@ -193,6 +198,9 @@ impl Fanout {
         subscriber.last_take = self.sequence;
         let was_waiting = subscriber.is_waiting();
         let deliveries = subscriber.take(max, waker, &self.meter);
+        for delivery in deliveries.iter().filter(|_| self.is_audited) {
+            subscriber.values.note(&delivery.entry, &self.meter);
+        }
         if is_arrival {
             self.lagging.remove(&id);
             self.arrivals.insert(id);

@@ -32,13 +32,13 @@ pub use bytestring::ByteString;
 pub use wire::mqtt::{DEFAULT_TOPIC, Filter, NameError, SHARE_PREFIX, check_name};
 
 pub use self::entry::{Delivery, DeliveryOptions, Position, SharedMessage};
-pub use self::message::{Message, MessageId, Properties, Qos};
+pub use self::message::{Message, MessageId, Properties, Qos, is_will, mark_as_will, publisher_of};
 pub use self::meter::MemoryMeter;
 pub use self::page::MergedPage;
 pub use self::refusal::{Refusal, RefusalReason};
 pub use self::relocation::RestoredTopicIds;
 pub use self::retained::{
-    RetainedIndex, RetainedPage, RetainedSource, RetainedSummary, RetainedView,
+    LatestRecord, RetainedIndex, RetainedPage, RetainedSource, RetainedSummary, RetainedView,
 };
 pub use self::routes::{Routes, companion_of};
 pub use self::stored::{

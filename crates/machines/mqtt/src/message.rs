@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `mqtt-qos` | `0`, `1` or `2`. A record without it has QoS 1 |
 //! | `mqtt-client` | the publisher's client id |
-//! | `mqtt-retain` | `1` |
+//! | `mqtt-retain`, `mqtt-will` | `1` |
 //! | `mqtt-expires` | milliseconds since the Unix epoch, in decimal |
 //! | `mqtt-content-type`, `mqtt-response-topic`, `mqtt-correlation-data` | the property |
 //! | `mqtt-payload-format` | `utf-8` |
@@ -26,6 +26,7 @@ use wire::mqtt::{EXPIRES_HEADER, expiry_of, has_disallowed, is_disallowed, name_
 const QOS: &[u8] = b"mqtt-qos";
 const CLIENT: &[u8] = b"mqtt-client";
 const RETAIN: &[u8] = b"mqtt-retain";
+const WILL: &[u8] = b"mqtt-will";
 const CONTENT_TYPE: &[u8] = b"mqtt-content-type";
 const RESPONSE_TOPIC: &[u8] = b"mqtt-response-topic";
 const CORRELATION_DATA: &[u8] = b"mqtt-correlation-data";
@@ -176,6 +177,11 @@ impl Properties {
 }
 
 impl MessageId {
+    /// Returns true for the [id of a will](crate::ConnectionId::will_id).
+    pub const fn is_of_will(self) -> bool {
+        self.1 == 0
+    }
+
     /// Returns the value of the id header, in the form of the ids that nodes generate.
     pub fn header_value(self) -> Bytes {
         format!("hark-{:016x}{:016x}", self.0, self.1).into()
@@ -223,6 +229,23 @@ impl ParsedRecord {
             expires: expiry_of(record),
         })
     }
+}
+
+pub fn mark_as_will(record: &mut Record) {
+    record.headers.push(Header {
+        name: WILL.into(),
+        value: Some("1".into()),
+    });
+}
+
+pub fn is_will(record: &Record) -> bool {
+    record.headers.iter().any(|it| it.name == WILL)
+}
+
+/// Returns the client id of a record's publisher.
+pub fn publisher_of(record: &Record) -> Option<&[u8]> {
+    let header = record.headers.iter().find(|it| it.name == CLIENT);
+    header?.value.as_deref()
 }
 
 fn user_header((name, value): &(ByteString, ByteString)) -> Header {

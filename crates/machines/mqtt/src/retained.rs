@@ -1,5 +1,6 @@
 //! The index of a topic's retained messages (section 3.3.1.3). The payloads stay on disk.
 
+mod latest;
 mod view;
 
 use alloc::boxed::Box;
@@ -10,6 +11,7 @@ use sorted::SortedMap;
 use wire::mqtt::{expiry_of, name_of};
 use wire::{Cursor, RecordVersion};
 
+pub use self::latest::LatestRecord;
 pub use self::view::{RetainedPage, RetainedSummary, RetainedView};
 use crate::Position;
 use crate::fanout::is_before;

@@ -26,7 +26,7 @@ impl Coordinator {
         if self.closed.contains(connect.connection) {
             return Reply::Fenced;
         }
-        self.liveness.hear(connect.connection.owner);
+        self.liveness.hear(connect.connection.owner, self.time);
         if let Some(reply) = self.vacate(&connect) {
             return reply;
         }
@@ -121,6 +121,7 @@ impl Coordinator {
             }
             return Reply::Fenced;
         }
+        self.liveness.hear(connection.owner, self.time);
         if let Some(update) = update {
             self.save(client, connection, update);
         }

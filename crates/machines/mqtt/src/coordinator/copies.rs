@@ -24,7 +24,7 @@ impl Coordinator {
     ) -> Reply {
         let new = &copy.header;
         if new.is_online() {
-            self.liveness.hear(new.connection.owner);
+            self.liveness.hear(new.connection.owner, self.time);
         }
         let awaits_will = new.is_online() && new.will.is_some();
         let is_missing = self.table.get(&client).is_none() && !(is_known && awaits_will);

@@ -5,7 +5,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use model::{NodeId, mix};
+use model::{NodeId, Timestamp, mix};
 use sorted::{SortedMap, SortedSet};
 
 use super::{Coordinator, Disconnection, Reply};
@@ -22,8 +22,8 @@ const ROUNDS_IF_UP: u32 = 60;
 pub(super) struct Liveness {
     own: NodeRun,
     silent_rounds: SortedMap<NodeRun, u32>,
-    /// The boot of each node that was heard last.
-    boots: SortedMap<NodeId, u64>,
+    /// The boot of each node that was heard last, and the time of that.
+    boots: SortedMap<NodeId, (u64, Timestamp)>,
 }
 
 /// Summarises the numbers of a node's connections, in any order.
@@ -40,9 +40,14 @@ impl Liveness {
         }
     }
 
-    pub(super) fn hear(&mut self, owner: NodeRun) {
+    pub(super) fn hear(&mut self, owner: NodeRun, time: Timestamp) {
         self.silent_rounds.remove(&owner);
-        self.boots.insert(owner.node, owner.boot);
+        self.boots.insert(owner.node, (owner.boot, time));
+    }
+
+    pub(super) fn last_heard(&self, owner: NodeRun) -> Option<Timestamp> {
+        let heard = self.boots.get(&owner.node);
+        heard.filter(|it| it.0 == owner.boot).map(|it| it.1)
     }
 
     /// Counts a round of silence, and returns true if it is one too many.
@@ -50,7 +55,7 @@ impl Liveness {
         let has_restarted = self
             .boots
             .get(&owner.node)
-            .is_some_and(|it| *it != owner.boot);
+            .is_some_and(|it| it.0 != owner.boot);
         let rounds = self.silent_rounds.entry(owner).or_default();
         *rounds += 1;
         match has_restarted || down.contains(&owner.node) {
@@ -62,7 +67,7 @@ impl Liveness {
 
 impl Coordinator {
     pub(super) fn on_heartbeat(&mut self, owner: NodeRun, theirs: u64) -> Reply {
-        self.liveness.hear(owner);
+        self.liveness.hear(owner, self.time);
         let numbers = self.table.connections_of(owner).map(|(number, _)| *number);
         Reply::Verdict(digest(numbers) == theirs)
     }

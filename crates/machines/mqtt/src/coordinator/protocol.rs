@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use model::{NodeId, TopicName};
+use model::{NodeId, Timestamp, TopicName};
 
 use super::SessionSummary;
 use crate::{
@@ -48,6 +48,8 @@ pub struct DueWill {
     pub user: Option<Arc<str>>,
     pub connection: ConnectionId,
     pub will: Arc<Will>,
+    /// The time at which this coordinator last heard from the connection's node, if it has.
+    pub last_heard: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,6 +9,7 @@ use quota::Tenant;
 use sorted::SortedMap;
 use wire::Cursor;
 
+use super::audit::TakenValues;
 use crate::{ClientId, Delivery, Filter, MemoryMeter, Position, SharedMessage, Subscription};
 
 /// The size of an inbox while the node has ample memory, and otherwise. One message always fits.
@@ -30,6 +31,9 @@ pub(super) struct Subscriber {
     taken: Cursor,
     inbox: VecDeque<Delivery>,
     inbox_bytes: usize,
+    /// The number of deliveries at the front of the inbox that are from the companion, and so do not move the position.
+    corrections: usize,
+    pub(super) values: TakenValues,
     /// The position after the inbox. `None` while that is the position of the live read.
     pub(super) lag: Option<Cursor>,
     /// True while a catch-up read is being distributed to this subscriber.
@@ -51,6 +55,8 @@ impl Subscriber {
             taken: cursor,
             inbox: VecDeque::new(),
             inbox_bytes: 0,
+            corrections: 0,
+            values: TakenValues::default(),
             is_in_read: false,
             last_read: 0,
             last_take: 0,
@@ -60,6 +66,11 @@ impl Subscriber {
 
     pub(super) fn has_deliveries(&self) -> bool {
         !self.inbox.is_empty()
+    }
+
+    /// Returns true if the subscriber has taken all messages that the live read has found.
+    pub(super) fn is_current(&self) -> bool {
+        self.lag.is_none() && self.inbox.len() == self.corrections
     }
 
     pub(super) const fn has_begun(&self) -> bool {
@@ -99,6 +110,16 @@ impl Subscriber {
         self.waker.take()
     }
 
+    /// Like [`Self::push`], for a subscriber that [is current](Self::is_current).
+    pub(super) fn push_correction(
+        &mut self,
+        delivery: Delivery,
+        meter: &MemoryMeter,
+    ) -> Option<Waker> {
+        self.corrections += 1;
+        self.push(delivery, meter)
+    }
+
     pub(super) fn take(&mut self, max: usize, waker: &Waker, meter: &MemoryMeter) -> Vec<Delivery> {
         let (mut deliveries, mut bytes) = (Vec::new(), 0);
         while deliveries.len() < max
@@ -107,12 +128,16 @@ impl Subscriber {
         {
             meter.remove(cost(&delivery));
             self.inbox_bytes -= delivery.entry.size();
-            // A subscriber that rejoins may be ahead of the live read.
-            if !is_before(delivery.entry.position, &self.taken) {
+            if self.corrections > 0 {
+                self.corrections -= 1;
+            } else if is_before(delivery.entry.position, &self.taken) {
+                // A subscriber that rejoins may be ahead of the live read.
+                continue;
+            } else {
                 pass(&mut self.taken, delivery.entry.position);
-                bytes += delivery.entry.size();
-                deliveries.push(delivery);
             }
+            bytes += delivery.entry.size();
+            deliveries.push(delivery);
         }
         if self.inbox.is_empty() {
             self.inbox = VecDeque::new();
@@ -132,6 +157,7 @@ impl Subscriber {
     pub(super) fn clear(&mut self, meter: &MemoryMeter) {
         meter.remove(self.inbox.iter().map(cost).sum());
         (self.inbox, self.inbox_bytes) = (VecDeque::new(), 0);
+        self.corrections = 0;
         self.lag = Some(self.taken.clone());
     }
 

@@ -6,6 +6,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod audit;
 mod catch_up;
 mod coordinator;
 mod fixtures;

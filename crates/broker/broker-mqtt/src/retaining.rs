@@ -1,0 +1,191 @@
+//! Stores messages that have the retain flag: first in the companion, and then in their topic.
+//!
+//! In the other order, a subscription that begins between the two writes would get neither. So a message that its topic refuses
+//! is already retained, and its name gets the previous value back.
+
+use broker_api::error::PublishError;
+use broker_partitions::node::tenants::{budget_of, with_tenant};
+use broker_partitions::topic::Topic;
+use model::{Record, TopicName};
+use mqtt::{Position, Refusal, RefusalReason, RetainedIndex, publisher_of};
+use quota::{Quota, Tenant};
+use sorted::SortedMap;
+
+use crate::store::{Outcome, Pending, is_ok, refuse};
+use crate::{Mqtt, lacking, unavailable};
+
+/// The size of a batch header, and of the fields of its one record.
+const BATCH_OVERHEAD_BYTES: usize = 96;
+
+/// A message as the companion has it, and the record that held its name's value before the round.
+#[derive(Debug)]
+struct Replacement<'a> {
+    message: Pending<'a>,
+    previous: Option<Position>,
+}
+
+impl Mqtt {
+    /// Returns the number of messages that their topic has stored.
+    pub(crate) async fn retain_and_append(
+        &self,
+        tenant: &Tenant,
+        topic: &Topic,
+        mut messages: Vec<Pending<'_>>,
+        outcomes: &mut [Outcome],
+    ) -> Result<usize, Refusal> {
+        let companion = self.companion(&topic.name).ok_or_else(|| {
+            let name = &topic.name;
+            unavailable(format_args!(
+                "topic '{name}.retained' cannot be created now"
+            ))
+        })?;
+        let state = self.retained_index(&companion).await?;
+        let memory = budget_of(&self.node.budget.sessions, state.memory.room());
+        let mut retained = admit(&state.index, (tenant, memory), topic, &messages, outcomes);
+        drop(state);
+        let records = retained.iter().map(|it| it.message.clone()).collect();
+        self.append(&companion.name, records, outcomes).await?;
+        retained.retain(|it| is_ok(outcomes, it.message.index));
+        self.delete_inherited(&topic.name, &mut retained, outcomes)
+            .await?;
+
+        messages.retain(|it| is_ok(outcomes, it.index));
+        let stored = self.append_once(&topic.name, messages, outcomes).await;
+        if retained.iter().any(|it| !is_ok(outcomes, it.message.index))
+            && let Err(why) = Box::pin(self.revert(&topic.name, &retained, outcomes)).await
+        {
+            tracing::warn!(topic = %companion.name, %why, "an MQTT message stays retained although its topic has refused it");
+        }
+        stored
+    }
+
+    /// Deletes the values that the default topic has retained for these names before `topic` claimed them.
+    async fn delete_inherited(
+        &self,
+        topic: &TopicName,
+        retained: &mut [Replacement<'_>],
+        outcomes: &mut [Outcome],
+    ) -> Result<(), Refusal> {
+        let default = &self.routes().default;
+        let Some(companion) = self.companion(default).filter(|_| topic != default) else {
+            return Ok(());
+        };
+        let state = self.retained_index(&companion).await?;
+        let mut tombstones = Vec::new();
+        for it in retained {
+            if let Some(position) = value_of(&state.index, &it.message) {
+                it.previous = Some(position);
+                tombstones.push(tombstone(&it.message));
+            }
+        }
+        drop(state);
+        let appended = self.append(&companion.name, tombstones, outcomes);
+        appended.await.map(drop)
+    }
+
+    /// Gives each name whose last message was refused the value before it, unless another client has replaced that message.
+    async fn revert(
+        &self,
+        topic: &TopicName,
+        retained: &[Replacement<'_>],
+        outcomes: &[Outcome],
+    ) -> Result<(), Refusal> {
+        let Some(companion) = self.companion(topic) else {
+            return Ok(());
+        };
+        let mut by_name = SortedMap::<&str, Vec<_>>::new();
+        for it in retained {
+            let name = &it.message.publication.message.name;
+            by_name.entry(name).or_default().push(it);
+        }
+        let is_stored = |it: &&&Replacement<'_>| is_ok(outcomes, it.message.index);
+        for (name, all) in by_name {
+            let Some(last) = all.last().filter(|it| !is_stored(it)) else {
+                continue;
+            };
+            let latest = self.retained_index(&companion).await?.index.latest(name);
+            if let Some(latest) = latest
+                && let Some(current) = self.record_at(latest.position).await?
+                && !is_same_message(&current, &last.message.record)
+            {
+                continue;
+            }
+            let earlier = match (all.iter().rfind(is_stored), last.previous) {
+                (Some(stored), _) => Some(stored.message.record.clone()),
+                (None, Some(position)) => self.record_at(position).await?,
+                (None, None) => None,
+            };
+            let mut reverted = tombstone(&last.message);
+            reverted.record = earlier.unwrap_or(reverted.record);
+            reverted.record.timestamp = None;
+            self.append(&companion.name, vec![reverted], &mut [])
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the record is deleted or compacted.
+    pub(crate) async fn record_at(&self, at: Position) -> Result<Option<Record>, Refusal> {
+        let found = self.read_run(at, &at).await?.into_iter().next();
+        Ok(found
+            .filter(|it| it.offset == at.offset)
+            .map(|it| it.record))
+    }
+}
+
+/// Returns the messages to retain, and refuses those that exceed the user's memory or the topic's limit.
+fn admit<'a>(
+    index: &RetainedIndex,
+    (tenant, memory): (&Tenant, quota::Budget),
+    topic: &Topic,
+    messages: &[Pending<'a>],
+    outcomes: &mut [Outcome],
+) -> Vec<Replacement<'a>> {
+    let (mut names, mut bytes, mut admitted) = (0, 0, Vec::new());
+    for pending in messages.iter().filter(|it| it.publication.message.retain) {
+        let (message, previous) = (&pending.publication.message, value_of(index, pending));
+        let is_new = !message.payload.is_empty() && previous.is_none();
+        let cost = match is_new && !index.contains(&message.name) {
+            true => RetainedIndex::cost_of(&message.name),
+            false => 0,
+        };
+        let fits = match is_new {
+            true => tenant.check(Quota::RetainedNames, names + 1, bytes + cost, memory),
+            false => Ok(()),
+        };
+        let size = pending.record.size() + BATCH_OVERHEAD_BYTES;
+        let max = topic.max_message_bytes();
+        if size > max {
+            let error = PublishError::TooLarge { size, max };
+            let refusal = Refusal::new(RefusalReason::TooLarge, error);
+            refuse(outcomes, pending.index, refusal);
+        } else if let Err(shortage) = fits {
+            refuse(outcomes, pending.index, lacking(shortage));
+        } else {
+            names += usize::from(is_new);
+            bytes += cost;
+            let mut message = pending.clone();
+            message.record = with_tenant(message.record, tenant.name());
+            message.record.value.take_if(|it| it.is_empty());
+            admitted.push(Replacement { message, previous });
+        }
+    }
+    admitted
+}
+
+/// Returns the position of the value that an index has for a message's name.
+fn value_of(index: &RetainedIndex, message: &Pending<'_>) -> Option<Position> {
+    let name = &message.publication.message.name;
+    let latest = index.latest(name).filter(|_| index.has_value(name));
+    latest.map(|it| it.position)
+}
+
+fn tombstone<'a>(message: &Pending<'a>) -> Pending<'a> {
+    let mut tombstone = message.clone();
+    tombstone.record.value = None;
+    tombstone
+}
+
+fn is_same_message(a: &Record, b: &Record) -> bool {
+    a.value == b.value && publisher_of(a) == publisher_of(b)
+}

@@ -1,0 +1,150 @@
+//! Lets subscribers end with the retained value of a name that several nodes write.
+//!
+//! The origin logs of a gossip topic reach a node in any order, so the last message that a subscriber gets for a name may have lost
+//! against an earlier arrival. An *audit* compares the retained messages that each subscriber has taken with the index, and sends
+//! the winner again. Dropping the loser instead would lose an acknowledged message.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::task::Waker;
+use core::time::Duration;
+
+use bytestring::ByteString;
+use model::{PartitionIndex, Timestamp};
+use sorted::SortedMap;
+
+use super::{Fanout, SubscriberId};
+use crate::{Delivery, DeliveryOptions, MemoryMeter, Position, Qos, RetainedIndex, SharedMessage};
+
+/// The time between two audits. A message is audited in the second one after its delivery.
+pub const AUDIT_INTERVAL: Duration = Duration::from_millis(500);
+/// The time by which a message may be dated after its copy in the companion, which is written first. A value that is older by more
+/// than this is in the index only because that copy has not arrived.
+const COPY_LEAD_MAX: Duration = Duration::from_secs(2);
+/// The size of a [`TakenValue`] and its key, with the unused part of the map's nodes.
+const VALUE_BYTES: usize = 128;
+
+/// The last retained message of each name that a subscriber has taken, until it is audited.
+#[derive(Debug, Default)]
+pub(super) struct TakenValues(SortedMap<ByteString, TakenValue>);
+
+#[derive(Debug)]
+struct TakenValue {
+    origin: PartitionIndex,
+    timestamp: Timestamp,
+    payload_hash: i32,
+    /// True once an audit has seen it.
+    is_settled: bool,
+}
+
+/// A subscriber that may lack the retained value at a position of the companion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Conflict {
+    pub subscriber: SubscriberId,
+    pub winner: Position,
+}
+
+impl TakenValues {
+    pub(super) fn note(&mut self, entry: &SharedMessage, meter: &MemoryMeter) {
+        let message = &entry.message;
+        self.remove(&message.name, meter);
+        if message.retain && meter.is_ample() {
+            let value = TakenValue {
+                origin: entry.position.partition,
+                timestamp: entry.timestamp,
+                payload_hash: wire::murmur2(&message.payload),
+                is_settled: false,
+            };
+            meter.add(cost(&message.name));
+            self.0.insert(message.name.clone(), value);
+        }
+    }
+
+    pub(super) fn clear(&mut self, meter: &MemoryMeter) {
+        meter.remove(self.0.keys().map(|it| cost(it)).sum());
+        self.0 = SortedMap::new();
+    }
+
+    fn remove(&mut self, name: &ByteString, meter: &MemoryMeter) -> Option<TakenValue> {
+        self.0.remove(name).inspect(|_| meter.remove(cost(name)))
+    }
+}
+
+impl Fanout {
+    /// Sets whether several nodes write the topic without a leader. Only then are messages audited.
+    pub const fn set_audited(&mut self, is_audited: bool) {
+        self.is_audited = is_audited;
+    }
+
+    pub fn needs_audit(&self) -> bool {
+        let mut all = self.subscribers.iter().flatten();
+        all.any(|it| !it.values.0.is_empty())
+    }
+
+    /// Forgets the taken values that the index confirms, and returns the conflicts of the subscribers that have taken everything.
+    pub fn audit(&mut self, index: &RetainedIndex, time: Timestamp) -> Vec<Conflict> {
+        let mut conflicts = Vec::new();
+        for (id, subscriber) in self.subscribers.iter_mut().enumerate() {
+            let Some(subscriber) = subscriber else {
+                continue;
+            };
+            let is_current = subscriber.is_current();
+            if !is_current && self.meter.is_short() {
+                subscriber.values.clear(&self.meter);
+            }
+            subscriber.values.0.retain(|name, taken| {
+                if !core::mem::replace(&mut taken.is_settled, true) {
+                    return true;
+                }
+                let rival = index.latest(name).filter(|it| {
+                    it.position.partition != taken.origin
+                        && it.timestamp.after(COPY_LEAD_MAX) >= taken.timestamp
+                });
+                let Some(rival) = rival else {
+                    self.meter.remove(cost(name));
+                    return false;
+                };
+                // The message of a new value may still be on its way.
+                if is_current && rival.timestamp.after(AUDIT_INTERVAL) <= time {
+                    conflicts.push(Conflict {
+                        subscriber: SubscriberId(id),
+                        winner: rival.position,
+                    });
+                }
+                true
+            });
+        }
+        conflicts
+    }
+
+    /// Sends the winner of a conflict, unless the subscriber has got another message of its name since the audit.
+    pub fn correct(&mut self, id: SubscriberId, winner: &Arc<SharedMessage>) -> Option<Waker> {
+        let subscriber = self.subscribers.get_mut(id.0)?.as_mut()?;
+        let (message, name) = (&winner.message, &winner.message.name);
+        let is_settled = subscriber.values.0.get(name)?.is_settled;
+        if !(is_settled && subscriber.is_current() && subscriber.has_room_for(winner, &self.meter))
+        {
+            return None;
+        }
+        let taken = subscriber.values.remove(name, &self.meter)?;
+        if taken.payload_hash == wire::murmur2(&message.payload) {
+            return None;
+        }
+        let is_own = winner.publisher.as_deref() == Some(subscriber.client.as_bytes());
+        let mut grant = None::<DeliveryOptions>;
+        for subscription in subscriber.filters.values() {
+            if subscription.filter.matches(name) && !(subscription.options.no_local && is_own) {
+                (grant.get_or_insert_default()).add(message, &subscription.options);
+            }
+        }
+        let mut grant = grant?;
+        // It is a repeat, which QoS 2 forbids.
+        grant.qos = grant.qos.min(Qos::AtLeastOnce);
+        let entry = Arc::clone(winner);
+        subscriber.push_correction(Delivery { entry, grant }, &self.meter)
+    }
+}
+
+const fn cost(name: &str) -> usize {
+    VALUE_BYTES + name.len()
+}

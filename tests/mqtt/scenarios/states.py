@@ -1,0 +1,160 @@
+"""Subscribers end with the true state of a device, although several nodes write it."""
+
+import signal
+import time
+
+import packets
+import processes
+from cluster import Cluster
+from device import Device
+from outages import resume_when_available
+from packets import Kind, Will
+from records import stored
+from scene import Scene, add, scenario
+from waiting import eventually, expect, until
+
+GROUP = "failures/states"
+
+
+def gossip_cluster(scene: Scene, *options: str) -> Cluster:
+    cluster = scene.own_cluster(*options)
+    cluster.create_topic("mqtt", mode="gossip")
+    cluster.wait_for_topic("mqtt")
+    return cluster
+
+
+def retained(scene: Scene, levels: str, at: str | None = None) -> dict[str, str]:
+    return {it.name: it.text for it in scene.connect(at=at).subscribe(scene.name(levels)).drain()}
+
+
+@scenario(GROUP)
+def a_backlog_from_several_nodes_keeps_its_order(scene: Scene) -> None:
+    """The backlog is longer than one read, and spans a change of mode."""
+    cluster = gossip_cluster(scene)
+    services = [scene.persistent().subscribe(scene.name()) for _ in range(2)]
+    for service in services:
+        service.disconnect()
+    texts: list[str] = []
+    for step, node in enumerate(reversed(cluster.nodes * 2)):
+        device = scene.connect("valve", at=node.address)
+        batch = [f"{step}.{n}" for n in range(1500 if step == 1 else 2)]
+        device.publish_all(((scene.name(), it) for it in batch), window=500, retain=True)
+        device.disconnect()
+        texts += batch
+    until("the first node has all", lambda: len(cluster.records("mqtt")) == len(texts))
+    scene.resume(services[0]).expect_next(*texts)
+    cluster.hark("topic", "mode", "mqtt", "leader", "--partitions=1")
+    resume_when_available(scene, services[1]).expect_next(*texts)
+
+
+@scenario(GROUP)
+def live_subscribers_end_with_the_retained_values(scene: Scene) -> None:
+    """Two nodes retain the same names while neither hears the other. One also deletes some."""
+    cluster = gossip_cluster(scene, "--failure-timeout=30s")
+    names = [scene.name(f"state/{n}") for n in range(50)]
+    watchers = [scene.connect(at=it.address).subscribe(scene.name("state/#")) for it in cluster.nodes[:2]]
+    writers = [scene.connect(at=it.address) for it in cluster.nodes[:2]]
+    for writer in writers:
+        writer.publish(scene.name("first"), "creates the companion", retain=True)
+    for node in cluster.nodes[:2]:
+        node.signal(signal.SIGSTOP)
+    for writer, text in zip(writers, "ab", strict=True):
+        payloads = {name: "" if text == "b" and n % 5 == 0 else text for n, name in enumerate(names)}
+        writer.send(*(packets.publish(scene.version, *it, 1, n + 1, retain=True) for n, it in enumerate(payloads.items())))
+    for node in cluster.nodes[:2]:
+        node.signal(signal.SIGCONT)
+    for writer in writers * len(names):
+        writer.expect_success(Kind.PUBACK)
+
+    for watcher in watchers:
+        last = {it.name: it.text for it in (watcher.receive() for _ in range(2 * len(names)))}
+
+        def check(watcher: Device = watcher, last: dict[str, str] = last) -> None:
+            last |= {it.name: it.text for it in watcher.drain()}
+            values = {name: text for name, text in last.items() if text}
+            for node in cluster.nodes:
+                expect(values, retained(scene, "state/#", node.address), "the last values")
+
+        eventually(check)
+
+
+def check_late_wills(scene: Scene, mode: str) -> None:
+    """One device is back under a new client id. Two others stay away, and share the name of their wills."""
+    cluster = scene.own_cluster("--failure-timeout=3s", f"--default-mode={mode}")
+    victim, refuge, _ = cluster.nodes
+    back, away = scene.name("status/back"), scene.name("status/away")
+
+    def announce(name: str, will: str) -> None:
+        scene.connect(will=Will(name, will, retain=True)).publish(name, "online", retain=True)
+
+    eventually(lambda: scene.connect().publish(scene.name("first"), "creates the topics", retain=True))
+    cluster.wait_until_healthy()
+    for name, will in (back, "offline"), (away, "one"), (away, "two"):
+        announce(name, will)
+
+    def count_sessions() -> int:
+        return len(refuge.get("/admin/mqtt/sessions")["sessions"])
+
+    until("the cluster has the sessions", lambda: count_sessions() >= 4)
+    processes.kill(victim.process)
+    scene.address = refuge.address
+    eventually(lambda: scene.connect().publish(back, "online again", retain=True))
+
+    def wills(name: str) -> set[str]:
+        return {text for _, text in stored(cluster, "mqtt", name) if not text.startswith("online")}
+
+    cluster.nodes.remove(victim)
+    until("both wills are published", lambda: wills(away) == {"one", "two"})
+    until("the node's sessions have ended", lambda: all(it["node"] != 0 for it in refuge.get("/admin/mqtt/sessions")["sessions"]))
+    expect(wills(back), set(), "the wills of the device that is back")
+    values = retained(scene, "status/#")
+    expect((values[back], values[away] in ("one", "two")), ("online again", True), "the retained messages")
+
+
+add(f"{GROUP}/a-late-will-spares-a-device-that-is-back/leader", lambda it: check_late_wills(it, "leader"))
+add(f"{GROUP}/a-late-will-spares-a-device-that-is-back/gossip", lambda it: check_late_wills(it, "gossip"))
+
+
+@scenario(GROUP)
+def the_hub_publishes_a_delayed_will_only_for_an_edge_node_that_died(scene: Scene) -> None:
+    hub = scene.own_node(role="hub")
+    hub.create_topic("mqtt", mode="gossip")
+    watcher = scene.subscriber("status")
+    edge = scene.own_node("--edge", "--peers", hub.node.peer_address, role="edge")
+    edge.wait_for_topic("mqtt")
+
+    def leave(text: str, delay: int) -> Device:
+        device = scene.persistent(will=Will(scene.name("status"), text, properties={"will_delay": delay}))
+        device.drop()
+        listing = f"/admin/mqtt/sessions?prefix={device.id}"
+        until("the hub has the offline session", lambda: [it["online"] for it in hub.node.get(listing)["sessions"]] == [False])
+        return device
+
+    leave("by the edge node", 1)
+    watcher.expect_next("by the edge node")
+    scene.resume(leave("cancelled", 4)).disconnect()
+    started = time.monotonic()
+    leave("by the hub", 5)
+    edge.kill()
+    watcher.expect_only("by the hub")
+    expect(time.monotonic() - started > 5, True, "the will has waited")
+    expect([it for _, it in stored(hub, "mqtt", scene.name("status"))], ["by the edge node", "by the hub"], "the records")
+
+
+@scenario(GROUP)
+def a_refused_message_is_not_retained(scene: Scene) -> None:
+    """Neither a new value, nor a new name, nor a deletion."""
+    server = scene.own_node()
+    server.hark("topic", "create", "small", "--mqtt-filter", scene.name("#"), "--retention-policy=consumed", "--retention-bytes=1MiB")
+    before = {scene.name("kept"): "old", scene.name("deleted"): "old"}
+    scene.connect().publish_all(before.items(), retain=True)
+
+    def is_refused(levels: str, payload: str, *, retain: bool) -> bool:
+        device = scene.connect()
+        device.send(packets.publish(scene.version, scene.name(levels), payload, 1, 1, retain=retain), packets.disconnect(0))
+        return not any(it.kind == Kind.PUBACK and it.reason < 0x80 for it in device.until_closed())
+
+    until("the topic is full", lambda: is_refused("filler", "x" * 300_000, retain=False) and is_refused("filler", "", retain=False))
+    for levels, payload in ("kept", "new"), ("deleted", ""), ("added", "new"):
+        expect(is_refused(levels, payload, retain=True), True, f"the refusal for {levels}")
+    expect(retained(scene, "#"), before, "the retained messages")
