@@ -5,10 +5,12 @@
 use hark_fuzz::{begin_with, golden_samples, in_proportion};
 use libfuzzer_sys::fuzz_target;
 use mqtt::coordinator::{Reply, Request, SessionTable, StateRecord};
+use mqtt::presence::{Annotation, ConnectionInfo};
 
 const SAMPLES: &str = include_str!("../../crates/machines/mqtt/tests/golden/state.txt");
+const PRESENCE: &str = include_str!("../../crates/machines/mqtt/tests/golden/presence.txt");
 
-begin_with!(|| golden_samples(SAMPLES));
+begin_with!(|| [golden_samples(SAMPLES), golden_samples(PRESENCE)].concat());
 
 fuzz_target!(|input: &[u8]| {
     if let Ok(record) = in_proportion(input, || StateRecord::decode(input)) {
@@ -20,6 +22,12 @@ fuzz_target!(|input: &[u8]| {
     }
     if let Ok(reply) = in_proportion(input, || Reply::decode(input)) {
         assert_eq!(reply.encode(), input);
+    }
+    if let Ok(annotation) = in_proportion(input, || Annotation::decode(input)) {
+        assert_eq!(annotation.encode(), input);
+    }
+    if let Ok(info) = in_proportion(input, || ConnectionInfo::decode(input)) {
+        assert_eq!(info.encode(), input);
     }
 });
 

@@ -122,6 +122,23 @@ pub struct MqttSessionRequest {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MqttSessionAnswer {
     pub session: MqttSessionSummary,
+    /// The client's IP address and port in the current connection, or in the last one. Like the next two fields, it is null if
+    /// that is unknown, as for a restored session.
+    #[serde(default)]
+    pub address: Option<String>,
+    /// The version of MQTT: `3.1`, `3.1.1` or `5`.
+    #[serde(default)]
+    pub protocol: Option<String>,
+    /// 0 if the client has turned keep-alive off.
+    #[serde(default)]
+    pub keep_alive_seconds: Option<u16>,
+    /// The time at which a connection of this session last ended. Null if none has, or if that is unknown.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(range(min = 0)))]
+    pub last_disconnect_at: Option<i64>,
+    /// The reason for that, such as `normal`, `connection_lost` or `keep_alive_timeout`.
+    #[serde(default)]
+    pub last_disconnect_reason: Option<String>,
     /// The MQTT name of the will, if the session has one.
     pub will_topic: Option<String>,
     /// The first 1,000 subscriptions by filter, or fewer if the filters are long.

@@ -108,6 +108,8 @@ pub struct BrokerOptions {
     pub memory: MemoryPlan,
     /// True on an edge node that has yet to upload the records that its hubs have lost.
     pub has_lost_records: bool,
+    /// True if this node creates the topic for the events of MQTT clients.
+    pub mqtt_events: bool,
 }
 
 /// The defaults of `hark serve`, on a machine with ample memory.
@@ -131,6 +133,7 @@ impl Default for BrokerOptions {
             topic_defaults: TopicSettings::default(),
             memory: MemoryPlan::default(),
             has_lost_records: false,
+            mqtt_events: false,
         }
     }
 }

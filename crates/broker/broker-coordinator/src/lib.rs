@@ -20,6 +20,6 @@ pub use self::host::{
     NoCoordinatorReason,
 };
 pub use self::log::{LogChunk, PendingAppend, ReplayedState, StateLog, batches};
-pub use self::ordered::{LogOwner, OrderedLog, PendingWrites};
+pub use self::ordered::{LogOwner, LogValue, OrderedLog, PendingWrites};
 pub use self::route::{CoordinatorLocation, Failover};
 pub use self::topic::StateTopic;

@@ -11,7 +11,7 @@ use broker_api::error::PublishError;
 use broker_partitions::node::Node;
 use broker_partitions::node::accounts::stamp;
 use broker_partitions::node::tenants::with_tenant;
-use model::{Offset, Record};
+use model::{Header, Offset, Record};
 use parking_lot::Mutex;
 use quota::Tenant;
 use tokio::sync::mpsc;
@@ -54,8 +54,17 @@ enum Purpose {
     Rewrite(Offset),
 }
 
-/// The value of each record, and the tenant that its header names.
-type Values<'a> = &'a mut dyn Iterator<Item = (Vec<u8>, Tenant)>;
+/// The contents of one record.
+#[derive(Debug)]
+pub struct LogValue {
+    pub value: Vec<u8>,
+    /// The tenant that a header of the record names.
+    pub tenant: Tenant,
+    /// Facts that older releases ignore.
+    pub header: Option<Header>,
+}
+
+type Values<'a> = &'a mut dyn Iterator<Item = LogValue>;
 
 impl OrderedLog {
     pub fn new<S>(
@@ -118,14 +127,18 @@ impl OrderedLog {
 
     fn append(&self, purpose: Purpose, values: Values<'_>) {
         let catalog = self.node.catalog();
-        let records = values.map(|(value, tenant)| {
+        let records = values.map(|it| {
             let record = Record {
-                value: Some(value.into()),
+                value: Some(it.value.into()),
+                headers: Vec::from_iter(it.header),
                 ..Record::default()
             };
             with_tenant(
                 record,
-                tenant.name().map(|it| stamp(&catalog, it)).as_deref(),
+                it.tenant
+                    .name()
+                    .map(|name| stamp(&catalog, name))
+                    .as_deref(),
             )
         });
         let mut next = self.next.lock();

@@ -19,6 +19,7 @@ use futures_util::future::BoxFuture;
 use model::{Mode, PartitionIndex, Timestamp, TopicName};
 use mqtt::coordinator::{COORDINATORS, Reply, Request, SessionSummary};
 use mqtt::limits::{LIST_BYTES_MAX, LIST_MAX};
+use mqtt::presence::ConnectionInfo;
 use mqtt::{ByteString, ClientId, StoredSession, Subscription};
 use tokio::time::{Instant, timeout, timeout_at};
 use wire::Cursor;
@@ -27,8 +28,8 @@ pub use self::bulk::MqttBulkDeletion;
 pub use self::follow::{MqttEvent, MqttFollower};
 pub use self::lists::{MqttRetainedList, MqttRetainedScope, MqttSessionList};
 pub use self::names::{MqttPublish, MqttRecord, MqttRetainedDeletion};
-use crate::Mqtt;
 use crate::route::partition_of;
+use crate::{Mqtt, MqttActivityStats};
 
 /// The time that an operator's request waits for a coordinator or a leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
@@ -39,6 +40,7 @@ const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct MqttSession {
     pub summary: SessionSummary,
+    pub info: ConnectionInfo,
     pub will_name: Option<ByteString>,
     /// The first subscriptions by filter, within the limits of a list.
     pub subscriptions: Vec<Arc<Subscription>>,
@@ -51,7 +53,7 @@ pub struct MqttSession {
 }
 
 /// The MQTT metrics of one node.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct MqttStats {
     pub connections: usize,
     pub sessions: usize,
@@ -63,6 +65,11 @@ pub struct MqttStats {
     pub sent: u64,
     pub unnamed: u64,
     pub missed: u64,
+    pub subscriptions: usize,
+    pub bytes_received: u64,
+    pub bytes_sent: u64,
+    pub events_dropped: u64,
+    pub activity: MqttActivityStats,
 }
 
 #[derive(Debug)]
@@ -88,9 +95,13 @@ impl Mqtt {
                 let lag = timeout_at(until, self.lag_of(topic, cursor)).await;
                 lags.push((topic.clone(), lag.ok().flatten()));
             }
+            let id = session.header.connection;
+            let in_cluster = self.connection_info(partition_of(&client), &client, id);
+            let info = (in_cluster.await).merged(self.own_info(LOCAL_PARTITION, &client, id));
             let will = session.header.will.as_ref();
             Ok(MqttSession {
                 summary: SessionSummary::of(&client, &session),
+                info,
                 will_name: will.map(|it| it.message.name.clone()),
                 subscriptions: first_subscriptions(&session),
                 outgoing: session.progress.outgoing.len(),
@@ -116,6 +127,11 @@ impl Mqtt {
             sent: self.counts.sent.load(Relaxed),
             unnamed: self.counts.unnamed.load(Relaxed),
             missed: self.counts.missed.load(Relaxed),
+            subscriptions: self.connections.totals().1,
+            bytes_received: self.system.received.bytes.load(Relaxed),
+            bytes_sent: self.system.sent.bytes.load(Relaxed),
+            events_dropped: self.events.dropped.load(Relaxed),
+            activity: self.activity.stats(),
         }
     }
 

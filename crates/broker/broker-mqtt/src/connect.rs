@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use model::Mode;
 use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request};
+use mqtt::presence::{Disconnect, Endpoint, Protocol};
 use mqtt::session::Options;
 use mqtt::{ClientId, Refusal, RefusalReason, SessionExpiry, StartCursors, StoredSession, Will};
 use quota::{Quota, TenantRegistry as _};
@@ -14,7 +15,7 @@ use tasks::Backoff;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::lookup::local_end;
-use crate::registry::{Eviction, Handle, Registration};
+use crate::registry::{Eviction, Handle, Registration, canonical};
 use crate::route::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
 use crate::{Mqtt, MqttCaller, MqttConnection, lacking, memory_exhausted, unavailable};
 
@@ -31,6 +32,8 @@ pub struct MqttConnect {
     /// `None` lets the node choose one.
     pub client: Option<ClientId>,
     pub is_clean: bool,
+    pub protocol: Protocol,
+    pub keep_alive_seconds: u16,
     /// `None` for a persistent session of MQTT 3, which expires like a group's commits.
     pub expiry: Option<SessionExpiry>,
     pub will: Option<Will>,
@@ -49,9 +52,15 @@ impl Mqtt {
         Box::pin(async move {
             let client = request.client.unwrap_or_else(|| self.new_client_id());
             let rights = self.rights_of(&caller, Some(&client))?;
-            let will = self.allowed_will(&rights, &client, request.will)?;
+            let will = self.allowed_will(&rights, &client, &caller, request.will)?;
             self.check_own_confinement(will.as_ref())?;
-            let registration = Registration::new(self, client, self.works_alone());
+            let endpoint = Endpoint {
+                address: caller.address.map(canonical),
+                protocol: request.protocol,
+                keep_alive_seconds: request.keep_alive_seconds,
+                is_local: self.works_alone(),
+            };
+            let registration = Registration::new(self, client, caller.principal.user(), endpoint);
             let handle = &*registration.handle;
             self.prepare(handle.home).await.map_err(unavailable)?;
             if handle.is_local() {
@@ -87,9 +96,16 @@ impl Mqtt {
                 ends,
             );
             if let Err(refusal) = connection.attach_stored() {
+                let at = self.node.time();
+                let reason = refusal.reason.into();
+                connection
+                    .handle()
+                    .end
+                    .get_or_init(|| Disconnect { at, reason });
                 connection.close(Disconnection::WITHOUT_WILL).await;
                 return Err(refusal);
             }
+            self.report_connect(connection.handle());
             Ok(connection)
         })
     }

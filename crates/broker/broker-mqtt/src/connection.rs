@@ -5,6 +5,7 @@ mod budget;
 mod jobs;
 mod membership;
 mod sources;
+mod system;
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -17,6 +18,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
 use model::{Instant, Slot, Timestamp};
 use mqtt::coordinator::{Disconnection, Request};
+use mqtt::presence::{Reason, RefusedPacket};
 use mqtt::session::{Home, InboundPacket, Input, Options, OutboundPacket, Output, Session};
 use mqtt::{Refusal, StartCursors, StoredSession};
 use tokio::time::{Sleep, sleep};
@@ -25,10 +27,11 @@ use self::budget::ConnectionBudget;
 use self::jobs::Jobs;
 use self::membership::Memberships;
 use self::sources::Sources;
+use self::system::SystemReader;
 use crate::registry::{EVICTION_TIMEOUT, Eviction, Handle, Registration};
 use crate::rights::Rights;
 use crate::store::Publisher;
-use crate::{Mqtt, MqttCaller};
+use crate::{Mqtt, MqttCaller, MqttTraffic};
 
 const SURVEY_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -37,6 +40,7 @@ pub struct MqttConnection {
     session: Session,
     jobs: Jobs,
     sources: Sources,
+    system: SystemReader,
     memberships: Memberships,
     budget: ConnectionBudget,
     caller: MqttCaller,
@@ -84,6 +88,7 @@ impl MqttConnection {
             session: Session::new(service.node.now(), stored, home, options),
             jobs: Jobs::default(),
             sources: Sources::new(service, ends),
+            system: SystemReader::default(),
             memberships: Memberships::default(),
             budget: ConnectionBudget::new(service, tenant.clone()),
             publisher: Publisher {
@@ -103,6 +108,7 @@ impl MqttConnection {
             registration,
         };
         this.feed(Input::Behind(this.sources.backlog.is_behind()));
+        this.resume_system_values();
         this
     }
 
@@ -164,10 +170,36 @@ impl MqttConnection {
     /// Returns the next packet to send. [`Self::drive`] takes more messages once all have been returned.
     pub fn next_packet(&mut self) -> Option<OutboundPacket> {
         let packet = self.session.poll_packet()?;
-        if matches!(packet, OutboundPacket::Publish(_)) {
-            self.service().counts.sent.fetch_add(1, Relaxed);
+        let service = self.service();
+        match &packet {
+            OutboundPacket::Publish(_) => {
+                service.counts.sent.fetch_add(1, Relaxed);
+            }
+            OutboundPacket::SubAck(_, granted) => {
+                for refusal in granted.iter().filter_map(|it| it.as_ref().err()) {
+                    service.report_request(self.handle(), RefusedPacket::Subscribe, None, refusal);
+                }
+            }
+            _ => {}
         }
         Some(packet)
+    }
+
+    pub fn count_received(&self, traffic: MqttTraffic) {
+        self.service().system.received.add(traffic);
+    }
+
+    pub fn count_sent(&self, traffic: MqttTraffic) {
+        self.service().system.sent.add(traffic);
+    }
+
+    /// Logs and counts the end of the connection. Call it once, before [`Self::close`].
+    pub fn report_end(&self, reason: Reason, why: Option<&str>) {
+        let handle = self.handle();
+        self.service().report_disconnect(handle, reason, why);
+        if handle.eviction() == Some(Eviction::Superseded) {
+            self.service().doubt_state(&handle.client);
+        }
     }
 
     /// Stops deliveries. The packets received so far are still handled and answered.
@@ -236,6 +268,7 @@ impl MqttConnection {
                 }
                 has_progressed = true;
             }
+            has_progressed |= self.take_system_values();
             has_progressed |= self.check_backlog() || self.take_messages();
             has_progressed |= self.poll_memberships(cx);
             if !has_progressed {
@@ -245,6 +278,7 @@ impl MqttConnection {
     }
 
     fn perform(&mut self, output: Output) -> Result<(), Refusal> {
+        self.note_system_interest(&output);
         match output {
             Output::Attach(subscription) => self.attach(&subscription),
             Output::Detach(subscription) => self.detach(&subscription),
@@ -302,6 +336,7 @@ impl MqttConnection {
             self.backlog_deadline(),
             login,
             survey,
+            self.system.due,
             self.gives_up_at,
             self.memberships.deadline(),
         ];
@@ -346,7 +381,7 @@ impl MqttConnection {
         &self.registration.service
     }
 
-    fn handle(&self) -> &Handle {
+    pub(crate) fn handle(&self) -> &Handle {
         &self.registration.handle
     }
 }

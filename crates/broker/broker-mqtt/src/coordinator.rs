@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_coordinator::{
-    CoordinatedService, CoordinatorTask, LOCAL_PARTITION, LoadFuture, LogOwner, OrderedLog,
-    PendingWrites, StateLog,
+    CoordinatedService, CoordinatorTask, LOCAL_PARTITION, LoadFuture, LogOwner, LogValue,
+    OrderedLog, PendingWrites, StateLog,
 };
 use broker_partitions::node::Node;
 use broker_partitions::node::accounts::DELETED_USER;
@@ -16,18 +16,20 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use memory::PoolShare;
-use model::PartitionIndex;
+use model::{Header, PartitionIndex};
 use mqtt::coordinator::{
     CallId, Input, Output, ROUND_INTERVAL, Reply, Request, SessionTable, StateRecord, WriteId,
 };
+use mqtt::presence::{Cause, ConnectionInfo};
 use mqtt::{NodeRun, SessionHeader};
 use parking_lot::Mutex;
-use quota::{Tenant, TenantRegistry as _};
+use quota::TenantRegistry as _;
 use sorted::SortedMap;
 use tokio::sync::{Notify, Semaphore, SetOnce, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use crate::Mqtt;
+use crate::tracker::Tracker;
 
 /// The wall clock may be set during a longer sleep.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
@@ -39,12 +41,14 @@ pub(crate) struct Coordinator {
     log: OrderedLog,
     machine: Mutex<Machine>,
     timers_changed: Notify,
+    pub(crate) has_events: Notify,
     stopped: SetOnce<()>,
 }
 
 #[derive(Debug)]
 struct Machine {
     coordinator: mqtt::coordinator::Coordinator,
+    tracker: Tracker,
     answers: SortedMap<CallId, oneshot::Sender<Reply>>,
     last_call: u64,
     memory: PoolShare,
@@ -58,8 +62,9 @@ impl CoordinatedService<Coordinator> for Mqtt {
     fn load(self: Arc<Self>, log: StateLog) -> LoadFuture<Coordinator> {
         Box::pin(async move {
             let index = log.index();
+            let tracker = Tracker::new(&self, index);
             let (coordinator, writes, jobs) =
-                Coordinator::load(Arc::clone(&self.node), log, self.owner()).await?;
+                Coordinator::load(Arc::clone(&self.node), log, self.owner(), tracker).await?;
             self.coordinators.insert(index, &coordinator);
             if index == LOCAL_PARTITION {
                 coordinator.query(|it| {
@@ -74,6 +79,7 @@ impl CoordinatedService<Coordinator> for Mqtt {
                     _ = running.stopped.wait() => Ok(()),
                     failed = running.log.report_writes(writes, &*running) => Err(failed),
                     () = self.run_jobs(&running, jobs) => Ok(()),
+                    never = self.publish_events(&running) => match never {},
                     never = running.run_timers(self.owner()) => match never {},
                 }
             });
@@ -114,18 +120,21 @@ impl Coordinator {
         node: Arc<Node>,
         log: StateLog,
         own: NodeRun,
+        tracker: Tracker,
     ) -> Result<(Arc<Self>, PendingWrites, Jobs), String> {
         let replayed = log.replay(
             (
                 SessionTable::new(node.tenants.clone()),
                 node.tenants.clone(),
+                tracker,
             ),
-            |(table, tenants), _, record| {
+            |(table, tenants, tracker), _, record| {
                 let decoded = StateRecord::decode(record.value.as_deref().unwrap_or_default());
                 let mut decoded = decoded.map_err(|it| it.to_string())?;
                 if tenants.of_record(&record).name() == Some(DELETED_USER) {
                     decoded.set_user(DELETED_USER);
                 }
+                tracker.replay(&record, &decoded);
                 table.apply(decoded);
                 Ok(())
             },
@@ -140,12 +149,14 @@ impl Coordinator {
                     own,
                     node.time(),
                 ),
+                tracker: replayed.state.2,
                 answers: SortedMap::new(),
                 last_call: 0,
                 memory: node.budget.sessions.share(),
                 jobs,
             }),
             timers_changed: Notify::new(),
+            has_events: Notify::new(),
             stopped: SetOnce::new(),
             node,
             log,
@@ -155,7 +166,7 @@ impl Coordinator {
     }
 
     /// Submits a request. The receiver fails if the coordinator stops first.
-    pub(crate) fn call(&self, request: Request) -> oneshot::Receiver<Reply> {
+    pub(crate) fn call(&self, request: Request, info: ConnectionInfo) -> oneshot::Receiver<Reply> {
         let (answer, receiver) = oneshot::channel();
         let machine = &mut *self.machine.lock();
         if !self.stopped.initialized() {
@@ -164,13 +175,23 @@ impl Coordinator {
             machine.answers.insert(call, answer);
             let memory = budget_of(&self.node.budget.sessions, machine.memory.room());
             machine.coordinator.set_memory(memory);
-            self.step(machine, Input::Request(call, request));
+            let cause = Cause::request(&request, info);
+            self.step(machine, Input::Request(call, request), &cause);
         }
         receiver
     }
 
     pub(crate) fn query<T>(&self, read: impl FnOnce(&SessionTable) -> T) -> T {
         read(self.machine.lock().coordinator.table())
+    }
+
+    pub(crate) fn track<T>(&self, access: impl FnOnce(&mut Tracker) -> T) -> T {
+        let machine = &mut *self.machine.lock();
+        let result = access(&mut machine.tracker);
+        if !self.stopped.initialized() {
+            machine.count_memory();
+        }
+        result
     }
 
     pub(crate) fn header_of(&self, client: &str) -> Option<SessionHeader> {
@@ -182,7 +203,7 @@ impl Coordinator {
     }
 
     fn feed(&self, input: Input) {
-        self.step(&mut self.machine.lock(), input);
+        self.step(&mut self.machine.lock(), input, &Cause::timer());
     }
 
     async fn run_timers(&self, own: NodeRun) -> Infallible {
@@ -217,7 +238,7 @@ impl Coordinator {
         }
     }
 
-    fn step(&self, machine: &mut Machine, input: Input) {
+    fn step(&self, machine: &mut Machine, input: Input, cause: &Cause) {
         if self.stopped.initialized() {
             return;
         }
@@ -228,8 +249,10 @@ impl Coordinator {
         while let Some(output) = machine.coordinator.poll() {
             match output {
                 Output::Persist(write, records) => {
-                    self.log
-                        .write(write.0, &mut records.iter().map(|it| self.encode(it)));
+                    let observe = |it| self.encode(it, machine.tracker.observe(it, cause, write));
+                    // The tracker must see all records, also if the log refuses the first.
+                    let values = Vec::from_iter(records.iter().map(observe));
+                    self.log.write(write.0, &mut values.into_iter());
                 }
                 Output::Reply(call, reply) => {
                     if let Some(answer) = machine.answers.remove(&call) {
@@ -239,28 +262,44 @@ impl Coordinator {
                 job => drop(machine.jobs.send(job)),
             }
         }
-        machine.memory.set(machine.coordinator.table().bytes());
+        machine.count_memory();
         if timers(&machine.coordinator) != before {
             self.timers_changed.notify_one();
         }
     }
 
-    fn encode(&self, record: &StateRecord) -> (Vec<u8>, Tenant) {
+    fn encode(&self, record: &StateRecord, header: Option<Header>) -> LogValue {
         let tenant = record.user().map(|it| self.node.tenants.of(Some(it)));
-        (record.encode(), tenant.unwrap_or_default())
+        LogValue {
+            value: record.encode(),
+            tenant: tenant.unwrap_or_default(),
+            header,
+        }
+    }
+}
+
+impl Machine {
+    fn count_memory(&mut self) {
+        let bytes = self.coordinator.table().bytes() + self.tracker.bytes();
+        self.memory.set(bytes);
     }
 }
 
 impl LogOwner for Coordinator {
     fn on_committed(&self, write: u64) {
         self.feed(Input::Persisted(WriteId(write)));
+        let queue = &mut self.machine.lock().tracker.queue;
+        queue.set_persisted(WriteId(write));
+        if queue.unpublished() > 0 {
+            self.has_events.notify_one();
+        }
     }
 
     fn rewrite(&self) {
-        self.query(|table| {
-            self.log
-                .rewrite(&mut table.live_records().map(|it| self.encode(&it)));
-        });
+        let machine = self.machine.lock();
+        let records = machine.coordinator.table().live_records();
+        let mut values = records.map(|it| self.encode(&it, machine.tracker.restate(&it)));
+        self.log.rewrite(&mut values);
     }
 }
 

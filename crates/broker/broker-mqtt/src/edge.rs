@@ -14,14 +14,18 @@ impl Mqtt {
     ) -> Result<(), EdgeRefusal> {
         self.check_sessions(edge)?;
         match request {
-            rpc::Request::Coordinator { request, .. } => match Request::decode(request) {
-                Ok(request) => self.check_for_coordinator(edge, &request),
-                Err(_) => Err(EdgeRefusal::HubOnly),
-            },
+            rpc::Request::Coordinator { request, .. } | rpc::Request::Annotated { request, .. } => {
+                match Request::decode(request) {
+                    Ok(request) => self.check_for_coordinator(edge, &request),
+                    Err(_) => Err(EdgeRefusal::HubOnly),
+                }
+            }
             rpc::Request::Evict {
                 is_deleted: true, ..
             } => Err(EdgeRefusal::HubOnly),
-            rpc::Request::Evict { .. } | rpc::Request::HandOver { .. } => Ok(()),
+            rpc::Request::Evict { .. }
+            | rpc::Request::HandOver { .. }
+            | rpc::Request::Inspect { .. } => Ok(()),
         }
     }
 

@@ -89,6 +89,7 @@ impl Mqtt {
                 });
                 let _ = timeout(SHUTDOWN_TIMEOUT, self.upload_marked()).await;
             }
+            self.flush_events().await;
         })
     }
 

@@ -18,6 +18,8 @@ use crate::{Mqtt, SESSIONS};
 const MISMATCHES_BEFORE_RECONCILING: u32 = 2;
 /// The time without a majority after which clients are sent to other nodes. Their wills are due by then.
 const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time without a heartbeat after which a coordinator may have reported this node's clients as lost.
+const SILENCE_MAX: Duration = Duration::from_secs(8);
 
 impl Mqtt {
     pub(crate) async fn send_heartbeats(&self) {
@@ -36,6 +38,7 @@ impl Mqtt {
     async fn send_heartbeats_to(&self, index: PartitionIndex) {
         let (mut is_known_idle, mut mismatches) = (index == LOCAL_PARTITION, 0);
         let mut in_contact_at = Instant::now();
+        let mut heard_at = Instant::now();
         loop {
             let (open, _) = self.connections.known_to(index);
             if open.is_empty() || self.node.cluster.has_majority() {
@@ -48,11 +51,21 @@ impl Mqtt {
                 is_known_idle = false;
                 let (owner, digest) = (self.owner(), digest(open.iter().map(|it| it.id.number)));
                 let request = Request::Heartbeat { owner, digest };
-                match self.call_once(index, request).await {
+                let reply = self.call_once(index, request).await;
+                if reply.is_ok() {
+                    let silence = std::mem::replace(&mut heard_at, Instant::now()).elapsed();
+                    let doubted = open
+                        .iter()
+                        .filter(|it| it.is_local() && silence >= SILENCE_MAX);
+                    doubted.for_each(|it| self.doubt_state(&it.client));
+                }
+                match reply {
                     Ok(Reply::Verdict(true)) => (is_known_idle, mismatches) = (open.is_empty(), 0),
                     Ok(_) => mismatches += 1,
                     Err(_) => {}
                 }
+            } else {
+                heard_at = Instant::now();
             }
             if mismatches >= MISMATCHES_BEFORE_RECONCILING {
                 mismatches = 0;

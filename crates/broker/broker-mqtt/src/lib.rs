@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! door ◄─► connection ──► store ─► topics ─► feed, retained, shares ─► connection
-//!              └─► route ─► coordinator ─► wills
+//!              └─► route ─► coordinator ─► wills, events
 //! ```
 //!
 //! The coordinator of a client id is the leader of one partition of `__hark_mqtt`. While `mqtt` is a gossip topic, a node
 //! coordinates its own clients in a local log instead, and `mirror` copies their sessions to the cluster. See
 //! `docs/decisions/2026-12-31-mqtt.md`.
 
+mod activity;
 mod admin;
 mod audit;
 mod backup;
@@ -16,9 +17,11 @@ mod connect;
 mod connection;
 mod coordinator;
 mod edge;
+mod events;
 mod feed;
 mod hand_over;
 mod heartbeats;
+mod inspection;
 mod large_messages;
 mod linger;
 mod lookup;
@@ -31,7 +34,9 @@ mod route;
 pub mod rpc;
 mod shares;
 mod store;
+mod system;
 mod topics;
+mod tracker;
 mod wills;
 
 use std::sync::atomic::AtomicU64;
@@ -54,6 +59,8 @@ use mqtt::{MemoryMeter, NodeRun, Refusal, RefusalReason};
 use quota::{BudgetUsage, Quota, Shortage};
 use tokio::sync::Semaphore;
 
+use self::activity::Activity;
+pub use self::activity::MqttActivityStats;
 pub use self::admin::{
     MqttBulkDeletion, MqttEvent, MqttFollower, MqttPublish, MqttRecord, MqttRetainedDeletion,
     MqttRetainedList, MqttRetainedScope, MqttSession, MqttSessionList, MqttStats,
@@ -61,6 +68,7 @@ pub use self::admin::{
 pub use self::connect::MqttConnect;
 pub use self::connection::MqttConnection;
 use self::coordinator::Coordinator;
+use self::events::Events;
 use self::feed::Feeds;
 use self::large_messages::LargeMessages;
 use self::linger::Linger;
@@ -68,6 +76,8 @@ use self::mirror::Mirror;
 use self::registry::Registry;
 use self::retained::{RetainedCache, RetainedIndexes};
 pub use self::rights::MqttCaller;
+pub use self::system::MqttTraffic;
+use self::system::SystemValues;
 use self::topics::RouteCache;
 
 /// The id of the local log, which is the same in every data directory. It belongs to no topic.
@@ -114,6 +124,9 @@ pub struct Mqtt {
     small_lookups: Semaphore,
     large_messages: LargeMessages,
     counts: Counts,
+    activity: Arc<Activity>,
+    events: Arc<Events>,
+    system: SystemValues,
     /// Lets one connection create a topic while a fleet arrives.
     creating: tokio::sync::Mutex<()>,
 }
@@ -158,6 +171,9 @@ impl Mqtt {
             small_lookups: Semaphore::new(CONCURRENT_LOOKUPS_MAX),
             large_messages: LargeMessages::default(),
             counts: Counts::default(),
+            activity: Arc::default(),
+            events: Arc::default(),
+            system: SystemValues::new(node.now()),
             creating: tokio::sync::Mutex::default(),
             remote: read.remote.clone(),
             queues: QueueClient::new(groups.clone()),
@@ -180,6 +196,8 @@ impl Mqtt {
             self.send_heartbeats(),
             self.upload_sessions(),
             self.follow_catalog(),
+            self.maintain_events(),
+            self.refresh_retained_count(),
             self.align_companions()
         );
     }

@@ -53,6 +53,10 @@ impl Mirror {
         self.wake.notify_one();
     }
 
+    pub(crate) fn is_marked(&self, client: &ClientId) -> bool {
+        self.marked.lock().contains_key(client)
+    }
+
     pub(crate) fn closed_numbers(&self) -> Vec<u64> {
         let marked = self.marked.lock();
         let closed = marked.values().filter_map(|it| it.closed);

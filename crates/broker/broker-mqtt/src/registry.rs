@@ -1,6 +1,7 @@
 //! This node's connections, as other tasks see them: they can be woken and evicted.
 
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::task::Wake;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::task::AtomicWaker;
 use model::{NodeId, PartitionIndex};
+use mqtt::presence::{Disconnect, Endpoint};
 use mqtt::{ClientId, ConnectionId, Refusal, RefusalReason};
 use parking_lot::Mutex;
 use sorted::SortedMap;
@@ -27,6 +29,12 @@ pub(crate) struct Registry(Mutex<(u64, SortedMap<u64, Arc<Handle>>)>);
 pub(crate) struct Handle {
     pub(crate) client: ClientId,
     pub(crate) id: ConnectionId,
+    /// `None` without a login, and for a node's owner.
+    pub(crate) user: Option<Box<str>>,
+    pub(crate) endpoint: Endpoint,
+    /// Set before the session is given up.
+    pub(crate) end: OnceLock<Disconnect>,
+    pub(crate) subscriptions: AtomicUsize,
     /// The log that stores the session first: the client's partition, or the local log.
     pub(crate) home: PartitionIndex,
     pub(crate) partition: PartitionIndex,
@@ -70,6 +78,15 @@ impl Registry {
         self.0.lock().1.len()
     }
 
+    /// Returns the numbers of established connections, and of their subscriptions.
+    pub(crate) fn totals(&self) -> (usize, usize) {
+        let (_, all) = &*self.0.lock();
+        let established = all.values().filter(|it| it.is_established.load(SeqCst));
+        established.fold((0, 0), |(count, subscriptions), it| {
+            (count + 1, subscriptions + it.subscriptions.load(SeqCst))
+        })
+    }
+
     pub(crate) fn get(&self, id: ConnectionId) -> Option<Arc<Handle>> {
         let (_, all) = &*self.0.lock();
         all.get(&id.number).filter(|it| it.id == id).cloned()
@@ -93,7 +110,12 @@ impl Registry {
 }
 
 impl Registration {
-    pub(crate) fn new(service: &Arc<Mqtt>, client: ClientId, is_local: bool) -> Self {
+    pub(crate) fn new(
+        service: &Arc<Mqtt>,
+        client: ClientId,
+        user: Option<&str>,
+        endpoint: Endpoint,
+    ) -> Self {
         let partition = partition_of(&client);
         let (last, all) = &mut *service.connections.0.lock();
         *last += 1;
@@ -103,7 +125,15 @@ impl Registration {
                 owner: service.owner(),
                 number: *last,
             },
-            home: if is_local { LOCAL_PARTITION } else { partition },
+            user: user.map(Box::from),
+            endpoint,
+            end: OnceLock::new(),
+            subscriptions: AtomicUsize::new(0),
+            home: if endpoint.is_local {
+                LOCAL_PARTITION
+            } else {
+                partition
+            },
             partition,
             began_alone: !service.node.cluster.has_majority(),
             is_established: AtomicBool::new(false),
@@ -202,4 +232,9 @@ impl Mqtt {
             let _ = timeout(EVICTION_TIMEOUT, handle.closed.wait()).await;
         }
     }
+}
+
+/// Returns an address as operators know it. A socket for both IP versions gives IPv4 clients a mapped IPv6 address.
+pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
 }

@@ -7,12 +7,14 @@ use broker_access::Principal;
 use broker_api::LoginOptions;
 use catalog::Catalog;
 use login::Operation::{Create, Read, Write};
-use login::{Denial, Names, Resource, Subject, Target, UserRights};
+use login::{Denial, Effect, Names, Resource, Subject, Target, UserRights, bridge_of};
 use model::TopicName;
 use mqtt::coordinator::DueWill;
-use mqtt::{Filter, Refusal, RefusalReason, Routes, SharedSubscription, Will};
+use mqtt::presence::{RefusalEvent, RefusedPacket};
+use mqtt::{Filter, Message, Refusal, RefusalReason, Routes, SharedSubscription, Will};
 
 use crate::Mqtt;
+use crate::system::check_not_reserved;
 
 /// The user of the owner's sessions. No account can have this name.
 const OWNER: &str = "";
@@ -113,10 +115,10 @@ impl Mqtt {
                 catalog,
                 Subject::parse(&text).with_client(Some(&due.client)),
             );
-            rights
-                .check_write(routes.topic_of(will), will)
-                .is_ok()
-                .then_some(rights)
+            let topic = routes.topic_of(will);
+            let is_allowed = rights.check_write(topic, will).is_ok()
+                || bridge_of(will).is_some() && rights.may_report_state(topic, will);
+            is_allowed.then_some(rights)
         })
     }
 
@@ -125,15 +127,25 @@ impl Mqtt {
         &self,
         rights: &Rights,
         client: &str,
+        caller: &MqttCaller,
         will: Option<Will>,
     ) -> Result<Option<Will>, Refusal> {
-        let Some(name) = will.as_ref().map(|it| &it.message.name) else {
+        let Some(Will { message, .. }) = &will else {
             return Ok(None);
         };
-        match rights.check_write(self.routes().topic_of(name), name) {
+        let name = &*message.name;
+        match rights.check_publish(client.as_bytes(), self.routes().topic_of(name), message) {
             Ok(()) => Ok(will),
             Err(why) if rights.drops_denied(name) => {
-                tracing::debug!(%client, %why, "dropped an MQTT will");
+                self.report_refusal(RefusalEvent {
+                    packet: RefusedPacket::Publish,
+                    reason: why.reason.into(),
+                    client: Some(client),
+                    user: caller.principal.user(),
+                    address: caller.address,
+                    name: Some(name),
+                    why: &format!("the will is dropped: {why}"),
+                });
                 Ok(None)
             }
             Err(why) => Err(why),
@@ -149,6 +161,33 @@ impl Mqtt {
 impl Rights {
     pub(crate) fn may_read(&self, topic: &TopicName, name: &str) -> bool {
         self.may_read_names(topic, Names::One(name))
+    }
+
+    /// Checks a publish or a will. A bridge needs no rule for its own state, `0` or `1`, which no wildcard covers.
+    pub(crate) fn check_publish(
+        &self,
+        client: &[u8],
+        topic: &TopicName,
+        message: &Message,
+    ) -> Result<(), Refusal> {
+        let name = &*message.name;
+        check_not_reserved(name)?;
+        let is_own_state = bridge_of(name).is_some_and(|it| it.as_bytes() == client)
+            && matches!(&*message.payload, b"0" | b"1")
+            && message.properties.is_none();
+        match is_own_state && self.may_report_state(topic, name) {
+            true => Ok(()),
+            false => self.check_write(topic, name),
+        }
+    }
+
+    /// Returns true if the client may write any name, and no rule denies this one.
+    fn may_report_state(&self, topic: &TopicName, name: &str) -> bool {
+        self.0.as_ref().is_none_or(|it| {
+            let allowed = it.rules().mqtt_filters(it.subject(), Write, Effect::Allow);
+            let target = Target::Messages(topic, Names::One(name));
+            !allowed.is_empty() && it.check_denials(Write, target).is_ok()
+        })
     }
 
     pub(crate) fn check_write(&self, topic: &TopicName, name: &str) -> Result<(), Refusal> {

@@ -9,6 +9,7 @@ use broker_remote::version::VERSION_OF_MQTT;
 use futures_util::future::BoxFuture;
 use model::PartitionIndex;
 use mqtt::coordinator::{COORDINATORS, Reply, Request};
+use mqtt::presence::ConnectionInfo;
 use mqtt::{ClientId, ConnectionId};
 use seglog::Health;
 use tokio::time::timeout;
@@ -104,18 +105,28 @@ impl Mqtt {
         request: Request,
     ) -> BoxFuture<'_, Result<Reply, Outage>> {
         Box::pin(async move {
+            let info = self.info_for(&request);
             if index == LOCAL_PARTITION {
-                return self.serve(index, request).await;
+                return self.serve(index, request, info.unwrap_or_default()).await;
             }
             let at = SESSIONS
                 .locate_partition(&self.node.catalog(), index)
                 .ok_or(Outage::NoLeader)?;
             if at.node == self.node.id() {
-                return self.serve(index, request).await;
+                return self.serve(index, request, info.unwrap_or_default()).await;
             }
-            let request = rpc::Request::Coordinator {
-                coordinator: at.partition,
-                request: request.encode().into(),
+            let coordinator = at.partition;
+            let request = request.encode().into();
+            let request = match info.filter(|_| self.knows_connection_info(at.node)) {
+                Some(info) => rpc::Request::Annotated {
+                    coordinator,
+                    request,
+                    info: info.encode().into(),
+                },
+                None => rpc::Request::Coordinator {
+                    coordinator,
+                    request,
+                },
             };
             let limit = self.remote.request_timeout(at.node) + REPLY_TIMEOUT;
             let invalid = || unexpected_response(at.node).into_cause();
@@ -132,6 +143,7 @@ impl Mqtt {
         &self,
         index: PartitionIndex,
         request: Request,
+        info: ConnectionInfo,
     ) -> Result<Reply, Outage> {
         if index != LOCAL_PARTITION {
             self.node.registration.check().map_err(TopicError::from)?;
@@ -150,7 +162,7 @@ impl Mqtt {
             NoCoordinatorReason::Blocked(why) => why,
             NoCoordinatorReason::NotLeader | NoCoordinatorReason::StillLoading => not_running(),
         })?;
-        let replied = timeout(REPLY_TIMEOUT, coordinator.call(request)).await;
+        let replied = timeout(REPLY_TIMEOUT, coordinator.call(request, info)).await;
         replied
             .map_err(|_| Outage::FollowersSilent)?
             .map_err(|_| not_running())

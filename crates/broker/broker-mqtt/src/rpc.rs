@@ -8,6 +8,8 @@ use broker_remote::{
     RpcRequest,
 };
 use bytes::Bytes;
+use model::NodeId;
+use mqtt::presence::ConnectionInfo;
 use mqtt::{ClientId, ConnectionId, NodeRun};
 
 use crate::registry::Eviction;
@@ -30,6 +32,20 @@ pub enum Request {
     /// Moves a session from the receiver's local log to the cluster, and closes its connection. With `is_clean` the
     /// session is about to end, so a delayed will is published first.
     HandOver { client: ClientId, is_clean: bool },
+    /// Like `Coordinator`, with the encoded [`ConnectionInfo`] of the request's connection.
+    Annotated {
+        coordinator: PartitionEpoch,
+        request: Bytes,
+        info: Bytes,
+    },
+    /// Reads the [`ConnectionInfo`] of a connection. Replied to with `Replied`.
+    Inspect {
+        coordinator: PartitionEpoch,
+        client: ClientId,
+        node: NodeId,
+        boot: u64,
+        number: u64,
+    },
 }
 
 #[derive(Debug)]
@@ -44,6 +60,8 @@ wire::coded! { RpcFormat:
         200 => Coordinator { coordinator, request },
         201 => Evict { boot, number, is_deleted },
         202 => HandOver { client, is_clean },
+        203 => Annotated { coordinator, request, info },
+        204 => Inspect { coordinator, client, node, boot, number },
     }
     enum Response {
         200 => Replied(reply),
@@ -70,7 +88,9 @@ impl RpcRequest for Request {
 
     fn destination(&self) -> Destination {
         match self {
-            Self::Coordinator { coordinator, .. } => {
+            Self::Coordinator { coordinator, .. }
+            | Self::Annotated { coordinator, .. }
+            | Self::Inspect { coordinator, .. } => {
                 Destination::Coordinator(SESSIONS.id, *coordinator)
             }
             Self::Evict { .. } | Self::HandOver { .. } => Destination::Node,
@@ -92,12 +112,28 @@ impl RpcHandler for Mqtt {
                     coordinator,
                     request,
                 } => {
-                    SESSIONS.check_leader(&self.node, coordinator)?;
-                    let request =
-                        mqtt::coordinator::Request::decode(&request).map_err(Rejection::refused)?;
-                    let reply = self.serve(coordinator.index, request).await;
-                    let reply = reply.map_err(Rejection::refused)?;
-                    Ok(Response::Replied(reply.encode().into()))
+                    self.serve_encoded(coordinator, &request, ConnectionInfo::default())
+                        .await
+                }
+                Request::Annotated {
+                    coordinator,
+                    request,
+                    info,
+                } => {
+                    let info = ConnectionInfo::decode(&info).map_err(Rejection::refused)?;
+                    self.serve_encoded(coordinator, &request, info).await
+                }
+                Request::Inspect {
+                    coordinator,
+                    client,
+                    node,
+                    boot,
+                    number,
+                } => {
+                    let owner = NodeRun { node, boot };
+                    let info =
+                        self.own_info(coordinator.index, &client, ConnectionId { owner, number });
+                    Ok(Response::Replied(info.encode().into()))
                 }
                 Request::Evict {
                     boot,
@@ -122,5 +158,20 @@ impl RpcHandler for Mqtt {
                 }
             }
         })
+    }
+}
+
+impl Mqtt {
+    async fn serve_encoded(
+        &self,
+        coordinator: PartitionEpoch,
+        request: &[u8],
+        info: ConnectionInfo,
+    ) -> Result<Response, Rejection> {
+        SESSIONS.check_leader(&self.node, coordinator)?;
+        let request = mqtt::coordinator::Request::decode(request).map_err(Rejection::refused)?;
+        let reply = self.serve(coordinator.index, request, info).await;
+        let reply = reply.map_err(Rejection::refused)?;
+        Ok(Response::Replied(reply.encode().into()))
     }
 }

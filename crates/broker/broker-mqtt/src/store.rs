@@ -58,7 +58,9 @@ impl Mqtt {
             let topic = routes.topic_of(&message.name);
             *outcome = match &stopped {
                 Some(refusal) => Err(Refusal::clone(refusal)),
-                None => publisher.rights.check_write(topic, &message.name),
+                None => publisher
+                    .rights
+                    .check_publish(&publisher.client, topic, message),
             };
             let is_fatal = publisher.stops_at_refusal || message.qos == Qos::AtMostOnce;
             if outcome.is_err()

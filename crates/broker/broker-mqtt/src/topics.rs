@@ -19,7 +19,7 @@ use crate::route::RETRY_INTERVAL;
 use crate::{Mqtt, refusal};
 
 /// The retention of the default topic on a node without a default of its own.
-const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+pub(crate) const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Small, because compaction leaves the newest segment alone.
 const COMPANION_SEGMENT_BYTES: u64 = 8 << 20;
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -222,7 +222,7 @@ impl Mqtt {
 }
 
 /// Has one partition, because applications rely on the order across names.
-fn new_topic(name: TopicName, mode: Mode) -> NewTopic {
+pub(crate) fn new_topic(name: TopicName, mode: Mode) -> NewTopic {
     NewTopic {
         mode,
         partitions: (mode == Mode::Leader).then_some(1),

@@ -44,6 +44,8 @@ pub const VERSION_OF_MQTT: u8 = catalog::VERSION_OF_MQTT;
 /// Adds the requests that name the reader of a group's patterns, and uploads of lost records. Neither raises the version.
 pub const VERSION_OF_DURABLE_SUBSCRIPTIONS: u8 = 21;
 pub const VERSION_OF_UPLOADS: u8 = 21;
+/// Adds the requests that carry the address and the last disconnect of an MQTT connection. They raise no version.
+pub const VERSION_OF_CONNECTION_INFO: u8 = 21;
 /// Adds quotas, and the requests to coordinators that name their user. Those requests raise no version.
 pub const VERSION_OF_QUOTAS: u8 = catalog::VERSION_OF_QUOTAS;
 

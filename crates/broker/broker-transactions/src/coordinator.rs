@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 
-use broker_coordinator::{LogOwner, OrderedLog, PendingWrites, StateLog};
+use broker_coordinator::{LogOwner, LogValue, OrderedLog, PendingWrites, StateLog};
 use broker_partitions::node::Node;
 use broker_partitions::node::tenants::{budget_of, current_tenant};
 use broker_remote::PartitionEpoch;
@@ -223,10 +223,14 @@ impl broker_coordinator::Coordinator for Coordinator {
     }
 }
 
-fn encode(coordinator: &transactions::Coordinator, record: &StateRecord) -> (Vec<u8>, Tenant) {
+fn encode(coordinator: &transactions::Coordinator, record: &StateRecord) -> LogValue {
     let tenant = match record {
         StateRecord::State { id, .. } => coordinator.tenant_of(id),
         _ => Tenant::default(),
     };
-    (record.encode(), tenant)
+    LogValue {
+        value: record.encode(),
+        tenant,
+        header: None,
+    }
 }

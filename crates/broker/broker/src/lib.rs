@@ -31,7 +31,7 @@ pub use broker_groups::reread_progress;
 pub use broker_mqtt::{
     MqttBulkDeletion, MqttConnect, MqttConnection, MqttEvent, MqttFollower, MqttPublish,
     MqttRecord, MqttRetainedDeletion, MqttRetainedList, MqttRetainedScope, MqttSession,
-    MqttSessionList, MqttStats,
+    MqttSessionList, MqttStats, MqttTraffic,
 };
 pub use broker_nodes::directory::{NodeNames, NodeSyntax, with_node_names};
 pub use broker_partitions::standalone::StandaloneCluster;
@@ -53,6 +53,9 @@ pub use login::{Operation, Resource};
 pub use mqtt::Qos as MqttQos;
 pub use mqtt::coordinator::{
     SessionFilter as MqttSessionFilter, SessionSummary as MqttSessionSummary,
+};
+pub use mqtt::presence::{
+    Reason as MqttReason, RefusalEvent as MqttRefusalEvent, RefusedPacket as MqttRefusedPacket,
 };
 pub use rpc::RpcDispatcher;
 #[cfg(any(test, feature = "testing"))]

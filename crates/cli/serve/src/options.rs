@@ -62,6 +62,9 @@ pub struct ServeOptions {
     /// subscribers get them that much later [default: 0s].
     #[arg(long, env = "HARK_MQTT_LINGER", value_name = "DURATION")]
     pub mqtt_linger: Option<Span>,
+    /// Publish the connects, disconnects and refusals of MQTT clients in the topic `mqtt-events`.
+    #[arg(long, env = "HARK_MQTT_EVENTS", value_parser = BoolishValueParser::new())]
+    pub mqtt_events: bool,
     /// Host name that clients may use for this node besides names without a dot, IP addresses and
     /// --advertise; `*.example.com` allows all names below, `*` every name. Can be repeated.
     #[arg(
@@ -288,6 +291,7 @@ impl ServeOptions {
             kafka: list_or(self.kafka, fallback.kafka),
             mqtt: list_or(self.mqtt, fallback.mqtt),
             mqtt_linger: self.mqtt_linger.or(fallback.mqtt_linger),
+            mqtt_events: self.mqtt_events || fallback.mqtt_events,
             allow_host: list_or(self.allow_host, fallback.allow_host),
             allow_origin: list_or(self.allow_origin, fallback.allow_origin),
             no_ui: self.no_ui || fallback.no_ui,

@@ -122,6 +122,7 @@ fn broker_options(options: &ServeOptions) -> Outcome<BrokerOptions> {
         scrub_rate: options.scrub_rate.map_or(defaults.scrub_rate, |it| it.0),
         mqtt_linger: time(options.mqtt_linger, defaults.mqtt_linger),
         topic_defaults,
+        mqtt_events: options.mqtt_events,
         memory: MemoryPlan::now(),
         ..defaults
     };

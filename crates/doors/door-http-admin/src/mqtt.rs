@@ -60,8 +60,15 @@ pub(crate) async fn describe(
         topic: topic.to_string(),
         lag: *lag,
     });
+    let endpoint = session.info.endpoint;
+    let last_disconnect = session.info.last_disconnect;
     reply::ok(&MqttSessionAnswer {
         session: summary(&session.summary),
+        address: endpoint.and_then(|it| Some(it.address?.to_string())),
+        protocol: endpoint.map(|it| it.protocol.as_str().to_owned()),
+        keep_alive_seconds: endpoint.map(|it| it.keep_alive_seconds),
+        last_disconnect_at: last_disconnect.map(|it| it.at.as_millis()),
+        last_disconnect_reason: last_disconnect.map(|it| it.reason.as_str().to_owned()),
         will_topic: session.will_name.as_deref().map(str::to_owned),
         subscriptions: subscriptions.collect(),
         open_outgoing: session.outgoing as u64,

@@ -44,7 +44,7 @@ impl Handler for MqttPort {
     fn handle(&self, request: Request, from: &Arc<Connection>) -> BoxFuture<'static, Response> {
         let (mut parts, _) = request.into_parts();
         let response = self.upgrade(&mut parts, from).unwrap_or_else(|refusal| {
-            mqtt::log_refusal(&parts, from, &refusal);
+            mqtt::log_refusal(&self.door, &parts, from, &refusal);
             last_response(refusal)
         });
         Box::pin(ready(response))

@@ -94,7 +94,7 @@ impl Handler for Routes {
         // TLS needs no host check: the browser has already matched the name against the certificate.
         let hosts = Some(&self.hosts).filter(|_| !from.is_encrypted);
         if let Err(refusal) = route::check(&parts, hosts, &self.door.options().origins) {
-            mqtt::log_refusal(&parts, from, &refusal);
+            mqtt::log_refusal(&self.door, &parts, from, &refusal);
             return Box::pin(ready(self.refused(label, refusal, &parts.headers)));
         }
         if let Some(service) = &self.door.options().mqtt_service
@@ -102,13 +102,13 @@ impl Handler for Routes {
         {
             let response = mqtt::upgrade(&mut parts, from, service)
                 .inspect(|it| self.door.count_request(mqtt::PATH, it.status()))
-                .inspect_err(|refusal| mqtt::log_refusal(&parts, from, refusal))
+                .inspect_err(|refusal| mqtt::log_refusal(&self.door, &parts, from, refusal))
                 .unwrap_or_else(|refusal| self.refused(mqtt::PATH, refusal, &parts.headers));
             return Box::pin(ready(response));
         }
         if label == route::UNMATCHED {
             let why = "on this port, MQTT is at /mqtt; an MQTT port takes any path";
-            mqtt::log_refusal(&parts, from, &HttpError::invalid_request(why));
+            mqtt::log_refusal(&self.door, &parts, from, &HttpError::invalid_request(why));
         }
         if self.door.options().serves_console
             && let Some(response) = console::respond(&parts)

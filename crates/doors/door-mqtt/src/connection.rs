@@ -5,12 +5,13 @@ use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use broker::MqttConnection;
+use broker::{MqttConnection, MqttTraffic};
 use bytes::BytesMut;
 use door::Door;
 use listener::{Connection, LimitError};
 use mqtt::coordinator::Disconnection;
 use mqtt::limits::RECEIVE_MAX;
+use mqtt::presence::Reason;
 use mqtt::session::{InboundPacket, OutboundPacket};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -124,11 +125,12 @@ pub(crate) async fn serve<'a>(
             .await
             .unwrap_or(end);
     }
-    if let End::Fault(why) = &end
-        && why.code != SHUTTING_DOWN
-    {
-        tracing::info!(client = %connection.client, id = %sending.session.client_id(), %why, "closed an MQTT connection");
-    }
+    let (reason, why) = match &end {
+        End::Disconnect(_) => (Reason::Normal, None),
+        End::Lost => (Reason::ConnectionLost, None),
+        End::Fault(fault) => (fault.reason(), Some(fault.text.as_str())),
+    };
+    sending.session.report_end(reason, why);
     Box::pin(sending.close(end)).await;
 }
 
@@ -198,6 +200,17 @@ async fn run(
 impl Receiving<'_> {
     /// Passes the buffered packets on. Returns true if the session has room for more.
     fn pass_packets(&mut self, sending: &mut Sending<'_>) -> Result<bool, End> {
+        let mut traffic = MqttTraffic::default();
+        let passed = self.pass_counted(sending, &mut traffic);
+        sending.session.count_received(traffic);
+        passed
+    }
+
+    fn pass_counted(
+        &mut self,
+        sending: &mut Sending<'_>,
+        traffic: &mut MqttTraffic,
+    ) -> Result<bool, End> {
         loop {
             let (queued, unsent) = sending.backlog();
             if !self.input.has_room(queued) || unsent > 2 * usize::from(RECEIVE_MAX) {
@@ -206,6 +219,8 @@ impl Receiving<'_> {
             let Some(frame) = self.input.next_frame().map_err(End::Fault)? else {
                 return Ok(true);
             };
+            traffic.packets += 1;
+            traffic.bytes += frame.bytes;
             match self
                 .decoder
                 .decode(frame, &mut self.input.buffer)
@@ -214,6 +229,11 @@ impl Receiving<'_> {
                 Packet::Session(packet) => {
                     let counted = sending.session.set_alias_bytes(self.decoder.alias_bytes());
                     counted.map_err(|it| End::Fault(it.into()))?;
+                    if let InboundPacket::Publish(_, message) | InboundPacket::Resend(_, message) =
+                        &packet
+                    {
+                        traffic.payload_bytes += message.payload.len();
+                    }
                     sending.session.receive(packet);
                 }
                 Packet::Ping => sending.unanswered_pings += 1,
@@ -281,13 +301,19 @@ impl Sending<'_> {
     /// Returns true if a packet was taken from the session.
     fn fill_output(&mut self) -> Result<bool, Fault> {
         let (mut has_added, mut time) = (false, None);
+        let mut traffic = MqttTraffic::default();
         while self.output.has_room() {
+            let start = self.output.buffer.len();
             if self.unanswered_pings > 0 {
                 self.unanswered_pings -= 1;
                 ClientLimits::pong(&mut self.output.buffer);
+                traffic.packets += 1;
+                traffic.bytes += self.output.buffer.len() - start;
             } else if let Some(packet) = self.session.next_packet() {
                 let OutboundPacket::Publish(outgoing) = packet else {
                     self.limits.answer(&mut self.output.buffer, packet)?;
+                    traffic.packets += 1;
+                    traffic.bytes += self.output.buffer.len() - start;
                     has_added = true;
                     continue;
                 };
@@ -296,6 +322,10 @@ impl Sending<'_> {
                     .limits
                     .publish_head(&mut self.output.buffer, &outgoing, time)
                 {
+                    let payload_bytes = outgoing.delivery.entry.message.payload.len();
+                    traffic.packets += 1;
+                    traffic.bytes += self.output.buffer.len() - start + payload_bytes;
+                    traffic.payload_bytes += payload_bytes;
                     self.output.add_payload(outgoing.delivery.entry);
                 } else if let Some(id) = outgoing.id {
                     self.session.receive(InboundPacket::TooLarge(id));
@@ -305,6 +335,7 @@ impl Sending<'_> {
             }
             has_added = true;
         }
+        self.session.count_sent(traffic);
         Ok(has_added)
     }
 

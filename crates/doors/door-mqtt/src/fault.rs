@@ -3,6 +3,7 @@
 use std::fmt;
 
 use model::ErrorCode;
+use mqtt::presence::Reason;
 use mqtt::{NameError, Refusal, RefusalReason};
 use rmqtt_codec::error::DecodeError;
 
@@ -44,6 +45,22 @@ impl Fault {
 
     pub(crate) fn unless(is_valid: bool, code: u8, text: &str) -> Result<(), Self> {
         is_valid.then_some(()).ok_or_else(|| Self::new(code, text))
+    }
+
+    pub(crate) const fn reason(&self) -> Reason {
+        match self.code {
+            REJECTED => Reason::Rejected,
+            BAD_LOGIN | BAD_AUTHENTICATION_METHOD => Reason::BadLogin,
+            NOT_AUTHORIZED => Reason::NotAuthorized,
+            UNAVAILABLE | BUSY => Reason::Unavailable,
+            SHUTTING_DOWN => Reason::Shutdown,
+            KEEP_ALIVE_TIMEOUT => Reason::KeepAliveTimeout,
+            TAKEN_OVER => Reason::TakenOver,
+            TOO_LARGE => Reason::TooLarge,
+            QUOTA_EXCEEDED => Reason::Quota,
+            ADMINISTRATIVE_ACTION => Reason::Deleted,
+            _ => Reason::ProtocolError,
+        }
     }
 
     pub(crate) fn of_name(error: NameError, code: u8) -> Self {

@@ -1,14 +1,17 @@
 //! The beginning of a connection: CONNECT, the login, and CONNACK. The broker does nothing for a client before its login.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{AccessError, MqttConnection};
+use broker::{AccessError, MqttConnect, MqttConnection};
 use bytes::BytesMut;
-use door::Door;
+use door::{Door, IncomingClient};
 use listener::{Budget, Connection, LimitError};
 use login::LoginProof;
 use model::ErrorClass;
+use mqtt::ClientId;
+use mqtt::presence::{RefusalEvent, RefusedPacket};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
@@ -28,6 +31,14 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The bytes of a CONNECT up to its protocol level, at most.
 const VERSION_BYTES_MAX: usize = 14;
 
+/// The identity that a client has claimed so far, for the report of a refusal.
+#[derive(Debug)]
+struct Applicant {
+    address: SocketAddr,
+    client: Option<ClientId>,
+    user: Option<String>,
+}
+
 /// Returns `None` once the client is refused, or has gone.
 pub(crate) async fn accept(
     door: &Door,
@@ -38,6 +49,9 @@ pub(crate) async fn accept(
     let before_login = Arc::clone(door.budget());
     let mut input = Input::new(before_login, BytesMut::new(), CONNECT_BYTES_MAX);
     let mut limits = ClientLimits::of(Version::V311);
+    let forwarded_for = || forwarded_for.iter().map(Vec::as_slice);
+    let address = (door.visitor(connection, None, None, forwarded_for())).address;
+    let mut applicant = Applicant::at(address);
     let opened = door.unless_closing(async {
         let packet = receive_connect(&mut input, &mut stream, &mut limits.version);
         let packet = timeout(door.limits().header_timeout, packet)
@@ -49,15 +63,16 @@ pub(crate) async fn accept(
             packet.keep_alive,
             packet.connect.client.is_some(),
         );
-        let (session, budget) = open_session(door, connection, forwarded_for, packet)
+        let visitor = door.visitor(connection, packet.proof, None, forwarded_for());
+        applicant.client.clone_from(&packet.connect.client);
+        applicant.user = (visitor.proof.user()).map(|it| door::listed_name(it).to_owned());
+        let (session, budget) = open_session(door, &visitor, packet.connect)
             .await
             .map_err(ReadError::Fault)?;
         Ok((session, budget, decoder, keep_alive, has_id))
     });
-    match opened
-        .await
-        .unwrap_or_else(|why| Err(ReadError::Fault(Fault::new(SHUTTING_DOWN, why))))
-    {
+    let opened = opened.await;
+    match opened.unwrap_or_else(|why| Err(ReadError::Fault(Fault::new(SHUTTING_DOWN, why)))) {
         Ok((session, budget, decoder, keep_alive, has_id)) => {
             connection.activity.set_agent(session.client_id());
             let packet_bytes_max = session.message_bytes_max().max(CONNECT_BYTES_MAX);
@@ -79,7 +94,7 @@ pub(crate) async fn accept(
         }
         Err(ReadError::Gone) => None,
         Err(ReadError::Fault(fault)) => {
-            tracing::info!(client = %connection.client, why = %fault, "refused an MQTT connection");
+            applicant.report(door, &fault);
             let mut connack = BytesMut::new();
             limits.refuse_connect(&mut connack, &fault);
             let _ = timeout(REFUSAL_TIMEOUT, end_with(stream, &connack)).await;
@@ -100,20 +115,51 @@ pub(crate) async fn refuse(stream: &mut dyn Transport, why: LimitError) {
     let _ = timeout(REFUSAL_TIMEOUT, answer).await;
 }
 
+/// Logs and counts a connection that the listener does not admit.
+pub(crate) fn report_limit(door: &Door, connection: &Connection, why: LimitError) {
+    Applicant::at(connection.client).report(door, &limit_fault(why));
+}
+
 /// Returns the CONNACK that refuses a client whose input so far is `received`.
 pub(crate) fn refusal(why: LimitError, received: &[u8]) -> Vec<u8> {
-    let fault = match why {
-        LimitError::PlainText => Fault::new(
-            NOT_AUTHORIZED,
-            "this node takes encrypted connections only; use TLS",
-        ),
-        why => Fault::new(UNAVAILABLE, why),
-    };
+    let fault = limit_fault(why);
     let mut connack = BytesMut::new();
     if let Some(version) = version_of(received) {
         ClientLimits::of(version).refuse_connect(&mut connack, &fault);
     }
     connack.into()
+}
+
+impl Applicant {
+    const fn at(address: SocketAddr) -> Self {
+        Self {
+            address,
+            client: None,
+            user: None,
+        }
+    }
+
+    fn report(&self, door: &Door, fault: &Fault) {
+        door.client().report_mqtt_refusal(RefusalEvent {
+            packet: RefusedPacket::Connect,
+            reason: fault.reason(),
+            client: self.client.as_deref(),
+            user: self.user.as_deref(),
+            address: Some(self.address),
+            name: None,
+            why: &fault.text,
+        });
+    }
+}
+
+fn limit_fault(why: LimitError) -> Fault {
+    match why {
+        LimitError::PlainText => Fault::new(
+            NOT_AUTHORIZED,
+            "this node takes encrypted connections only; use TLS",
+        ),
+        why => Fault::new(UNAVAILABLE, why),
+    }
 }
 
 /// Sets `version` as soon as it is known, for the answer to a packet that is refused.
@@ -141,24 +187,17 @@ async fn receive_connect(
 /// Also returns the budget of the client's user.
 async fn open_session(
     door: &Door,
-    connection: &Connection,
-    forwarded_for: &[Vec<u8>],
-    packet: ConnectPacket,
+    visitor: &IncomingClient,
+    connect: MqttConnect,
 ) -> Result<(MqttConnection, Arc<Budget>), Fault> {
-    let visitor = door.visitor(
-        connection,
-        packet.proof,
-        None,
-        forwarded_for.iter().map(Vec::as_slice),
-    );
-    let door = match door.authenticate_now(&visitor) {
+    let door = match door.authenticate_now(visitor) {
         Some(door) => door,
         None => door
-            .authenticate(&visitor)
+            .authenticate(visitor)
             .await
             .map_err(|error| login_fault(&error, &visitor.proof))?,
     };
-    let session = door.client().connect_mqtt(packet.connect).await?;
+    let session = door.client().connect_mqtt(connect).await?;
     Ok((session, Arc::clone(door.budget())))
 }
 

@@ -56,7 +56,10 @@ impl MqttDoor {
                 connection,
                 forwarded_for,
             )),
-            Err(why) => refuse(stream, connection, why),
+            Err(why) => {
+                handshake::report_limit(&self.door, connection, why);
+                refuse(stream, why)
+            }
         }
     }
 }
@@ -67,7 +70,8 @@ impl Service for MqttDoor {
     }
 
     async fn refuse(self: Arc<Self>, mut stream: Stream, connection: Connection, why: LimitError) {
-        refuse(&mut stream, &connection, why).await;
+        handshake::report_limit(&self.door, &connection, why);
+        refuse(&mut stream, why).await;
     }
 
     fn refusal(&self, why: LimitError, received: &[u8]) -> Vec<u8> {
@@ -84,8 +88,9 @@ impl Service for NotReadyService {
         self.refuse(stream, connection, LimitError::Starting).await;
     }
 
-    async fn refuse(self: Arc<Self>, mut stream: Stream, connection: Connection, why: LimitError) {
-        refuse(&mut stream, &connection, why).await;
+    async fn refuse(self: Arc<Self>, mut stream: Stream, _connection: Connection, why: LimitError) {
+        // Devices retry all the time while a node starts, and the node already logs what it waits for.
+        refuse(&mut stream, why).await;
     }
 
     fn refusal(&self, why: LimitError, received: &[u8]) -> Vec<u8> {
@@ -97,14 +102,6 @@ impl Service for NotReadyService {
     }
 }
 
-fn refuse<'a>(
-    stream: &'a mut dyn Transport,
-    connection: &Connection,
-    why: LimitError,
-) -> BoxedConnection<'a> {
-    // Devices retry all the time while a node starts, and the node already logs what it waits for.
-    if why != LimitError::Starting {
-        tracing::warn!(client = %connection.client, %why, "refused an MQTT connection");
-    }
+fn refuse(stream: &mut dyn Transport, why: LimitError) -> BoxedConnection<'_> {
     Box::pin(handshake::refuse(stream, why))
 }

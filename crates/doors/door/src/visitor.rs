@@ -13,7 +13,7 @@ use crate::forwarded::forwarded_client;
 pub struct IncomingClient {
     /// Credentials in the request take precedence over the connection's client certificate.
     pub proof: LoginProof,
-    pub(crate) address: SocketAddr,
+    pub address: SocketAddr,
     pub(crate) agent: Option<Arc<str>>,
     pub(crate) activity: Arc<Activity>,
 }

@@ -225,6 +225,7 @@ fn description(answer: &MqttSessionAnswer) -> String {
     let (outgoing, incoming) = (answer.open_outgoing, answer.open_incoming);
     let mut parts = vec![
         session_table(std::slice::from_ref(&answer.session)).text(),
+        connection_lines(answer),
         format!("will topic: {will}\nopen packets: {outgoing} to the client, {incoming} from it"),
     ];
     if !answer.subscriptions.is_empty() {
@@ -246,4 +247,19 @@ fn description(answer: &MqttSessionAnswer) -> String {
         parts.push(table.text());
     }
     parts.join("\n\n")
+}
+
+fn connection_lines(answer: &MqttSessionAnswer) -> String {
+    let address = or_unknown(answer.address.as_deref().map(escaped));
+    let protocol = or_unknown(answer.protocol.as_deref().map(escaped));
+    let keep_alive = or_unknown(answer.keep_alive_seconds.map(|it| match it {
+        0 => "off".to_owned(),
+        seconds => format!("{seconds}s"),
+    }));
+    let reason = answer.last_disconnect_reason.as_deref().map(escaped);
+    let last = answer.last_disconnect_at.zip(reason);
+    let last = or_dash(last.map(|(at, reason)| format!("{} ({reason})", ago(at, now()))));
+    format!(
+        "address: {address}\nprotocol: {protocol}\nkeep-alive: {keep_alive}\nlast disconnect: {last}"
+    )
 }

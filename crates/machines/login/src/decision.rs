@@ -19,6 +19,8 @@ use crate::{Effect, Operation, Resource, Rules, Subject};
 
 /// The first level of the names that tools take for the broker's own.
 const SYSTEM_LEVEL: &str = "$SYS";
+/// The claim of the topic in which the nodes publish the events of MQTT clients.
+pub const MQTT_EVENTS_FILTER: &str = "$SYS/events/#";
 
 /// The rules of one user who is not an administrator.
 #[derive(Debug)]
@@ -187,6 +189,10 @@ impl UserRights {
             return Ok(());
         };
         require(permits(&source.topic), Denial::Retained)?;
+        let has_events = source.claim.map(Filter::as_str) == Some(MQTT_EVENTS_FILTER);
+        if has_events && operation == Write {
+            self.check_system(Names::All)?;
+        }
         let names = match (names, source.claim) {
             (None, _) => return Ok(()),
             // No subscriber gets a record outside its topic's claim.
@@ -278,11 +284,14 @@ impl Names<'_> {
     }
 }
 
-/// Exempts the name under which a bridge of Mosquitto reports its state to the remote broker.
+/// Returns the client id in the name under which a bridge of Mosquitto reports its state to the remote broker.
+pub fn bridge_of(name: &str) -> Option<&str> {
+    let state = name.strip_prefix("$SYS/broker/connection/")?;
+    state.strip_suffix("/state").filter(|it| !it.contains('/'))
+}
+
 fn is_system_name(name: &str) -> bool {
-    let state = name.strip_prefix("$SYS/broker/connection/");
-    let bridge = state.and_then(|it| it.strip_suffix("/state"));
-    name.split('/').next() == Some(SYSTEM_LEVEL) && bridge.is_none_or(|it| it.contains('/'))
+    name.split('/').next() == Some(SYSTEM_LEVEL) && bridge_of(name).is_none()
 }
 
 fn require(is_allowed: bool, denial: Denial) -> Result<(), Denial> {

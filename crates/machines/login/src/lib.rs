@@ -24,7 +24,9 @@ mod verified;
 pub use account::{Account, TokenEntry, version_for_user};
 pub use advice::rule_warnings;
 pub use catalog::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Resource as Pattern};
-pub use decision::{Denial, Names, Target, UserRights, has_mqtt_names};
+pub use decision::{
+    Denial, MQTT_EVENTS_FILTER, Names, Target, UserRights, bridge_of, has_mqtt_names,
+};
 pub use names::{
     ValidationError, applies_to, check_length, check_no_credential, check_password, check_rule,
     check_token_name, check_user_name, operation_name, operations_on, parse_operation,

@@ -4,8 +4,10 @@
 //! [`wire::codec`] writes them with varints. A cursor is its topic id and a list of partition and offset. The subscriptions of
 //! a session are a list, sorted by filter.
 
+use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 
 use bytestring::ByteString;
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
@@ -18,6 +20,7 @@ use wire::mqtt::check_stored_name;
 use crate::coordinator::{
     ConnectRequest, Disconnection, Reply, Request, SessionSummary, StateRecord,
 };
+use crate::presence::{Annotation, ConnectionInfo, Disconnect, Endpoint, Protocol, Reason};
 use crate::{
     ClientId, ConnectionId, DeliveryOptions, Filter, InFlightPublish, Message, MessageId, NodeRun,
     PacketId, Position, Properties, PublishIntent, PublishStage, Qos, RetainedReplay,
@@ -51,7 +54,7 @@ macro_rules! versioned {
         }
     )+ };
 }
-versioned! { StateRecord, Request, Reply }
+versioned! { StateRecord, Request, Reply, Annotation, ConnectionInfo }
 
 impl StoredSession {
     /// Returns the record that stores this session whole.
@@ -96,6 +99,16 @@ wire::coded! { SessionFormat:
     struct DeliveryOptions { qos, retain, subscription_ids }
     struct PublishIntent { packet, message, from }
     struct RetainedReplay { filter, topic, after }
+
+    struct Annotation { info, unpublished }
+    struct ConnectionInfo { endpoint, last_disconnect }
+    struct Endpoint { address, protocol, keep_alive_seconds, is_local }
+    enum Protocol { 3 => V31, 4 => V311, 5 => V5 }
+    struct Disconnect { at, reason }
+    enum Reason {
+        0 => Normal, 1 => ConnectionLost, 2 => KeepAliveTimeout, 3 => TakenOver, 4 => Deleted, 5 => Shutdown, 6 => NodeLost,
+        7 => ProtocolError, 8 => BadLogin, 9 => NotAuthorized, 10 => TooLarge, 11 => Quota, 12 => Rejected, 13 => Unavailable,
+    }
 
     enum Request {
         1 => Connect(connect),
@@ -170,6 +183,18 @@ impl Coded<SessionFormat> for Filter {
 
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
         from.name()
+    }
+}
+
+impl Coded<SessionFormat> for SocketAddr {
+    fn write(&self, to: &mut Writer) {
+        to.sized(self.to_string().as_bytes());
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let text = from.text()?;
+        let address = text.parse().ok().filter(|it: &Self| it.to_string() == text);
+        address.ok_or_else(|| from.invalid("address"))
     }
 }
 

@@ -20,6 +20,7 @@ pub mod limits;
 mod message;
 mod meter;
 mod page;
+pub mod presence;
 mod refusal;
 mod relocation;
 mod retained;

@@ -1,5 +1,7 @@
 //! Counts the memory that a connection keeps for its client: subscriptions, the client id, topic aliases and packet ids.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use broker_partitions::node::tenants::budget_of;
 use memory::PoolShare;
 use mqtt::limits::RECEIVE_MAX;
@@ -108,7 +110,9 @@ impl MqttConnection {
     pub(super) fn count_memory(&mut self) {
         let bytes = self.kept_bytes().max(self.budget.reserved);
         self.budget.share.set(bytes);
-        (self.budget.holding).set(self.session.subscription_count(), bytes);
+        let count = self.session.subscription_count();
+        self.budget.holding.set(count, bytes);
+        self.handle().subscriptions.store(count, Relaxed);
     }
 
     fn resize(&mut self, change: impl FnOnce(&mut ConnectionBudget)) -> Result<(), Refusal> {

@@ -9,7 +9,8 @@ use broker_partitions::node::tenants::on_behalf_of;
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use mqtt::coordinator::{Reply, Request};
-use mqtt::session::{Input, Output};
+use mqtt::presence::RefusedPacket;
+use mqtt::session::{Input, Output, Publication};
 use mqtt::{
     ByteString, Filter, PacketId, Position, Refusal, RefusalReason, RetainedReplay, SessionUpdate,
     SharedMessage, SharedSubscription, StartCursors,
@@ -24,6 +25,7 @@ use super::membership::too_many;
 use crate::registry::{Eviction, Handle};
 use crate::retained::Freshness;
 use crate::rights::Rights;
+use crate::store::Publisher;
 use crate::{Mqtt, lacking, memory_exhausted, unavailable};
 
 /// The time for which a replay may still send a message that an operator has deleted.
@@ -71,7 +73,8 @@ impl MqttConnection {
         let (service, publisher) = (Arc::clone(self.service()), self.publisher.clone());
         let job: Job = match output {
             Output::Store(round) => {
-                Box::pin(async move { service.store(&publisher, &round).await.map(Input::Stored) })
+                let handle = Arc::clone(&self.registration.handle);
+                Box::pin(async move { service.store_round(&handle, &publisher, &round).await })
             }
             Output::FindEnds(names) => {
                 Box::pin(async move { service.find_ends(&names).await.map(Input::EndsFound) })
@@ -127,6 +130,42 @@ impl MqttConnection {
 }
 
 impl Mqtt {
+    async fn store_round(
+        &self,
+        handle: &Handle,
+        publisher: &Publisher,
+        round: &[Publication],
+    ) -> Result<Input, Refusal> {
+        let report = |publication: &Publication, refusal: &Refusal| {
+            let name = Some(&*publication.message.name);
+            self.report_request(handle, RefusedPacket::Publish, name, refusal);
+        };
+        let stored = self.store(publisher, round).await;
+        let outcomes =
+            stored.inspect_err(|why| round.iter().take(1).for_each(|it| report(it, why)))?;
+        for (publication, outcome) in round.iter().zip(&outcomes) {
+            let message = &publication.message;
+            if let Err(refusal) = outcome {
+                report(publication, refusal);
+                // The later messages only share the fate of this one.
+                if publisher.stops_at_refusal {
+                    break;
+                }
+            } else if publisher.rights.drops_denied(&message.name) {
+                // The client was told of no refusal, so the log is its only trace.
+                let routes = self.routes();
+                let topic = routes.topic_of(&message.name);
+                if let Err(why) = publisher
+                    .rights
+                    .check_publish(&publisher.client, topic, message)
+                {
+                    report(publication, &why);
+                }
+            }
+        }
+        Ok(Input::Stored(outcomes))
+    }
+
     async fn find_ends(&self, names: &[ByteString]) -> Result<Vec<Arc<Cursor>>, Refusal> {
         let (routes, mut known, mut ends) = (self.routes(), StartCursors::new(), Vec::new());
         for name in names {

@@ -28,6 +28,7 @@ pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
     all.values("trusted-proxy", elements(&options.trusted_proxy));
     all.values("proxy-protocol", elements(&options.proxy_protocol));
     all.switch("no-ui", options.no_ui);
+    all.switch("mqtt-events", options.mqtt_events);
     all.switch("no-auto-create-topics", options.no_auto_create_topics);
     all.values("default-partitions", options.default_partitions);
     all.values(

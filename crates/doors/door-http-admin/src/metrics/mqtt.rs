@@ -46,4 +46,32 @@ pub(super) fn write(page: &mut Page, stats: &MqttStats) {
     let help = "Offsets that were deleted before an MQTT session had read them";
     page.counter("mqtt_records_missed", help)
         .value(stats.missed);
+    let help = "Subscriptions of the MQTT clients that are connected to this node";
+    page.gauge("mqtt_subscriptions", help)
+        .value(stats.subscriptions);
+    page.counter("mqtt_bytes_received", "Bytes of packets from MQTT clients")
+        .value(stats.bytes_received);
+    page.counter("mqtt_bytes_sent", "Bytes of packets to MQTT clients")
+        .value(stats.bytes_sent);
+    write_activity(page, stats);
+}
+
+fn write_activity(page: &mut Page, stats: &MqttStats) {
+    page.counter("mqtt_connects", "MQTT connections that were accepted")
+        .value(stats.activity.connects);
+    page.counter("mqtt_disconnects", "MQTT connections that have ended");
+    for (reason, count) in &stats.activity.disconnects {
+        page.labelled(&[("reason", &reason.as_str())], count);
+    }
+    let help = "MQTT connections, subscriptions and publishes that were refused";
+    page.counter("mqtt_refusals", help);
+    for (packet, reason, count) in &stats.activity.refusals {
+        page.labelled(
+            &[("packet", &packet.as_str()), ("reason", &reason.as_str())],
+            count,
+        );
+    }
+    let help = "Events of MQTT clients that could not be published";
+    page.counter("mqtt_events_dropped", help)
+        .value(stats.events_dropped);
 }

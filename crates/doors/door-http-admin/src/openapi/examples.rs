@@ -245,7 +245,8 @@ fn mqtt(schemas: &mut Components) {
     schemas.add::<MqttTopicLag>(&lag);
     schemas.add::<MqttSessionAnswer>(&json!({
         "session": session, "will_topic": "plant/7/state", "subscriptions": [subscription], "open_outgoing": 2,
-        "open_incoming": 0, "topics": [lag],
+        "open_incoming": 0, "topics": [lag], "address": "10.0.7.21:50312", "protocol": "3.1.1", "keep_alive_seconds": 60,
+        "last_disconnect_at": TIME, "last_disconnect_reason": "keep_alive_timeout",
     }));
     schemas.add::<MqttDeletedAnswer>(&json!({"deleted": "pump-7", "confirmed": true}));
     schemas.add::<MqttRetainedRequest>(&json!({"filter": "plant/+/temp", "after": "plant/6/temp", "max": 1}));

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
+use broker::{MqttReason, MqttRefusalEvent, MqttRefusedPacket};
 use listener_http::Connection;
 use listener_http::client_headers::forwarded_for;
 use listener_http::websocket::{BinaryService, BinaryStream};
-use model::ErrorCode;
+use model::{ErrorClass, ErrorCode};
 use system::panics::contain;
 
 use super::handshake::Handshake;
@@ -55,15 +56,34 @@ pub(crate) fn upgrade(
     Ok(response)
 }
 
-/// Logs a refused request if it asks for MQTT, because browsers and most client libraries hide the response.
-pub(crate) fn log_refusal(request: &Parts, from: &Connection, refusal: &HttpError) {
-    if subprotocol(&request.headers).is_some() {
-        let origin = request.headers.get(header::ORIGIN);
-        let origin = origin.and_then(|it| it.to_str().ok());
-        let origin = origin.map(|it| it.split_at(it.len().min(LOGGED_ORIGIN_BYTES_MAX)).0);
-        let why = &refusal.body().message;
-        tracing::info!(client = %from.client, origin, %why, "refused a WebSocket for MQTT");
+/// Logs and counts a refused request if it asks for MQTT, because browsers and most client libraries hide the response.
+pub(crate) fn log_refusal(
+    door: &door::Door,
+    request: &Parts,
+    from: &Connection,
+    refusal: &HttpError,
+) {
+    if subprotocol(&request.headers).is_none() {
+        return;
     }
+    let mut why = refusal.body().message.clone();
+    if let Some(Ok(origin)) = request.headers.get(header::ORIGIN).map(HeaderValue::to_str) {
+        let (origin, _) = origin.split_at(origin.len().min(LOGGED_ORIGIN_BYTES_MAX));
+        why = format!("{why} (origin {origin})");
+    }
+    let visitor = door.visitor(from, None, None, forwarded_for(&request.headers));
+    door.client().report_mqtt_refusal(MqttRefusalEvent {
+        packet: MqttRefusedPacket::WebSocket,
+        reason: match refusal.code().class() {
+            ErrorClass::Denied => MqttReason::NotAuthorized,
+            _ => MqttReason::ProtocolError,
+        },
+        client: None,
+        user: None,
+        address: Some(visitor.address),
+        name: None,
+        why: &why,
+    });
 }
 
 /// Returns the first name of MQTT among the subprotocols that the client offers.

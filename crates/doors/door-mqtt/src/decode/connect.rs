@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 use login::{LoginProof, Token};
 use mqtt::limits::{RECEIVE_MAX, WINDOW_MAX};
+use mqtt::presence::Protocol;
 use mqtt::session::Options;
 use mqtt::{SessionExpiry, Will};
 use rmqtt_codec::types::Publish;
@@ -188,6 +189,12 @@ fn convert(
         connect: MqttConnect {
             client: (!connect.client_id.is_empty()).then(|| (*connect.client_id).into()),
             is_clean,
+            protocol: match version {
+                Version::V31 => Protocol::V31,
+                Version::V311 => Protocol::V311,
+                Version::V5 => Protocol::V5,
+            },
+            keep_alive_seconds: connect.keep_alive,
             expiry: (is_version_5 || is_clean)
                 .then_some(SessionExpiry(connect.session_expiry_interval_secs)),
             will: connect.last_will.map(will).transpose()?,

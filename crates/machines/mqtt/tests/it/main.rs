@@ -15,6 +15,7 @@ mod held_ids;
 mod imports;
 mod log;
 mod page;
+mod presence;
 mod retained;
 mod session;
 mod simulation;

@@ -9,6 +9,7 @@ use broker_mqtt::{
     MqttSessionList,
 };
 use mqtt::coordinator::SessionFilter;
+use mqtt::presence::RefusalEvent;
 use mqtt::{ClientId, Filter, Refusal};
 
 use super::Operation::{Alter, Describe};
@@ -20,6 +21,11 @@ impl Client {
     /// Opens or resumes a session, which is on disk when this returns. Closes an earlier connection with the same client id.
     pub fn connect_mqtt(&self, request: MqttConnect) -> Call<'_, MqttConnection, Refusal> {
         self.services.mqtt.connect(self.mqtt_caller(), request)
+    }
+
+    /// Logs and counts a connection that a door has refused.
+    pub fn report_mqtt_refusal(&self, refusal: RefusalEvent<'_>) {
+        self.services.mqtt.report_refusal(refusal);
     }
 
     /// Returns up to `max` matching sessions whose client ids follow `after`.

@@ -251,6 +251,7 @@ impl State {
 fn options(scenario: Scenario) -> BrokerOptions {
     BrokerOptions {
         has_lost_records: false,
+        mqtt_events: false,
         names_nodes_in_messages: false,
         node_name: None,
         auto_create_topics: scenario == Scenario::NewTopics,

@@ -42,6 +42,8 @@ impl Socket {
                 .is_none()
                 .then_some(mqtt::SessionExpiry::AT_DISCONNECT),
             client,
+            protocol: mqtt::presence::Protocol::V311,
+            keep_alive_seconds: 0,
             will: None,
             options: Options {
                 window: 1 + world.below(16) as u16,

@@ -1,0 +1,115 @@
+//! Delivers the values below `$SYS/broker` with QoS 0: all of them to a new subscription, and then those that change.
+
+use std::sync::Arc;
+
+use model::Instant;
+use mqtt::session::{Input, Output};
+use mqtt::{Delivery, DeliveryOptions, Filter, Qos};
+
+use super::MqttConnection;
+use crate::system::{INTERVAL, PREFIX, Sample};
+
+/// A connection's position in the values. The masks have a bit for each value of a [`Sample`].
+#[derive(Debug, Default)]
+pub(super) struct SystemReader {
+    /// The time of the next check for changes, while a subscription may match a value.
+    pub(super) due: Option<Instant>,
+    /// The time of the sample that was checked last.
+    seen: Instant,
+    /// The values that a new subscription has yet to get.
+    retained: u32,
+    changed: u32,
+}
+
+impl MqttConnection {
+    /// Lets the subscriptions of a resumed session continue.
+    pub(super) fn resume_system_values(&mut self) {
+        if self.reads_system_values() {
+            self.system.due = Some(self.service().node.now());
+        }
+    }
+
+    /// Follows the session's new subscriptions, and its requests for retained messages.
+    pub(super) fn note_system_interest(&mut self, output: &Output) {
+        match output {
+            Output::Attach(it) if may_match(&it.filter) && self.system.due.is_none() => {
+                self.system.seen = self.service().system_sample().at;
+                self.system.due = Some(self.service().node.now().after(INTERVAL));
+            }
+            Output::ReadRetained(replay, ..)
+                if may_match(&replay.filter) && replay.after.is_none() =>
+            {
+                let routes = self.service().routes();
+                self.system.retained |= mask(&self.service().system_sample(), &|_, name| {
+                    replay.filter.matches(name) && *routes.topic_of(name) == replay.topic
+                });
+            }
+            _ => {}
+        }
+    }
+
+    /// Passes waiting values to the session. Returns true if there were any.
+    pub(super) fn take_system_values(&mut self) -> bool {
+        let Some(due) = self.system.due else {
+            return false;
+        };
+        let now = self.service().node.now();
+        if due <= now {
+            let sample = self.service().system_sample();
+            let seen = std::mem::replace(&mut self.system.seen, sample.at);
+            self.system.changed |= mask(&sample, &|changed_at, _| changed_at > seen);
+            self.system.due = self.reads_system_values().then(|| now.after(INTERVAL));
+        }
+        let wanted = self.session.wanted();
+        if wanted == 0 || self.system.retained | self.system.changed == 0 {
+            return false;
+        }
+        let mut deliveries = Vec::new();
+        for (index, (_, entry)) in self.service().system_sample().values.iter().enumerate() {
+            let bit = 1 << index;
+            if deliveries.len() < wanted && (self.system.retained | self.system.changed) & bit != 0
+            {
+                let grant = self.system_grant(&entry.message.name, self.system.retained & bit != 0);
+                let entry = Arc::clone(entry);
+                deliveries.extend(grant.map(|grant| Delivery { entry, grant }));
+                self.system.retained &= !bit;
+                self.system.changed &= !bit;
+            }
+        }
+        self.feed(Input::Deliver(deliveries));
+        true
+    }
+
+    /// Returns `None` unless the client subscribes to a value, and may read it.
+    fn system_grant(&self, name: &str, is_retained: bool) -> Option<DeliveryOptions> {
+        let mut grant = None;
+        let subscriptions = self.session.subscriptions();
+        for it in subscriptions.filter(|it| may_match(&it.filter) && it.filter.matches(name)) {
+            let grant = grant.get_or_insert(DeliveryOptions {
+                qos: Qos::AtMostOnce,
+                retain: is_retained,
+                subscription_ids: Vec::new(),
+            });
+            grant.retain |= it.options.retain_as_published;
+            grant.subscription_ids.extend(it.options.id);
+        }
+        let topic = self.sources.routes.topic_of(name);
+        grant.filter(|_| self.publisher.rights.may_read(topic, name))
+    }
+
+    fn reads_system_values(&self) -> bool {
+        self.session.subscriptions().any(|it| may_match(&it.filter))
+    }
+}
+
+fn may_match(filter: &Filter) -> bool {
+    let text = filter.as_str();
+    text.starts_with(PREFIX) || text.starts_with("$SYS/+") || text == "$SYS/#"
+}
+
+/// Selects values by the time of their last change, and by their name.
+fn mask(sample: &Sample, is_selected: &dyn Fn(Instant, &str) -> bool) -> u32 {
+    let values = sample.values.iter().enumerate();
+    let selected = values.filter(|(_, (at, entry))| is_selected(*at, &entry.message.name));
+    selected.map(|(index, _)| 1 << index).sum()
+}

@@ -1,0 +1,82 @@
+//! Carries the facts of a connection to its coordinator, and back to operators. A node of release 0.3.0 gets and gives none.
+
+use std::time::Duration;
+
+use broker_coordinator::LOCAL_PARTITION;
+use broker_remote::version::VERSION_OF_CONNECTION_INFO;
+use model::{NodeId, PartitionIndex};
+use mqtt::coordinator::Request;
+use mqtt::presence::ConnectionInfo;
+use mqtt::{ClientId, ConnectionId};
+
+use crate::{Mqtt, SESSIONS, rpc};
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Mqtt {
+    /// Returns what this node knows of the connection that a request is about.
+    pub(crate) fn info_for(&self, request: &Request) -> Option<ConnectionInfo> {
+        let connection = match request {
+            Request::Connect(connect) => connect.connection,
+            Request::Disconnect { connection, .. } => *connection,
+            Request::Import {
+                client, session, ..
+            } => {
+                let connection = session.header.connection;
+                return Some(self.own_info(LOCAL_PARTITION, client, connection));
+            }
+            _ => return None,
+        };
+        let handle = self.connections.get(connection)?;
+        Some(ConnectionInfo {
+            endpoint: Some(handle.endpoint),
+            last_disconnect: handle.end.get().copied(),
+        })
+    }
+
+    pub(crate) fn knows_connection_info(&self, node: NodeId) -> bool {
+        let catalog = self.node.catalog();
+        catalog.version() >= VERSION_OF_CONNECTION_INFO
+            || (catalog.nodes_older_than(VERSION_OF_CONNECTION_INFO)).all(|it| it.id != node)
+    }
+
+    /// Asks a coordinator for the facts of a connection. Returns none if it does not reply soon.
+    pub(crate) async fn connection_info(
+        &self,
+        index: PartitionIndex,
+        client: &ClientId,
+        connection: ConnectionId,
+    ) -> ConnectionInfo {
+        let at = (index != LOCAL_PARTITION)
+            .then(|| SESSIONS.locate_partition(&self.node.catalog(), index))
+            .flatten();
+        let Some(at) = at.filter(|it| it.node != self.node.id()) else {
+            return self.own_info(index, client, connection);
+        };
+        if !self.knows_connection_info(at.node) || !self.node.cluster.has_majority() {
+            return ConnectionInfo::default();
+        }
+        let request = rpc::Request::Inspect {
+            coordinator: at.partition,
+            client: client.clone(),
+            node: connection.owner.node,
+            boot: connection.owner.boot,
+            number: connection.number,
+        };
+        match at.request(&self.remote, request, TIMEOUT).await {
+            Ok(rpc::Response::Replied(info)) => ConnectionInfo::decode(&info).unwrap_or_default(),
+            _ => ConnectionInfo::default(),
+        }
+    }
+
+    pub(crate) fn own_info(
+        &self,
+        index: PartitionIndex,
+        client: &str,
+        connection: ConnectionId,
+    ) -> ConnectionInfo {
+        let coordinator = self.coordinators.get(index);
+        let info = coordinator.map(|it| it.track(|it| it.presence.info_of(client, connection)));
+        info.unwrap_or_default()
+    }
+}

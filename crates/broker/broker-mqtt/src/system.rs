@@ -1,0 +1,183 @@
+//! This node's values below `$SYS/broker`, under Mosquitto's names. They exist only in memory, and are sampled on demand.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use broker_coordinator::LOCAL_PARTITION;
+use bytes::Bytes;
+use login::{MQTT_EVENTS_FILTER, bridge_of};
+use model::{Delivered, Instant, Offset, PartitionIndex};
+use mqtt::{MemoryMeter, Message, Refusal, RefusalReason, SharedMessage};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use crate::{LOCAL_LOG, Mqtt};
+
+pub(crate) const PREFIX: &str = "$SYS/broker/";
+/// The interval at which subscribers get the values that have changed.
+pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
+/// The time for which one sample serves all subscribers.
+const SAMPLE_LIFETIME: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct SystemValues {
+    started: Instant,
+    connections_max: AtomicUsize,
+    pub(crate) received: TrafficCounts,
+    pub(crate) sent: TrafficCounts,
+    latest: Mutex<Option<Arc<Sample>>>,
+    is_read: Notify,
+}
+
+/// Packets in one direction.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct MqttTraffic {
+    pub packets: usize,
+    pub bytes: usize,
+    pub payload_bytes: usize,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct TrafficCounts {
+    packets: AtomicU64,
+    pub(crate) bytes: AtomicU64,
+    payload_bytes: AtomicU64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Sample {
+    pub(crate) at: Instant,
+    /// At most 32, always in the same order. Each has the time of the sample in which it last changed.
+    pub(crate) values: Vec<(Instant, Arc<SharedMessage>)>,
+}
+
+/// Refuses a publish to a name under which the nodes publish.
+pub(crate) fn check_not_reserved(name: &str) -> Result<(), Refusal> {
+    let is_event = name.starts_with(MQTT_EVENTS_FILTER.trim_end_matches('#'));
+    if is_event || name.starts_with(PREFIX) && bridge_of(name).is_none() {
+        let text = "only the nodes publish below $SYS/broker and $SYS/events, apart from a bridge's $SYS/broker/connection/ID/state";
+        return Err(Refusal::new(RefusalReason::NotAuthorized, text));
+    }
+    Ok(())
+}
+
+impl SystemValues {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            started: now,
+            connections_max: AtomicUsize::new(0),
+            received: TrafficCounts::default(),
+            sent: TrafficCounts::default(),
+            latest: Mutex::new(None),
+            is_read: Notify::new(),
+        }
+    }
+
+    pub(crate) fn note_connections(&self, count: usize) {
+        self.connections_max.fetch_max(count, Relaxed);
+    }
+}
+
+impl TrafficCounts {
+    pub(crate) fn add(&self, traffic: MqttTraffic) {
+        if traffic.packets > 0 {
+            self.packets.fetch_add(traffic.packets as u64, Relaxed);
+            self.bytes.fetch_add(traffic.bytes as u64, Relaxed);
+            (self.payload_bytes).fetch_add(traffic.payload_bytes as u64, Relaxed);
+        }
+    }
+}
+
+impl Mqtt {
+    pub(crate) fn system_sample(&self) -> Arc<Sample> {
+        let now = self.node.now();
+        let mut latest = self.system.latest.lock();
+        if let Some(fresh) = (latest.as_ref()).filter(|it| now.since(it.at) < SAMPLE_LIFETIME) {
+            return Arc::clone(fresh);
+        }
+        self.system.is_read.notify_one();
+        let mut earlier = latest.iter().flat_map(|it| &it.values);
+        let mut values = Vec::new();
+        for (name, text) in self.system_texts(now) {
+            values.extend(match earlier.next() {
+                Some(same) if same.1.message.payload == text => Some(same.clone()),
+                _ => self.system_message(name, text).map(|it| (now, it)),
+            });
+        }
+        Arc::clone(latest.insert(Arc::new(Sample { at: now, values })))
+    }
+
+    /// Keeps the count of retained messages current while clients read it. An index is otherwise updated only before its use.
+    pub(crate) async fn refresh_retained_count(&self) {
+        loop {
+            self.system.is_read.notified().await;
+            sleep(INTERVAL - SAMPLE_LIFETIME).await;
+            if let Some(companion) = self.companion(&self.routes().default) {
+                let _ = Box::pin(self.retained_index(&companion)).await;
+            }
+        }
+    }
+
+    fn system_texts(&self, now: Instant) -> Vec<(&'static str, String)> {
+        let system = &self.system;
+        let counts = &self.counts;
+        let (online, subscriptions) = self.connections.totals();
+        let offline = self.offline_sessions();
+        let sizes = [
+            ("clients/connected", online),
+            ("clients/active", online),
+            ("clients/disconnected", offline),
+            ("clients/inactive", offline),
+            ("clients/total", online + offline),
+            (
+                "clients/maximum",
+                system.connections_max.load(Relaxed).max(online),
+            ),
+            ("subscriptions/count", subscriptions),
+            ("retained messages/count", self.retained.messages()),
+        ];
+        let counters = [
+            ("messages/received", &system.received.packets),
+            ("messages/sent", &system.sent.packets),
+            ("bytes/received", &system.received.bytes),
+            ("bytes/sent", &system.sent.bytes),
+            ("publish/messages/received", &counts.received),
+            ("publish/messages/sent", &counts.sent),
+            ("publish/messages/dropped", &counts.missed),
+            ("publish/bytes/received", &system.received.payload_bytes),
+            ("publish/bytes/sent", &system.sent.payload_bytes),
+        ];
+        let version = concat!("hark version ", env!("CARGO_PKG_VERSION"));
+        let uptime = format!("{} seconds", now.since(system.started).as_secs());
+        let mut texts = vec![("version", version.to_owned()), ("uptime", uptime)];
+        texts.extend(sizes.map(|(name, size)| (name, size.to_string())));
+        texts.extend(counters.map(|(name, count)| (name, count.load(Relaxed).to_string())));
+        texts
+    }
+
+    /// In gossip mode the cluster's coordinators have only copies of the sessions in local logs.
+    fn offline_sessions(&self) -> usize {
+        let is_local = self.works_alone();
+        let all = self.coordinators.all();
+        let counted = (all.iter()).filter(|it| (it.index() == LOCAL_PARTITION) == is_local);
+        counted.map(|it| it.track(|it| it.presence.offline())).sum()
+    }
+
+    fn system_message(&self, name: &str, text: String) -> Option<Arc<SharedMessage>> {
+        let message = Message {
+            name: format!("{PREFIX}{name}").into(),
+            payload: text.into(),
+            retain: true,
+            ..Message::default()
+        };
+        // With QoS 0, no session stores the position.
+        let delivered = Delivered {
+            partition: PartitionIndex(0),
+            offset: Offset::ZERO,
+            record: message.to_record(Bytes::new(), self.node.time()),
+        };
+        SharedMessage::of(LOCAL_LOG.topic, &delivered, &MemoryMeter::new(0))
+    }
+}

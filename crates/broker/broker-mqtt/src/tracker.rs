@@ -1,0 +1,117 @@
+//! Follows the records of one coordinator: keeps the facts of its connections, and queues their events.
+//!
+//! Both are stored in a header of the records, which release 0.3.0 ignores. So they raise no version, and a new coordinator
+//! knows which events its predecessor may not have published.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use broker_coordinator::LOCAL_PARTITION;
+use broker_partitions::node::Node;
+use model::{Header, PartitionIndex, Record, Timestamp};
+use mqtt::coordinator::{StateRecord, WriteId};
+use mqtt::presence::{Annotation, Cause, ConnectionInfo, Event, EventQueue, Presence, Reason};
+
+use crate::Mqtt;
+use crate::activity::Activity;
+use crate::events::{Events, are_wanted};
+
+const ANNOTATION_HEADER: &[u8] = b"hark-connection";
+
+#[derive(Debug)]
+pub(crate) struct Tracker {
+    pub(crate) presence: Presence,
+    pub(crate) queue: EventQueue,
+    node: Arc<Node>,
+    activity: Arc<Activity>,
+    events: Arc<Events>,
+    is_local: bool,
+}
+
+impl Tracker {
+    pub(crate) fn new(service: &Mqtt, index: PartitionIndex) -> Self {
+        Self {
+            presence: Presence::default(),
+            queue: EventQueue::new(service.event_bytes_max()),
+            node: Arc::clone(&service.node),
+            activity: Arc::clone(&service.activity),
+            events: Arc::clone(&service.events),
+            is_local: index == LOCAL_PARTITION,
+        }
+    }
+
+    pub(crate) fn replay(&mut self, stored: &Record, record: &StateRecord) {
+        if matches!(record, StateRecord::Updated(..)) {
+            return;
+        }
+        let header = (stored.headers.iter()).find(|it| it.name == ANNOTATION_HEADER);
+        let annotation = header.and_then(|it| Annotation::decode(it.value.as_deref()?).ok());
+        let Annotation { info, unpublished } = annotation.unwrap_or_default();
+        let cause = Cause::stored(info);
+        let change = self.presence.apply(record, &cause, Timestamp::default());
+        for mut event in change.ended.into_iter().chain(change.began) {
+            event.is_repeated = true;
+            if self.is_own(&event) {
+                self.queue.push(WriteId(0), event);
+            }
+        }
+        self.queue.keep_last(unpublished);
+    }
+
+    /// Follows a new record, and returns its header.
+    pub(crate) fn observe(
+        &mut self,
+        record: &StateRecord,
+        cause: &Cause,
+        write: WriteId,
+    ) -> Option<Header> {
+        if matches!(record, StateRecord::Updated(..)) {
+            return None;
+        }
+        let change = self.presence.apply(record, cause, self.node.time());
+        for event in change.ended.into_iter().chain(change.began) {
+            if !self.is_own(&event) {
+                continue;
+            }
+            if event.reason == Some(Reason::NodeLost) {
+                self.activity.report_lost(&event, self.node.now());
+            }
+            self.push(write, event);
+        }
+        Some(header(change.info, self.queue.unpublished()))
+    }
+
+    /// Returns the header of a record that replaces the session's earlier ones.
+    pub(crate) fn restate(&self, record: &StateRecord) -> Option<Header> {
+        let StateRecord::Session(client, session) = record else {
+            return None;
+        };
+        let info = self.presence.info_of(client, session.header.connection);
+        Some(header(info, 0))
+    }
+
+    pub(crate) fn push(&mut self, write: WriteId, event: Event) {
+        if are_wanted(&self.node) {
+            let dropped = self.queue.push(write, event);
+            self.events.dropped.fetch_add(dropped as u64, Relaxed);
+        }
+    }
+
+    pub(crate) const fn bytes(&self) -> usize {
+        self.presence.bytes() + self.queue.bytes()
+    }
+
+    /// Returns false for the cluster's copy of a local session, whose node reports all but its own death.
+    fn is_own(&self, event: &Event) -> bool {
+        self.is_local
+            || event.endpoint.is_none_or(|it| !it.is_local)
+            || event.reason == Some(Reason::NodeLost)
+    }
+}
+
+fn header(info: ConnectionInfo, unpublished: usize) -> Header {
+    Header {
+        name: ANNOTATION_HEADER.into(),
+        value: Some(Annotation { info, unpublished }.encode().into()),
+    }
+}

@@ -1,0 +1,253 @@
+//! The latest connection of each session, as operators see it: its origin, and the reason for its end.
+//!
+//! [`Presence`] follows the records of one coordinator, so it sees all connections of a client id in one order, whichever nodes
+//! they reach. Its facts are stored beside those records, as an [`Annotation`].
+
+mod event;
+mod queue;
+mod reason;
+
+use alloc::sync::Arc;
+use core::net::SocketAddr;
+
+use model::Timestamp;
+use sorted::SortedMap;
+
+pub use self::event::{Event, RefusalEvent, RefusedPacket};
+pub use self::queue::EventQueue;
+pub use self::reason::Reason;
+use crate::coordinator::{Request, StateRecord};
+use crate::{ClientId, ConnectionId, SessionHeader};
+
+/// The memory of one session's entry. It shares its texts with the session.
+const ENTRY_BYTES: usize = 224;
+
+#[derive(Debug, Default)]
+pub struct Presence {
+    entries: SortedMap<ClientId, Entry>,
+    online: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    V31,
+    V311,
+    V5,
+}
+
+/// The client's end of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Endpoint {
+    pub address: Option<SocketAddr>,
+    pub protocol: Protocol,
+    pub keep_alive_seconds: u16,
+    /// True if the connection's node coordinates the session in its local log.
+    pub is_local: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Disconnect {
+    pub at: Timestamp,
+    pub reason: Reason,
+}
+
+/// The facts of a session that its header lacks. Nodes of release 0.3.0 report none.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ConnectionInfo {
+    pub endpoint: Option<Endpoint>,
+    /// The end of this connection, or else of an earlier one.
+    pub last_disconnect: Option<Disconnect>,
+}
+
+/// The value of a header on a [`StateRecord`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Annotation {
+    pub info: ConnectionInfo,
+    /// The number of events, up to those of this record, that were not published when it was written.
+    pub unpublished: usize,
+}
+
+/// The input that made a coordinator write a record.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Cause {
+    /// The connection that `info` describes. `None` stands for any.
+    connection: Option<ConnectionId>,
+    info: ConnectionInfo,
+    /// The reason for an end that `info` does not explain.
+    reason: Option<Reason>,
+}
+
+/// The effect of one record.
+#[derive(Debug, Default)]
+pub struct Change {
+    pub info: ConnectionInfo,
+    pub ended: Option<Event>,
+    pub began: Option<Event>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    user: Option<Arc<str>>,
+    connection: ConnectionId,
+    connected_at: Timestamp,
+    is_online: bool,
+    info: ConnectionInfo,
+}
+
+impl Presence {
+    pub fn apply(&mut self, record: &StateRecord, cause: &Cause, time: Timestamp) -> Change {
+        let (client, header) = match record {
+            StateRecord::Session(client, session) => (client, Some(&session.header)),
+            StateRecord::Header(client, header) => (client, Some(header)),
+            StateRecord::Ended(client) => (client, None),
+            StateRecord::Updated(..) => return Change::default(),
+        };
+        let (key, old) = self.entries.remove_entry(client).unzip();
+        let same = old
+            .as_ref()
+            .filter(|old| header.is_some_and(|it| it.connection == old.connection));
+        let is_online = header.is_some_and(SessionHeader::is_online);
+        let stays_online = is_online && same.is_some_and(|it| it.is_online);
+        let mut change = Change::default();
+        change.info.endpoint = same.and_then(|it| it.info.endpoint);
+        change.info.last_disconnect = old.as_ref().and_then(|it| it.info.last_disconnect);
+        if let Some(old) = old.filter(|it| it.is_online && !stays_online) {
+            self.online -= 1;
+            let end = cause.end_of(&old, time);
+            change.info.last_disconnect = end;
+            change.ended = end.map(|_| old.event(client, end));
+        }
+        let Some(header) = header else { return change };
+        change.info = change.info.merged(cause.info_of(header.connection));
+        let entry = Entry {
+            user: header.user.clone(),
+            connection: header.connection,
+            connected_at: header.connected_at,
+            is_online,
+            info: change.info,
+        };
+        if is_online && !stays_online {
+            self.online += 1;
+            change.began = Some(entry.event(client, None));
+        }
+        // The session table keeps its key in the same case, so both share one text.
+        let key = key.filter(|_| matches!(record, StateRecord::Header(..)));
+        self.entries
+            .insert(key.unwrap_or_else(|| client.clone()), entry);
+        change
+    }
+
+    /// Leaves out the endpoint unless `connection` is the session's latest.
+    pub fn info_of(&self, client: &str, connection: ConnectionId) -> ConnectionInfo {
+        let info = |entry: &Entry| ConnectionInfo {
+            endpoint: (entry.info.endpoint).filter(|_| entry.connection == connection),
+            ..entry.info
+        };
+        self.entries.get(client).map(info).unwrap_or_default()
+    }
+
+    /// Returns the event with which a client's open connection began.
+    pub fn connect_event(&self, client: &ClientId) -> Option<Event> {
+        let entry = self.entries.get(client).filter(|it| it.is_online)?;
+        Some(entry.event(client, None))
+    }
+
+    /// Returns the number of sessions without a connection.
+    pub const fn offline(&self) -> usize {
+        self.entries.len() - self.online
+    }
+
+    pub const fn bytes(&self) -> usize {
+        self.entries.len() * ENTRY_BYTES
+    }
+}
+
+impl Protocol {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::V31 => "3.1",
+            Self::V311 => "3.1.1",
+            Self::V5 => "5",
+        }
+    }
+}
+
+impl ConnectionInfo {
+    /// Prefers the endpoint of `other`, and the later disconnect.
+    #[must_use]
+    pub fn merged(self, other: Self) -> Self {
+        let disconnects = self.last_disconnect.into_iter();
+        Self {
+            endpoint: other.endpoint.or(self.endpoint),
+            last_disconnect: (disconnects.chain(other.last_disconnect)).max_by_key(|it| it.at),
+        }
+    }
+}
+
+impl Cause {
+    /// Without a request, a coordinator ends only the connections of a node that is silent or has restarted.
+    pub fn timer() -> Self {
+        Self {
+            reason: Some(Reason::NodeLost),
+            ..Self::default()
+        }
+    }
+
+    /// Repeats the cause of a stored record.
+    pub fn stored(info: ConnectionInfo) -> Self {
+        Self {
+            info,
+            ..Self::default()
+        }
+    }
+
+    /// Takes the facts that the sender knows of the request's own connection.
+    pub fn request(request: &Request, info: ConnectionInfo) -> Self {
+        let (connection, reason) = match request {
+            Request::Connect(connect) => (Some(connect.connection), Reason::TakenOver),
+            Request::Import { session, .. } => (Some(session.header.connection), Reason::TakenOver),
+            Request::Disconnect {
+                connection,
+                disconnection,
+                ..
+            } if disconnection.discards_will => (Some(*connection), Reason::Normal),
+            Request::Delete { .. } => (None, Reason::Deleted),
+            _ => (None, Reason::ConnectionLost),
+        };
+        Self {
+            connection,
+            info,
+            reason: Some(reason),
+        }
+    }
+
+    fn info_of(&self, connection: ConnectionId) -> ConnectionInfo {
+        match self.connection.is_none_or(|it| it == connection) {
+            true => self.info,
+            false => ConnectionInfo::default(),
+        }
+    }
+
+    fn end_of(&self, entry: &Entry, at: Timestamp) -> Option<Disconnect> {
+        let reported = self.info_of(entry.connection).last_disconnect;
+        let end = reported.or_else(|| self.reason.map(|reason| Disconnect { at, reason }))?;
+        // The two times may come from the clocks of different nodes.
+        let at = end.at.max(entry.connected_at);
+        Some(Disconnect { at, ..end })
+    }
+}
+
+impl Entry {
+    fn event(&self, client: &ClientId, end: Option<Disconnect>) -> Event {
+        Event {
+            client: client.clone(),
+            user: self.user.clone(),
+            node: self.connection.owner.node,
+            connected_at: self.connected_at,
+            endpoint: self.info.endpoint,
+            time: end.map_or(self.connected_at, |it| it.at),
+            reason: end.map(|it| it.reason),
+            is_repeated: false,
+        }
+    }
+}
