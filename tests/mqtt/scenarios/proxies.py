@@ -76,7 +76,7 @@ def check_all_doors(scene: Scene, sending: str) -> None:
     scene.connect(at=Stream(fronts[1883], tls)).expect_only()
     scene.try_connect(at=Stream(fronts[1883], source="127.0.0.9"), user=CERTIFIED_USER, password="wrong")
     until("the log names the client", lambda: "login failed client=127.0.0.9 " in log_of(server))
-    expect([it for it in log_of(server).splitlines() if "client=127.0.0.1:" in it and "refused" in it], [], "refused checks")
+    expect([it for it in log_of(server).splitlines() if "=127.0.0.1:" in it and "refused" in it], [], "refused checks")
 
 
 add(f"{GROUP}/haproxy-with-version-1", partial(check_all_doors, sending="send-proxy"))

@@ -14,6 +14,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::proxy_protocol::RefusalLog;
 use crate::refusal::Refuser;
 use crate::registry::{Activity, Registry};
 use crate::slots::{Slot, SlotKind, Slots};
@@ -43,6 +44,7 @@ struct ListenerState {
     closing: watch::Sender<bool>,
     cut_off: AtomicU64,
     certificates_refused: AtomicU64,
+    refused_headers: RefusalLog,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,6 +71,7 @@ impl Listener {
             closing: watch::Sender::new(false),
             cut_off: AtomicU64::new(0),
             certificates_refused: AtomicU64::new(0),
+            refused_headers: RefusalLog::default(),
         }))
     }
 
@@ -188,6 +191,10 @@ impl Listener {
 
     pub(crate) fn count_refused_certificate(&self) {
         self.0.certificates_refused.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn refused_headers(&self) -> &RefusalLog {
+        &self.0.refused_headers
     }
 
     pub(crate) fn count_cut_off(&self) {

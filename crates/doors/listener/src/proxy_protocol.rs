@@ -10,11 +10,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use parking_lot::Mutex;
 use proxy_header::{ParseConfig, ProxyHeader};
 use tasks::Backoff;
 use tokio::io::{AsyncReadExt as _, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// The beginnings of both versions, as far as needed to tell them from all other protocols.
 const SIGNATURES: [&[u8]; 2] = [b"PROXY", b"\r\n\r\n\0"];
@@ -22,6 +23,12 @@ const SIGNATURES: [&[u8]; 2] = [b"PROXY", b"\r\n\r\n\0"];
 const HEADER_BYTES_MAX: usize = 16 * 1024;
 /// The delays between two looks at an incomplete header. A socket with unread bytes does not signal further ones.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(250));
+
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Logs refused headers at a bounded rate, because a misconfigured proxy sends one for every client and health check.
+#[derive(Debug, Default)]
+pub(crate) struct RefusalLog(Mutex<Option<Instant>>);
 
 /// The meaning of a connection's first bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +45,11 @@ enum Preamble {
 }
 
 /// Consumes the header, if there is one, and nothing after it. Returns the client's address. The caller sets the timeout.
-pub(crate) async fn receive(tcp: &mut TcpStream, proxy: SocketAddr) -> io::Result<SocketAddr> {
+pub(crate) async fn receive(
+    tcp: &mut TcpStream,
+    proxy: SocketAddr,
+    log: &RefusalLog,
+) -> io::Result<SocketAddr> {
     let mut backoff = BACKOFF;
     loop {
         match poll_fn(|cx| poll_preamble(tcp, cx)).await? {
@@ -49,7 +60,7 @@ pub(crate) async fn receive(tcp: &mut TcpStream, proxy: SocketAddr) -> io::Resul
                 return Ok(client.unwrap_or(proxy));
             }
             Preamble::Invalid(why) => {
-                tracing::warn!(%proxy, %why, "refused a PROXY protocol header");
+                log.report(proxy, why);
                 return Err(io::ErrorKind::InvalidData.into());
             }
         }
@@ -77,6 +88,16 @@ fn poll_preamble(tcp: &TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<Pream
         0 => Err(io::ErrorKind::UnexpectedEof.into()),
         _ => Ok(Preamble::of(buf.filled())),
     })
+}
+
+impl RefusalLog {
+    pub(crate) fn report(&self, sender: SocketAddr, why: &str) {
+        let mut last = self.0.lock();
+        if last.is_none_or(|it| it.elapsed() >= LOG_INTERVAL) {
+            *last = Some(Instant::now());
+            tracing::warn!(%sender, %why, "refused a PROXY protocol header");
+        }
+    }
 }
 
 impl Preamble {

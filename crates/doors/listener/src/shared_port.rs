@@ -187,7 +187,10 @@ async fn first_byte(
     };
     if matches!(first, b'P' | b'\r') && stream.has_proxy_header() {
         let why = "--proxy-protocol does not list its sender";
-        tracing::warn!(client = %connection.client, %why, "refused a PROXY protocol header");
+        connection
+            .listener
+            .refused_headers()
+            .report(connection.client, why);
         return None;
     }
     Some((first, stream, connection))

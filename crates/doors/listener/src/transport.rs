@@ -77,7 +77,8 @@ impl Transport {
     ) -> io::Result<Self> {
         let options = listener.transport_options();
         if is_trusted(&options.proxies, client.ip()) {
-            *client = proxy_protocol::receive(&mut tcp, *client).await?;
+            *client =
+                proxy_protocol::receive(&mut tcp, *client, listener.refused_headers()).await?;
         }
         let Some(tls) = &options.tls else {
             return Ok(Self::Plain(tcp));
