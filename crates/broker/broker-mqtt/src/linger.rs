@@ -92,7 +92,7 @@ impl Mqtt {
         {
             return alone(publish);
         }
-        let merged = self.merge(&publish);
+        let merged = self.merge_round(&publish);
         Box::pin(async move {
             match merged.await {
                 Ok(published) => published,
@@ -101,7 +101,7 @@ impl Mqtt {
         })
     }
 
-    fn merge(&self, publish: &Publish) -> oneshot::Receiver<Published> {
+    fn merge_round(&self, publish: &Publish) -> oneshot::Receiver<Published> {
         let (reply, outcome) = oneshot::channel();
         let mut merging = self.linger.merging.lock();
         let merged = merging.entry(publish.topic.clone()).or_default();

@@ -40,21 +40,23 @@ impl Mqtt {
         max: usize,
         freshness: Freshness,
     ) -> Result<Input, Refusal> {
-        let (page, all) = self.page(&replay, Some(rights), max, freshness).await?;
+        let (page, all) = self
+            .retained_page(&replay, Some(rights), max, freshness)
+            .await?;
         let cache = &self.retained_cache;
         let mut slots = Vec::from_iter(page.items.iter().map(|(at, _)| (*at, None)));
         let missing = cache.fill_slots(&mut slots);
         if missing > 0 {
             let is_last = page.after.is_none();
             if is_last && cache.has_missed(missing, LOOKUP_COST.max(all / LOOKUP_COST)) {
-                self.read_all_ahead(&replay).await?;
+                self.cache_all(&replay).await?;
             }
             if !is_last || missing >= LONG_FROM_MESSAGES {
-                Box::pin(self.read_ahead(replay.clone(), Some(rights))).await?;
+                Box::pin(self.cache_ahead(replay.clone(), Some(rights))).await?;
             }
             cache.fill_slots(&mut slots);
             let bytes = page.items.iter().map(|(_, size)| size).sum();
-            self.look_up(tenant, &mut slots, bytes).await?;
+            self.look_up_slots(tenant, &mut slots, bytes).await?;
         }
         Ok(Input::Retained {
             replay,
@@ -63,7 +65,7 @@ impl Mqtt {
         })
     }
 
-    async fn page(
+    async fn retained_page(
         &self,
         replay: &RetainedReplay,
         rights: Option<&Rights>,
@@ -79,7 +81,7 @@ impl Mqtt {
     }
 
     /// Fills the empty slots from the log, unless their records are gone.
-    async fn look_up(
+    async fn look_up_slots(
         &self,
         tenant: &Tenant,
         slots: &mut [(Position, Option<Arc<SharedMessage>>)],
@@ -98,7 +100,7 @@ impl Mqtt {
     }
 
     /// Ignores the client's rights, which apply when a page names the positions.
-    async fn read_all_ahead(&self, replay: &RetainedReplay) -> Result<(), Refusal> {
+    async fn cache_all(&self, replay: &RetainedReplay) -> Result<(), Refusal> {
         let Ok(filter) = "#".parse() else {
             return Ok(());
         };
@@ -107,11 +109,11 @@ impl Mqtt {
             topic: replay.topic.clone(),
             after: None,
         };
-        Box::pin(self.read_ahead(all, None)).await
+        Box::pin(self.cache_ahead(all, None)).await
     }
 
     /// Caches the next messages of a replay, up to a page that is cached already.
-    async fn read_ahead(
+    async fn cache_ahead(
         &self,
         mut replay: RetainedReplay,
         rights: Option<&Rights>,
@@ -124,7 +126,7 @@ impl Mqtt {
         let mut wanted = Vec::new();
         'pages: loop {
             let (mut page, _) = self
-                .page(&replay, rights, usize::MAX, Freshness::Known)
+                .retained_page(&replay, rights, usize::MAX, Freshness::Known)
                 .await?;
             let has_matches = !page.items.is_empty();
             cache.remove_cached(&mut page.items);
@@ -147,7 +149,7 @@ impl Mqtt {
             let (covered, later) = rest.split_at(covered);
             let mut messages = Vec::with_capacity(covered.len());
             for batch in batches {
-                self.decode(batch, covered, &mut messages).await;
+                self.decode_wanted(batch, covered, &mut messages).await;
             }
             if !cache.extend(messages) {
                 break;
@@ -158,7 +160,7 @@ impl Mqtt {
     }
 
     /// Decodes the records of a batch that have one of the sorted positions, which all belong to its partition.
-    async fn decode(
+    async fn decode_wanted(
         &self,
         batch: Batch,
         wanted: &[Position],
