@@ -9,7 +9,6 @@ use mqtt::presence::{Disconnect, Event, Reason, RefusalEvent, RefusedPacket};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
-use tracing::field::display;
 
 use crate::Mqtt;
 use crate::registry::{Handle, canonical};

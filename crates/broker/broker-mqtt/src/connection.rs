@@ -193,7 +193,7 @@ impl MqttConnection {
         self.service().system.sent.add(traffic);
     }
 
-    /// Logs and counts the end of the connection. Call it once, before [`Self::close`].
+    /// Logs and counts the end of the connection. Without a call before [`Self::close`], the end counts as normal.
     pub fn report_end(&self, reason: Reason, why: Option<&str>) {
         let handle = self.handle();
         self.service().report_disconnect(handle, reason, why);
@@ -218,6 +218,9 @@ impl MqttConnection {
 
     /// Finishes the received packets, and stores the session. After a failure the coordinator learns of the end from a heartbeat.
     pub fn close(mut self, mut disconnection: Disconnection) -> BoxFuture<'static, ()> {
+        if self.handle().end.get().is_none() {
+            self.report_end(Reason::Normal, None);
+        }
         Box::pin(async move {
             self.begin_closing();
             let settled = |cx: &mut Context<'_>| {

@@ -57,6 +57,8 @@ impl Mqtt {
             let connect = MqttConnect {
                 client: None,
                 is_clean: true,
+                protocol: mqtt::presence::Protocol::V5,
+                keep_alive_seconds: 0,
                 expiry: Some(SessionExpiry(0)),
                 will: None,
                 options: Options {
