@@ -64,6 +64,11 @@ declare namespace Api {
 	type MqttSessionSummary = Schemas["MqttSessionSummary"];
 	type MqttSession = Schemas["MqttSessionAnswer"];
 	type MqttDeleted = Schemas["MqttDeletedAnswer"];
+	type MqttSessionQuery = Schemas["MqttSessionsRequest"];
+	type MqttSessionsDeleted = Schemas["MqttSessionsDeletedAnswer"];
+	type MqttRetainedMessage = Schemas["MqttRetainedMessage"];
+	type MqttRetainedDeleted = Schemas["MqttRetainedDeletedAnswer"];
+	type MqttTree = Schemas["MqttTreeAnswer"];
 	type MqttRetained = Schemas["MqttRetainedAnswer"];
 
 	type Users = Schemas["UsersAnswer"];

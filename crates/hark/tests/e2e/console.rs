@@ -36,6 +36,11 @@ async fn the_transaction_scenarios_pass() -> Result<()> {
 }
 
 #[tokio::test]
+async fn the_mqtt_scenarios_pass() -> Result<()> {
+    run("mqtt", 1).await
+}
+
+#[tokio::test]
 async fn the_cluster_scenarios_pass() -> Result<()> {
     run("cluster", 3).await
 }

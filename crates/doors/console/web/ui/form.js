@@ -19,6 +19,7 @@ import { toast } from "./toasts.js";
  * @property {string} verb The text of the button.
  * @property {() => Call<T>} call Throws an `InputError` while the input is wrong.
  * @property {() => Promise<void>} [check] Throws an `InputError` to prevent the call.
+ * @property {typeof send<T>} [transport] Sends the call, if that takes several requests.
  * @property {string} [done] The confirmation.
  * @property {(response: T) => unknown} [onDone]
  * @property {string} [denied] The reason why the user may not do this.
@@ -31,7 +32,8 @@ import { toast } from "./toasts.js";
 export const form = (action, ...fields) => h(Form, /** @type {Action<unknown>} */ (action), ...fields);
 
 /** @param {Action<unknown> & {children?: Child}} props */
-function Form({ verb, call, check, done, onDone, denied, isDangerous, typedName, needsPassword, children }) {
+function Form({ verb, call, check, transport = send, done, onDone, children, ...guards }) {
+	const { denied, isDangerous, typedName, needsPassword } = guards;
 	const [typed, setTyped] = useState("");
 	const [password, setPassword] = useState("");
 	const { onSubmit, isBusy, failure } = useSubmit(async () => {
@@ -39,7 +41,7 @@ function Form({ verb, call, check, done, onDone, denied, isDangerous, typedName,
 		const login = needsPassword ? basic(session.value.identity?.user ?? "", password) : undefined;
 		const request = call();
 		await check?.();
-		const response = await send(request, { login, onWarning: (text) => toast("warn", text) });
+		const response = await transport(request, { login, onWarning: (text) => toast("warn", text) });
 		closeDialog();
 		if (done) toast("good", done);
 		await onDone?.(response);

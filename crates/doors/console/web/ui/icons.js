@@ -3,6 +3,7 @@
 export const ICONS = {
 	alert: "M12 4 3 19.5h18zM12 10v4.5M12 17v.01",
 	check: "m5 12.5 4.5 4.5L19 7.5",
+	chevron: "m9 6 6 6-6 6",
 	clock: "M3 12a9 9 0 1 0 18 0a9 9 0 1 0-18 0M12 7v5l3.5 2",
 	close: "M6 6l12 12M18 6 6 18",
 	copy: "M9 9h11v11H9zM5 15H4V4h11v1",

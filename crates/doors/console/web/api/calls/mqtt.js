@@ -1,11 +1,32 @@
 // The calls for MQTT sessions and retained messages. Client ids and names go into the body: they may not fit in a URL.
 
-/** @param {{prefix?: string, after?: string, max: number}} body @returns {Call<Api.MqttSessions>} */
+import { DURATIONS, exact } from "../../text/units.js";
+
+/** The most that a node deletes or lists in one call. */
+export const PAGE_MAX = 1000;
+
+/** @param {Api.MqttSessionQuery} query */
+const sessionOptions = ({ online, user, offline_for_ms: ms, ...same }) => ({
+	...same,
+	state: online == null ? undefined : online ? "online" : "offline",
+	"of-user": user,
+	"offline-for": ms == null ? undefined : exact(ms, DURATIONS),
+});
+
+/** @param {Api.MqttSessionQuery} body @returns {Call<Api.MqttSessions>} */
 export const listSessions = (body) => ({
 	method: "POST",
 	path: "admin/mqtt/sessions",
 	body,
-	hark: { name: "mqtt sessions", options: body },
+	hark: { name: "mqtt sessions", options: sessionOptions(body) },
+});
+
+/** @param {Api.MqttSessionQuery} conditions @returns {Call<Api.MqttSessionsDeleted>} */
+export const deleteSessions = (conditions) => ({
+	method: "POST",
+	path: "admin/mqtt/sessions/delete-matching",
+	body: { ...conditions, max: PAGE_MAX },
+	hark: { name: "mqtt delete-sessions", options: { ...sessionOptions(conditions), yes: true } },
 });
 
 /** @param {string} id @returns {Call<Api.MqttSession>} */
@@ -30,4 +51,36 @@ export const listRetained = (filter, page) => ({
 	path: "admin/mqtt/retained",
 	body: { filter, ...page },
 	hark: { name: "mqtt retained", args: filter ? [filter] : [], options: page },
+});
+
+/** @param {{prefix: string, after?: string, max: number}} body @returns {Call<Api.MqttTree>} */
+export const listLevel = (body) => ({
+	method: "POST",
+	path: "admin/mqtt/retained/tree",
+	body,
+	hark: { name: "mqtt retained", args: body.prefix ? [`${body.prefix}#`] : [] },
+});
+
+/** @param {string} name @returns {Call<Api.Record>} */
+export const readRetained = (name) => ({
+	method: "POST",
+	path: "admin/mqtt/retained/read",
+	body: { name },
+	hark: { name: "mqtt read", args: [name] },
+});
+
+/** @param {string} filter @returns {Call<Api.MqttRetainedDeleted>} */
+export const deleteRetained = (filter) => ({
+	method: "POST",
+	path: "admin/mqtt/retained/delete",
+	body: { filter, max: PAGE_MAX },
+	hark: { name: "mqtt delete-retained", args: [filter], options: { yes: true } },
+});
+
+/** @param {string[]} filters @param {boolean} skipsRetained @returns {Call} */
+export const streamFilters = (filters, skipsRetained) => ({
+	method: "POST",
+	path: "mqtt/stream",
+	body: { filters, skip_retained: skipsRetained },
+	hark: { name: "sub", args: filters, options: { mqtt: true, from: skipsRetained ? "latest" : undefined } },
 });

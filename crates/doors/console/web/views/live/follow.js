@@ -1,9 +1,11 @@
 // Follows several topics over one event stream.
 //
 // A browser has few connections to a node, so the stream is closed while it is paused or its tab is hidden, and resumes
-// at its cursor. A stream that is too fast to read skips to the newest messages instead of falling behind.
+// at its cursor. A stream that is too fast to read skips to the newest messages instead of falling behind. A stream of
+// MQTT filters has no cursor.
 
 import { stream } from "../../api/calls/messages.js";
+import { streamFilters } from "../../api/calls/mqtt.js";
 import { readEvents } from "../../api/events.js";
 import { ApiError } from "../../api/http.js";
 import { pause, useTask } from "../../api/query.js";
@@ -15,6 +17,8 @@ const RENDER_MS = 250;
 const RETRY_MS = 2000;
 const WINDOW_MS = 1000;
 const WINDOW_CHARACTERS_MAX = 4 * 2 ** 20;
+/** A user with rights only on MQTT names cannot load a message again, so a row keeps this much of it. */
+export const MQTT_BYTES_MAX = 2 ** 16;
 
 /**
  * @typedef {Api.Record & {topic: string}} Row
@@ -24,6 +28,7 @@ const WINDOW_CHARACTERS_MAX = 4 * 2 ** 20;
  * @property {string} [cursor]
  * @property {boolean} [isConnected]
  * @property {boolean} [hasSkipped]
+ * @property {number} [streams] The streams that have opened.
  * @property {Api.Gap} [gap] The latest one.
  * @property {Api.Unavailable[]} [unavailable]
  * @property {ApiError} [error]
@@ -31,6 +36,13 @@ const WINDOW_CHARACTERS_MAX = 4 * 2 ** 20;
 
 /** @param {Row} row */
 export const keyOf = (row) => `${row.topic}:${positionOf(row)}`;
+
+/** Returns true for MQTT filters, which can be no topics or patterns. @param {string} topics */
+export const isMqtt = (topics) => /[/+#$]/.test(topics);
+
+/** With MQTT filters, every start but `latest` means the retained messages. @param {string} topics @param {string} from */
+export const streamCall = (topics, from) =>
+	isMqtt(topics) ? streamFilters(topics.split(","), from === "latest") : stream(topics, { from });
 
 /** `topics` and `from` must not change. @param {string} topics @param {string} from @param {boolean} isPaused */
 export function useFollow(topics, from, isPaused) {
@@ -72,8 +84,11 @@ function read(topics, from, progress, signal, onChange) {
 	const body = progress.cursor ? { cursor: progress.cursor } : { from };
 	let [windowStart, characters] = [performance.now(), 0];
 	progress.unavailable = [];
-	return readEvents({ ...stream(topics), method: "POST", body }, signal, (events, length) => {
-		Object.assign(progress, { error: undefined, isConnected: true });
+	/** @type {Call} */
+	const call = isMqtt(topics) ? streamCall(topics, from) : { ...stream(topics), method: "POST", body };
+	const streams = (progress.streams ?? 0) + 1;
+	return readEvents(call, signal, (events, length) => {
+		Object.assign(progress, { error: undefined, isConnected: true, streams });
 		for (const event of events) apply(progress, event, topics);
 		onChange();
 		if (performance.now() - windowStart > WINDOW_MS) [windowStart, characters] = [performance.now(), 0];
@@ -94,7 +109,9 @@ function apply(progress, { id, event, data }, topics) {
 	if (event === "gap") progress.gap = value;
 	if (event === "unavailable") progress.unavailable = value.unavailable;
 	if (event) return;
-	const row = { topic: topics, ...abridged(value), headers: {} };
+	const row = isMqtt(topics)
+		? { topic: "", ...abridged(value, MQTT_BYTES_MAX) }
+		: { topic: topics, ...abridged(value), headers: {} };
 	if (!progress.rows.delete(keyOf(row))) progress.received++;
 	progress.rows.set(keyOf(row), row);
 	if (progress.rows.size > ROWS_MAX) progress.rows.delete(progress.rows.keys().next().value ?? "");

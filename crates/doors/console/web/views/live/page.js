@@ -1,6 +1,5 @@
-// The messages of several topics and patterns, as they arrive.
+// The messages of several topics and patterns, or of MQTT filters, as they arrive.
 
-import { stream } from "../../api/calls/messages.js";
 import { getTopic } from "../../api/calls/topics.js";
 import { useQuery } from "../../api/query.js";
 import { useStore } from "../../api/store.js";
@@ -19,21 +18,26 @@ import { liveControls } from "../messages/browser.js";
 import { MessageDrawer } from "../messages/drawer.js";
 import { ROWS_MAX } from "../messages/feed.js";
 import { contentColumns, positionOf, timeOf } from "../messages/table.js";
-import { keyOf, useFollow } from "./follow.js";
+import { MQTT_STARTS, NameRows } from "./names.js";
+import { isMqtt, keyOf, streamCall, useFollow } from "./follow.js";
 
 const STARTS = { latest: "From now", "5m": "Last 5 minutes", "1h": "Last hour", earliest: "From the start" };
 
 export function LivePage() {
 	const { topics = "", from = "" } = useStore(route).query;
-	const [values, bind] = useFields({ topics, from: Object.hasOwn(STARTS, from) ? from : "latest" });
+	const [values, bind] = useFields({ topics, from });
+	const isNames = isMqtt(values.topics);
+	const starts = isNames ? MQTT_STARTS : STARTS;
+	const start = Object.hasOwn(starts, values.from) ? values.from : isNames ? "retained" : "latest";
 	// An address only fills the form, because following makes this node copy gossip topics.
 	const [followed, setFollowed] = useState(/** @type {typeof values & {key: number} | null} */ (null));
 	const { onSubmit, failure } = useSubmit(async () => {
 		const chosen = {
-			...values,
+			from: start,
 			topics: required(
 				values.topics
-					.split(/[\s,]+/)
+					.trim()
+					.split(isNames ? /\s*,\s*/ : /[\s,]+/)
 					.filter(Boolean)
 					.join(),
 				"a topic or a pattern",
@@ -43,17 +47,22 @@ export function LivePage() {
 		setFollowed({ ...chosen, key: (followed?.key ?? 0) + 1 });
 	});
 	const intro =
-		"Separate names with commas; * stands for any characters. This node copies the gossip topics that it lacks.";
+		"Separate names with commas; * stands for any characters. With /, + or # they are MQTT filters. This node copies the gossip topics that it lacks.";
 	return h(
 		Page,
-		{ title: "Live", calls: followed ? [stream(followed.topics, { from: followed.from })] : undefined },
+		{ title: "Live", calls: followed ? [streamCall(followed.topics, followed.from)] : undefined },
 		box(
 			"card",
 			h(
 				"form",
 				{ class: "toolbar", onSubmit },
-				h(Input, { label: "Topics and patterns", isBare: true, placeholder: "orders.*, audit", ...bind("topics") }),
-				h(Select, { label: "Start", isBare: true, options: STARTS, ...bind("from") }),
+				h(Input, {
+					label: "Topics and patterns",
+					isBare: true,
+					placeholder: "orders.*, audit or plant/#",
+					...bind("topics"),
+				}),
+				h(Select, { label: "Start", isBare: true, options: starts, ...bind("from"), value: start }),
 				h(Button, { kind: "primary", isSubmit: true }, "Follow"),
 			),
 			failure,
@@ -84,7 +93,17 @@ function Arrivals({ topics, from }) {
 		box(
 			"stack tight",
 			warnings(feed),
-			loaded({ data: feed, error: feed.error }, () => rows(feed.records, nothing)),
+			isMqtt(topics) &&
+				!feed.hasSkipped &&
+				(feed.streams ?? 0) > 1 &&
+				notice(
+					"info",
+					"Some messages may be missing.",
+					"MQTT filters get none while the view is paused, hidden or disconnected.",
+				),
+			loaded({ data: feed, error: feed.error }, () =>
+				isMqtt(topics) ? h(NameRows, { records: feed.records, nothing }) : rows(feed.records, nothing),
+			),
 		),
 		topic &&
 			record &&

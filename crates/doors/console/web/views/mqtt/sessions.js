@@ -4,26 +4,25 @@ import { deleteSession, describeSession, listSessions } from "../../api/calls/mq
 import { useQuery } from "../../api/query.js";
 import { useStore } from "../../api/store.js";
 import { REFRESH_MS, denial, useShared } from "../../app/context.js";
-import { href, replaceQuery, route } from "../../app/router.js";
+import { href, route } from "../../app/router.js";
 import { nameOf } from "../../cube/nodes.js";
 import { visible } from "../../text/escapes.js";
 import { count, counted, duration } from "../../text/units.js";
 import { Button } from "../../ui/button.js";
 import { Dialog, openDialog } from "../../ui/dialog.js";
-import { age, badge, box, definitions, empty, link, muted, notice, plain, sentence } from "../../ui/elements.js";
-import { Filter } from "../../ui/fields.js";
+import { age, badge, definitions, empty, link, muted, notice, plain, sentence } from "../../ui/elements.js";
 import { form } from "../../ui/form.js";
 import { loaded } from "../../ui/page.js";
 import { PAGE_ROWS, Pager, table } from "../../ui/table.js";
 import { toast } from "../../ui/toasts.js";
 import { useState } from "../../vendor/hooks.js";
 import { Fragment, h } from "../../vendor/preact.js";
+import { ConditionsBar, conditions, hasConditions } from "./conditions.js";
 
-export const sessionsCall = () =>
-	listSessions({ prefix: route.value.query.q || undefined, max: PAGE_ROWS, after: route.value.query.after });
+export const sessionsCall = () => listSessions({ ...conditions(), max: PAGE_ROWS, after: route.value.query.after });
 
 export function Sessions() {
-	const { q = "", after } = useStore(route).query;
+	const { after } = useStore(route).query;
 	const { identity, status } = useShared();
 	const query = useQuery(sessionsCall(), REFRESH_MS);
 	const [opened, open] = useState(/** @type {string | null} */ (null));
@@ -34,8 +33,8 @@ export function Sessions() {
 		return h(Button, { kind: "quiet", label: `Delete: ${visible(id)}`, denied, onClick }, "Delete");
 	}
 	const none =
-		q || after
-			? empty("search", "No session matches", "Type the beginning of a client id.")
+		hasConditions() || after
+			? empty("search", "No session matches", "A session must meet all conditions.")
 			: empty(
 					"people",
 					"No MQTT sessions",
@@ -44,14 +43,7 @@ export function Sessions() {
 	return h(
 		Fragment,
 		null,
-		box(
-			"toolbar",
-			h(Filter, {
-				label: "Client id begins with",
-				value: q,
-				onValue: (value) => replaceQuery({ q: value, after: null }),
-			}),
-		),
+		h(ConditionsBar, null),
 		loaded(query, ({ sessions, next, unavailable }) => [
 			unavailable[0] && notice("warn", "Some sessions may be missing from this list.", sentence(unavailable[0].reason)),
 			table({
@@ -91,12 +83,13 @@ function SessionDrawer({ id, onClose }) {
 	return h(
 		Dialog,
 		{ title: "MQTT session", isDrawer: true, onClose },
-		loaded(query, ({ session, will_topic, subscriptions, open_outgoing, open_incoming, topics }) => [
+		loaded(query, ({ session, will_topic, subscriptions, open_outgoing, open_incoming, topics, ...connection }) => [
 			definitions("facts", [
 				["Client id", h("code", null, plain(id))],
 				["State", [stateBadge(session), " for ", age(session.since)]],
 				["User", session.user ? plain(session.user) : muted("none")],
 				["Node", nodeName(session.node, status)],
+				...connectionFacts(connection),
 				["Expires", expiryOf(session)],
 				["Will topic", will_topic ? h("code", null, plain(will_topic)) : muted("none")],
 				["Open packets", `${count(open_outgoing)} to the client, ${count(open_incoming)} from it`],
@@ -124,6 +117,21 @@ function SessionDrawer({ id, onClose }) {
 			}),
 		]),
 	);
+}
+
+/**
+ * @param {Pick<Api.MqttSession, "address" | "protocol" | "keep_alive_seconds" | "last_disconnect_at" | "last_disconnect_reason">} it
+ * @returns {[string, Child][]}
+ */
+function connectionFacts({ address, protocol, keep_alive_seconds: seconds, ...last }) {
+	const reason = last.last_disconnect_reason;
+	const when = last.last_disconnect_at != null && [", ", age(last.last_disconnect_at, " ago")];
+	return [
+		["Address", address ? plain(address) : muted("unknown")],
+		["MQTT version", protocol ? plain(protocol) : muted("unknown")],
+		["Keep-alive", seconds == null ? muted("unknown") : seconds === 0 ? "off" : duration(seconds * 1000)],
+		["Last disconnect", reason ? [plain(reason.replaceAll("_", " ")), when] : muted("none known")],
+	];
 }
 
 /** @param {Api.MqttSessionSummary} session */
