@@ -165,3 +165,62 @@ tests:
           - { labels: '{alertname="HarkQueueHasNoWorkers",queue="q"}', value: 1 }
           - { labels: '{alertname="HarkQueueIsFull",queue="q"}', value: 1 }
           - { labels: '{alertname="HarkQueueMessageIsOld",queue="q"}', value: 1 }
+
+  - name: a transaction is an alarm if it is old or lost, or if most abort
+    interval: 1m
+    input_series:
+      - { series: 'hark_transaction_oldest_age_seconds{job="stuck",instance="a"}', values: 0+60x30 }
+      - { series: 'hark_transaction_oldest_age_seconds{job="healthy",instance="a"}', values: 50x30 }
+      - { series: 'hark_transactions_aborted_total{job="failing",instance="a"}', values: 0+10x30 }
+      - { series: 'hark_transactions_committed_total{job="failing",instance="a"}', values: 0+1x30 }
+      - { series: 'hark_transactions_aborted_total{job="healthy",instance="a"}', values: 0+10x30 }
+      - { series: 'hark_transactions_committed_total{job="healthy",instance="a"}', values: 0+900x30 }
+      - { series: 'hark_transactions_orphaned_total{job="lost",instance="a"}', values: 0x20 1x10 }
+      - { series: 'hark_transactions_orphaned_total{job="healthy",instance="a"}', values: 3x30 }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 12m, exp_samples: [] }
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="HarkTransactionIsOld",job="stuck"}', value: 1 }
+          - { labels: '{alertname="HarkTransactionsAbort",job="failing"}', value: 1 }
+          - { labels: '{alertname="HarkTransactionsOrphaned",job="lost"}', value: 1 }
+
+  - name: MQTT clients that move to another node are no alarm, those that stay away are
+    interval: 1m
+    input_series:
+      - { series: 'hark_mqtt_connections{job="moved",instance="a"}', values: 100x70 0x20 }
+      - { series: 'hark_mqtt_connections{job="moved",instance="b"}', values: 0x72 100x18 }
+      - { series: 'hark_mqtt_disconnects_total{job="moved",instance="a",reason="connection_lost"}', values: 0x70 500x20 }
+      - { series: 'hark_mqtt_connections{job="gone",instance="a"}', values: 100x70 30x20 }
+      - { series: 'hark_mqtt_connections{job="tiny",instance="a"}', values: 3x70 0x20 }
+      - { series: 'hark_mqtt_connections{job="load-test",instance="a"}', values: 30x40 900x10 30x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 88m
+        exp_samples: [{ labels: '{alertname="HarkMqttClientsAreGone",job="gone"}', value: 1 }]
+
+  - name: the ends of MQTT connections are an alarm by their reason, and by the size of the fleet
+    interval: 1m
+    input_series:
+      - { series: 'hark_mqtt_connections{job="scripts",instance="a"}', values: 5x30 }
+      - { series: 'hark_mqtt_disconnects_total{job="scripts",instance="a",reason="normal"}', values: 0+600x30 }
+      - { series: 'hark_mqtt_disconnects_total{job="scripts",instance="b",reason="x",exported_reason="normal"}', values: 0+600x30 }
+      - { series: 'hark_mqtt_connections{job="mobile",instance="a"}', values: 90000x30 }
+      - { series: 'hark_mqtt_disconnects_total{job="mobile",instance="a",reason="keep_alive_timeout"}', values: 0+100x30 }
+      - { series: 'hark_mqtt_disconnects_total{job="mobile",instance="a",reason="taken_over"}', values: 0+100x30 }
+      - { series: 'hark_mqtt_connections{job="proxy",instance="a"}', values: 100x30 }
+      - { series: 'hark_mqtt_disconnects_total{job="proxy",instance="a",reason="connection_lost"}', values: 0+100x30 }
+      - { series: 'hark_mqtt_connections{job="twins",instance="a"}', values: 100x30 }
+      - { series: 'hark_mqtt_disconnects_total{job="twins",instance="a",reason="x",exported_reason="taken_over"}', values: 0+60x30 }
+      - { series: 'hark_mqtt_refusals_total{job="locked",instance="a",packet="connect",reason="bad_login"}', values: 0+6x30 }
+      - { series: 'hark_mqtt_refusals_total{job="typo",instance="a",packet="connect",reason="bad_login"}', values: 0 0 30x28 }
+      - { series: 'hark_mqtt_records_missed_total{job="sleepy",instance="a"}', values: 0x20 7x10 }
+    promql_expr_test:
+      - expr: count by (alertname, job, reason) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="HarkMqttClientIdIsShared",job="twins"}', value: 1 }
+          - { labels: '{alertname="HarkMqttClientsAreRefused",job="locked",reason="bad_login"}', value: 1 }
+          - { labels: '{alertname="HarkMqttConnectionsBreak",job="proxy"}', value: 1 }
+          - { labels: '{alertname="HarkMqttSessionsMissedMessages",job="sleepy"}', value: 1 }

@@ -128,6 +128,86 @@ groups:
           summary: "{{ $labels.instance }} delivers scheduled messages {{ $value | humanizeDuration }} late"
           description: "Their topic accepts no messages, or more are due than the node can deliver."
 
+      - alert: HarkTransactionIsOld
+        expr: max by (job) (hark_transaction_oldest_age_seconds) > 900
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A transaction has been open for {{ $value | humanizeDuration }}"
+          description: "Readers of its partitions wait behind it. hark transaction list names it, and hark transaction abort ends it."
+
+      - alert: HarkTransactionsAbort
+        expr: |
+          sum by (job) (increase(hark_transactions_aborted_total[5m])) > 10
+          > sum by (job) (increase(hark_transactions_committed_total[5m]))
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "More transactions abort than commit"
+          description: "Their producers fail or time out, or two of them share a transactional id. See their logs."
+
+      - alert: HarkTransactionsOrphaned
+        expr: increase(hark_transactions_orphaned_total[1h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has aborted transactions that their coordinator had lost"
+          description: "Its log names the partitions. Check whether other partitions have committed the same transactions."
+
+      - alert: HarkMqttClientsAreGone
+        # It ends after half an hour, when the lower number has become the usual one.
+        expr: |
+          sum by (job) (hark_mqtt_connections)
+          < (min_over_time(sum by (job) (hark_mqtt_connections)[30m:1m] offset 30m) >= 20) / 2
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Over half of the MQTT clients are gone; {{ $value }} are connected"
+          description: "hark mqtt sessions --state offline lists them, and hark mqtt describe says why one has left."
+
+      - alert: HarkMqttConnectionsBreak
+        # In five minutes, more connections have broken than there are clients.
+        expr: |
+          sum by (job) (increase(hark_mqtt_disconnects_total{
+            reason!~"normal|taken_over|deleted|shutdown", exported_reason!~"normal|taken_over|deleted|shutdown"
+          }[5m])) > 20 > sum by (job) (hark_mqtt_connections)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "MQTT clients keep losing their connections: {{ $value | humanize }} in five minutes"
+          description: "The log has their reasons. Check the network, and that proxies wait longer than the clients' keep-alive."
+
+      - alert: HarkMqttClientIdIsShared
+        # Takeovers are normal after a broken link, so they must also be frequent for the number of clients.
+        expr: |
+          sum by (job) (
+            increase(hark_mqtt_disconnects_total{reason="taken_over"}[5m])
+            or increase(hark_mqtt_disconnects_total{exported_reason="taken_over"}[5m])
+          ) > 20 > sum by (job) (hark_mqtt_connections) / 20
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "MQTT clients keep taking over sessions: {{ $value | humanize }} in five minutes"
+          description: "Several clients probably use one client id. The log names it, and their addresses."
+
+      - alert: HarkMqttClientsAreRefused
+        expr: |
+          sum by (job, packet, reason) (label_replace(label_replace(increase(hark_mqtt_refusals_total[5m]),
+            "packet", "$1", "exported_packet", "(.+)"),
+            "reason", "$1", "exported_reason", "(.+)")
+          ) > 10
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "MQTT clients keep being refused: {{ $labels.packet }}, {{ $labels.reason }}"
+          description: "The log names their client ids, users and addresses."
+
+      - alert: HarkMqttSessionsMissedMessages
+        expr: sum by (job) (increase(hark_mqtt_records_missed_total[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "MQTT sessions have missed messages in the last hour"
+          description: "They were offline or behind for longer than their topic's retention. The log names them."
+
       - alert: HarkBudgetIsFull
         expr: hark_budget_full == 1
         for: 5m

@@ -22,7 +22,7 @@ fn the_alert_rules_pass_their_promtool_tests() {
 }
 
 /// Series with every label that the dashboard selects or groups by. `@` marks a label of the metric.
-const LABELLED_SERIES: [&str; 17] = [
+const LABELLED_SERIES: [&str; 22] = [
     r#"hark_cluster_nodes{@liveness="alive""#,
     r#"hark_cluster_nodes{@liveness="down""#,
     r#"hark_group_lag{@group="g",@topic="t",@partition="0""#,
@@ -34,6 +34,11 @@ const LABELLED_SERIES: [&str; 17] = [
     r#"hark_queue_open_messages{@queue="q",@state="ready""#,
     r#"hark_queue_open_messages{@queue="q",@state="leased""#,
     r#"hark_queue_open_messages{@queue="r",@state="ready""#,
+    r#"hark_mqtt_disconnects_total{@reason="normal""#,
+    r#"hark_mqtt_disconnects_total{@reason="taken_over""#,
+    r#"hark_mqtt_refusals_total{@packet="connect",@reason="quota""#,
+    r#"hark_mqtt_refusals_total{@packet="connect",@reason="bad_login""#,
+    r#"hark_mqtt_refusals_total{@packet="publish",@reason="quota""#,
     r#"hark_node_disk_free_bytes{@node="0""#,
     r#"hark_node_disk_free_bytes{@node="1""#,
     r#"hark_http_requests_total{@status="200""#,
@@ -57,6 +62,8 @@ fn panels_are_unaffected_when_target_labels_collide_with_metric_labels() {
         "node",
         "status",
         "for",
+        "packet",
+        "reason",
     ];
     let of_target = of_target.map(|label| format!("{label}=\"x\"")).join(",");
     let series = (1..).zip(LABELLED_SERIES).flat_map(|(step, series)| {
