@@ -1,0 +1,92 @@
+"""MQTT names, retained messages and sessions in the command line."""
+
+import json
+from typing import Any
+
+import processes
+from cluster import Cluster
+from packets import Will
+from rights import User, administrator
+from scene import Scene, add, scenario
+from waiting import Failure, NotYet, eventually, expect, until
+
+GROUP = "model/tools"
+
+
+def result(server: Cluster, *arguments: str) -> Any:
+    return json.loads(server.hark("mqtt", *arguments, "--output=json"))
+
+
+def client_ids(server: Cluster, *conditions: str) -> list[str]:
+    """Follows pages of two sessions."""
+    found: list[str] = []
+    after: list[str] = []
+    while True:
+        page = result(server, "sessions", "--max=2", *conditions, *after)
+        found += [it["client_id"] for it in page["sessions"]]
+        if "next" not in page:
+            return found
+        after = [f"--after={page['next']}"]
+
+
+@scenario(GROUP)
+def rules_for_names_suffice(scene: Scene) -> None:
+    user, other = User(scene), administrator(scene)
+    token = scene.file(".token")
+    token.touch(0o600)
+    token.write_text(user.token)
+
+    def hark(*arguments: str) -> str:
+        return processes.run([scene.servers.program, "--server", user.server.address, f"--token-file={token}", *arguments])
+
+    user.rule("deny", "read", "--mqtt", f"{user.home}/secret")
+    for name in f"{user.home}/secret", scene.name():
+        other.publish(name, "hidden", retain=True)
+    device = user.connect().subscribe(f"{user.home}/a", 2)
+    hark("pub", f"{user.home}/a", "21", "--retain", "--qos=2", "-H", "unit=C", "-H", "mqtt-content-type=text/plain")
+    message = device.receive()
+    expect((message.text, message.qos, message.properties["content_type"]), ("21", 2, "text/plain"), "the message")
+    expect(hark("sub", f"{user.home}/#", "--until=end"), f"{user.home}/a 21\n", "the retained messages")
+    expect(hark("mqtt", "delete-retained", f"{user.home}/#", "--yes"), "deleted 1 retained message\n", "the deletion")
+    device.expect_only("")
+    refused = [("pub", scene.name(), "1"), ("sub", scene.name()), ("mqtt", "read", f"{user.home}/secret")]
+    for arguments in [*refused, ("mqtt", "delete-retained", scene.name())]:
+        try:
+            hark(*arguments)
+        except NotYet as error:
+            expect("exited with 77" in str(error), True, str(error))
+        else:
+            raise Failure(f"hark {arguments} was allowed")
+
+
+def sessions_are_selected_and_deleted(scene: Scene, mode: str) -> None:
+    cluster = scene.own_cluster(f"--default-mode={mode}")
+    watcher = scene.connect("watcher").subscribe(scene.name())
+    will = Will(scene.name(), properties={"will_delay": 3600})
+    devices = [scene.persistent(f"pump-{n}", at=cluster.nodes[n % 3].address, will=will) for n in range(7)]
+    for device in devices[:5]:
+        device.drop()
+    ids = [it.id for it in devices]
+    eventually(lambda: expect(client_ids(cluster, "--state=offline"), ids[:5], "the offline sessions"))
+    eventually(lambda: expect(client_ids(cluster, "--state=online", "--prefix=pump"), ids[5:], "the online sessions"))
+    node = result(cluster, "describe", "pump-1")["session"]["node"]
+    expect(client_ids(cluster, f"--node={node}"), ["pump-1", "pump-4"], "the sessions of a node")
+    expect(client_ids(cluster, "--offline-for=1h") + client_ids(cluster, "--of-user=ann"), [], "the sessions")
+
+    returned = scene.resume(devices[2], at=cluster.nodes[2].address)
+    result(cluster, "delete-sessions", "--offline-for=0s", "--yes")
+    expect(client_ids(cluster, "--state=offline"), [], "the offline sessions")
+    returned.ping()
+    until("the returned client is listed", lambda: client_ids(cluster, "--prefix=pump") == [ids[2], *ids[5:]])
+    scene.persistent("pump-1", at=cluster.nodes[1].address)
+    until("all are listed", lambda: len(client_ids(cluster, "--prefix=pump")) == 4)
+    deleted = result(cluster, "delete-sessions", "--prefix=pump", "--yes")
+    expect(deleted, {"deleted": 4, "unconfirmed": 0, "unavailable": []}, "the result")
+    for device in returned, *devices[5:]:
+        device.until_closed()
+    watcher.expect_only()
+    expect(client_ids(cluster), ["watcher"], "the remaining sessions")
+
+
+add(f"{GROUP}/sessions-are-selected-and-deleted/leader", lambda it: sessions_are_selected_and_deleted(it, "leader"))
+add(f"{GROUP}/sessions-are-selected-and-deleted/gossip", lambda it: sessions_are_selected_and_deleted(it, "gossip"))
