@@ -8,8 +8,9 @@ use broker_api::error::MqttError;
 use futures_util::future::BoxFuture;
 use mqtt::coordinator::Disconnection;
 use mqtt::limits::WINDOW_MAX;
+use mqtt::presence::{Protocol, Reason};
 use mqtt::session::{InboundPacket, Options, OutboundPacket, RetainHandling, SubscriptionRequest};
-use mqtt::{Filter, PacketId, SessionExpiry, SubscriptionOptions};
+use mqtt::{Filter, PacketId, Refusal, SessionExpiry, SubscriptionOptions};
 
 use super::MqttRecord;
 use super::names::error_of;
@@ -22,6 +23,7 @@ pub struct MqttFollower {
     caller: MqttCaller,
     connection: MqttConnection,
     stage: Stage,
+    failure: Option<Refusal>,
 }
 
 #[derive(Debug)]
@@ -50,14 +52,14 @@ impl Mqtt {
     ) -> BoxFuture<'_, Result<MqttFollower, MqttError>> {
         Box::pin(async move {
             // Checked before the connect, so that a client without rights makes no coordinator write.
-            let rights = self.rights_of(&caller).map_err(error_of)?;
+            let rights = self.rights_of(&caller, None).map_err(error_of)?;
             for filter in &filters {
                 (rights.check_subscription(&self.routes(), filter)).map_err(error_of)?;
             }
             let connect = MqttConnect {
                 client: None,
                 is_clean: true,
-                protocol: mqtt::presence::Protocol::V5,
+                protocol: Protocol::V5,
                 keep_alive_seconds: 0,
                 expiry: Some(SessionExpiry(0)),
                 will: None,
@@ -74,6 +76,7 @@ impl Mqtt {
                 caller,
                 connection: connection.map_err(error_of)?,
                 stage: Stage::Subscribing,
+                failure: None,
             };
             let requests = filters.into_iter().map(|filter| SubscriptionRequest {
                 filter,
@@ -128,7 +131,10 @@ impl MqttFollower {
 
     /// Keeps the session running while its client takes no messages.
     pub fn drive(&mut self, cx: &mut Context<'_>) -> Result<(), MqttError> {
-        self.connection.drive(cx).map_err(error_of)
+        self.connection.drive(cx).map_err(|refusal| {
+            self.failure = Some(refusal.clone());
+            error_of(refusal)
+        })
     }
 
     /// Returns true if a client that does not read must give up its messages.
@@ -137,6 +143,9 @@ impl MqttFollower {
     }
 
     pub fn close(self) -> BoxFuture<'static, ()> {
+        let failure = self.failure.as_ref();
+        let reason = failure.map_or(Reason::Normal, |it| it.reason.into());
+        (self.connection).report_end(reason, failure.map(|it| &*it.text));
         self.connection.close(Disconnection::WITHOUT_WILL)
     }
 }

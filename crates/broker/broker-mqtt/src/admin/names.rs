@@ -14,6 +14,7 @@ use mqtt::{
 };
 
 use super::MqttRetainedScope;
+use crate::retained::Freshness;
 use crate::store::Publisher;
 use crate::{Mqtt, MqttCaller};
 
@@ -87,7 +88,7 @@ impl Mqtt {
         Box::pin(async move {
             mqtt::check_name(&name).map_err(invalid)?;
             let filter = name.parse::<Filter>().map_err(invalid)?;
-            let rights = self.rights_of(&caller).map_err(error_of)?;
+            let rights = self.rights_of(&caller, None).map_err(error_of)?;
             let routes = self.routes();
             (rights.check_subscription(&routes, &filter)).map_err(error_of)?;
             let replay = RetainedReplay {
@@ -96,7 +97,9 @@ impl Mqtt {
                 after: None,
             };
             let tenant = self.access.tenant_of(&caller.principal);
-            let found = self.replay(&rights, &tenant, replay, 1).await;
+            let found = self
+                .replay((&rights, &tenant), replay, 1, Freshness::Current)
+                .await;
             let entry = match found.map_err(error_of)? {
                 Input::Retained { entries, .. } => entries.into_iter().next(),
                 _ => None,
@@ -115,15 +118,14 @@ impl Mqtt {
         max: usize,
     ) -> BoxFuture<'_, Result<MqttRetainedDeletion, MqttError>> {
         Box::pin(async move {
-            let rights = self.rights_of(&caller).map_err(error_of)?;
+            let rights = self.rights_of(&caller, None).map_err(error_of)?;
             (rights.check_subscription(&self.routes(), &filter)).map_err(error_of)?;
             let scope = MqttRetainedScope::Matching(filter);
             let list = self
                 .list_retained(caller.clone(), scope, after, max)
                 .await?;
             let mut round = Vec::new();
-            for (topic, retained) in list.messages {
-                (rights.check_write(&topic, &retained.name)).map_err(error_of)?;
+            for (_, retained) in list.messages {
                 let message = Message {
                     name: retained.name.into(),
                     qos: Qos::AtLeastOnce,
@@ -163,11 +165,16 @@ impl Mqtt {
     async fn store_for(&self, caller: &MqttCaller, round: &[Publication]) -> Result<(), Refusal> {
         let publisher = Publisher {
             client: Bytes::from_static(CLIENT),
-            rights: self.rights_of(caller)?,
+            rights: self.rights_of(caller, None)?,
             tenant: self.access.tenant_of(&caller.principal),
             address: caller.address,
-            stops_at_refusal: true,
+            stops_at_refusal: false,
         };
+        // Checked here, because a rule may let `store` drop a denied message in silence.
+        let routes = self.routes();
+        for Publication { message, .. } in round {
+            (publisher.rights).check_write(routes.topic_of(&message.name), &message.name)?;
+        }
         self.store(&publisher, round).await?.into_iter().collect()
     }
 }

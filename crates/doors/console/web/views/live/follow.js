@@ -34,8 +34,8 @@ export const MQTT_BYTES_MAX = 2 ** 16;
  * @property {ApiError} [error]
  */
 
-/** @param {Row} row */
-export const keyOf = (row) => `${row.topic}:${positionOf(row)}`;
+/** The values below `$SYS` have no position. @param {Row} row */
+export const keyOf = (row) => `${row.topic || `${row.key} ${row.timestamp}`}:${positionOf(row)}`;
 
 /** Returns true for MQTT filters, which can be no topics or patterns. @param {string} topics */
 export const isMqtt = (topics) => /[/+#$]/.test(topics);
