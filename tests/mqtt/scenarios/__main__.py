@@ -22,7 +22,7 @@ from world import in_background
 
 # The modules that register scenarios, those with the longest first.
 MODULES = (
-    "states outages backups crashes scale wills sessions connecting delivery retained subscriptions sharing malformed "
+    "states outages monitoring backups crashes scale wills sessions connecting delivery retained subscriptions sharing malformed "
     "ecosystem records rights tools costs ports proxies"
 )
 

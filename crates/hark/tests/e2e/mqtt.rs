@@ -26,6 +26,11 @@ fn all_doors_know_the_clients_behind_haproxy() {
 }
 
 #[test]
+fn operators_see_connections_and_refusals() {
+    check("monitoring/*", &["mosquitto"]);
+}
+
+#[test]
 fn failures_lose_no_acknowledged_message() {
     check("failures/*", &[]);
 }
