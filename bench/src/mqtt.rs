@@ -4,6 +4,7 @@ mod audit;
 mod clients;
 mod connection;
 mod costs;
+mod logins;
 mod packet;
 mod publisher;
 mod server;
@@ -62,6 +63,7 @@ pub(crate) async fn run(
     let meter = Meter::new(vec![server.id()]);
     let Some(topology) = topology else {
         let measured = spawn_blocking(move || match run.load {
+            Load::MqttLogins => logins::storm(address, &meter),
             Load::MqttRetained => costs::replay(address, run.size, &meter),
             _ => costs::trickle(address, run.size, &meter, length),
         });

@@ -47,6 +47,8 @@ pub(crate) enum Load {
     MqttTrickle,
     /// The same, and Hark has `--mqtt-linger 1s`.
     MqttLinger,
+    /// 1,000 MQTT devices with their own passwords log in at once, while a connected client pings. Needs one node.
+    MqttLogins,
     /// The start time and memory of a cluster that serves the Kafka protocol.
     #[value(skip)]
     Servers,
@@ -125,7 +127,7 @@ impl Load {
     const fn is_mosquitto_only(self) -> bool {
         matches!(
             self,
-            Self::MqttRetained | Self::MqttTrickle | Self::MqttLinger
+            Self::MqttRetained | Self::MqttTrickle | Self::MqttLinger | Self::MqttLogins
         )
     }
 
@@ -290,6 +292,7 @@ impl fmt::Display for Load {
             Self::MqttRetained => "MQTT, 5,000 retained messages",
             Self::MqttTrickle => "MQTT, 10/s with QoS 0",
             Self::MqttLinger => "MQTT, 10/s with QoS 0, lingering 1 s",
+            Self::MqttLogins => "MQTT, pings during 1,000 logins",
         })
     }
 }

@@ -5,6 +5,7 @@ use anyhow::{Context as _, Result, bail};
 use crate::message;
 
 pub(super) const DISCONNECT: [u8; 2] = [0xe0, 0];
+pub(super) const PINGREQ: [u8; 2] = [0xc0, 0];
 pub(super) const SUBACK: u8 = 0x90;
 
 /// A packet from the server.
@@ -52,6 +53,15 @@ pub(super) fn connect(client: &str, is_clean: bool) -> Vec<u8> {
     let header = [0, 4, b'M', b'Q', b'T', b'T', 4, flags, 0, 0];
     let parts = [&header[..], &length_of(client), client.as_bytes()];
     write(&mut output, 0x10, &parts);
+    output
+}
+
+/// Returns a CONNECT for a clean session, with `name` as client id, user and password.
+pub(super) fn log_in(name: &str) -> Vec<u8> {
+    let mut output = Vec::new();
+    let header = [0, 4, b'M', b'Q', b'T', b'T', 4, 0xc2, 0, 0];
+    let field = [&length_of(name)[..], name.as_bytes()].concat();
+    write(&mut output, 0x10, &[&header, &field, &field, &field]);
     output
 }
 

@@ -9,8 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::SETUP_TIMEOUT;
-use super::packet;
+use super::{SETUP_TIMEOUT, logins, packet};
 use crate::process::{Process, free_addresses};
 use crate::run::{Kind, Load, Run};
 use crate::system::{Programs, until};
@@ -35,6 +34,12 @@ pub(super) async fn start(
             command.args((run.load == Load::MqttLinger).then_some("--mqtt-linger=1s"));
             command
         }
+        Kind::Mosquitto if run.load == Load::MqttLogins => {
+            let config = mosquitto_config(dir, address);
+            let passwords = logins::write_passwords(dir)?;
+            let config = format!("{config}password_file {}\n", passwords.display());
+            configured(&program, dir, &config)?
+        }
         Kind::Mosquitto => configured(&program, dir, &mosquitto_config(dir, address))?,
         Kind::Nats | Kind::NatsSynced => {
             configured(&program, dir, &nats_config(kind, dir, address, other))?
@@ -44,6 +49,9 @@ pub(super) async fn start(
     let process = Process::start(&mut command, &dir.join("0.log"))?;
     let probed = async || timeout(SETUP_TIMEOUT, probe(address)).await?;
     until("start the server", probed).await?;
+    if kind == Kind::HarkMqtt && run.load == Load::MqttLogins {
+        logins::import(&program, dir, address)?;
+    }
     Ok((process, address))
 }
 
