@@ -42,7 +42,9 @@ pub(super) fn import(hark: &Path, dir: &Path, address: SocketAddr) -> Result<()>
     };
     run(command().args(["user", "add", "root", "--admin", "--no-password"]))?;
     let passwords = write_passwords(dir)?;
-    run(command().args(["mqtt", "import", "--passwords"]).arg(passwords))
+    run(command()
+        .args(["mqtt", "import", "--passwords"])
+        .arg(passwords))
 }
 
 /// Returns the rate and CPU time of the logins, and the round trips of the connected client meanwhile.
@@ -93,7 +95,9 @@ fn end_login(stream: &mut TcpStream) -> Result<()> {
 }
 
 fn run(command: &mut Command) -> Result<()> {
-    let output = command.output().with_context(|| format!("run {command:?}"))?;
+    let output = command
+        .output()
+        .with_context(|| format!("run {command:?}"))?;
     let error = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{command:?} failed: {error}");
     Ok(())

@@ -31,6 +31,12 @@ fn operators_see_connections_and_refusals() {
 }
 
 #[test]
+fn imported_logins_and_rules_work_as_on_mosquitto() {
+    let programs = ["mosquitto", "mosquitto_passwd", "kcat", "openssl"];
+    check("imports/*", &programs);
+}
+
+#[test]
 fn failures_lose_no_acknowledged_message() {
     check("failures/*", &[]);
 }
