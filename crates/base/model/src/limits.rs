@@ -223,9 +223,7 @@ pub const JWT_BYTES_MAX: usize = 15 * KIB;
 /// Maximum cached successful logins per node, and maximum tracked clients with failed logins.
 pub const LOGINS_REMEMBERED_MAX: usize = 65_536;
 pub const TLS_FILE_BYTES_MAX: usize = MIB;
-/// Maximum number of rules, apart from those for MQTT names.
 pub const ACLS_MAX: usize = 10_000;
-pub const MQTT_ACLS_MAX: usize = 256_000;
 pub const COMMAND_BYTES_MAX: usize = 64 * KIB;
 pub const CATALOG_BYTES_MAX: usize = 128 * MIB;
 

@@ -3,9 +3,9 @@
 use broker_api::ChangeMode;
 use broker_api::environment::ProposeError;
 use broker_api::error::AccessError;
-use catalog::{Catalog, Command, CommandBatch, Refusal, User, VERSION_OF_IMPORTS};
+use catalog::{Catalog, Command, CommandBatch, MQTT_ACLS_MAX, Refusal, User, VERSION_OF_IMPORTS};
 use login::{Account, AclEntry, PasswordKeys, ValidationError};
-use model::limits::{MQTT_ACLS_MAX, USERS_MAX};
+use model::limits::USERS_MAX;
 use sorted::SortedSet;
 
 use super::principal::account_of;

@@ -7,7 +7,7 @@ use broker_access::Principal;
 use broker_api::LoginOptions;
 use catalog::Catalog;
 use login::Operation::{Create, Read, Write};
-use login::{Denial, Effect, Names, Resource, Subject, Target, UserRights, bridge_of};
+use login::{Denial, Names, Resource, Subject, Target, UserRights, bridge_of};
 use model::TopicName;
 use mqtt::coordinator::DueWill;
 use mqtt::presence::{RefusalEvent, RefusedPacket};
@@ -184,9 +184,8 @@ impl Rights {
     /// Returns true if the client may write any name, and no rule denies this one.
     fn may_report_state(&self, topic: &TopicName, name: &str) -> bool {
         self.0.as_ref().is_none_or(|it| {
-            let allowed = it.rules().mqtt_filters(it.subject(), Write, Effect::Allow);
             let target = Target::Messages(topic, Names::One(name));
-            !allowed.is_empty() && it.check_denials(Write, target).is_ok()
+            it.has_names_to(Write) && it.check_denials(Write, target).is_ok()
         })
     }
 

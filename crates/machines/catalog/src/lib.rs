@@ -85,6 +85,7 @@ pub use provisional::ProvisionalTopic;
 pub use quotas::{QuotaUpdate, VERSION_OF_QUOTAS};
 pub use refusal::{ExceededLimit, Refusal};
 pub use restore::{OWN_PROPERTY_PREFIX, RESTORED_PROPERTY, RESTORING_PROPERTY, Rollback};
+pub use rules::MQTT_ACLS_MAX;
 pub use topic::{
     PartitionState, ReplicationChanges, ReplicationSettings, Topic, TopicChanges, TopicSettings,
 };

@@ -4,13 +4,15 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use model::limits::{ACLS_MAX, MQTT_ACLS_MAX};
+use model::limits::ACLS_MAX;
 
 use crate::apply::check_count;
 use crate::{
     AclEntry, Catalog, Effect, ExceededLimit, Operation, Refusal, Resource, Set, VERSION_OF_IMPORTS,
 };
 
+/// The limit on rules for MQTT names. From [`VERSION_OF_IMPORTS`] on, they do not count towards [`ACLS_MAX`].
+pub const MQTT_ACLS_MAX: usize = 256_000;
 /// The maximum total size of the rules, which keeps a snapshot below its own limit.
 const RULE_BYTES_MAX: usize = 24 << 20;
 

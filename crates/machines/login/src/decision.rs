@@ -136,6 +136,11 @@ impl UserRights {
         filters.any(|it| it.as_str() == ALL_LEVELS || names.are_within(it))
     }
 
+    /// Returns true if a rule for MQTT names allows the operation on some.
+    pub const fn has_names_to(&self, operation: Operation) -> bool {
+        !self.filters(operation).allowed.is_empty()
+    }
+
     /// Does the part of [`Self::decide`] that holds whatever is allowed.
     pub fn check_denials(&self, operation: Operation, target: Target<'_>) -> Result<(), Denial> {
         let permits = |resource| !self.rules.deny(self.subject(), operation, resource);

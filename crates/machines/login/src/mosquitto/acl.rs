@@ -88,10 +88,10 @@ impl<'a> Translation<'a> {
                     section = user.ok_or((Lost, "left out with its user"));
                 }
                 (Some(("pattern", rest)), _) => {
-                    entries.extend(self.read_entry(line, EVERYBODY, rest))
+                    entries.extend(self.read_entry(line, EVERYBODY, rest));
                 }
                 (Some(("topic", rest)), Ok(user)) => {
-                    entries.extend(self.read_entry(line, user, rest))
+                    entries.extend(self.read_entry(line, user, rest));
                 }
                 (Some(("topic", _)), Err((severity, why))) => self.remark(line, severity, why),
                 _ => self.remark(
