@@ -109,4 +109,4 @@ def a_refusal_concerns_only_its_own_lingering_message(scene: Scene) -> None:
 
 
 def syncs(server: SingleNode) -> float:
-    return server.metric('hark_store_waits_total{cause="disk"}')
+    return server.metric('hark_store_waits_total{for="disk"}')
