@@ -208,7 +208,8 @@ async fn what_a_deleted_user_leaves_causes_no_further_work() {
         node.add_topic(name, 1).await;
     }
     node.submit(retained_by("bob")).await;
-    let listed = node.mqtt_retained("#".parse().unwrap(), None, 1);
+    let all = broker::MqttRetainedScope::Matching("#".parse().unwrap());
+    let listed = node.mqtt_retained(all, None, 1);
     listed.await.unwrap();
     assert_eq!(bob.tenant().count(Quota::RetainedNames), 1);
 

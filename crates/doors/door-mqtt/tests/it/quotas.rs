@@ -434,7 +434,10 @@ async fn deleting_a_user_ends_its_sessions_and_their_shared_subscriptions() {
 
     broker.delete_user("bob", false).await.unwrap();
     sleep(Duration::from_secs(60)).await;
-    let listed = broker.mqtt_sessions(String::new(), None, 10).await.unwrap();
+    let listed = broker
+        .mqtt_sessions(Default::default(), None, 10)
+        .await
+        .unwrap();
     let clients = Vec::from_iter(listed.sessions.iter().map(|it| &*it.client));
     assert_eq!(clients, ["kept"]);
     assert!(broker.groups().await.groups.is_empty());
