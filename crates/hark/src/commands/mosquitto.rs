@@ -137,7 +137,7 @@ async fn send(
     requests.iter_mut().for_each(|it| it.dry_run = false);
     let sent = send_all(&requests, context).await;
     sent.inspect_err(|_| {
-        note("hark: a part may have been imported; repeat the command to complete it")
+        note("hark: a part may have been imported; repeat the command to complete it");
     })
 }
 
