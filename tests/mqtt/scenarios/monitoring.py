@@ -274,9 +274,9 @@ def system_values_are_current_and_not_stored(scene: Scene) -> None:
 def system_values_follow_the_options_of_a_subscription(scene: Scene) -> None:
     scene.own_node()
     device = scene.persistent()
-    device.subscribe("$SYS/broker/version", 0x21).subscribe("$SYS/broker/uptime", 1, subscription_id=7)
+    device.subscribe("$SYS/broker/version", 0x21).subscribe("$SYS/broker/uptime", 1, subscription_ids=7)
     (message,) = device.drain()
-    expect((message.name, message.qos, message.properties), ("$SYS/broker/uptime", 0, {"subscription_id": [7]}), "the value")
+    expect((message.name, message.qos, message.properties), ("$SYS/broker/uptime", 0, {"subscription_ids": [7]}), "the value")
     device.disconnect()
     expect(scene.resume(device).take(Kind.PUBLISH).name, "$SYS/broker/uptime", "the value of the resumed session")
 
