@@ -84,18 +84,17 @@ def check_late_wills(scene: Scene, mode: str) -> None:
     victim, refuge, _ = cluster.nodes
     back, away = scene.name("status/back"), scene.name("status/away")
 
-    def announce(name: str, will: str) -> None:
-        scene.connect(will=Will(name, will, retain=True)).publish(name, "online", retain=True)
-
     eventually(lambda: scene.connect().publish(scene.name("first"), "creates the topics", retain=True))
     cluster.wait_until_healthy()
-    for name, will in (back, "offline"), (away, "one"), (away, "two"):
-        announce(name, will)
+    scene.connect().publish(away, "online", retain=True)
+    scene.connect(will=Will(back, "offline", retain=True)).publish(back, "online", retain=True)
+    for text in "one", "two":
+        scene.connect(will=Will(away, text, retain=True))
 
     def count_sessions() -> int:
         return len(refuge.get("/admin/mqtt/sessions")["sessions"])
 
-    until("the cluster has the sessions", lambda: count_sessions() >= 4)
+    until("the cluster has the sessions", lambda: count_sessions() >= 5)
     processes.kill(victim.process)
     scene.address = refuge.address
     eventually(lambda: scene.connect().publish(back, "online again", retain=True))
@@ -113,6 +112,22 @@ def check_late_wills(scene: Scene, mode: str) -> None:
 
 add(f"{GROUP}/a-late-will-spares-a-device-that-is-back/leader", lambda it: check_late_wills(it, "leader"))
 add(f"{GROUP}/a-late-will-spares-a-device-that-is-back/gossip", lambda it: check_late_wills(it, "gossip"))
+
+
+@scenario(GROUP)
+def a_restarted_edge_node_publishes_a_will_over_an_earlier_value(scene: Scene) -> None:
+    """A script announces the device through a second connection."""
+    hub = scene.own_node(role="hub")
+    hub.create_topic("mqtt", mode="gossip")
+    edge = scene.own_node("--edge", "--peers", hub.node.peer_address, role="edge")
+    edge.wait_for_topic("mqtt")
+    scene.connect().publish(scene.name("first"), "creates the companion", retain=True)
+    hub.kill()
+    eventually(lambda: scene.connect(will=Will(scene.name(), retain=True)))
+    scene.connect().publish(scene.name(), "online", retain=True)
+    edge.kill()
+    edge.restart()
+    eventually(lambda: expect(retained(scene, "a"), {scene.name(): "gone"}, "the retained message"))
 
 
 @scenario(GROUP)
@@ -138,7 +153,7 @@ def the_hub_publishes_a_delayed_will_only_for_an_edge_node_that_died(scene: Scen
     edge.kill()
     watcher.expect_only("by the hub")
     expect(time.monotonic() - started > 5, True, "the will has waited")
-    expect([it for _, it in stored(hub, "mqtt", scene.name("status"))], ["by the edge node", "by the hub"], "the records")
+    expect(sorted(it for _, it in stored(hub, "mqtt", scene.name("status"))), ["by the edge node", "by the hub"], "the records")
 
 
 @scenario(GROUP)

@@ -24,6 +24,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The same once it reaches its cluster. The catalog may arrive over a slow link.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
+/// The longest time from a node's crash until a coordinator that has taken over from it ends its connections.
+const DETECTION_TIME_MAX: Duration = Duration::from_secs(120);
 
 impl Mqtt {
     /// Returns once the will is stored, cancelled, or refused for good. Each attempt takes one of `attempts`.
@@ -113,16 +115,29 @@ impl Mqtt {
         let Some(companion) = self.companion(self.routes().topic_of(name)) else {
             return Ok(false);
         };
-        // Without other nodes, no client can have published while this one was down.
-        let is_alone = self.node.catalog().nodes().nth(1).is_none();
-        let heard = due.last_heard.or(header.offline_since.filter(|_| is_alone));
-        let open_until = heard
-            .min(header.offline_since)
-            .max(Some(header.connected_at));
         let latest = self.retained_index(&companion).await?.index.latest(name);
-        let Some(latest) = latest.filter(|it| Some(it.timestamp) > open_until) else {
+        let Some(latest) = latest else {
             return Ok(false);
         };
+        let was_stored_here = match companion.needs_leaders() {
+            true => self.node.catalog().nodes().nth(1).is_none(),
+            false => self.node.own_slot().map(|it| it.0) == Some(latest.position.partition.0),
+        };
+        let open_until = match due.last_heard {
+            Some(heard) => header.offline_since.min(Some(heard)),
+            // This node has stored nothing between its crash and the end of the connection.
+            None if was_stored_here && due.connection.owner.node == self.node.id() => {
+                header.offline_since
+            }
+            None if companion.needs_leaders() => {
+                header.offline_since.map(|it| it.before(DETECTION_TIME_MAX))
+            }
+            // A gossip topic accepts messages for however long its coordinators are unavailable.
+            None => None,
+        };
+        if Some(latest.timestamp) <= open_until.max(Some(header.connected_at)) {
+            return Ok(false);
+        }
         let record = self.record_at(latest.position).await?;
         Ok(record
             .is_some_and(|it| !is_will(&it) && publisher_of(&it) != Some(due.client.as_bytes())))
