@@ -197,7 +197,7 @@ for name in "leader", "gossip":
 
 @scenario(GROUP)
 def an_offline_edge_node_has_events_and_corrects_its_hub(scene: Scene) -> None:
-    hub = scene.own_node("--mqtt-events", "--failure-timeout=3s", role="hub")
+    hub = scene.own_node("--mqtt-events", role="hub")
     scene.connect("first")
     hub.wait_for_topic(TOPIC)
     hub.create_topic("mqtt", mode="gossip")
@@ -278,7 +278,8 @@ def system_values_follow_the_options_of_a_subscription(scene: Scene) -> None:
     (message,) = device.drain()
     expect((message.name, message.qos, message.properties), ("$SYS/broker/uptime", 0, {"subscription_ids": [7]}), "the value")
     device.disconnect()
-    expect(scene.resume(device).take(Kind.PUBLISH).name, "$SYS/broker/uptime", "the value of the resumed session")
+    resumed = scene.resume(device)
+    expect([resumed.take(Kind.PUBLISH).name[12:] for _ in range(2)], ["version", "uptime"], "the values of the resumed session")
 
 
 @scenario(GROUP, V5)

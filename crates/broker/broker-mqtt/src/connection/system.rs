@@ -33,6 +33,8 @@ impl MqttConnection {
     pub(super) fn note_system_interest(&mut self, output: &Output) {
         match output {
             Output::Attach(it) if may_match(&it.filter) && self.system.due.is_none() => {
+                // The sample includes this subscription.
+                self.count_memory();
                 self.system.seen = self.service().system_sample().at;
                 self.system.due = Some(self.service().node.now().after(INTERVAL));
             }

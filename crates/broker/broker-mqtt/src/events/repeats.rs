@@ -1,12 +1,13 @@
 //! Corrects the last event of a client in gossip mode, where several nodes report on one client id.
 //!
-//! The cluster reports the clients of an isolated node as lost, and that node reports the end of a connection whose client has
-//! long moved. So once a node has caught up with the cluster, it repeats the connect of each such client that is connected.
+//! The cluster reports the clients of an isolated node as lost, and a node may report the end of a connection after its client has
+//! moved. So once a node has caught up with the cluster, it repeats the connect of each such client that is connected.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use broker_coordinator::LOCAL_PARTITION;
+use model::Timestamp;
 use mqtt::ClientId;
 use mqtt::coordinator::{Reply, Request, WriteId};
 use mqtt::presence::{Event, Reason};
@@ -34,15 +35,25 @@ pub(super) struct Unconfirmed {
 
 #[derive(Debug, Default)]
 struct Clients {
-    /// True for a client whose connect must be repeated, however soon the cluster has its session.
-    is_late: SortedMap<ClientId, bool>,
+    doubts: SortedMap<ClientId, Doubt>,
     bytes: usize,
+}
+
+/// The condition for a repeat, in the order of increasing doubt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Doubt {
+    /// None, if the cluster learns of the event in time.
+    Pending,
+    /// A connection to another node began before this time, at which the one here ended.
+    Overlap(Timestamp),
+    /// Any open connection.
+    Late,
 }
 
 impl Mqtt {
     /// Has a client's connect repeated once the cluster knows this node's view of it.
     pub(crate) fn doubt_state(&self, client: &ClientId) {
-        self.watch_state(client, true);
+        self.watch_state(client, Doubt::Late);
     }
 
     /// Watches the clients of events that the local log's coordinator has published.
@@ -50,8 +61,16 @@ impl Mqtt {
         let is_cut_off = !self.node.cluster.has_majority();
         // A repeated connect is the result of a check, and must not cause another.
         for event in (events.iter()).filter(|it| !it.is_repeated || it.reason.is_some()) {
-            let is_old = event.is_repeated || event.reason == Some(Reason::NodeLost);
-            self.watch_state(&event.client, is_cut_off || is_old);
+            // Another node cannot close a connection before the cluster knows it.
+            let is_brief = event.time < event.connected_at.after(UPLOAD_TIME);
+            let doubt = match event.reason {
+                _ if is_cut_off || event.is_repeated => Doubt::Late,
+                Some(Reason::NodeLost) => Doubt::Late,
+                Some(Reason::TakenOver | Reason::Unavailable) => Doubt::Overlap(event.time),
+                Some(_) if is_brief => Doubt::Overlap(event.time),
+                _ => Doubt::Pending,
+            };
+            self.watch_state(&event.client, doubt);
         }
     }
 
@@ -59,16 +78,16 @@ impl Mqtt {
         let unconfirmed = &self.events.unconfirmed;
         loop {
             unconfirmed.has_clients.notified().await;
-            let clients = Vec::from_iter(std::mem::take(&mut *unconfirmed.clients.lock()).is_late);
+            let clients = Vec::from_iter(std::mem::take(&mut *unconfirmed.clients.lock()).doubts);
             sleep(UPLOAD_TIME).await;
-            let mut was_cut_off = false;
+            let mut least = Doubt::Pending;
             while !self.node.cluster.has_majority() {
-                was_cut_off = true;
+                least = Doubt::Late;
                 sleep(UPLOAD_TIME).await;
             }
             for some in clients.chunks(CONCURRENT_CHECKS_MAX) {
-                let checks = some.iter().map(|(client, is_late)| async move {
-                    let confirmed = self.confirm_state(client, *is_late || was_cut_off);
+                let checks = some.iter().map(|(client, doubt)| async move {
+                    let confirmed = self.confirm_state(client, least.max(*doubt));
                     if Box::pin(confirmed).await.is_none() {
                         self.doubt_state(client);
                     }
@@ -78,23 +97,23 @@ impl Mqtt {
         }
     }
 
-    fn watch_state(&self, client: &ClientId, is_late: bool) {
+    fn watch_state(&self, client: &ClientId, doubt: Doubt) {
         if !are_wanted(&self.node) {
             return;
         }
         let unconfirmed = &self.events.unconfirmed;
         let clients = &mut *unconfirmed.clients.lock();
-        if let Some(known) = clients.is_late.get_mut(client) {
-            *known |= is_late;
+        if let Some(known) = clients.doubts.get_mut(client) {
+            *known = doubt.max(*known);
         } else if clients.bytes < self.event_bytes_max() {
             clients.bytes += ENTRY_BYTES + client.len();
-            clients.is_late.insert(client.clone(), is_late);
+            clients.doubts.insert(client.clone(), doubt);
             unconfirmed.has_clients.notify_one();
         }
     }
 
     /// Returns `None` if the check must be repeated.
-    async fn confirm_state(&self, client: &ClientId, is_late: bool) -> Option<()> {
+    async fn confirm_state(&self, client: &ClientId, doubt: Doubt) -> Option<()> {
         let local = self.coordinators.get(LOCAL_PARTITION)?;
         let open = local.header_of(client).filter(|it| it.is_online());
         let is_uploaded = match &open {
@@ -104,13 +123,17 @@ impl Mqtt {
             }
             None => !self.mirror.is_marked(client),
         };
-        if !is_uploaded || !is_late {
+        if !is_uploaded || doubt == Doubt::Pending {
             return is_uploaded.then_some(());
         }
         let elsewhere = match open {
             Some(_) => None,
             None => self.connect_elsewhere(client).await?,
         };
+        let overlaps = |it: &Event| doubt >= Doubt::Overlap(it.connected_at);
+        if doubt < Doubt::Late && !elsewhere.as_ref().is_some_and(overlaps) {
+            return Some(());
+        }
         // Under the coordinator's lock, so that the repeat cannot overtake a disconnect.
         local.track(|tracker| {
             if let Some(mut event) = tracker.presence.connect_event(client).or(elsewhere) {
