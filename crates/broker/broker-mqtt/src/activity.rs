@@ -1,4 +1,6 @@
 //! Counts and logs the connects, disconnects and refusals on this node. The counts are exact, and the log has a rate limit.
+//!
+//! Each line has the address first, so that a client id cannot pose as one for tools such as fail2ban.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -102,9 +104,9 @@ impl Activity {
         count(&self.disconnects, Reason::NodeLost);
         if self.admit(LineKind::Disconnect, &event.client, now) {
             tracing::info!(
+                client = event.endpoint.and_then(|it| it.address).map(display),
                 id = excerpt(&event.client),
                 user = event.user.as_deref().filter(|it| !it.is_empty()),
-                client = event.endpoint.and_then(|it| it.address).map(display),
                 reason = %Reason::NodeLost.as_str(),
                 node = event.node.0,
                 "an MQTT client disconnected"
@@ -183,9 +185,9 @@ impl Mqtt {
         let client = refusal.client.or(host.as_deref()).unwrap_or_default();
         if self.activity.admit(kind, client, self.node.now()) {
             tracing::info!(
+                client = refusal.address.map(display),
                 id = refusal.client,
                 user = refusal.user,
-                client = refusal.address.map(display),
                 name = refusal.name,
                 reason = %refusal.reason.as_str(),
                 why = %refusal.why,
@@ -220,9 +222,9 @@ impl Mqtt {
         self.system.note_connections(self.connections.count());
         if activity.admit(LineKind::Connect, &handle.client, self.node.now()) {
             tracing::info!(
+                client = handle.endpoint.address.map(display),
                 id = excerpt(&handle.client),
                 user = handle.user.as_deref(),
-                client = handle.endpoint.address.map(display),
                 protocol = %handle.endpoint.protocol.as_str(),
                 keep_alive_seconds = handle.endpoint.keep_alive_seconds,
                 "an MQTT client connected"
@@ -237,9 +239,9 @@ impl Mqtt {
         count(&activity.disconnects, reason);
         if activity.admit(LineKind::Disconnect, &handle.client, self.node.now()) {
             tracing::info!(
+                client = handle.endpoint.address.map(display),
                 id = excerpt(&handle.client),
                 user = handle.user.as_deref(),
-                client = handle.endpoint.address.map(display),
                 reason = %reason.as_str(),
                 why = why.map(display),
                 "an MQTT client disconnected"
