@@ -1,14 +1,18 @@
 """MQTT names, retained messages and sessions in the command line."""
 
 import json
+import time
+from functools import partial
 from typing import Any
 
+import packets
 import processes
-from cluster import Cluster
-from packets import Will
+from cluster import Cluster, request
+from packets import Kind, Will
 from rights import User, administrator
 from scene import Scene, add, scenario
 from waiting import Failure, NotYet, eventually, expect, until
+from world import in_background
 
 GROUP = "model/tools"
 
@@ -88,5 +92,28 @@ def sessions_are_selected_and_deleted(scene: Scene, mode: str) -> None:
     expect(client_ids(cluster), ["watcher"], "the remaining sessions")
 
 
-add(f"{GROUP}/sessions-are-selected-and-deleted/leader", lambda it: sessions_are_selected_and_deleted(it, "leader"))
-add(f"{GROUP}/sessions-are-selected-and-deleted/gossip", lambda it: sessions_are_selected_and_deleted(it, "gossip"))
+def a_client_that_returns_during_a_deletion_keeps_its_session(scene: Scene, mode: str) -> None:
+    cluster = scene.own_cluster(f"--default-mode={mode}")
+    ids = [f"pump-{n:03}" for n in range(90)]
+    for n, client in enumerate(ids):
+        scene.persistent(client, at=cluster.nodes[n % 3].address).disconnect()
+    until("all are offline", lambda: len(result(cluster, "sessions", "--state=offline")["sessions"]) == len(ids))
+    returned = [scene.open(client, at=cluster.nodes[n % 2].address) for n, client in enumerate(ids)]
+    route = "/admin/mqtt/sessions/delete-matching"
+    deletion = in_background(lambda: request(cluster.nodes[2].address, route, {"online": False}))
+    for device in reversed(returned):
+        device.send(packets.connect(device.version, device.id, clean=False, session_expiry=3600))
+        # Spreads the connects over the time of the deletion.
+        time.sleep(0.003)
+    expect(json.loads(deletion.result())["unavailable"], [], "the unavailable coordinators")
+    ended = sum(not it.expect_success(Kind.CONNACK).session_present for it in returned)
+    if mode == "leader":
+        expect(json.loads(deletion.result())["deleted"], ended, "the number of deleted sessions")
+    until("all are online", lambda: len(result(cluster, "sessions", "--state=online")["sessions"]) == len(ids))
+    for device in returned:
+        device.ping()
+
+
+for _mode in "leader", "gossip":
+    for _body in sessions_are_selected_and_deleted, a_client_that_returns_during_a_deletion_keeps_its_session:
+        add(f"{GROUP}/{_body.__name__.replace('_', '-')}/{_mode}", partial(_body, mode=_mode))
