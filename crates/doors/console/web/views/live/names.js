@@ -31,8 +31,8 @@ export function NameRows({ records, nothing }) {
 			keyOf,
 			columns: [
 				["Time", (it) => h("button", { class: "link", onClick: () => open(it) }, timeOf(it.timestamp))],
-				["Name", (it) => plain(abridged(it).key ?? ""), "key name"],
-				["Message", (it) => preview(abridged(it).message, it.message_encoding), "wide"],
+				["Name", (it) => plain(abridged(it).key ?? ""), "wide half name"],
+				["Message", (it) => preview(abridged(it).message, it.message_encoding), "wide half"],
 				["Retained", (it) => it.headers?.["mqtt-retain"] && badge("plain", "retained"), "minor"],
 			],
 		}),

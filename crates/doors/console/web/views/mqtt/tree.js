@@ -33,7 +33,7 @@ export function Level({ prefix, after, onOpen, nothing }) {
 			Fragment,
 			null,
 			unavailableNotice(unavailable),
-			rows.length > 0 ? h("ul", { class: "tree" }, rows) : !next && nothing,
+			rows.length > 0 ? h("ul", { class: "tree" }, rows) : !next && unavailable.length === 0 && nothing,
 			next && (hasMore ? h(Level, { prefix, after: next, onOpen }) : more),
 		);
 	});
