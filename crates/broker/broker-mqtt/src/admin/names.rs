@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_api::error::MqttError;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use model::{Delivered, Record, TopicName};
+use model::{Delivered, Record, Timestamp, TopicName};
 use mqtt::session::{Input, Publication};
 use mqtt::{
     Filter, Message, MessageId, NameError, Qos, Refusal, RefusalReason, RetainedReplay,
@@ -155,9 +155,14 @@ impl Mqtt {
             let topic = login::Resource::Topic(name);
             !(self.access).is_hidden(&caller.login, &caller.principal, topic)
         };
+        let mut delivered = entry.to_delivered(retain);
+        // The values below `$SYS` are never stored, so they have no time.
+        if entry.timestamp == Timestamp::default() {
+            delivered.record.timestamp = Some(self.node.time());
+        }
         MqttRecord {
             topic: topic.map(|it| catalog.public_name(it)).filter(is_visible),
-            delivered: entry.to_delivered(retain),
+            delivered,
             _memory: entry,
         }
     }

@@ -6,12 +6,14 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use hark_client::{Backoff, Client, Request};
+use hark_client::producer::Notice;
+use hark_client::{Backoff, CallError, Client, Request};
 use http_api::{Encoding, HeaderValue, Headers, MqttPublishRequest, MqttPublishedAnswer};
 use pubsub_records::publish::{LineOptions, input};
 use pubsub_records::sealing::SealingKeys;
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
+use terminal::output::note_producer;
 use terminal::stop::StopSignal;
 use terminal::text::counted;
 use wire::mqtt::check_name;
@@ -125,15 +127,7 @@ impl Sender<'_> {
 
     async fn send(&mut self, payloads: Vec<Bytes>) -> Outcome {
         let request = Request::post(&["mqtt", "publish"]).json(&self.request(payloads)?);
-        let backoff = match self.args.retry_for {
-            Some(span) => Backoff::lasting(span.0),
-            None if self.published == 0 => Backoff::brief(),
-            None => Backoff::lasting(RETRY_PERIOD),
-        };
-        let answer = self
-            .client
-            .call_with::<MqttPublishedAnswer>(&request.harmless(), backoff)
-            .await;
+        let answer = self.call(&request.harmless()).await;
         answer.as_ref().err().map_or(Ok(()), check_supported)?;
         let is_first = self.published == 0;
         self.published += answer?.published;
@@ -141,6 +135,23 @@ impl Sender<'_> {
             self.client.discover_servers().await;
         }
         Ok(())
+    }
+
+    /// Retries for `--retry-for`. Without it, a server that is not there at the start is not waited for.
+    async fn call(&self, request: &Request) -> Result<MqttPublishedAnswer, CallError> {
+        let error = match self.client.ask(request).await {
+            Err(error) if error.may_retry(request) => error,
+            answer => return answer,
+        };
+        let is_absent = self.published == 0 && matches!(error, CallError::Unreachable(_));
+        if is_absent && self.args.retry_for.is_none() {
+            return self.client.call(request).await;
+        }
+        note_producer(Notice::Retrying(&error));
+        let period = self.args.retry_for.map_or(RETRY_PERIOD, |it| it.0);
+        self.client
+            .call_with(request, Backoff::lasting(period))
+            .await
     }
 
     fn request(&self, mut payloads: Vec<Bytes>) -> Outcome<MqttPublishRequest> {
