@@ -49,9 +49,10 @@ pattern read end
 topic deny devices/valve/cmd
 """
 NAMES = (
-    "public/news inbox plant/1/temp plant/safety/temp plant tele/id-c1/state tele/id-c5/state devices/valve/data devices/valve/cmd "
-    "devices/valve/key devices/jörg devices/site/1/data devices/site/1/key devices/anonymous/data other"
-).split() + ["hall 1/door", "devices/pump 7/cmd"]
+    "public/news,inbox,plant/1/temp,plant/safety/temp,plant,tele/id-c1/state,tele/id-c5/state,hall 1/door,other,devices/jörg,"
+    "devices/valve/data,devices/valve/cmd,devices/valve/key,devices/site/1/data,devices/site/1/key,devices/anonymous/data,"
+    "devices/pump 7/cmd"
+)
 # The hash of each user.
 USERS = {"backend": "sha512-pbkdf2", "pump 7": "sha512", "valve": "sha512-pbkdf2", "jörg": "sha512", "site/1": "sha512-pbkdf2"}
 
@@ -62,7 +63,7 @@ def login(user: str | None) -> dict[str, Any]:
 
 def password_file(scene: Scene, users: dict[str, str]) -> Path:
     path = scene.file(".passwords")
-    path.write_text("# The fleet\n")
+    path.touch()
     for user, kind in users.items():
         run(["mosquitto_passwd", "-H", kind, "-b", path, user, login(user)["password"]])
     return path
@@ -118,7 +119,7 @@ def observe(scene: Scene, address: str) -> dict[str, object]:
         wrong = scene.try_connect(at=address, user=options.get("user", "unknown"), password="wrong")
         seen[f"{client} refused"] = bool(wrong.connack.reason)
     for client, device in live.items():
-        seen[f"{client} acknowledgements"] = [send(device, name, client, retain=True) for name in NAMES]
+        seen[f"{client} acknowledgements"] = [send(device, name, client, retain=True) for name in NAMES.split(",")]
         device.send(*(packets.publish(device.version, name, f"{client} with QoS 0") for name in ("other", "inbox")))
         send(device, "other", "after QoS 0")
     late = {it: scene.connect(at=address, **options).subscribe("+/#") for it, options in clients.items()}
@@ -154,7 +155,7 @@ add(f"{GROUP}/same-as-mosquitto/gossip", partial(same_logins_and_names_as_on_mos
 def an_import_names_lost_lines_and_can_be_repeated(scene: Scene) -> None:
     hark = scene.own_node()
     passwords = password_file(scene, {"a": "sha512", "root": "sha512"})
-    passwords.write_bytes(b"\xef\xbb\xbf" + passwords.read_bytes().replace(b"\n", b"\r\n") + b"plain:sesame\r\n")
+    passwords.write_bytes(b"\xef\xbb\xbf# The fleet\r\n" + passwords.read_bytes().replace(b"\n", b"\r\n") + b"plain:sesame\r\n")
     acl = acl_file(scene, "topic #\nuser a\ntopic a/#\ntopic a#\n")
     files = [f"--passwords={passwords}", f"--acl={acl}", "--strict"]
     expect("administrator" in import_files(hark, *files, code=5)[1][0], True, "the advice without users")

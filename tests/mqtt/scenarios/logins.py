@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import packets
 from imports import GROUP, import_files, login, password_line, secure
-from packets import Kind, Will
+from packets import Will
 from processes import ENVIRONMENT, run
 from scene import Scene, scenario
 from waiting import DEADLINE, Failure, NotYet, expect
@@ -20,7 +20,9 @@ MAC = "aa:bb:cc:00:11:22"
 
 def with_basic(address: str, target: str, user: str, password: str) -> Any:
     connection = HTTPConnection(address, timeout=DEADLINE)
-    connection.request("GET", target, headers={"authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()})
+    connection.request(
+        "GET", target, headers={"authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()}
+    )
     answer = json.load(connection.getresponse())
     connection.close()
     return answer
@@ -46,7 +48,18 @@ def a_name_with_colons_works_through_every_door(scene: Scene) -> None:
         options = [f"-X{name}={value}" for name, value in (sasl | {"sasl.password": login(MAC)["password"]}).items()]
         run(["kcat", "-b", hark.address, *options, "-P", "-t", "mqtt", "-k", f"devices/{MAC}/kafka"], mechanism)
         watcher.expect_next(mechanism)
-    command = [str(hark.node.program), "--server", hark.address, "--user", MAC, "pub", "mqtt", "hark", "--key", f"devices/{MAC}/a"]
+    command = [
+        str(hark.node.program),
+        "--server",
+        hark.address,
+        "--user",
+        MAC,
+        "pub",
+        "mqtt",
+        "hark",
+        "--key",
+        f"devices/{MAC}/a",
+    ]
     subprocess.run(command, env=ENVIRONMENT | {"HARK_PASSWORD": login(MAC)["password"]}, capture_output=True, check=True)
     watcher.expect_next("hark")
     token = hark.hark("token", "add", "device", "--for", MAC).strip()
@@ -86,18 +99,16 @@ def a_stored_user_never_has_the_name_of_an_issuers_user(scene: Scene) -> None:
 
 @scenario(GROUP)
 def an_administrator_overtakes_a_storm_of_logins(scene: Scene) -> None:
-    hark, names = scene.own_node(), [f"device-{n}" for n in range(60)]
+    """The devices' hashes are so slow that their queue outlasts the scenario."""
+    hark, names = scene.own_node(), [f"device-{n}" for n in range(90)]
     secure(hark)
     hark.hark("user", "password", "root", "--password-file=-", text="correct-horse")
     passwords = scene.file(".passwords")
-    passwords.write_text("".join(password_line(it, 20_000) for it in names))
+    passwords.write_text("".join(password_line(it, 1).replace("$7$1$", "$7$1000000$") for it in names))
     import_files(hark, f"--passwords={passwords}")
     devices = [scene.open() for _ in names]
-    administrator = scene.open()
     for device, name in zip(devices, names, strict=True):
         device.send(packets.connect(device.version, device.id, **login(name)))
-    administrator.send(packets.connect(administrator.version, administrator.id, user="root", password="correct-horse"))
-    expect(administrator.take(Kind.CONNACK).reason, 0, "the administrator's CONNACK")
-    served, _, _ = select.select([it.stream.socket for it in devices], [], [], 0)
-    expect(len(served) < len(devices), True, "devices that still wait")
-    expect({it.take(Kind.CONNACK).reason for it in devices}, {0}, "the devices' CONNACKs")
+    scene.connect(user="root", password="correct-horse")
+    answered, _, _ = select.select([it.stream.socket for it in devices], [], [], 0)
+    expect(len(answered) < len(devices) / 2, True, "whether most devices still wait")

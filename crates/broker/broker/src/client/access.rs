@@ -169,7 +169,7 @@ pub(super) fn describe_rule(rule: &AclEntry) -> String {
 
 fn describe_import(import: &AccessImport) -> String {
     let range = import.users.first().zip(import.users.last());
-    let range = range.map(|(first, last)| format!(" from {} to {}", first.0, last.0));
+    let range = range.map(|(first, last)| format!(" from {:.80} to {:.80}", first.0, last.0));
     let users = format!("{} users{}", import.users.len(), range.unwrap_or_default());
     format!("{users}, {} rules", import.rules.len())
 }

@@ -47,7 +47,7 @@ fn split(text: &str) -> Result<Parts, ValidationError> {
                 "Argon2 is not supported; hash the password with `mosquitto_passwd -H sha512-pbkdf2`",
             );
         }
-        ["", _, _, ..] => {
+        [_, _, _, ..] => {
             return invalid("a hash has the form $6$SALT$DIGEST or $7$ITERATIONS$SALT$DIGEST");
         }
         _ => {
