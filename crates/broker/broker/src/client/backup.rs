@@ -12,6 +12,9 @@ use super::access::describe_rule;
 use super::audit::AuditEntry;
 use super::{Call, Client};
 
+/// The number of ordinary users, and of rules, that get a log line each. For a whole fleet, those would take longer than the restore.
+const NAMED_MAX: usize = 1000;
+
 impl Client {
     /// Fails unless the caller is an administrator. No rule suffices: a backup has every record and credential.
     pub fn check_backup(&self) -> Result<(), BackupError> {
@@ -58,20 +61,27 @@ impl Client {
                 vec![self.audit("restored MQTT sessions", sessions.len())]
             }
             Request::Finish { access, .. } => {
-                let users = access
-                    .users
-                    .iter()
-                    .filter(|it| catalog.user(&it.name).is_none());
-                let users = users.map(|user| {
-                    let is_admin =
-                        login::Account::decode(&user.credential).is_ok_and(|it| it.is_admin);
-                    let role = if is_admin { ", administrator" } else { "" };
-                    self.audit("restored a user", format_args!("{}{role}", user.name))
+                let users = access.users.iter();
+                let users = users.filter(|it| catalog.user(&it.name).is_none());
+                let (admins, others): (Vec<_>, Vec<_>) = users.partition(|user| {
+                    login::Account::decode(&user.credential).is_ok_and(|it| it.is_admin)
                 });
-                let rules = access
-                    .rules
-                    .iter()
-                    .map(|it| self.audit("restored a rule", describe_rule(it)));
+                let admins = admins.iter().map(|user| {
+                    self.audit(
+                        "restored a user",
+                        format_args!("{}, administrator", user.name),
+                    )
+                });
+                let users = others.iter().take(NAMED_MAX);
+                let users = users.map(|it| self.audit("restored a user", &it.name));
+                let rules = access.rules.iter().take(NAMED_MAX);
+                let rules = rules.map(|it| self.audit("restored a rule", describe_rule(it)));
+                let rests = [
+                    ("restored further users", others.len()),
+                    ("restored further rules", access.rules.len()),
+                ];
+                let rests = rests.into_iter().filter(|(_, count)| *count > NAMED_MAX);
+                let rests = rests.map(|(change, count)| self.audit(change, count - NAMED_MAX));
                 let issuers = access
                     .issuers
                     .iter()
@@ -84,8 +94,10 @@ impl Client {
                 let confinements = access.confinements.iter().map(|it| {
                     self.audit("restored a confinement", format_args!("node {}", it.node))
                 });
-                users
+                admins
+                    .chain(users)
                     .chain(rules)
+                    .chain(rests)
                     .chain(issuers)
                     .chain(quotas)
                     .chain(confinements)
