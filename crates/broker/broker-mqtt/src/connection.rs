@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
-use model::{Instant, Slot, Timestamp};
+use model::{Instant, Slot, Timestamp, TopicName};
 use mqtt::coordinator::{Disconnection, Request};
 use mqtt::presence::{Reason, RefusedPacket};
 use mqtt::session::{Home, InboundPacket, Input, Options, OutboundPacket, Output, Session};
@@ -50,8 +50,8 @@ pub struct MqttConnection {
     gives_up_at: Option<Instant>,
     /// The time at which the session learns how far its feeds have come without a message for it.
     next_survey: Instant,
-    /// The time at which a replay last updated the retained index, unless a feed has delivered messages since.
-    index_updated_at: Option<Instant>,
+    /// The topic whose retained index a replay last updated, and when. A new subscription or a live message outdates it.
+    index_updated: Option<(TopicName, Instant)>,
     timer: Option<(Instant, Pin<Box<Sleep>>)>,
     is_resumed: bool,
     state: State,
@@ -102,7 +102,7 @@ impl MqttConnection {
             login_expires: None,
             gives_up_at: None,
             next_survey: service.node.now().after(SURVEY_INTERVAL),
-            index_updated_at: None,
+            index_updated: None,
             timer: None,
             state: State::Open,
             registration,
@@ -373,8 +373,11 @@ impl MqttConnection {
     }
 
     fn feed(&mut self, input: Input) {
-        if matches!(input, Input::Deliver(_) | Input::DeliverShared(..)) {
-            self.index_updated_at = None;
+        if matches!(
+            input,
+            Input::Located(_) | Input::Deliver(_) | Input::DeliverShared(..)
+        ) {
+            self.index_updated = None;
         }
         self.session
             .handle(self.registration.service.node.now(), input);

@@ -117,14 +117,16 @@ impl MqttConnection {
         self.jobs.0.push(job);
     }
 
-    /// The later pages of a replay can do without the newest messages, which follow from the feed.
+    /// One update of the index serves all pages and filters that follow, because newer messages come from the feed.
     fn freshness_for(&mut self, replay: &RetainedReplay) -> Freshness {
         let now = self.service().node.now();
-        let is_recent = |at| now.since(at) < INDEX_AGE_MAX;
-        if replay.after.is_some() && self.index_updated_at.is_some_and(is_recent) {
+        if let Some((topic, at)) = &self.index_updated
+            && *topic == replay.topic
+            && now.since(*at) < INDEX_AGE_MAX
+        {
             return Freshness::Known;
         }
-        self.index_updated_at = Some(now);
+        self.index_updated = Some((replay.topic.clone(), now));
         Freshness::Current
     }
 }
