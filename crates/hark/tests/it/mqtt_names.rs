@@ -83,7 +83,9 @@ fn a_subscriber_has_a_session_until_it_exits() {
     let subscriber = Running::start(&mut node.hark("sub a/b"));
     subscriber.until_printed("a/b ready");
     let online = || node.json("mqtt sessions --state online")["sessions"].clone();
-    assert_eq!(online()[0]["subscription_count"], 1);
+    until("the subscription is stored", || {
+        online()[0]["subscription_count"] == 1
+    });
     assert_eq!(
         node.json("mqtt sessions --offline-for 0s")["sessions"],
         json!([])
