@@ -50,6 +50,10 @@ def describe(node: Node, client_id: str) -> Any:
     return json.loads(request(node.address, "/admin/mqtt/sessions/describe", {"client_id": client_id}))
 
 
+def expect_node(asked: Node, client_id: str, expected: int) -> None:
+    expect(describe(asked, client_id)["session"]["node"], expected, f"the node of {client_id}")
+
+
 def expect_value(scene: Scene, name: str, expected: str) -> None:
     device = scene.connect().subscribe(f"$SYS/broker/{name}")
     text = device.receive().text
@@ -173,11 +177,13 @@ def check_dead_node(scene: Scene, *, mode: str) -> None:
     cluster.wait_until_healthy()
     expected: dict[str, str | None] = {}
     for n in range(16):
-        for node in first, second, victim:
+        for index, node in enumerate(cluster.nodes):
             connect(f"c{n}", node, clean=n % 2 == 0)
+            # Clean sessions race. In gossip mode, persistent ones would be merged, which closes all their connections.
+            if n % 2:
+                eventually(partial(expect_node, cluster.nodes[index - 1], f"c{n}", index))
         expected[f"c{n}"] = ONLINE
     expect_states(cluster, expected, by_time=mode == "gossip")
-    until("the cluster has the last session", lambda: describe(first, "c15")["session"]["node"] == 2)
     expect(describe(second, "c15")["last_disconnect_reason"], "taken_over", "the last disconnect")
 
     processes.kill(victim.process)
