@@ -1,5 +1,6 @@
 //! Schedules the checks of logins, so that a fleet that logs in at once delays neither connected clients nor administrators.
 
+use std::num::NonZero;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -12,11 +13,11 @@ use tokio::time::timeout;
 
 use super::is_administrator;
 
-/// The number of concurrent checks of ordinary users' passwords.
-const BULK_CHECKS_MAX: usize = 2;
+/// Concurrent checks of ordinary users' passwords. Each may be a guess that the throttle has not counted yet.
+const BULK_CHECKS_MAX: usize = 8;
 /// Bounds the connections that wait in a queue after their clients have given up. The check at its head is never wasted,
 /// because the client's next attempt finds the result in a cache.
-const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 const STACK_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,9 +35,11 @@ pub(super) struct CheckQueues {
 }
 
 impl Default for CheckQueues {
+    /// Uses half of the processors, because a low priority does not help under a container's quota, or on macOS.
     fn default() -> Self {
+        let processors = thread::available_parallelism().map_or(1, NonZero::get);
         Self {
-            bulk: Arc::new(Semaphore::new(BULK_CHECKS_MAX)),
+            bulk: Arc::new(Semaphore::new((processors / 2).clamp(1, BULK_CHECKS_MAX))),
             express: Arc::new(Semaphore::new(1)),
         }
     }
