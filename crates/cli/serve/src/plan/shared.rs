@@ -89,10 +89,10 @@ mod tests {
         let given = "store=sqlite encryption-key-file=/k tls-cert=/c tls-key=/p tls-client-ca=/a tls-only require-login \
             allow-host=*.a.example allow-host=* allow-origin=https://*.b.example:* allow-origin=http://c:81 \
             trusted-proxy=10.0.0.0/24 proxy-protocol=fd00::/64 \
-            no-ui no-auto-create-topics default-partitions=4 default-mode=gossip \
+            no-ui mqtt-events no-auto-create-topics default-partitions=4 default-mode=gossip \
             default-replication-factor=2 retention=7d retention-bytes=1073741825 segment-bytes=2097152 max-message-bytes=100001 \
-            retention-interval=1500ms commit-retention=1h rebalance-delay=3s discovery=http://d:1 failure-timeout=5s \
-            rebuild-after=1h rebuild-rate=100000 scrub-rate=0";
+            retention-interval=1500ms commit-retention=1h rebalance-delay=3s mqtt-linger=1s \
+            discovery=http://d:1 failure-timeout=5s rebuild-after=1h rebuild-rate=100000 scrub-rate=0";
         let given = Vec::from_iter(given.split(' '));
         let serve = ServeOptions::augment_args(Command::new("serve").no_binary_name(true));
         for option in serve.get_arguments().filter_map(|it| it.get_long()) {
