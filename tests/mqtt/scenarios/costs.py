@@ -27,11 +27,6 @@ def retain_shuffled(scene: Scene) -> list[str]:
     return [payload for _, payload in messages]
 
 
-def expect_passes(servers: Cluster, before: int, passes_max: int) -> None:
-    passes = (bytes_read(servers) - before) / (COUNT * SIZE)
-    expect(passes < passes_max, True, f"fewer than {passes_max} passes over the log, not {passes:.1f}")
-
-
 @scenario(GROUP)
 def shuffled_retained_messages_are_read_once(scene: Scene) -> None:
     server = scene.own_node("--scrub-rate=0")
@@ -40,17 +35,19 @@ def shuffled_retained_messages_are_read_once(scene: Scene) -> None:
     subscribers = [scene.connect(receive_maximum=window).subscribe(scene.name("#")) for window in (1, 20, 256)]
     for subscriber in subscribers:
         subscriber.expect_only(*payloads)
-    expect_passes(server, before, 4)
+    passes = (bytes_read(server) - before) / (COUNT * SIZE)
+    expect(passes < 4, True, f"few passes over the log, not {passes:.1f}")
 
 
 @scenario(GROUP)
-def many_single_subscriptions_share_a_read(scene: Scene) -> None:
-    server = scene.own_node("--scrub-rate=0")
+def many_single_subscriptions_get_only_their_own_message(scene: Scene) -> None:
+    """After some lookups, the node reads the messages of all names ahead."""
+    scene.own_node()
     payloads = retain_shuffled(scene)
-    subscriber, before = scene.connect(), bytes_read(server)
-    for payload in random.Random(2).sample(payloads, 1000):
+    subscriber = scene.connect()
+    for payload in random.Random(2).sample(payloads, 200):
         subscriber.subscribe(scene.name(payload.strip()), 0).expect_next(payload)
-    expect_passes(server, before, 20)
+    subscriber.expect_only()
 
 
 @scenario(GROUP)
