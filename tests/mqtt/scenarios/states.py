@@ -48,6 +48,19 @@ def a_backlog_from_several_nodes_keeps_its_order(scene: Scene) -> None:
 
 
 @scenario(GROUP)
+def a_client_that_moves_on_at_once_keeps_its_session(scene: Scene) -> None:
+    cluster = gossip_cluster(scene)
+    scene.persistent().disconnect()
+    until("the cluster stores sessions", lambda: all(it.get("/admin/mqtt/sessions")["sessions"] for it in cluster.nodes))
+    for n in range(5):
+        device = scene.persistent(at=cluster.nodes[0].address).subscribe(scene.name(str(n)))
+        for node in cluster.nodes[1:]:
+            device = scene.resume(device, at=node.address)
+        device.publish(scene.name(str(n)), "moved")
+        device.expect_next("moved")
+
+
+@scenario(GROUP)
 def live_subscribers_end_with_the_retained_values(scene: Scene) -> None:
     """Two nodes retain the same names while neither hears the other. One also deletes some."""
     cluster = gossip_cluster(scene, "--failure-timeout=30s")

@@ -63,6 +63,7 @@ impl Mqtt {
             let registration = Registration::new(self, client, caller.principal.user(), endpoint);
             let handle = &*registration.handle;
             self.prepare(handle.home).await.map_err(unavailable)?;
+            let began = Instant::now();
             if handle.is_local() {
                 Box::pin(self.download(handle, caller.user(), request.is_clean)).await?;
             }
@@ -78,7 +79,7 @@ impl Mqtt {
             let mut stored = self.take_session(handle, connect).await?;
             handle.is_established.store(true, SeqCst);
             if handle.is_local() {
-                self.mirror.mark(&handle.client, None);
+                Box::pin(self.announce(&handle.client, &stored.header, began)).await;
             }
             let ends = timeout(ENDS_TIMEOUT, self.ends_of_session(&stored))
                 .await

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use sorted::SortedMap;
 use tasks::join_all;
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::connect::other_user;
 use crate::registry::{Eviction, Handle};
@@ -154,6 +154,15 @@ impl Mqtt {
             let _ = self.import_locally(client, *copy).await;
         }
         Ok(())
+    }
+
+    /// Uploads the session of a connect that `began` at this time. The connect waits for a persistent one, so that a client which
+    /// moves on at once finds it.
+    pub(crate) async fn announce(&self, client: &ClientId, header: &SessionHeader, began: Instant) {
+        let upload = timeout_at(began + DOWNLOAD_TIMEOUT, self.upload(client, None));
+        if !(header.expiry.is_persistent() && matches!(upload.await, Ok(Ok(())))) {
+            self.mirror.mark(client, None);
+        }
     }
 
     /// Returns `None` unless the client's coordinator in the cluster replies soon.
