@@ -1,7 +1,8 @@
 //! Distinguishes a user from a deleted one of the same name, for a coordinator that has missed the deletion.
 //!
 //! A record of state names its holder with a *stamp*: the user's name, a tab, and the time at which its account was created, or 0
-//! if that is unknown or the user is that of a JWT. A replay gives what an earlier account held to [`DELETED_USER`], which is freed like any other deleted user.
+//! if that is unknown or the user is that of a JWT. A replay gives what an earlier account held to [`DELETED_USER`], which is
+//! freed like any other deleted user.
 
 use std::borrow::Cow;
 
@@ -14,11 +15,8 @@ pub const DELETED_USER: &str = "*deleted*";
 /// Returns the bare name for a user whose account this node does not have.
 pub fn stamp<'a>(catalog: &Catalog, name: &'a str) -> Cow<'a, str> {
     let of_token = || catalog.issuer_owning(name).map(|_| 0);
-    match catalog
-        .user(name)
-        .and_then(|it| created(it))
-        .or_else(of_token)
-    {
+    let of_account = catalog.user(name).and_then(|it| created(it));
+    match of_account.or_else(of_token) {
         Some(created) => format!("{name}\t{created}").into(),
         None => name.into(),
     }
@@ -31,10 +29,8 @@ pub fn user_of_stamp<'a>(catalog: &Catalog, stamp: &'a str) -> &'a str {
     };
     let current = catalog.user(name).and_then(|it| created(it));
     let is_of_token = catalog.issuer_owning(name).is_some();
-    match stamped
-        .parse()
-        .is_ok_and(|it| Some(it) < current || is_of_token && it > 0)
-    {
+    let is_earlier = |stamped| Some(stamped) < current || is_of_token && stamped > 0;
+    match stamped.parse().is_ok_and(is_earlier) {
         true => DELETED_USER,
         false => name,
     }
