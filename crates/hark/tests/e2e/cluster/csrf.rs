@@ -245,7 +245,7 @@ fn query_parameter(name: &str, cursor: &str) -> String {
     let value = match name {
         "topic" | "name" => TOPIC,
         "from" => "earliest",
-        "partition" | "prefer" | "timeout_ms" => "0",
+        "partition" | "prefer" | "timeout_ms" | "node" | "offline_for_ms" => "0",
         "max" | "partitions" | "replication_factor" | "rf" => "1",
         "order" => "hlc",
         "key" | "search" => "k",
@@ -255,7 +255,7 @@ fn query_parameter(name: &str, cursor: &str) -> String {
         "subscribe" => "true",
         "mode" => "gossip",
         "contains" | "prefix" | "filter" => "r",
-        "degraded" | "failed" | "topic_ids" => "true",
+        "degraded" | "failed" | "topic_ids" | "online" => "true",
         "sort" => "lag",
         // These would commit offsets.
         "group" => return format!("group={GROUP}&consumer=c&cursor={cursor}"),
