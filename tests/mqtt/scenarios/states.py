@@ -2,10 +2,11 @@
 
 import signal
 import time
+from functools import partial
 
 import packets
 import processes
-from cluster import Cluster
+from cluster import Cluster, Node
 from device import Device
 from outages import resume_when_available
 from packets import Kind, Will
@@ -125,6 +126,75 @@ def check_late_wills(scene: Scene, mode: str) -> None:
 
 add(f"{GROUP}/a-late-will-spares-a-device-that-is-back/leader", lambda it: check_late_wills(it, "leader"))
 add(f"{GROUP}/a-late-will-spares-a-device-that-is-back/gossip", lambda it: check_late_wills(it, "gossip"))
+
+
+def check_stall(scene: Scene, mode: str) -> None:
+    """Devices leave a stalled node, with their client ids and with new ones. It finds their connections closed when it continues."""
+    cluster = scene.own_cluster("--failure-timeout=3s", f"--default-mode={mode}")
+    stalled, refuge, _ = cluster.nodes
+    names = [scene.name(f"status/{n}") for n in range(4)]
+
+    def announce(name: str, text: str, client_id: str | None = None) -> Device:
+        device = scene.connect(client_id, will=Will(name, "offline", retain=True))
+        device.publish(name, text, retain=True)
+        return device
+
+    eventually(lambda: scene.connect().publish(scene.name("first"), "creates the topics", retain=True))
+    cluster.wait_until_healthy()
+    devices = [announce(it, "online") for it in names]
+    lost = announce(scene.name("status/lost"), "online")
+    stalled.signal(signal.SIGSTOP)
+    scene.address = refuge.address
+    for n, (name, device) in enumerate(zip(names, devices, strict=True)):
+        device.drop()
+        eventually(partial(announce, name, "back", device.id if n % 2 else None))
+    lost.drop()
+    stalled.signal(signal.SIGCONT)
+    expected = dict.fromkeys(names, "back") | {scene.name("status/lost"): "offline"}
+
+    def check(node: Node) -> None:
+        expect(retained(scene, "status/#", node.address), expected, "the retained messages")
+
+    for node in cluster.nodes:
+        eventually(partial(check, node))
+
+
+add(f"{GROUP}/a-stalled-node-spares-the-devices-that-left-it/leader", lambda it: check_stall(it, "leader"))
+add(f"{GROUP}/a-stalled-node-spares-the-devices-that-left-it/gossip", lambda it: check_stall(it, "gossip"))
+
+
+@scenario(GROUP)
+def a_will_spares_the_value_of_a_connection_that_has_replaced_it(scene: Scene) -> None:
+    """The old connection ends last, as after a keep-alive timeout."""
+    watcher = scene.subscriber("status")
+    old, new = (scene.connect(will=Will(scene.name("status"), it, retain=True)) for it in ("old", "new"))
+    old.publish(scene.name("status"), "first", retain=True)
+    new.publish(scene.name("status"), "second", retain=True)
+    old.disconnect(0x04)
+    scene.connect(old.id)
+    new.drop()
+    watcher.expect_only("first", "second", "new")
+
+
+@scenario(GROUP)
+def a_lingering_value_does_not_replace_a_later_one(scene: Scene) -> None:
+    scene.own_node("--mqtt-linger=1s")
+    watcher, device = scene.subscriber(), scene.connect()
+    for qos in 0, 1:
+        device.publish(scene.name(), "old", 0, retain=True)
+        device.ping()
+        scene.connect().publish(scene.name(), "new", qos, retain=True)
+        watcher.expect_next("old", "new")
+        expect(retained(scene, "a"), {scene.name(): "new"}, "the retained message")
+
+
+@scenario(GROUP)
+def a_bridge_does_not_get_the_values_back_that_it_has_just_sent(scene: Scene) -> None:
+    scene.connect().publish(scene.name("other"), "from another client", retain=True)
+    bridge = scene.connect()
+    bridge.publish(scene.name("own"), "from the bridge", retain=True)
+    no_local = 0x04
+    bridge.subscribe(scene.name("#"), no_local | 1).expect_only("from another client")
 
 
 @scenario(GROUP)

@@ -29,6 +29,7 @@ use self::membership::Memberships;
 use self::sources::Sources;
 use self::system::SystemReader;
 use crate::registry::{EVICTION_TIMEOUT, Eviction, Handle, Registration};
+use crate::retaining::RetainedWill;
 use crate::rights::Rights;
 use crate::store::Publisher;
 use crate::{Mqtt, MqttCaller, MqttTraffic};
@@ -53,6 +54,7 @@ pub struct MqttConnection {
     /// The topic whose retained index a replay last updated, and when. A new subscription or a live message outdates it.
     index_updated: Option<(TopicName, Instant)>,
     timer: Option<(Instant, Pin<Box<Sleep>>)>,
+    connected_at: Timestamp,
     is_resumed: bool,
     state: State,
     /// Dropped last, because it shows that the connection has ended.
@@ -83,7 +85,10 @@ impl MqttConnection {
             false => Home::Cluster,
         };
         let tenant = service.access.tenant_of(&caller.principal);
+        let will = stored.header.will.as_ref().filter(|it| it.message.retain);
+        let will = will.map(|it| RetainedWill::Pending(it.message.name.clone(), handle.id));
         let mut this = Self {
+            connected_at: service.node.time(),
             is_resumed: stored.header.is_resumed,
             session: Session::new(service.node.now(), stored, home, options),
             jobs: Jobs::default(),
@@ -97,6 +102,7 @@ impl MqttConnection {
                 tenant,
                 address: caller.address,
                 stops_at_refusal,
+                will,
             },
             caller,
             login_expires: None,

@@ -26,6 +26,9 @@ use crate::lookup::{request, without_unresolved};
 use crate::route::RETRY_INTERVAL;
 
 const LIVE_WAIT: Duration = Duration::from_secs(30);
+/// The age from which a record of a gossip topic belongs to a backlog, and the time for which the first one waits for the others.
+const LATE_AFTER: Duration = Duration::from_secs(1);
+const LATE_PAUSE: Duration = Duration::from_millis(500);
 /// A catch-up read waits only while the live read is ahead in a partition that it cannot reach.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(100);
 /// The time for which a catch-up read collects messages before it wakes their subscribers.
@@ -166,6 +169,7 @@ impl Mqtt {
 
     async fn read_live(&self, feed: &Feed) {
         let topic = &feed.source.0;
+        let mut last_late = None::<Instant>;
         while !self.node.is_closed() {
             let live = feed.fanout.lock().live().cloned();
             let Some(from) = live else {
@@ -176,6 +180,14 @@ impl Mqtt {
                 continue;
             };
             if let Some(polled) = self.read_chunk(feed, &from, LIVE_WAIT).await {
+                // When a link returns, the origin logs arrive one after the other. A pause lets one read merge them.
+                if self.is_late(topic, &polled)
+                    && (last_late.replace(Instant::now()))
+                        .is_none_or(|it| it.elapsed() > LATE_AFTER)
+                {
+                    sleep(LATE_PAUSE).await;
+                    continue;
+                }
                 let dispatched = feed.fanout.lock().on_live(self.chunk(&from, &polled));
                 self.counts.unnamed.fetch_add(dispatched.unnamed, Relaxed);
                 if dispatched.needs_catch_up {
@@ -184,6 +196,12 @@ impl Mqtt {
                 wake(dispatched.wakers).await;
             }
         }
+    }
+
+    fn is_late(&self, topic: &TopicName, polled: &PollResponse) -> bool {
+        let first = polled.records.first().and_then(|it| it.record.timestamp);
+        first.is_some_and(|it| it.after(LATE_AFTER) < self.node.time())
+            && has_several_origins(self.topics.by_name(topic))
     }
 
     async fn catch_up(&self, feed: &Feed, kind: CatchUpStrategy) {

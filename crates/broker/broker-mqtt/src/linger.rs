@@ -1,7 +1,8 @@
 //! Lets the QoS 0 publishes of all connections wait for a common sync (`--mqtt-linger`).
 //!
 //! They wait in their sessions until the end of the node's current period. The rounds that then begin are merged into one publish
-//! for each topic, so that its leader and its followers sync once.
+//! for each topic, so that its leader and its followers sync once. Another client's message to the name of a waiting retained one
+//! waits behind it, or the older value would stay.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +14,12 @@ use broker_publish::PublishService;
 use futures_util::future::BoxFuture;
 use model::{Instant, Record, TopicName};
 use mqtt::RefusalReason;
-use mqtt::session::{InboundPacket, Input};
+use mqtt::session::{InboundPacket, Input, Publication};
 use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
+use wire::murmur2;
 
 use crate::{Mqtt, refusal};
 
@@ -29,6 +31,8 @@ const OVERHEAD_BYTES: usize = 384;
 const MERGE_DELAY: Duration = Duration::from_millis(10);
 /// Rounds are merged for this fraction (1/n) of a period after its end, because retained messages need a second publish.
 const MERGING_SHARE: u32 = 4;
+/// The time after its period for which a retained message holds its name. Its connection may have failed.
+const HOLD_MAX: Duration = Duration::from_secs(1);
 
 type Published = Result<PublishOutcome, PublishError>;
 
@@ -36,6 +40,22 @@ type Published = Result<PublishOutcome, PublishError>;
 pub(crate) struct Linger {
     period: Mutex<Period>,
     merging: Arc<Mutex<SortedMap<TopicName, MergedPublish>>>,
+    /// The names of the retained messages that wait, by their hashes.
+    held: Mutex<SortedMap<i32, Hold>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Hold {
+    client_hash: i32,
+    until: Instant,
+}
+
+/// Releases the names that a round's client holds when it is dropped.
+#[derive(Debug)]
+pub(crate) struct Turn<'a> {
+    linger: &'a Linger,
+    client_hash: i32,
+    round: &'a [Publication],
 }
 
 /// Begins with the first publish after the end of the previous one.
@@ -62,13 +82,39 @@ impl Mqtt {
                 let bytes = OVERHEAD_BYTES + client.len() + message.size();
                 let now = self.node.now();
                 let until = self.linger.period.lock().admit(now, length, bytes);
-                match until {
+                let may_wait = |until: &Instant| {
+                    !message.retain || self.linger.hold(&message.name, client, now, *until)
+                };
+                match until.filter(may_wait) {
                     Some(until) => Input::Lingering(message, until),
                     None => Input::Packet(InboundPacket::Publish(None, message)),
                 }
             }
             packet => Input::Packet(packet),
         }
+    }
+
+    /// Waits until no other client holds a name of the round.
+    pub(crate) async fn wait_for_lingering<'a>(
+        &'a self,
+        client: &[u8],
+        round: &'a [Publication],
+    ) -> Turn<'a> {
+        let turn = Turn {
+            linger: &self.linger,
+            client_hash: murmur2(client),
+            round,
+        };
+        // A later hold is that of a later message.
+        let Some(until) = turn.held_by_others_until() else {
+            return turn;
+        };
+        sleep(until.since(self.node.now())).await;
+        while turn.held_by_others_until() == Some(until) && self.node.now() < until.after(HOLD_MAX)
+        {
+            sleep(MERGE_DELAY).await;
+        }
+        turn
     }
 
     /// Publishes the records of a round. If `may_linger`, they can share a batch with those of other connections.
@@ -117,6 +163,52 @@ impl Mqtt {
             });
         }
         outcome
+    }
+}
+
+impl Linger {
+    /// Returns false if another client holds the name.
+    fn hold(&self, name: &str, client: &str, now: Instant, until: Instant) -> bool {
+        let is_current = |it: &Hold| now < it.until.after(HOLD_MAX);
+        let mut held = self.held.lock();
+        if held.len() >= 4 * PERIOD_BYTES_MAX / OVERHEAD_BYTES {
+            held.retain(|_, it| now < it.until);
+        }
+        let client_hash = murmur2(client.as_bytes());
+        let new = Hold { client_hash, until };
+        let hold = held.entry(murmur2(name.as_bytes())).or_insert(new);
+        let is_free = hold.client_hash == client_hash || !is_current(hold);
+        if is_free {
+            *hold = new;
+        }
+        is_free
+    }
+}
+
+impl Turn<'_> {
+    fn names(&self) -> impl Iterator<Item = i32> {
+        (self.round.iter()).map(|it| murmur2(it.message.name.as_bytes()))
+    }
+
+    fn held_by_others_until(&self) -> Option<Instant> {
+        let held = self.linger.held.lock();
+        let holds = self.names().filter_map(|it| held.get(&it));
+        let foreign = holds.filter(|it| it.client_hash != self.client_hash);
+        foreign.map(|it| it.until).max()
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let mut held = self.linger.held.lock();
+        for name in self.names() {
+            if held
+                .get(&name)
+                .is_some_and(|it| it.client_hash == self.client_hash)
+            {
+                held.remove(&name);
+            }
+        }
     }
 }
 

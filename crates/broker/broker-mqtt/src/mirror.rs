@@ -189,7 +189,12 @@ impl Mqtt {
         self.prepare(index).await?;
         match (local, closed) {
             (Some(session), _) => self.offer(client, session).await,
-            (None, Some(id)) => self.call_once(index, deletion(client, id)).await.map(drop),
+            (None, Some(id)) => {
+                if self.call_once(index, deletion(client, id)).await? == Reply::Missing {
+                    self.doubt_state(client);
+                }
+                Ok(())
+            }
             (None, None) => Ok(()),
         }
     }
@@ -229,6 +234,7 @@ impl Mqtt {
                     self.evict(later, Eviction::Outdated).await;
                 }
                 self.delete_locally(client, id).await?;
+                self.doubt_state(client);
             }
             Reply::Session(earlier) => {
                 self.evict_own(id, Eviction::Outdated).await;

@@ -6,16 +6,28 @@
 use broker_api::error::PublishError;
 use broker_partitions::node::tenants::{budget_of, with_tenant};
 use broker_partitions::topic::Topic;
-use model::{Record, TopicName};
-use mqtt::{Position, Refusal, RefusalReason, RetainedIndex, publisher_of};
-use quota::{Quota, Tenant};
+use model::{Record, Timestamp, TopicName};
+use mqtt::{
+    ByteString, ConnectionId, Position, Refusal, RefusalReason, RetainedIndex, mark_as_guarded,
+    publisher_of,
+};
+use quota::{Budget, Quota};
 use sorted::SortedMap;
 
-use crate::store::{Outcome, Pending, is_ok, refuse};
+use crate::store::{Outcome, Pending, Publisher, is_ok, refuse};
 use crate::{Mqtt, lacking, unavailable};
 
 /// The size of a batch header, and of the fields of its one record.
 const BATCH_OVERHEAD_BYTES: usize = 96;
+
+/// The will of a publisher, if it has the retain flag.
+#[derive(Debug, Clone)]
+pub(crate) enum RetainedWill {
+    /// Its name, and its connection, which is open.
+    Pending(ByteString, ConnectionId),
+    /// It is being published. Its value gets this timestamp, unless that is `None`.
+    Due(Option<Timestamp>),
+}
 
 /// A message as the companion has it, and the record that held its name's value before the round.
 #[derive(Debug)]
@@ -28,7 +40,7 @@ impl Mqtt {
     /// Returns the number of messages that their topic has stored.
     pub(crate) async fn retain_and_append(
         &self,
-        tenant: &Tenant,
+        publisher: &Publisher,
         topic: &Topic,
         mut messages: Vec<Pending<'_>>,
         outcomes: &mut [Outcome],
@@ -41,7 +53,13 @@ impl Mqtt {
         })?;
         let state = self.retained_index(&companion).await?;
         let memory = budget_of(&self.node.budget.sessions, state.memory.room());
-        let mut retained = admit(&state.index, (tenant, memory), topic, &messages, outcomes);
+        let mut retained = admit(
+            &state.index,
+            (publisher, memory),
+            topic,
+            &messages,
+            outcomes,
+        );
         drop(state);
         let records = retained.iter().map(|it| it.message.clone()).collect();
         self.append(&companion.name, records, outcomes).await?;
@@ -136,11 +154,12 @@ impl Mqtt {
 /// Returns the messages to retain, and refuses those that exceed the user's memory or the topic's limit.
 fn admit<'a>(
     index: &RetainedIndex,
-    (tenant, memory): (&Tenant, quota::Budget),
+    (publisher, memory): (&Publisher, Budget),
     topic: &Topic,
     messages: &[Pending<'a>],
     outcomes: &mut [Outcome],
 ) -> Vec<Replacement<'a>> {
+    let tenant = &publisher.tenant;
     let (mut names, mut bytes, mut admitted) = (0, 0, Vec::new());
     for pending in messages.iter().filter(|it| it.publication.message.retain) {
         let (message, previous) = (&pending.publication.message, value_of(index, pending));
@@ -164,7 +183,15 @@ fn admit<'a>(
         } else {
             names += usize::from(is_new);
             bytes += cost;
+            let name = &message.name;
             let mut message = pending.clone();
+            match &publisher.will {
+                Some(RetainedWill::Pending(own, id)) if own == name => {
+                    mark_as_guarded(&mut message.record, *id);
+                }
+                Some(RetainedWill::Due(date)) => message.record.timestamp = *date,
+                _ => {}
+            }
             message.record = with_tenant(message.record, tenant.name());
             message.record.value.take_if(|it| it.is_empty());
             admitted.push(Replacement { message, previous });

@@ -16,6 +16,7 @@ use mqtt::{Qos, Refusal, RefusalReason, mark_as_will};
 use quota::Tenant;
 use sorted::SortedMap;
 
+use crate::retaining::RetainedWill;
 use crate::rights::Rights;
 use crate::route::FAILOVER_TIMEOUT;
 use crate::{Mqtt, refusal};
@@ -33,6 +34,7 @@ pub(crate) struct Publisher {
     pub(crate) tenant: Tenant,
     pub(crate) address: Option<SocketAddr>,
     pub(crate) stops_at_refusal: bool,
+    pub(crate) will: Option<RetainedWill>,
 }
 
 /// A message that is not stored yet, with its place in the round.
@@ -50,6 +52,10 @@ impl Mqtt {
         publisher: &Publisher,
         round: &[Publication],
     ) -> Result<Vec<Outcome>, Refusal> {
+        let _turn = match self.node.options.mqtt_linger.is_zero() {
+            true => None,
+            false => Some(Box::pin(self.wait_for_lingering(&publisher.client, round)).await),
+        };
         let (routes, time) = (self.routes(), self.node.time());
         let (mut outcomes, mut stopped) = (vec![Ok(()); round.len()], None);
         let mut by_topic = SortedMap::<&TopicName, Vec<Pending<'_>>>::new();
@@ -124,7 +130,7 @@ impl Mqtt {
             Box::pin(self.drop_stored(name, &mut messages)).await?;
         }
         if messages.iter().any(|it| it.publication.message.retain) {
-            let retained = self.retain_and_append(&publisher.tenant, &topic, messages, outcomes);
+            let retained = self.retain_and_append(publisher, &topic, messages, outcomes);
             return Box::pin(retained).await;
         }
         self.append_once(name, messages, outcomes).await

@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use broker_api::{ID_WINDOW, ReadMode, ReadStart};
 use broker_coordinator::LOCAL_PARTITION;
+use broker_partitions::topic::Topic;
 use bytes::Bytes;
 use mqtt::coordinator::{DueWill, Reply, Request};
 use mqtt::session::Publication;
-use mqtt::{ClientId, Refusal, SessionHeader, is_will, publisher_of};
+use mqtt::{
+    ClientId, LatestRecord, Refusal, SessionHeader, has_other_guard, is_will, publisher_of,
+};
 use quota::TenantRegistry as _;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -16,6 +19,7 @@ use wire::Cursor;
 
 use crate::Mqtt;
 use crate::coordinator::Coordinator;
+use crate::retaining::RetainedWill;
 use crate::route::RETRY_INTERVAL;
 use crate::store::Publisher;
 
@@ -85,10 +89,25 @@ impl Mqtt {
         let Some(rights) = self.rights_of_will(due) else {
             return Ok(());
         };
-        if due.will.message.retain && self.is_overtaken(due, header).await? {
-            let (client, name) = (&due.client, &due.will.message.name);
-            tracing::debug!(%client, %name, "dropped a late MQTT will, because its name has a newer retained message");
-            return Ok(());
+        let (client, message) = (&due.client, &due.will.message);
+        let companion = self.companion(self.routes().topic_of(&message.name));
+        let mut date = None;
+        if let Some(companion) = companion.filter(|_| message.retain) {
+            let latest = self
+                .retained_index(&companion)
+                .await?
+                .index
+                .latest(&message.name);
+            if let Some(latest) = latest
+                && self.is_overtaken(due, header, (&companion, latest)).await?
+            {
+                tracing::debug!(%client, name = %message.name, "dropped a late MQTT will, because its name has a newer retained message");
+                return Ok(());
+            }
+            // The will replaces the value that this node has, and not one that is still on its way from another.
+            let next = latest.map(|it| it.timestamp.after(Duration::from_millis(1)));
+            let is_own = !companion.needs_leaders() && due.connection.owner.node == self.node.id();
+            date = next.max(Some(header.connected_at)).filter(|_| is_own);
         }
         let publisher = Publisher {
             client: Bytes::copy_from_slice(due.client.as_bytes()),
@@ -96,6 +115,7 @@ impl Mqtt {
             tenant: self.node.tenants.of(due.user.as_deref()),
             address: None,
             stops_at_refusal: false,
+            will: Some(RetainedWill::Due(date)),
         };
         let will = Publication {
             message: due.will.message.clone(),
@@ -108,17 +128,23 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Returns true if another client has retained a message under the will's name since the connection was last known to be
-    /// open. That is usually the same device with a new client id. Other wills do not count, because devices may share a name.
-    async fn is_overtaken(&self, due: &DueWill, header: &SessionHeader) -> Result<bool, Refusal> {
-        let name = &due.will.message.name;
-        let Some(companion) = self.companion(self.routes().topic_of(name)) else {
+    /// Returns true if the latest value of the will's name shows that its device is back, usually with a new client id. Other wills
+    /// do not count, because devices may share a name.
+    async fn is_overtaken(
+        &self,
+        due: &DueWill,
+        header: &SessionHeader,
+        (companion, latest): (&Topic, LatestRecord),
+    ) -> Result<bool, Refusal> {
+        if latest.timestamp <= header.connected_at {
+            return Ok(false);
+        }
+        let Some(record) = self.record_at(latest.position).await? else {
             return Ok(false);
         };
-        let latest = self.retained_index(&companion).await?.index.latest(name);
-        let Some(latest) = latest else {
-            return Ok(false);
-        };
+        if has_other_guard(&record, due.connection) {
+            return Ok(true);
+        }
         let was_stored_here = match companion.needs_leaders() {
             true => self.node.catalog().nodes().nth(1).is_none(),
             false => self.node.own_slot().map(|it| it.0) == Some(latest.position.partition.0),
@@ -135,12 +161,8 @@ impl Mqtt {
             // A gossip topic accepts messages for however long its coordinators are unavailable.
             None => None,
         };
-        if Some(latest.timestamp) <= open_until.max(Some(header.connected_at)) {
-            return Ok(false);
-        }
-        let record = self.record_at(latest.position).await?;
-        Ok(record
-            .is_some_and(|it| !is_will(&it) && publisher_of(&it) != Some(due.client.as_bytes())))
+        let is_foreign = !is_will(&record) && publisher_of(&record) != Some(due.client.as_bytes());
+        Ok(is_foreign && Some(latest.timestamp) > open_until)
     }
 
     /// Returns the position from which an earlier coordinator may have stored a will, if the topic may have forgotten its id.

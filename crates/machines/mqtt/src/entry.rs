@@ -29,6 +29,7 @@ pub struct SharedMessage {
     pub expires: Option<Timestamp>,
     pub timestamp: Timestamp,
     pub(crate) publisher: Option<Bytes>,
+    pub(crate) is_will: bool,
     meter: MemoryMeter,
     size: usize,
 }
@@ -71,6 +72,7 @@ impl SharedMessage {
             expires: parsed.expires,
             timestamp: delivered.record.timestamp.unwrap_or_default(),
             publisher: parsed.publisher,
+            is_will: parsed.is_will,
             meter: meter.clone(),
             size,
         }))
@@ -96,6 +98,10 @@ impl SharedMessage {
 
     pub const fn size(&self) -> usize {
         self.size
+    }
+
+    pub fn is_from(&self, client: &str) -> bool {
+        self.publisher.as_deref() == Some(client.as_bytes())
     }
 
     pub fn is_expired(&self, time: Timestamp) -> bool {

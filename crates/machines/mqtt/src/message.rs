@@ -7,6 +7,7 @@
 //! | `mqtt-qos` | `0`, `1` or `2`. A record without it has QoS 1 |
 //! | `mqtt-client` | the publisher's client id |
 //! | `mqtt-retain`, `mqtt-will` | `1` |
+//! | `mqtt-will-of` | only in a companion: identifies the publisher's connection, if its retained will has the same name |
 //! | `mqtt-expires` | milliseconds since the Unix epoch, in decimal |
 //! | `mqtt-content-type`, `mqtt-response-topic`, `mqtt-correlation-data` | the property |
 //! | `mqtt-payload-format` | `utf-8` |
@@ -14,7 +15,7 @@
 
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::string::ToString as _;
+use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -23,10 +24,13 @@ use bytestring::ByteString;
 use model::{Header, Record, Timestamp};
 use wire::mqtt::{EXPIRES_HEADER, expiry_of, has_disallowed, is_disallowed, name_of};
 
+use crate::ConnectionId;
+
 const QOS: &[u8] = b"mqtt-qos";
 const CLIENT: &[u8] = b"mqtt-client";
 const RETAIN: &[u8] = b"mqtt-retain";
 const WILL: &[u8] = b"mqtt-will";
+const WILL_OF: &[u8] = b"mqtt-will-of";
 const CONTENT_TYPE: &[u8] = b"mqtt-content-type";
 const RESPONSE_TOPIC: &[u8] = b"mqtt-response-topic";
 const CORRELATION_DATA: &[u8] = b"mqtt-correlation-data";
@@ -75,6 +79,7 @@ pub(crate) struct ParsedRecord {
     pub(crate) message: Message,
     pub(crate) publisher: Option<Bytes>,
     pub(crate) expires: Option<Timestamp>,
+    pub(crate) is_will: bool,
 }
 
 impl Message {
@@ -199,6 +204,7 @@ impl ParsedRecord {
             ..Message::default()
         };
         let (mut properties, mut publisher) = (Properties::default(), None);
+        let mut is_will = false;
         for header in &record.headers {
             let value = header.value.as_deref().unwrap_or_default();
             let copy = || (value.len() <= FIELD_BYTES_MAX).then(|| Bytes::copy_from_slice(value));
@@ -207,6 +213,7 @@ impl ParsedRecord {
                 (QOS, b"2") => message.qos = Qos::ExactlyOnce,
                 (CLIENT, _) => publisher = copy(),
                 (RETAIN, b"1") => message.retain = true,
+                (WILL, _) => is_will = true,
                 (CONTENT_TYPE, _) => properties.content_type = text(value),
                 (RESPONSE_TOPIC, _) => properties.response_topic = name_of(value).map(Into::into),
                 (CORRELATION_DATA, _) => properties.correlation_data = copy(),
@@ -227,6 +234,7 @@ impl ParsedRecord {
             message,
             publisher,
             expires: expiry_of(record),
+            is_will,
         })
     }
 }
@@ -240,6 +248,24 @@ pub fn mark_as_will(record: &mut Record) {
 
 pub fn is_will(record: &Record) -> bool {
     record.headers.iter().any(|it| it.name == WILL)
+}
+
+/// Marks a retained value that the will of its own connection is going to replace.
+pub fn mark_as_guarded(record: &mut Record, connection: ConnectionId) {
+    record.headers.push(Header {
+        name: WILL_OF.into(),
+        value: Some(guard_of(connection).into()),
+    });
+}
+
+/// Returns true if a record is [guarded](mark_as_guarded), and not by this connection.
+pub fn has_other_guard(record: &Record, connection: ConnectionId) -> bool {
+    let header = record.headers.iter().find(|it| it.name == WILL_OF);
+    header.is_some_and(|it| it.value.as_deref() != Some(guard_of(connection).as_bytes()))
+}
+
+fn guard_of(connection: ConnectionId) -> String {
+    format!("{:x}", connection.seed())
 }
 
 /// Returns the client id of a record's publisher.

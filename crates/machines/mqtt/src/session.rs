@@ -203,6 +203,11 @@ impl Session {
         self.subscriptions.contains_key(filter)
     }
 
+    pub fn is_no_local(&self, filter: &Filter) -> bool {
+        let subscription = self.subscriptions.get(filter);
+        subscription.is_some_and(|it| it.options.no_local)
+    }
+
     pub fn cursor(&self, topic: &TopicName) -> Option<&Cursor> {
         self.cursors
             .iter()

@@ -174,6 +174,7 @@ impl Mqtt {
             tenant: self.access.tenant_of(&caller.principal),
             address: caller.address,
             stops_at_refusal: false,
+            will: None,
         };
         // Checked here, because a rule may let `store` drop a denied message in silence.
         let routes = self.routes();

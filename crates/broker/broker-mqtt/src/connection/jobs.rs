@@ -103,9 +103,18 @@ impl MqttConnection {
             }),
             Output::ReadRetained(replay, max) => {
                 let freshness = self.freshness_for(&replay);
+                // A bridge that has published on since then would retain the echo of an older value.
+                let hidden_from = (self.session.is_no_local(&replay.filter))
+                    .then(|| (self.handle().client.clone(), self.connected_at));
                 Box::pin(async move {
                     let reader = (&publisher.rights, &publisher.tenant);
-                    service.replay(reader, replay, max, freshness).await
+                    let mut page = service.replay(reader, replay, max, freshness).await?;
+                    if let Some((client, since)) = hidden_from
+                        && let Input::Retained { entries, .. } = &mut page
+                    {
+                        entries.retain(|it| !(it.is_from(&client) && it.timestamp >= since));
+                    }
+                    Ok(page)
                 })
             }
             Output::Save(update) => {

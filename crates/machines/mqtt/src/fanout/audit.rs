@@ -31,7 +31,8 @@ pub(super) struct TakenValues(SortedMap<ByteString, TakenValue>);
 #[derive(Debug)]
 struct TakenValue {
     origin: PartitionIndex,
-    timestamp: Timestamp,
+    /// `None` for a will, whose copy may be dated long before it.
+    timestamp: Option<Timestamp>,
     payload_hash: i32,
     /// True once an audit has seen it.
     is_settled: bool,
@@ -51,7 +52,7 @@ impl TakenValues {
         if message.retain && meter.is_ample() {
             let value = TakenValue {
                 origin: entry.position.partition,
-                timestamp: entry.timestamp,
+                timestamp: (!entry.is_will).then_some(entry.timestamp),
                 payload_hash: wire::murmur2(&message.payload),
                 is_settled: false,
             };
@@ -98,7 +99,7 @@ impl Fanout {
                 }
                 let rival = index.latest(name).filter(|it| {
                     it.position.partition != taken.origin
-                        && it.timestamp.after(COPY_LEAD_MAX) >= taken.timestamp
+                        && Some(it.timestamp.after(COPY_LEAD_MAX)) >= taken.timestamp
                 });
                 let Some(rival) = rival else {
                     self.meter.remove(cost(name));
@@ -130,7 +131,7 @@ impl Fanout {
         if taken.payload_hash == wire::murmur2(&message.payload) {
             return None;
         }
-        let is_own = winner.publisher.as_deref() == Some(subscriber.client.as_bytes());
+        let is_own = winner.is_from(&subscriber.client);
         let mut grant = None::<DeliveryOptions>;
         for subscription in subscriber.filters.values() {
             if subscription.filter.matches(name) && !(subscription.options.no_local && is_own) {

@@ -123,7 +123,7 @@ fn grant(
     let precedes = |cursor: &Arc<Cursor>| {
         is_before(entry.position, cursor) || chunk.later.contains(&cursor.topic())
     };
-    let is_own = || entry.publisher.as_deref() == Some(subscriber.client.as_bytes());
+    let is_own = || entry.is_from(&subscriber.client);
     let mut grant = None::<DeliveryOptions>;
     for (_, subscription) in matches {
         if !(subscription.options.no_local && is_own()
