@@ -23,10 +23,12 @@ const SILENCE_MAX: Duration = Duration::from_secs(8);
 
 impl Mqtt {
     pub(crate) async fn send_heartbeats(&self) {
+        let mut idle_at = Instant::now();
         while !self.is_in_use() {
+            idle_at = Instant::now();
             sleep(HEARTBEAT_INTERVAL).await;
         }
-        join_all(all_logs().map(|index| self.send_heartbeats_to(index))).await;
+        join_all(all_logs().map(|index| self.send_heartbeats_to(index, idle_at))).await;
     }
 
     /// Returns true once an MQTT client has connected to the cluster.
@@ -35,10 +37,10 @@ impl Mqtt {
     }
 
     /// Sends at least one heartbeat, which shows that the node has restarted. A node without connections then falls silent.
-    async fn send_heartbeats_to(&self, index: PartitionIndex) {
+    async fn send_heartbeats_to(&self, index: PartitionIndex, idle_at: Instant) {
         let (mut is_known_idle, mut mismatches) = (index == LOCAL_PARTITION, 0);
         let mut in_contact_at = Instant::now();
-        let mut heard_at = Instant::now();
+        let mut heard_at = idle_at;
         loop {
             let (open, _) = self.connections.known_to(index);
             if open.is_empty() || self.node.cluster.has_majority() {
