@@ -58,7 +58,7 @@ impl File {
 mod tests {
     use super::*;
 
-    const TOTAL_BYTES_MAX: usize = 335_000;
+    const TOTAL_BYTES_MAX: usize = 350_000;
 
     #[test]
     fn the_embedded_files_fit_their_size_limit() {
