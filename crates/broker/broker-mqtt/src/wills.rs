@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::{ID_WINDOW, ReadMode, ReadStart};
+use broker_api::{ID_WINDOW, Publish, ReadMode, ReadStart};
 use broker_coordinator::LOCAL_PARTITION;
 use broker_partitions::topic::Topic;
 use bytes::Bytes;
+use model::TopicName;
 use mqtt::coordinator::{DueWill, Reply, Request};
+use mqtt::fanout::has_reached;
 use mqtt::session::Publication;
 use mqtt::{
     ClientId, LatestRecord, Refusal, SessionHeader, has_other_guard, is_will, publisher_of,
@@ -17,11 +19,12 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use wire::Cursor;
 
-use crate::Mqtt;
 use crate::coordinator::Coordinator;
+use crate::lookup::request;
 use crate::retaining::RetainedWill;
 use crate::route::RETRY_INTERVAL;
 use crate::store::Publisher;
+use crate::{Mqtt, unavailable};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The time for which a restarted node waits for its cluster, to learn which clients moved and which rights changed while it was down.
@@ -92,7 +95,9 @@ impl Mqtt {
         let (client, message) = (&due.client, &due.will.message);
         let companion = self.companion(self.routes().topic_of(&message.name));
         let mut date = None;
+        let mut checked = None;
         if let Some(companion) = companion.filter(|_| message.retain) {
+            let end = self.end_of(&companion.name).await?;
             let latest = self
                 .retained_index(&companion)
                 .await?
@@ -108,6 +113,7 @@ impl Mqtt {
             let next = latest.map(|it| it.timestamp.after(Duration::from_millis(1)));
             let is_own = !companion.needs_leaders() && due.connection.owner.node == self.node.id();
             date = next.max(Some(header.connected_at)).filter(|_| is_own);
+            checked = (!is_own).then_some((companion, end));
         }
         let publisher = Publisher {
             client: Bytes::copy_from_slice(due.client.as_bytes()),
@@ -124,6 +130,13 @@ impl Mqtt {
         };
         if let Some(Err(why)) = self.store(&publisher, &[will]).await?.pop() {
             tracing::warn!(client = %due.client, %why, "an MQTT will was refused");
+        }
+        if let Some((companion, end)) = checked
+            && let Err(why) = self
+                .repeat_replaced(&companion.name, &message.name, &end)
+                .await
+        {
+            tracing::warn!(%client, %why, "an MQTT will may have replaced a newer retained message");
         }
         Ok(())
     }
@@ -163,6 +176,44 @@ impl Mqtt {
         };
         let is_foreign = !is_will(&record) && publisher_of(&record) != Some(due.client.as_bytes());
         Ok(is_foreign && Some(latest.timestamp) > open_until)
+    }
+
+    /// Publishes a value again if it was stored between the check of a will, at `from`, and the will itself.
+    async fn repeat_replaced(
+        &self,
+        companion: &TopicName,
+        name: &str,
+        from: &Cursor,
+    ) -> Result<(), Refusal> {
+        let end = self.end_of(companion).await?;
+        let mut cursor = from.clone();
+        let mut value = None;
+        let mut ends_with_will = false;
+        while !has_reached(&cursor, &end) {
+            let polled = self.read_stored(request(companion, &cursor, Duration::ZERO));
+            let polled = polled.await?;
+            if polled.cursor == cursor {
+                break;
+            }
+            cursor = polled.cursor;
+            let records = polled.records.into_iter().map(|it| it.record);
+            for record in records.filter(|it| it.key.as_deref() == Some(name.as_bytes())) {
+                ends_with_will = is_will(&record);
+                if !ends_with_will {
+                    value = Some(record);
+                }
+            }
+        }
+        let Some(mut record) = value.filter(|_| ends_with_will) else {
+            return Ok(());
+        };
+        record.timestamp = None;
+        let routes = self.routes();
+        for topic in [companion, routes.topic_of(name)] {
+            let published = self.publish_round(Publish::new(topic, vec![record.clone()]), false);
+            published.await.map_err(unavailable)?;
+        }
+        Ok(())
     }
 
     /// Returns the position from which an earlier coordinator may have stored a will, if the topic may have forgotten its id.
