@@ -177,6 +177,19 @@ def a_will_spares_the_value_of_a_connection_that_has_replaced_it(scene: Scene) -
 
 
 @scenario(GROUP)
+def a_will_spares_a_value_that_is_stored_at_the_same_time(scene: Scene) -> None:
+    scene.own_node()
+    scene.connect().publish(scene.name("first"), "creates the topics", retain=True)
+    names = [scene.name(f"status/{n}") for n in range(20)]
+    for n, name in enumerate(names):
+        old, new = (scene.connect(will=Will(name, "offline", retain=True)) for _ in range(2))
+        old.drop()
+        time.sleep(n % 10 * 0.0005)
+        new.publish(name, "back", retain=True)
+    eventually(lambda: expect(retained(scene, "status/#"), dict.fromkeys(names, "back"), "the retained messages"))
+
+
+@scenario(GROUP)
 def a_lingering_value_does_not_replace_a_later_one(scene: Scene) -> None:
     scene.own_node("--mqtt-linger=1s")
     watcher, device = scene.subscriber(), scene.connect()
