@@ -44,7 +44,7 @@ pub(crate) struct RetainedIndexes(Mutex<SortedMap<TopicName, Arc<SharedIndex>>>)
 pub(crate) enum Freshness {
     /// All that were stored before the call, which may need a call to another node.
     Current,
-    /// Those that earlier callers have asked for.
+    /// The records that were stored before the latest `Current` lookup.
     Known,
 }
 
