@@ -103,6 +103,7 @@ impl MqttConnection {
                 address: caller.address,
                 stops_at_refusal,
                 will,
+                connection: Some(Arc::clone(handle)),
             },
             caller,
             login_expires: None,

@@ -11,11 +11,13 @@ use broker_publish::sources::PublishSource;
 use bytes::Bytes;
 use model::limits::RECORD_HEADERS_MAX;
 use model::{Header, Record, TopicName};
+use mqtt::presence::RefusedPacket;
 use mqtt::session::Publication;
 use mqtt::{Qos, Refusal, RefusalReason, mark_as_will};
 use quota::Tenant;
 use sorted::SortedMap;
 
+use crate::registry::Handle;
 use crate::retaining::RetainedWill;
 use crate::rights::Rights;
 use crate::route::FAILOVER_TIMEOUT;
@@ -35,6 +37,8 @@ pub(crate) struct Publisher {
     pub(crate) address: Option<SocketAddr>,
     pub(crate) stops_at_refusal: bool,
     pub(crate) will: Option<RetainedWill>,
+    /// `None` for a will and for a client of another protocol.
+    pub(crate) connection: Option<Arc<Handle>>,
 }
 
 /// A message that is not stored yet, with its place in the round.
@@ -69,11 +73,12 @@ impl Mqtt {
                     .check_publish(&publisher.client, topic, message),
             };
             let is_fatal = publisher.stops_at_refusal || message.qos == Qos::AtMostOnce;
-            if outcome.is_err()
+            if let (Err(why), Some(handle)) = (&*outcome, &publisher.connection)
                 && stopped.is_none()
                 && is_fatal
                 && publisher.rights.drops_denied(&message.name)
             {
+                self.report_request(handle, RefusedPacket::Publish, Some(&message.name), why);
                 *outcome = Ok(());
                 continue;
             }

@@ -122,6 +122,7 @@ impl Mqtt {
             address: None,
             stops_at_refusal: false,
             will: Some(RetainedWill::Due(date)),
+            connection: None,
         };
         let will = Publication {
             message: due.will.message.clone(),

@@ -175,8 +175,9 @@ impl Mqtt {
             address: caller.address,
             stops_at_refusal: false,
             will: None,
+            connection: None,
         };
-        // Checked here, because a rule may let `store` drop a denied message in silence.
+        // Checked first, so that a denied request stores none of its messages.
         let routes = self.routes();
         for Publication { message, .. } in round {
             (publisher.rights).check_write(routes.topic_of(&message.name), &message.name)?;

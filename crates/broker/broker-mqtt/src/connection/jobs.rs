@@ -155,22 +155,11 @@ impl Mqtt {
         let outcomes =
             stored.inspect_err(|why| round.iter().take(1).for_each(|it| report(it, why)))?;
         for (publication, outcome) in round.iter().zip(&outcomes) {
-            let message = &publication.message;
             if let Err(refusal) = outcome {
                 report(publication, refusal);
                 // The later messages only share the fate of this one.
                 if publisher.stops_at_refusal {
                     break;
-                }
-            } else if publisher.rights.drops_denied(&message.name) {
-                // The client was told of no refusal, so the log is its only trace.
-                let routes = self.routes();
-                let topic = routes.topic_of(&message.name);
-                if let Err(why) = publisher
-                    .rights
-                    .check_publish(&publisher.client, topic, message)
-                {
-                    report(publication, &why);
                 }
             }
         }
