@@ -93,7 +93,7 @@ def live_subscribers_end_with_the_retained_values(scene: Scene) -> None:
 
 
 def check_late_wills(scene: Scene, mode: str) -> None:
-    """One device is back under a new client id. Two others stay away, and share the name of their wills."""
+    """One device is back under a new client id. Two others stay away, and share the name of their wills. One is retired."""
     cluster = scene.own_cluster("--failure-timeout=3s", f"--default-mode={mode}")
     victim, refuge, _ = cluster.nodes
     back, away = scene.name("status/back"), scene.name("status/away")
@@ -102,16 +102,19 @@ def check_late_wills(scene: Scene, mode: str) -> None:
     cluster.wait_until_healthy()
     scene.connect().publish(away, "online", retain=True)
     scene.connect(will=Will(back, "offline", retain=True)).publish(back, "online", retain=True)
+    retired = scene.name("status/retired")
+    scene.connect(will=Will(retired, "offline", retain=True)).publish(retired, "online", retain=True)
     for text in "one", "two":
         scene.connect(will=Will(away, text, retain=True))
 
     def count_sessions() -> int:
         return len(refuge.get("/admin/mqtt/sessions")["sessions"])
 
-    until("the cluster has the sessions", lambda: count_sessions() >= 5)
+    until("the cluster has the sessions", lambda: count_sessions() >= 6)
     processes.kill(victim.process)
     scene.address = refuge.address
     eventually(lambda: scene.connect().publish(back, "online again", retain=True))
+    eventually(lambda: scene.connect().publish(retired, "", retain=True))
 
     def wills(name: str) -> set[str]:
         return {text for _, text in stored(cluster, "mqtt", name) if not text.startswith("online")}
@@ -121,6 +124,7 @@ def check_late_wills(scene: Scene, mode: str) -> None:
     until("the node's sessions have ended", lambda: all(it["node"] != 0 for it in refuge.get("/admin/mqtt/sessions")["sessions"]))
     expect(wills(back), set(), "the wills of the device that is back")
     values = retained(scene, "status/#")
+    expect(values.get(retired), None, "the value of the deleted name")
     expect((values[back], values[away] in ("one", "two")), ("online again", True), "the retained messages")
 
 

@@ -20,6 +20,8 @@ use crate::fanout::is_before;
 const ENTRY_BYTES: usize = 128;
 /// Deletions are worth a pass over the index once they have this fraction of its memory.
 const DELETED_DIVISOR: usize = 64;
+/// An ordered log's deletion is remembered for this time at least, and less than twice, so that a late will cannot undo it.
+const DELETION_MILLIS: i64 = 120_000;
 
 #[derive(Debug, Default)]
 pub struct RetainedIndex {
@@ -44,7 +46,7 @@ struct Totals {
     bytes: usize,
     /// The part of `bytes` that remembers deletions.
     deleted_bytes: usize,
-    /// No message expires earlier.
+    /// No entry expires earlier.
     next_expiry: Option<Timestamp>,
 }
 
@@ -52,6 +54,7 @@ struct Totals {
 struct Retained {
     position: Position,
     timestamp: Timestamp,
+    /// The time at which a message turns into a deletion, or a deletion is forgotten.
     expires: Timestamp,
     /// 0 for a deletion, and after expiry.
     size: u32,
@@ -96,10 +99,15 @@ impl RetainedIndex {
             return true;
         };
         let is_deletion = record.value.as_ref().is_none_or(|it| it.is_empty());
+        let timestamp = record.timestamp.unwrap_or_default();
         let new = Retained {
             position: Position::of(source.link, delivered),
-            timestamp: record.timestamp.unwrap_or_default(),
-            expires: expiry_of(record).unwrap_or_else(never),
+            timestamp,
+            expires: match is_deletion {
+                false => expiry_of(record).unwrap_or_else(never),
+                true if source.may_reorder => never(),
+                true => forgotten_at(timestamp),
+            },
             size: match is_deletion {
                 true => 0,
                 false => u32::try_from(record.size()).unwrap_or(u32::MAX),
@@ -107,7 +115,7 @@ impl RetainedIndex {
             tenant,
         };
         let old = self.names.get(name);
-        let is_kept = !is_deletion || source.may_reorder;
+        let is_kept = !is_deletion || source.may_reorder || old.is_some();
         match old {
             Some(old) if old.version(source).supersedes(&new.version(source)) => return true,
             None if is_kept && Self::cost_of(name) > room => return false,
@@ -128,14 +136,16 @@ impl RetainedIndex {
         self.remove_if(|it| !is_kept(it.position.link) || is_before(it.position, start));
     }
 
-    /// Turns the messages that have expired into deletions.
+    /// Turns the messages that have expired into deletions, and forgets the deletions that have.
     pub fn expire(&mut self, time: Timestamp) {
         if self.totals.next_expiry.is_some_and(|at| at <= time) {
+            self.remove_if(|it| it.size == 0 && it.expires <= time);
             self.totals.next_expiry = None;
             for (name, it) in &mut self.names {
                 self.totals.remove(name, it);
                 if it.expires <= time {
                     it.size = 0;
+                    it.expires = never();
                 }
                 self.totals.add(name, it);
             }
@@ -176,8 +186,8 @@ impl Totals {
             self.deleted_bytes += RetainedIndex::cost_of(name);
         } else {
             self.messages += 1;
-            self.next_expiry = Some(self.next_expiry.map_or(it.expires, |at| at.min(it.expires)));
         }
+        self.next_expiry = Some(self.next_expiry.map_or(it.expires, |at| at.min(it.expires)));
     }
 
     fn remove(&mut self, name: &str, it: &Retained) {
@@ -203,6 +213,12 @@ impl Retained {
             timestamp: self.timestamp,
         }
     }
+}
+
+/// Rounds the time, so that one pass over the index forgets many deletions.
+fn forgotten_at(deleted_at: Timestamp) -> Timestamp {
+    let millis = 2 * DELETION_MILLIS - deleted_at.as_millis().rem_euclid(DELETION_MILLIS);
+    deleted_at.after(core::time::Duration::from_millis(millis.unsigned_abs()))
 }
 
 fn never() -> Timestamp {

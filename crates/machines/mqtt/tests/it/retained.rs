@@ -192,7 +192,7 @@ fn only_a_new_name_needs_room() {
         ("a", "1", cost, true, cost),
         ("a", "2", 0, true, cost),
         ("b", "", 0, true, cost),
-        ("a", "", 0, true, 0),
+        ("a", "", 0, true, cost),
     ];
     for step @ (name, payload, room, is_accepted, bytes) in steps {
         let applied = index.apply(
@@ -203,6 +203,16 @@ fn only_a_new_name_needs_room() {
         );
         assert_eq!((applied, index.bytes()), (is_accepted, bytes), "{step:?}");
     }
+}
+
+#[test]
+fn an_ordered_log_remembers_a_deletion_for_late_wills() {
+    let records = [record("a", "1", 0, 1, None), record("a", "", 0, 2, None)];
+    let mut index = index_of(records, false);
+    index.expire(time(122));
+    assert_eq!(index.latest("a").map(|it| it.timestamp), Some(time(2)));
+    index.expire(time(242));
+    assert_eq!((index.latest("a"), index.bytes()), (None, 0));
 }
 
 #[test]
