@@ -22,8 +22,8 @@ from world import in_background
 
 # The modules that register scenarios, those with the longest first.
 MODULES = (
-    "states outages monitoring backups crashes scale wills sessions connecting delivery retained subscriptions sharing malformed "
-    "ecosystem records rights imports logins tools costs ports proxies"
+    "sites states outages monitoring backups crashes scale wills sessions connecting delivery retained subscriptions sharing "
+    "malformed ecosystem records rights imports logins tools costs ports proxies"
 )
 
 # Each failure may take a whole deadline.

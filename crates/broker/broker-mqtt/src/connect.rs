@@ -9,7 +9,10 @@ use model::Mode;
 use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request};
 use mqtt::presence::{Disconnect, Endpoint, Protocol};
 use mqtt::session::Options;
-use mqtt::{ClientId, Refusal, RefusalReason, SessionExpiry, StartCursors, StoredSession, Will};
+use mqtt::{
+    ClientId, Refusal, RefusalReason, SessionExpiry, SessionProgress, StartCursors, StoredSession,
+    Will,
+};
 use quota::{Quota, TenantRegistry as _};
 use tasks::Backoff;
 use tokio::time::{Instant, sleep, timeout};
@@ -25,6 +28,8 @@ const WILL_PAUSE: Duration = Duration::from_millis(2);
 const WILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a resumed session waits for the ends of its topics. Without them it also gets the QoS 0 messages that it missed.
 const ENDS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time that a session from another node waits for its open messages. Without them it may get some twice.
+const OPEN_MESSAGES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The contents of a CONNECT packet.
 #[derive(Debug, Clone)]
@@ -64,9 +69,10 @@ impl Mqtt {
             let handle = &*registration.handle;
             self.prepare(handle.home).await.map_err(unavailable)?;
             let began = Instant::now();
-            if handle.is_local() {
-                Box::pin(self.download(handle, caller.user(), request.is_clean)).await?;
-            }
+            let replaced = match handle.is_local() {
+                true => Box::pin(self.download(handle, caller.user(), request.is_clean)).await?,
+                false => None,
+            };
             let connect = ConnectRequest {
                 client: handle.client.clone(),
                 user: caller.user().map(Arc::from),
@@ -79,16 +85,12 @@ impl Mqtt {
             let mut stored = self.take_session(handle, connect).await?;
             handle.is_established.store(true, SeqCst);
             if handle.is_local() {
-                Box::pin(self.announce(&handle.client, &stored.header, began)).await;
+                Box::pin(self.announce(&handle.client, &stored.header, replaced, began)).await;
             }
             let ends = timeout(ENDS_TIMEOUT, self.ends_of_session(&stored))
                 .await
                 .unwrap_or_default();
-            let cursors = stored.progress.cursors.iter();
-            let read = cursors.filter_map(|(_, it)| self.topics.by_id(it.topic()));
-            for topic in Vec::from_iter(read.filter(|it| it.mode() == Mode::Gossip)) {
-                stored.progress.rewind_to(&local_end(&topic));
-            }
+            Box::pin(self.adopt(handle, &mut stored.progress)).await;
             let mut connection = MqttConnection::new(
                 registration,
                 (caller, rights),
@@ -144,6 +146,26 @@ impl Mqtt {
         Err(unavailable(
             "the previous connection of this client id has not ended, or its will is not published yet",
         ))
+    }
+
+    /// Limits the open publishes of a session to those that this node can resend. After a hand-over, the others arrive shortly.
+    async fn adopt(&self, handle: &Handle, progress: &mut SessionProgress) {
+        // The client may have continued elsewhere since the hand-over.
+        if handle.began_alone && progress.is_inherited() {
+            progress.last_packet_id = SessionProgress::UNKNOWN_PACKET_ID;
+        }
+        let began = Instant::now();
+        let cursors = progress.cursors.iter();
+        let read = cursors.filter_map(|(_, it)| self.topics.by_id(it.topic()));
+        for topic in Vec::from_iter(read.filter(|it| it.mode() == Mode::Gossip)) {
+            while progress.is_inherited()
+                && progress.has_open_beyond(&local_end(&topic))
+                && began.elapsed() < OPEN_MESSAGES_TIMEOUT
+            {
+                sleep(RETRY_INTERVAL).await;
+            }
+            progress.rewind_to(&local_end(&topic));
+        }
     }
 
     async fn cancel_will(&self, handle: &Handle) {

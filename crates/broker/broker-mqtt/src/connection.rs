@@ -202,11 +202,7 @@ impl MqttConnection {
 
     /// Logs and counts the end of the connection. Without a call before [`Self::close`], the end counts as normal.
     pub fn report_end(&self, reason: Reason, why: Option<&str>) {
-        let handle = self.handle();
-        self.service().report_disconnect(handle, reason, why);
-        if handle.eviction() == Some(Eviction::Superseded) {
-            self.service().doubt_state(&handle.client);
-        }
+        self.service().report_disconnect(self.handle(), reason, why);
     }
 
     /// Stops deliveries. The packets received so far are still handled and answered.

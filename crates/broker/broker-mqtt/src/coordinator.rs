@@ -21,7 +21,7 @@ use mqtt::coordinator::{
     CallId, Input, Output, ROUND_INTERVAL, Reply, Request, SessionTable, StateRecord, WriteId,
 };
 use mqtt::presence::{Cause, ConnectionInfo};
-use mqtt::{NodeRun, SessionHeader};
+use mqtt::{ClientId, ConnectionId, NodeRun, SessionHeader};
 use parking_lot::Mutex;
 use quota::TenantRegistry as _;
 use sorted::SortedMap;
@@ -100,11 +100,12 @@ impl Mqtt {
             };
             match job {
                 Some(Output::PublishWill(will)) => running.push(Box::pin(async move {
-                    if coordinator.index() == LOCAL_PARTITION {
-                        self.mirror.mark(&will.client, None);
-                    }
                     self.publish_will(coordinator, &will, attempts).await;
-                    coordinator.feed(Input::WillPublished(will.client, will.connection));
+                    let ended = coordinator.ending_copy(&will.client, will.connection);
+                    coordinator.feed(Input::WillPublished(will.client.clone(), will.connection));
+                    if coordinator.index() == LOCAL_PARTITION {
+                        self.mirror.mark(&will.client, ended);
+                    }
                 })),
                 Some(Output::ShareVacated(share)) => {
                     running.push(Box::pin(self.clean_up_share(share)));
@@ -196,6 +197,33 @@ impl Coordinator {
 
     pub(crate) fn header_of(&self, client: &str) -> Option<SessionHeader> {
         self.query(|table| Some(table.get(client)?.header.clone()))
+    }
+
+    /// Returns true if the cluster has accepted the will of a client's latest connection.
+    pub(crate) fn is_will_copied(&self, client: &str) -> bool {
+        self.machine.lock().tracker.presence.is_will_copied(client)
+    }
+
+    /// Writes to the log that the cluster has accepted a connection's will, unless it is due. Returns true after a write.
+    pub(crate) fn note_will_copied(&self, client: &ClientId, connection: ConnectionId) -> bool {
+        let machine = &mut *self.machine.lock();
+        let header = machine.coordinator.table().get(client).map(|it| &it.header);
+        let is_waiting = header.is_some_and(|it| {
+            it.connection == connection && it.will.is_some() && !it.is_will_due(self.node.time())
+        });
+        let is_new = is_waiting && !machine.tracker.presence.is_will_copied(client);
+        if is_new {
+            machine.tracker.presence.set_will_copied(client);
+            self.step(machine, Input::Restate(client.clone()), &Cause::default());
+        }
+        is_new
+    }
+
+    /// Returns `connection` if its session ends with its will, and the cluster has a copy of both.
+    fn ending_copy(&self, client: &str, connection: ConnectionId) -> Option<ConnectionId> {
+        let header = self.header_of(client)?;
+        let ends = header.connection == connection && header.has_ended(self.node.time());
+        (ends && self.is_will_copied(client)).then_some(connection)
     }
 
     pub(crate) fn index(&self) -> PartitionIndex {

@@ -3,11 +3,12 @@
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
+use broker_api::error::Outage;
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::BoxFuture;
 use model::NodeId;
 use mqtt::coordinator::{Disconnection, Request, SessionTable};
-use mqtt::{ClientId, SessionExpiry, SessionHeader};
+use mqtt::{ClientId, SessionExpiry};
 use tokio::time::{sleep, timeout};
 
 use crate::registry::Eviction;
@@ -19,15 +20,20 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Mqtt {
-    /// Asks the node that last served a client to upload its session, and to drop its own copy.
-    pub(crate) async fn request_hand_over(&self, node: NodeId, client: &ClientId, is_clean: bool) {
+    /// Asks the node that last served a client to upload its session, and to drop its own copy. Returns false after a failure.
+    pub(crate) async fn request_hand_over(
+        &self,
+        node: NodeId,
+        client: &ClientId,
+        is_clean: bool,
+    ) -> bool {
         let client = client.clone();
         let request = rpc::Request::HandOver { client, is_clean };
-        self.close_on(node, request).await;
+        self.close_on(node, request).await
     }
 
     /// A copy that stayed here would bring the session back after the cluster has ended it.
-    pub(crate) async fn hand_over(&self, client: ClientId, is_clean: bool) {
+    pub(crate) async fn hand_over(&self, client: ClientId, is_clean: bool) -> Result<(), Outage> {
         let header = || self.coordinators.get(LOCAL_PARTITION)?.header_of(&client);
         let connection = header().map(|it| it.connection);
         if let Some(connection) = connection {
@@ -45,19 +51,24 @@ impl Mqtt {
                 let _ = self.call_once(LOCAL_PARTITION, end).await;
             }
         }
-        let is_will_due = || header().is_some_and(|it| self.is_will_due(&it));
+        let is_will_due = || header().is_some_and(|it| it.is_will_due(self.node.time()));
         let published = async {
             while is_will_due() {
                 sleep(CHECK_INTERVAL).await;
             }
         };
         let _ = timeout(MOVE_WILL_TIMEOUT, published).await;
-        if self.upload_if_marked(&client).await
-            && let Some(connection) = connection
+        // The mark for a published will may not be set yet.
+        self.mirror.mark_quietly(&client);
+        self.upload_if_marked(&client).await?;
+        // The upload for a later mark would take the deletion for the end of the session.
+        if let Some(connection) = connection
             && !is_will_due()
+            && !self.mirror.has_closed(&client)
         {
             let _ = self.delete_locally(&client, connection).await;
         }
+        Ok(())
     }
 
     /// Publishes the wills that are due, and uploads the local sessions with those that are not. Call it after the doors have closed.
@@ -65,7 +76,7 @@ impl Mqtt {
         Box::pin(async {
             let has_due_will = |table: &SessionTable| {
                 let mut sessions = table.sessions(None);
-                sessions.any(|(_, it)| self.is_will_due(&it.header))
+                sessions.any(|(_, it)| it.header.is_will_due(self.node.time()))
             };
             let has_due_wills = || {
                 self.coordinators
@@ -91,11 +102,5 @@ impl Mqtt {
             }
             self.flush_events().await;
         })
-    }
-
-    fn is_will_due(&self, header: &SessionHeader) -> bool {
-        header
-            .will_due_at()
-            .is_some_and(|at| at <= self.node.time())
     }
 }

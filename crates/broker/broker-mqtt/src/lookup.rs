@@ -12,7 +12,8 @@ use broker_coordinator::Failover;
 use broker_partitions::topic::Topic;
 use broker_read::{SharedResponse, UnorderedCursor};
 use futures_util::future::BoxFuture;
-use model::TopicName;
+use model::{Record, TopicName};
+use mqtt::fanout::has_reached;
 use mqtt::{MessageId, Position, Refusal, SharedMessage};
 use quota::Tenant;
 use sorted::{Order as _, SortedMap};
@@ -241,24 +242,39 @@ impl Mqtt {
         ids: &[MessageId],
     ) -> Result<Vec<MessageId>, Refusal> {
         let mut wanted = SortedMap::from_iter(ids.iter().map(|it| (it.header_value(), *it)));
-        let (mut cursor, mut found) = (from.clone(), Vec::new());
+        let mut found = Vec::new();
+        let mut visit = |record: Record| {
+            found.extend(id_of(&record).and_then(|it| wanted.remove(it)));
+            !wanted.is_empty()
+        };
+        // A message that waits behind an open transaction is stored too. The topic remembers the ids of newer records itself.
+        self.scan(topic, from, Isolation::Uncommitted, &mut visit)
+            .await?;
+        Ok(found)
+    }
+
+    /// Visits the records from `from` to the topic's present end, while `visit` returns true.
+    pub(crate) async fn scan(
+        &self,
+        topic: &TopicName,
+        from: &Cursor,
+        isolation: Isolation,
+        visit: &mut (dyn FnMut(Record) -> bool + Send),
+    ) -> Result<(), Refusal> {
         let end = self.end_of(topic).await?;
-        while !wanted.is_empty() {
+        let mut cursor = from.clone();
+        loop {
             let polled = self.read_stored(ReadRequest {
-                // A message that waits behind an open transaction is stored too.
-                isolation: Isolation::Uncommitted,
+                isolation,
                 ..request(topic, &cursor, Duration::ZERO)
             });
             let polled = polled.await?;
-            let records = polled.records.iter();
-            found.extend(records.filter_map(|it| wanted.remove(id_of(&it.record)?)));
-            // The topic remembers the ids of newer records itself.
-            if polled.cursor == cursor || mqtt::fanout::has_reached(&cursor, &end) {
-                break;
+            let wants_more = polled.records.into_iter().all(|it| visit(it.record));
+            if !wants_more || polled.cursor == cursor || has_reached(&polled.cursor, &end) {
+                return Ok(());
             }
             cursor = polled.cursor;
         }
-        Ok(found)
     }
 
     pub(crate) async fn read_run(

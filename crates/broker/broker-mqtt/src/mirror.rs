@@ -1,7 +1,7 @@
 //! Copies the sessions of the local log to the cluster's coordinators, so that their clients can move to other nodes.
 //!
-//! The copy of a connected session has its will, which the cluster publishes if this node is lost. After a disconnect the will is
-//! this node's job, and the cluster steps in only if a delayed one is overdue.
+//! The cluster keeps a will until this node has published it, and publishes it if this node is lost or late. The local log records
+//! that the cluster has it. So a copy without that will shows, even after a restart, that the cluster has published it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_coordinator::LOCAL_PARTITION;
-use model::Timestamp;
-use mqtt::coordinator::{Reply, Request};
-use mqtt::{ClientId, ConnectionId, Refusal, SessionHeader, StoredSession, Will};
+use model::{PartitionIndex, Timestamp};
+use mqtt::coordinator::{Disconnection, Reply, Request};
+use mqtt::{ClientId, ConnectionId, Refusal, SessionHeader, SessionProgress, StoredSession};
 use parking_lot::Mutex;
-use sorted::SortedMap;
+use sorted::{SortedMap, SortedSet};
 use tasks::join_all;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -25,8 +25,11 @@ use crate::{Mqtt, SESSIONS};
 
 const CONCURRENT_UPLOADS_MAX: usize = 64;
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
-/// The time for which a connect waits for the cluster's copy. A later one is merged.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for which a client or a will waits for the cluster. A copy that arrives later is merged.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The number of subscriptions up to which a change of them waits for the cluster. Each upload has them all.
+const AWAITED_SUBSCRIPTIONS_MAX: usize = 100;
+const DIVERGED_MAX: usize = 16_384;
 /// The time in which a node publishes a delayed will, and withdraws the cluster's copy of it.
 const WILL_GRACE_SECONDS: u32 = 5;
 
@@ -35,6 +38,8 @@ pub(crate) struct Mirror {
     /// The sessions that have changed. Each has its last closed connection, if the cluster may count that one as open.
     marked: Mutex<SortedMap<ClientId, Mark>>,
     wake: Notify,
+    /// The hashes of the clients whose copies were discarded here with open publishes. They may still hold packet ids of this node.
+    diverged: Mutex<SortedSet<PartitionIndex>>,
     /// Set at shutdown, when the cluster takes over the wills that are not published yet.
     pub(crate) is_final: AtomicBool,
 }
@@ -57,10 +62,28 @@ impl Mirror {
         self.marked.lock().contains_key(client)
     }
 
+    /// Makes sure that the next [`Mqtt::upload_if_marked`] uploads a session, without starting one in the background.
+    pub(crate) fn mark_quietly(&self, client: &ClientId) {
+        self.marked.lock().entry(client.clone()).or_default();
+    }
+
+    pub(crate) fn has_closed(&self, client: &ClientId) -> bool {
+        let marked = self.marked.lock();
+        marked.get(client).is_some_and(|it| it.closed.is_some())
+    }
+
     pub(crate) fn closed_numbers(&self) -> Vec<u64> {
         let marked = self.marked.lock();
         let closed = marked.values().filter_map(|it| it.closed);
         closed.map(|it| it.number).collect()
+    }
+
+    fn note_diverged(&self, client: &str) {
+        let mut diverged = self.diverged.lock();
+        if diverged.len() >= DIVERGED_MAX {
+            diverged.pop_first();
+        }
+        diverged.insert(hash(client));
     }
 }
 
@@ -83,35 +106,46 @@ impl Mqtt {
         let mut is_complete = true;
         for some in clients.chunks(CONCURRENT_UPLOADS_MAX) {
             let uploads = join_all(some.iter().map(|it| self.upload_if_marked(it)));
-            is_complete &= !uploads.await.contains(&false);
+            is_complete &= uploads.await.iter().all(Result::is_ok);
         }
         is_complete
     }
 
-    /// Returns false if the upload has failed.
-    pub(crate) async fn upload_if_marked(&self, client: &ClientId) -> bool {
+    pub(crate) async fn upload_if_marked(&self, client: &ClientId) -> Result<(), Outage> {
         let Some(mark) = self.mirror.marked.lock().get(client).copied() else {
-            return true;
+            return Ok(());
         };
-        let is_uploaded = Box::pin(self.upload(client, mark.closed)).await.is_ok();
+        Box::pin(self.upload(client, mark.closed)).await?;
         let mut marked = self.mirror.marked.lock();
-        if is_uploaded && marked.get(client) == Some(&mark) {
+        if marked.get(client) == Some(&mark) {
             marked.remove(client);
+        }
+        Ok(())
+    }
+
+    /// Uploads a session for a caller that has waited for the cluster since `began`. Returns false if the upload is left to the
+    /// background, at once on an isolated node.
+    pub(crate) async fn upload_soon(&self, client: &ClientId, began: Instant) -> bool {
+        let upload = timeout_at(began + CLUSTER_TIMEOUT, Box::pin(self.upload(client, None)));
+        let is_uploaded = matches!(upload.await, Ok(Ok(())));
+        if !is_uploaded {
+            self.mirror.mark(client, None);
         }
         is_uploaded
     }
 
-    /// Brings the cluster's copy of a session into the local log before a connect, and closes its connection elsewhere.
+    /// Brings the cluster's copy of a session into the local log before a connect, and closes its connection elsewhere. For a
+    /// clean start, returns the connection of that copy instead.
     pub(crate) async fn download(
         &self,
         new: &Handle,
         user: Option<&str>,
         is_clean: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Option<ConnectionId>, Refusal> {
         let client = &new.client;
         let export = || self.ask_cluster(client, Request::Export(client.clone()));
         let Some(Reply::Session(mut copy)) = export().await else {
-            return Ok(());
+            return Ok(None);
         };
         if copy.header.is_closed_to(user, self.node.time()) {
             return Err(other_user());
@@ -125,21 +159,25 @@ impl Mqtt {
                 it.connection == connection && it.revision >= copy.header.revision
             })
         {
-            return Ok(());
+            return Ok(None);
         }
         let (is_online, previous) = (copy.header.is_online(), connection.owner.node);
         if is_online {
             self.evict(connection, Eviction::TakenOver).await;
         }
-        if previous != self.node.id() {
-            self.request_hand_over(previous, client, is_clean).await;
-        }
+        let mut is_final =
+            previous == self.node.id() || self.request_hand_over(previous, client, is_clean).await;
         if is_online || previous != self.node.id() {
             match export().await {
                 Some(Reply::Session(newer)) => copy = newer,
-                Some(_) => return Ok(()),
-                None => {}
+                Some(_) => return Ok(None),
+                None => is_final = false,
             }
+        }
+        let has_diverged = self.mirror.diverged.lock().remove(&hash(client))
+            || (local.as_ref()).is_some_and(|it| it.connection.owner.node == self.node.id());
+        if !is_final || has_diverged {
+            copy.progress.last_packet_id = SessionProgress::UNKNOWN_PACKET_ID;
         }
         // The client id has passed to another user since this node last served it.
         if let Some(stale) = local
@@ -148,19 +186,44 @@ impl Mqtt {
             let _ = self.delete_locally(client, stale.connection).await;
         }
         if is_clean {
-            let request = deletion(client, copy.header.connection);
-            self.ask_cluster(client, request).await;
-        } else if copy.header.expiry.is_persistent() {
+            return Ok(Some(copy.header.connection));
+        }
+        if copy.header.expiry.is_persistent() {
             let _ = self.import_locally(client, *copy).await;
         }
-        Ok(())
+        Ok(None)
     }
 
-    /// Uploads the session of a connect that `began` at this time. The connect waits for a persistent one, so that a client which
-    /// moves on at once finds it.
-    pub(crate) async fn announce(&self, client: &ClientId, header: &SessionHeader, began: Instant) {
-        let upload = timeout_at(began + DOWNLOAD_TIMEOUT, self.upload(client, None));
-        if !(header.expiry.is_persistent() && matches!(upload.await, Ok(Ok(())))) {
+    /// Uploads the session of a connect that `began` at this time. The connect waits if the session or its will must outlive this
+    /// node. The copy that a clean start has `replaced` ends only now, because its will had to be published first.
+    pub(crate) async fn announce(
+        &self,
+        client: &ClientId,
+        header: &SessionHeader,
+        replaced: Option<ConnectionId>,
+        began: Instant,
+    ) {
+        if let Some(replaced) = replaced {
+            self.ask_cluster(client, deletion(client, replaced)).await;
+        }
+        if header.expiry.is_persistent() || header.will.is_some() {
+            self.upload_soon(client, began).await;
+        } else {
+            self.mirror.mark(client, None);
+        }
+    }
+
+    /// Uploads a session that was saved. Waits if the subscriptions of a persistent one have changed.
+    pub(crate) async fn copy_save(&self, client: &ClientId, has_edits: bool) {
+        let is_awaited = |it: &StoredSession| {
+            it.header.expiry.is_persistent() && it.subscriptions.len() <= AWAITED_SUBSCRIPTIONS_MAX
+        };
+        let local = has_edits.then(|| self.coordinators.get(LOCAL_PARTITION));
+        if (local.flatten())
+            .is_some_and(|it| it.query(|all| all.get(client).is_some_and(is_awaited)))
+        {
+            self.upload_soon(client, Instant::now()).await;
+        } else {
             self.mirror.mark(client, None);
         }
     }
@@ -170,7 +233,7 @@ impl Mqtt {
         let may_respond =
             self.node.cluster.has_majority() && SESSIONS.exists_in(&self.node.catalog());
         let reply = may_respond.then(|| self.call_once(partition_of(client), request))?;
-        timeout(DOWNLOAD_TIMEOUT, reply).await.ok()?.ok()
+        timeout(CLUSTER_TIMEOUT, reply).await.ok()?.ok()
     }
 
     async fn upload(&self, client: &ClientId, closed: Option<ConnectionId>) -> Result<(), Outage> {
@@ -206,9 +269,6 @@ impl Mqtt {
         mut session: Box<StoredSession>,
     ) -> Result<(), Outage> {
         let (id, index) = (session.header.connection, partition_of(client));
-        if !session.header.is_online() && !self.mirror.is_final.load(SeqCst) {
-            session.header.will = overdue_will(&session.header, self.node.time());
-        }
         let handle = self.connections.get(id);
         match &handle {
             Some(handle) => handle.is_offered.store(true, SeqCst),
@@ -216,10 +276,26 @@ impl Mqtt {
             None if session.header.is_online() => return Ok(()),
             None => {}
         }
+        let local = self.coordinators.get(LOCAL_PARTITION);
+        let local = local.ok_or(Outage::NoLeader)?;
+        // In this order, because a will that is due cannot become a copied one.
+        let time = self.node.time();
+        let is_will_copied = local.is_will_copied(client);
+        let is_closed = !session.header.is_online();
+        let progress = &mut session.progress;
+        let has_open = !progress.outgoing.is_empty();
+        progress.last_packet_id = match progress.last_packet_id {
+            ..SessionProgress::UNKNOWN_PACKET_ID if is_closed => {
+                SessionProgress::INHERITED_PACKET_ID
+            }
+            _ => SessionProgress::UNKNOWN_PACKET_ID,
+        };
+        if is_closed && !self.mirror.is_final.load(SeqCst) {
+            defer_will(&mut session.header, is_will_copied, time);
+        }
         let has_will = session.header.will.is_some();
-        let is_known = handle
-            .as_ref()
-            .is_some_and(|it| it.is_uploaded.load(SeqCst));
+        let is_uploaded = |it: &Arc<Handle>| it.is_uploaded.load(SeqCst);
+        let is_known = is_will_copied || handle.as_ref().is_some_and(is_uploaded);
         let request = Request::Import {
             client: client.clone(),
             session,
@@ -227,11 +303,24 @@ impl Mqtt {
         };
         match self.call_once(index, request).await? {
             Reply::Full => return Err(Outage::NoLeader),
+            Reply::Lost if is_closed => {
+                let request = Request::Disconnect {
+                    client: client.clone(),
+                    connection: id,
+                    update: None,
+                    disconnection: Disconnection::WITHOUT_WILL,
+                };
+                self.call_once(LOCAL_PARTITION, request).await?;
+                self.mirror.mark(client, None);
+            }
             Reply::Lost => self.evict_own(id, Eviction::Outdated).await,
             reply @ (Reply::Fenced | Reply::Merged(_)) => {
                 self.evict_own(id, Eviction::Superseded).await;
                 if let Reply::Merged(later) = reply {
                     self.evict(later, Eviction::Outdated).await;
+                }
+                if has_open {
+                    self.mirror.note_diverged(client);
                 }
                 self.delete_locally(client, id).await?;
                 self.doubt_state(client);
@@ -242,6 +331,11 @@ impl Mqtt {
                 self.mirror.mark(client, None);
             }
             reply => {
+                if has_will && local.note_will_copied(client, id) {
+                    // A reply waits for all earlier writes.
+                    let export = Request::Export(client.clone());
+                    self.call_once(LOCAL_PARTITION, export).await?;
+                }
                 if let Some(handle) = handle {
                     handle.is_uploaded.store(true, SeqCst);
                     // The cluster may have published the will of the client's previous connection before this upload.
@@ -272,7 +366,10 @@ impl Mqtt {
             is_known: false,
         };
         match self.call_once(LOCAL_PARTITION, request).await? {
-            Reply::Occupied(replaced) => self.evict_own(replaced, Eviction::Superseded).await,
+            Reply::Occupied(replaced) => {
+                self.evict_own(replaced, Eviction::Superseded).await;
+                self.doubt_state(client);
+            }
             Reply::Merged(later) => self.evict_own(later, Eviction::Outdated).await,
             _ => {}
         }
@@ -280,10 +377,20 @@ impl Mqtt {
     }
 }
 
-/// Returns the will of an offline session as the cluster gets it: due a little later, and only while its delay is running.
-fn overdue_will(header: &SessionHeader, time: Timestamp) -> Option<Arc<Will>> {
-    let mut will = header.will.clone()?;
-    let delay = &mut Arc::make_mut(&mut will).delay_seconds;
-    *delay = delay.saturating_add(WILL_GRACE_SECONDS);
-    (header.will_due_at()? > time).then_some(will)
+/// Changes the copy of an offline session so that the cluster leaves its will to this node, unless this node fails to publish it.
+fn defer_will(header: &mut SessionHeader, is_copied: bool, time: Timestamp) {
+    match header.is_will_due(time) {
+        true if is_copied => header.offline_since = None,
+        true => header.will = None,
+        false => {
+            if let Some(will) = &mut header.will {
+                let delay = &mut Arc::make_mut(will).delay_seconds;
+                *delay = delay.saturating_add(WILL_GRACE_SECONDS);
+            }
+        }
+    }
+}
+
+fn hash(client: &str) -> PartitionIndex {
+    wire::partition_for_key(client.as_bytes(), u32::MAX)
 }

@@ -218,12 +218,14 @@ impl Mqtt {
         self.close_on(node, request).await;
     }
 
-    /// Sends a request that closes a connection on another node. The caller continues without it after a failure.
-    pub(crate) async fn close_on(&self, node: NodeId, request: rpc::Request) {
+    /// Sends a request that closes a connection on another node. Returns false after a failure.
+    pub(crate) async fn close_on(&self, node: NodeId, request: rpc::Request) -> bool {
         let limit = EVICTION_TIMEOUT + 4 * self.node.round_trip(node);
-        if let Err(error) = self.remote.request(node, 0, request, limit).await {
-            tracing::debug!(%node, why = error.into_text(), "could not close an MQTT connection on another node");
-        }
+        let Err(error) = self.remote.request(node, 0, request, limit).await else {
+            return true;
+        };
+        tracing::debug!(%node, why = error.into_text(), "could not close an MQTT connection on another node");
+        false
     }
 
     pub(crate) async fn evict_own(&self, id: ConnectionId, why: Eviction) {

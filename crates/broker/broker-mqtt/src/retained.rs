@@ -171,7 +171,7 @@ impl Mqtt {
         }))
     }
 
-    async fn lock_index(
+    pub(crate) async fn lock_index(
         &self,
         companion: &Arc<Topic>,
         freshness: Freshness,

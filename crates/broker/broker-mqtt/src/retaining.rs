@@ -14,6 +14,7 @@ use mqtt::{
 use quota::{Budget, Quota};
 use sorted::SortedMap;
 
+use crate::retained::Freshness;
 use crate::store::{Outcome, Pending, Publisher, is_ok, refuse};
 use crate::{Mqtt, lacking, unavailable};
 
@@ -51,7 +52,12 @@ impl Mqtt {
                 "topic '{name}.retained' cannot be created now"
             ))
         })?;
-        let state = self.retained_index(&companion).await?;
+        let freshness = match publisher.will {
+            // Its check has just updated the index.
+            Some(RetainedWill::Due(_)) => Freshness::Known,
+            _ => Freshness::Current,
+        };
+        let state = self.lock_index(&companion, freshness).await?;
         let memory = budget_of(&self.node.budget.sessions, state.memory.room());
         let mut retained = admit(
             &state.index,

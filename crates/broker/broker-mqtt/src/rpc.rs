@@ -30,7 +30,7 @@ pub enum Request {
         is_deleted: bool,
     },
     /// Moves a session from the receiver's local log to the cluster, and closes its connection. With `is_clean` the
-    /// session is about to end, so a delayed will is published first.
+    /// session is about to end, so a delayed will is published first. Refused if the cluster has not stored the session.
     HandOver { client: ClientId, is_clean: bool },
     /// Like `Coordinator`, with the encoded [`ConnectionInfo`] of the request's connection.
     Annotated {
@@ -153,7 +153,8 @@ impl RpcHandler for Mqtt {
                     Ok(Response::Evicted)
                 }
                 Request::HandOver { client, is_clean } => {
-                    self.hand_over(client, is_clean).await;
+                    let handed = self.hand_over(client, is_clean).await;
+                    handed.map_err(Rejection::refused)?;
                     Ok(Response::Evicted)
                 }
             }

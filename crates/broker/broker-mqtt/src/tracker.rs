@@ -46,16 +46,19 @@ impl Tracker {
         }
         let header = (stored.headers.iter()).find(|it| it.name == ANNOTATION_HEADER);
         let annotation = header.and_then(|it| Annotation::decode(it.value.as_deref()?).ok());
-        let Annotation { info, unpublished } = annotation.unwrap_or_default();
-        let cause = Cause::stored(info);
+        let annotation = annotation.unwrap_or_default();
+        let cause = Cause::stored(annotation.info);
         let change = self.presence.apply(record, &cause, Timestamp::default());
+        if annotation.is_will_copied {
+            self.presence.set_will_copied(record.client());
+        }
         for mut event in change.ended.into_iter().chain(change.began) {
             event.is_repeated = true;
             if self.is_own(&event) {
                 self.queue.push(WriteId(0), event);
             }
         }
-        self.queue.keep_last(unpublished);
+        self.queue.keep_last(annotation.unpublished);
     }
 
     /// Follows a new record, and returns its header.
@@ -78,7 +81,7 @@ impl Tracker {
             }
             self.push(write, event);
         }
-        Some(header(change.info, self.queue.unpublished()))
+        Some(self.header(record, change.info, self.queue.unpublished()))
     }
 
     /// Returns the header of a record that replaces the session's earlier ones.
@@ -87,7 +90,7 @@ impl Tracker {
             return None;
         };
         let info = self.presence.info_of(client, session.header.connection);
-        Some(header(info, 0))
+        Some(self.header(record, info, 0))
     }
 
     pub(crate) fn push(&mut self, write: WriteId, event: Event) {
@@ -107,11 +110,16 @@ impl Tracker {
             || event.endpoint.is_none_or(|it| !it.is_local)
             || event.reason == Some(Reason::NodeLost)
     }
-}
 
-fn header(info: ConnectionInfo, unpublished: usize) -> Header {
-    Header {
-        name: ANNOTATION_HEADER.into(),
-        value: Some(Annotation { info, unpublished }.encode().into()),
+    fn header(&self, record: &StateRecord, info: ConnectionInfo, unpublished: usize) -> Header {
+        let annotation = Annotation {
+            info,
+            unpublished,
+            is_will_copied: self.presence.is_will_copied(record.client()),
+        };
+        Header {
+            name: ANNOTATION_HEADER.into(),
+            value: Some(annotation.encode().into()),
+        }
     }
 }

@@ -3,24 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::{ID_WINDOW, Publish, ReadMode, ReadStart};
+use broker_api::{ID_WINDOW, Isolation, Publish, ReadMode, ReadStart};
 use broker_coordinator::LOCAL_PARTITION;
 use broker_partitions::topic::Topic;
 use bytes::Bytes;
-use model::TopicName;
-use mqtt::coordinator::{DueWill, Reply, Request};
-use mqtt::fanout::has_reached;
+use model::{Record, Timestamp, TopicName};
+use mqtt::coordinator::DueWill;
 use mqtt::session::Publication;
-use mqtt::{
-    ClientId, LatestRecord, Refusal, SessionHeader, has_other_guard, is_will, publisher_of,
-};
+use mqtt::{LatestRecord, Refusal, SessionHeader, has_other_guard, is_will, publisher_of};
 use quota::TenantRegistry as _;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use wire::Cursor;
 
 use crate::coordinator::Coordinator;
-use crate::lookup::request;
 use crate::retaining::RetainedWill;
 use crate::route::RETRY_INTERVAL;
 use crate::store::Publisher;
@@ -43,22 +39,28 @@ impl Mqtt {
         attempts: &Semaphore,
     ) {
         let (began, is_local) = (Instant::now(), coordinator.index() == LOCAL_PARTITION);
-        while due.connection.owner != self.owner()
-            && began.elapsed() < self.rejoin_timeout(is_local)
-        {
+        let is_foreign = due.connection.owner != self.owner();
+        while is_foreign && began.elapsed() < self.rejoin_timeout(is_local) {
             sleep(RETRY_INTERVAL).await;
         }
         loop {
             let attempt = attempts.acquire().await;
+            // The cluster's verdict removes a will that it has published, or whose client has moved.
+            while is_local
+                && !self.upload_soon(&due.client, Instant::now()).await
+                && is_foreign
+                && coordinator.is_will_copied(&due.client)
+                && self.node.cluster.has_majority()
+                && began.elapsed() < CATCH_UP_TIMEOUT
+            {
+                sleep(RETRY_INTERVAL).await;
+            }
             let header = coordinator.header_of(&due.client);
             let Some(header) =
                 header.filter(|it| it.connection == due.connection && it.will.is_some())
             else {
                 return;
             };
-            if is_local && Box::pin(self.has_moved(&due.client, &header)).await {
-                return;
-            }
             let Err(why) = Box::pin(self.store_will(due, &header)).await else {
                 return;
             };
@@ -78,43 +80,51 @@ impl Mqtt {
         }
     }
 
-    /// Returns true if the cluster knows a later connection than that of the local log.
-    async fn has_moved(&self, client: &ClientId, local: &SessionHeader) -> bool {
-        let export = Request::Export(client.clone());
-        match self.ask_cluster(client, export).await {
-            Some(Reply::Session(copy)) => copy.header.connected_at > local.connected_at,
-            _ => false,
+    /// Stores a will, unless it would replace a newer retained value.
+    async fn store_will(&self, due: &DueWill, header: &SessionHeader) -> Result<(), Refusal> {
+        let message = &due.will.message;
+        let companion = self.companion(self.routes().topic_of(&message.name));
+        let Some(companion) = companion.filter(|_| message.retain) else {
+            return self.append_will(due, header, None).await;
+        };
+        let is_dated = !companion.needs_leaders() && due.connection.owner.node == self.node.id();
+        let checked_at = match is_dated {
+            true => None,
+            false => Some(self.end_of(&companion.name).await?),
+        };
+        let state = self.retained_index(&companion).await?;
+        let latest = state.index.latest(&message.name);
+        drop(state);
+        if let Some(latest) = latest
+            && self.is_overtaken(due, header, (&companion, latest)).await?
+        {
+            tracing::debug!(client = %due.client, name = %message.name, "dropped a late MQTT will, because its name has a newer retained message");
+            return Ok(());
         }
+        // The will replaces the value that this node has, and not one that is still on its way from another.
+        let next = latest.map(|it| it.timestamp.after(Duration::from_millis(1)));
+        let date = next.max(Some(header.connected_at)).filter(|_| is_dated);
+        self.append_will(due, header, date).await?;
+        if let Some(from) = checked_at
+            && let Err(why) = self
+                .repeat_replaced(&companion.name, &message.name, &from)
+                .await
+        {
+            tracing::warn!(client = %due.client, %why, "an MQTT will may have replaced a newer retained message");
+        }
+        Ok(())
     }
 
-    /// The will's id keeps a new coordinator from storing it again.
-    async fn store_will(&self, due: &DueWill, header: &SessionHeader) -> Result<(), Refusal> {
+    /// Appends a will if its user still has the right. Its id keeps a new coordinator from storing it again.
+    async fn append_will(
+        &self,
+        due: &DueWill,
+        header: &SessionHeader,
+        date: Option<Timestamp>,
+    ) -> Result<(), Refusal> {
         let Some(rights) = self.rights_of_will(due) else {
             return Ok(());
         };
-        let (client, message) = (&due.client, &due.will.message);
-        let companion = self.companion(self.routes().topic_of(&message.name));
-        let mut date = None;
-        let mut checked = None;
-        if let Some(companion) = companion.filter(|_| message.retain) {
-            let end = self.end_of(&companion.name).await?;
-            let latest = self
-                .retained_index(&companion)
-                .await?
-                .index
-                .latest(&message.name);
-            if let Some(latest) = latest
-                && self.is_overtaken(due, header, (&companion, latest)).await?
-            {
-                tracing::debug!(%client, name = %message.name, "dropped a late MQTT will, because its name has a newer retained message");
-                return Ok(());
-            }
-            // The will replaces the value that this node has, and not one that is still on its way from another.
-            let next = latest.map(|it| it.timestamp.after(Duration::from_millis(1)));
-            let is_own = !companion.needs_leaders() && due.connection.owner.node == self.node.id();
-            date = next.max(Some(header.connected_at)).filter(|_| is_own);
-            checked = (!is_own).then_some((companion, end));
-        }
         let publisher = Publisher {
             client: Bytes::copy_from_slice(due.client.as_bytes()),
             rights,
@@ -122,7 +132,6 @@ impl Mqtt {
             address: None,
             stops_at_refusal: false,
             will: Some(RetainedWill::Due(date)),
-            connection: None,
         };
         let will = Publication {
             message: due.will.message.clone(),
@@ -131,13 +140,6 @@ impl Mqtt {
         };
         if let Some(Err(why)) = self.store(&publisher, &[will]).await?.pop() {
             tracing::warn!(client = %due.client, %why, "an MQTT will was refused");
-        }
-        if let Some((companion, end)) = checked
-            && let Err(why) = self
-                .repeat_replaced(&companion.name, &message.name, &end)
-                .await
-        {
-            tracing::warn!(%client, %why, "an MQTT will may have replaced a newer retained message");
         }
         Ok(())
     }
@@ -186,25 +188,19 @@ impl Mqtt {
         name: &str,
         from: &Cursor,
     ) -> Result<(), Refusal> {
-        let end = self.end_of(companion).await?;
-        let mut cursor = from.clone();
         let mut value = None;
         let mut ends_with_will = false;
-        while !has_reached(&cursor, &end) {
-            let polled = self.read_stored(request(companion, &cursor, Duration::ZERO));
-            let polled = polled.await?;
-            if polled.cursor == cursor {
-                break;
-            }
-            cursor = polled.cursor;
-            let records = polled.records.into_iter().map(|it| it.record);
-            for record in records.filter(|it| it.key.as_deref() == Some(name.as_bytes())) {
+        let mut visit = |record: Record| {
+            if record.key.as_deref() == Some(name.as_bytes()) {
                 ends_with_will = is_will(&record);
                 if !ends_with_will {
                     value = Some(record);
                 }
             }
-        }
+            true
+        };
+        self.scan(companion, from, Isolation::Committed, &mut visit)
+            .await?;
         let Some(mut record) = value.filter(|_| ends_with_will) else {
             return Ok(());
         };

@@ -100,7 +100,7 @@ wire::coded! { SessionFormat:
     struct PublishIntent { packet, message, from }
     struct RetainedReplay { filter, topic, after }
 
-    struct Annotation { info, unpublished }
+    struct Annotation { info, unpublished, is_will_copied }
     struct ConnectionInfo { endpoint, last_disconnect }
     struct Endpoint { address, protocol, keep_alive_seconds, is_local }
     enum Protocol { 3 => V31, 4 => V311, 5 => V5 }

@@ -65,6 +65,8 @@ pub struct Annotation {
     pub info: ConnectionInfo,
     /// The number of events, up to those of this record, that were not published when it was written.
     pub unpublished: usize,
+    /// True in a local log once the cluster has accepted the will of this connection.
+    pub is_will_copied: bool,
 }
 
 /// The input that made a coordinator write a record.
@@ -91,6 +93,7 @@ struct Entry {
     connection: ConnectionId,
     connected_at: Timestamp,
     is_online: bool,
+    is_will_copied: bool,
     info: ConnectionInfo,
 }
 
@@ -108,6 +111,7 @@ impl Presence {
             .filter(|old| header.is_some_and(|it| it.connection == old.connection));
         let is_online = header.is_some_and(SessionHeader::is_online);
         let stays_online = is_online && same.is_some_and(|it| it.is_online);
+        let is_will_copied = same.is_some_and(|it| it.is_will_copied);
         let mut change = Change::default();
         change.info.endpoint = same.and_then(|it| it.info.endpoint);
         change.info.last_disconnect = old.as_ref().and_then(|it| it.info.last_disconnect);
@@ -124,6 +128,7 @@ impl Presence {
             connection: header.connection,
             connected_at: header.connected_at,
             is_online,
+            is_will_copied,
             info: change.info,
         };
         if is_online && !stays_online {
@@ -144,6 +149,17 @@ impl Presence {
             ..entry.info
         };
         self.entries.get(client).map(info).unwrap_or_default()
+    }
+
+    /// Returns true if the cluster has accepted the will of a client's latest connection.
+    pub fn is_will_copied(&self, client: &str) -> bool {
+        self.entries.get(client).is_some_and(|it| it.is_will_copied)
+    }
+
+    pub fn set_will_copied(&mut self, client: &str) {
+        if let Some(entry) = self.entries.get_mut(client) {
+            entry.is_will_copied = true;
+        }
     }
 
     /// Returns the event with which a client's open connection began.

@@ -160,6 +160,10 @@ impl SessionHeader {
         self.offline_for(self.will.as_ref()?.delay_seconds.min(self.expiry.0))
     }
 
+    pub fn is_will_due(&self, time: Timestamp) -> bool {
+        self.will_due_at().is_some_and(|at| at <= time)
+    }
+
     pub fn has_ended(&self, time: Timestamp) -> bool {
         // A clock that steps back must not revive a session that ended with its connection.
         self.ends_at()
@@ -200,6 +204,19 @@ impl SessionProgress {
     /// The `last_packet_id` of a session whose client may hold other QoS 2 ids than those in `outgoing`, or hold those for other
     /// messages.
     pub const UNKNOWN_PACKET_ID: u16 = u16::MAX;
+    /// The `last_packet_id` of a session that another node has handed over in its final state. The ids in `outgoing` are right,
+    /// but an earlier failure may have left others with the client.
+    pub const INHERITED_PACKET_ID: u16 = u16::MAX - 1;
+
+    pub const fn is_inherited(&self) -> bool {
+        self.last_packet_id == Self::INHERITED_PACKET_ID
+    }
+
+    /// Returns true if an open publish lies beyond `end`.
+    pub fn has_open_beyond(&self, end: &Cursor) -> bool {
+        let mut stages = self.outgoing.iter().map(|it| &it.stage);
+        stages.any(|it| matches!(it, PublishStage::Published(at, _) if is_beyond(at, end)))
+    }
 
     pub(crate) fn has_cursor(&self, topic: &TopicName, cursor: &Cursor) -> bool {
         (self.cursors.iter()).any(|it| it.0 == *topic && it.1 == *cursor)
@@ -229,10 +246,7 @@ impl SessionProgress {
             return;
         };
         self.outgoing.retain_mut(|it| match &it.stage {
-            PublishStage::Published(at, grant)
-                if at.link == end.topic()
-                    && at.offset >= end.position(at.partition).unwrap_or_default() =>
-            {
+            PublishStage::Published(at, grant) if is_beyond(at, end) => {
                 *cursor = cursor
                     .clone()
                     .before([(at.partition, at.offset)].into_iter());
@@ -272,4 +286,8 @@ impl SessionProgress {
                 .chain(replays)
                 .sum::<usize>()
     }
+}
+
+fn is_beyond(at: &Position, end: &Cursor) -> bool {
+    at.link == end.topic() && at.offset >= end.position(at.partition).unwrap_or_default()
 }

@@ -288,6 +288,7 @@ impl Mqtt {
     }
 
     async fn save(&self, handle: &Handle, update: SessionUpdate) -> Result<Input, Refusal> {
+        let has_edits = !update.edits.is_empty();
         let request = Request::Save {
             client: handle.client.clone(),
             connection: handle.id,
@@ -300,7 +301,7 @@ impl Mqtt {
             _ => return Err(handle.eviction().unwrap_or(Eviction::Outdated).refusal()),
         };
         if handle.is_local() {
-            self.mirror.mark(&handle.client, None);
+            Box::pin(self.copy_save(&handle.client, has_edits)).await;
         }
         Ok(saved)
     }

@@ -26,7 +26,7 @@ impl Coordinator {
         if new.is_online() {
             self.liveness.hear(new.connection.owner, self.time);
         }
-        let awaits_will = new.is_online() && new.will.is_some();
+        let awaits_will = new.will.is_some() && (new.is_online() || is_known);
         let is_missing = self.table.get(&client).is_none() && !(is_known && awaits_will);
         // Another coordinator has accepted the session, so no quota refuses it.
         if is_missing && !self.admit_session(&client, new, 0, size(&client, &copy)) {
@@ -48,8 +48,13 @@ impl Coordinator {
                 if new.revision < old.revision {
                     return Reply::Done;
                 }
-                if awaits_will && (old.will.is_none() || self.publishing.contains(&client)) {
+                let is_publishing = self.publishing.contains(&client);
+                if awaits_will && (old.will.is_none() || is_publishing) {
                     return Reply::Lost;
+                }
+                // The sender has dropped its will, because this coordinator publishes it.
+                if is_publishing {
+                    copy.header.will.clone_from(&old.will);
                 }
             }
             Some(old) if rank(&old.header) > rank(new) => {
@@ -66,7 +71,9 @@ impl Coordinator {
             Some(_) => {}
         }
         // The copy may lack exchanges that this coordinator has begun.
-        copy.progress.last_packet_id = SessionProgress::UNKNOWN_PACKET_ID;
+        if !copy.progress.is_inherited() {
+            copy.progress.last_packet_id = SessionProgress::UNKNOWN_PACKET_ID;
+        }
         self.write(StateRecord::Session(client, Box::new(copy)));
         reply
     }

@@ -26,6 +26,8 @@ pub enum Input {
     Persisted(WriteId),
     /// A will is stored, or was refused for good.
     WillPublished(ClientId, ConnectionId),
+    /// Writes a session's header again, so that the host can store a new annotation with it.
+    Restate(ClientId),
     /// Due every [`ROUND_INTERVAL`](super::ROUND_INTERVAL) while other nodes have connections. Names those that seem down.
     Round {
         down: Vec<NodeId>,
@@ -184,6 +186,14 @@ pub enum StateRecord {
 }
 
 impl StateRecord {
+    pub const fn client(&self) -> &ClientId {
+        let (Self::Session(client, _)
+        | Self::Header(client, _)
+        | Self::Updated(client, _)
+        | Self::Ended(client)) = self;
+        client
+    }
+
     /// Returns the session's user, if the record has the session's header.
     pub fn user(&self) -> Option<&str> {
         match self {

@@ -44,11 +44,8 @@ impl SessionTable {
     }
 
     pub fn apply(&mut self, record: StateRecord) {
-        let (StateRecord::Session(client, _)
-        | StateRecord::Header(client, _)
-        | StateRecord::Updated(client, _)
-        | StateRecord::Ended(client)) = &record;
-        let (client, before) = (client.clone(), self.bytes);
+        let client = record.client().clone();
+        let before = self.bytes;
         let session = self.sessions.get(&client).map(Box::as_ref);
         self.holdings.before_change(&client, session);
         match record {

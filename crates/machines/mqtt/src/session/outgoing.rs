@@ -3,8 +3,8 @@
 //! With QoS 2, the packet id and position are saved before PUBLISH, and the receipt before PUBREL. So no crash sends the message
 //! under another id, or after its release.
 //!
-//! That does not hold for a session from another coordinator, because its client may have continued with a different copy. It
-//! releases all ids before it uses one, and sends its open QoS 2 messages as new ones. They may arrive twice, but none is dropped.
+//! A session from another coordinator releases all ids before it uses one. If it was handed over, its open QoS 2 messages keep
+//! their ids. Otherwise its client may have continued with a different copy, so they are sent as new ones, and may arrive twice.
 //!
 //! An acknowledgement of the wrong type ends the connection, and leaves its message open. One for an id that this connection
 //! has not used is no error, because it may answer a packet of an earlier connection.
@@ -30,6 +30,8 @@ pub(super) struct Window {
     size: usize,
     ids: PacketIds,
     held: HeldIds,
+    /// False if the client may hold the id of a stored QoS 2 message for another message.
+    knows_open_ids: bool,
     /// True once a PUBREL was repeated, or sent without an exchange. Its PUBCOMP may arrive after the id is used again.
     has_extra_releases: bool,
 }
@@ -81,8 +83,13 @@ impl Window {
             size: size.into(),
             ids: PacketIds::new(is_lasting.then_some(home), last_id, header.connection),
             held: HeldIds::Known,
+            knows_open_ids: !header.is_resumed || home.knows_open_ids(last_id),
         };
         if header.is_resumed && !home.knows_held_ids(last_id) {
+            window.held = HeldIds::Unknown;
+            window.has_extra_releases = true;
+        }
+        if !window.knows_open_ids {
             window.give_up_ids(saver);
         }
         window
@@ -159,7 +166,7 @@ impl Window {
             match entry {
                 Some(entry) => self.send_again(id, Delivery { entry, grant }, saver),
                 // The client may hold the id, and only a PUBREL frees it.
-                None if grant.qos == Qos::ExactlyOnce && self.held == HeldIds::Known => {
+                None if grant.qos == Qos::ExactlyOnce && self.knows_open_ids => {
                     self.on_receipt(id, true, saver);
                 }
                 None => drop(self.discard(id, saver)),
@@ -194,9 +201,11 @@ impl Window {
                 (slot.stage, slot.is_sent) = (PublishStage::Released, true);
                 saver.send_after_save(release(id));
                 if self.held == HeldIds::Releasing
+                    && self.ids.is_exact(id)
                     && !self.slots.iter().any(Slot::awaits_exact_resend)
                 {
                     self.held = HeldIds::Known;
+                    self.knows_open_ids = true;
                 }
             }
             None => {
@@ -229,6 +238,7 @@ impl Window {
         });
         let last_id = match self.held {
             HeldIds::Known => self.ids.last(),
+            _ if self.knows_open_ids => SessionProgress::INHERITED_PACKET_ID,
             _ => SessionProgress::UNKNOWN_PACKET_ID,
         };
         (stored.collect(), last_id)
@@ -236,7 +246,7 @@ impl Window {
 
     fn send_again(&mut self, stored_id: PacketId, delivery: Delivery, saver: &mut Saver) {
         let qos = delivery.grant.qos;
-        let is_duplicate = qos < Qos::ExactlyOnce || self.held == HeldIds::Known;
+        let is_duplicate = qos < Qos::ExactlyOnce || self.knows_open_ids;
         let id = match is_duplicate {
             true => stored_id,
             false => self.next_id(qos, saver),
@@ -258,8 +268,6 @@ impl Window {
 
     /// Releases the ids of the open QoS 2 messages. These keep their places under provisional ids until they are sent again.
     fn give_up_ids(&mut self, saver: &mut Saver) {
-        self.held = HeldIds::Unknown;
-        self.has_extra_releases = true;
         let open = self.slots.iter().filter(|it| it.awaits_exact_resend());
         for old in Vec::from_iter(open.map(|it| it.id)) {
             self.prepare_for(Qos::ExactlyOnce);

@@ -36,11 +36,17 @@ impl Home {
     /// Returns true if a stored session with this last packet id lists all ids of this home that its client may hold.
     pub(super) fn knows_held_ids(self, last_id: u16) -> bool {
         match self {
-            _ if last_id == SessionProgress::UNKNOWN_PACKET_ID => false,
+            _ if last_id >= SessionProgress::INHERITED_PACKET_ID => false,
             Self::Cluster => true,
             // A session that was never saved may have replaced one that its client still has.
             Self::Node(slot) => last_id != 0 && slot.0 < LAST_SLOT.into(),
         }
+    }
+
+    /// Returns true if the open publishes of a stored session with this last packet id have the ids that its client knows.
+    pub(super) fn knows_open_ids(self, last_id: u16) -> bool {
+        self.knows_held_ids(last_id)
+            || self != Self::Cluster && matches!(last_id, 0 | SessionProgress::INHERITED_PACKET_ID)
     }
 
     fn ids(self) -> RangeInclusive<u16> {
@@ -58,7 +64,7 @@ impl PacketIds {
     pub(super) fn new(home: Option<Home>, last_id: u16, connection: ConnectionId) -> Self {
         // A late acknowledgement from the previous connection should not match a new publish.
         let last_id = match last_id {
-            SessionProgress::UNKNOWN_PACKET_ID => connection.seed() as u16 % FIRST_NODE_ID,
+            SessionProgress::INHERITED_PACKET_ID.. => connection.seed() as u16 % FIRST_NODE_ID,
             known => known,
         };
         Self {
@@ -68,7 +74,7 @@ impl PacketIds {
         }
     }
 
-    /// Returns the id to store. It is neither 0 nor the mark of unknown ids.
+    /// Returns the id to store. It is neither 0 nor a mark of unknown or inherited ids.
     pub(super) const fn last(&self) -> u16 {
         self.last_common
     }
@@ -76,6 +82,10 @@ impl PacketIds {
     /// Returns all ids for QoS 2.
     pub(super) fn exact(&self) -> impl Iterator<Item = PacketId> + use<> {
         self.exact.clone().filter_map(PacketId::new)
+    }
+
+    pub(super) fn is_exact(&self, id: PacketId) -> bool {
+        self.exact.contains(&id.get())
     }
 
     pub(super) fn exact_count(&self) -> usize {

@@ -7,8 +7,8 @@ use model::{Instant, Record, Slot};
 use mqtt::coordinator::Request;
 use mqtt::session::{Home, InboundPacket, Input, Options, OutboundPacket, Output, Session};
 use mqtt::{
-    ConnectionId, Delivery, DeliveryOptions, MemoryMeter, PacketId, Position, Qos, SessionUpdate,
-    SharedMessage, SubscriptionChange,
+    ConnectionId, Delivery, DeliveryOptions, MemoryMeter, PacketId, Position, Qos, SessionProgress,
+    SessionUpdate, SharedMessage, SubscriptionChange,
 };
 
 use crate::fixtures::{CLIENT, Host, connect, connection, subscription, time};
@@ -66,9 +66,14 @@ impl Site {
     }
 
     fn import(&mut self, other: &Self) {
+        self.import_as(other, SessionProgress::UNKNOWN_PACKET_ID);
+    }
+
+    fn import_as(&mut self, other: &Self, last_packet_id: u16) {
         let mut session = Box::new(other.host.session().unwrap().clone());
         session.header.connection = connection(2, self.connections);
         session.header.connected_at = time(10);
+        session.progress.last_packet_id = last_packet_id;
         self.host.call(Request::Import {
             client: CLIENT.into(),
             session,
@@ -228,4 +233,22 @@ fn an_imported_session_delivers_exactly_once_after_its_first_receipt() {
     client.visit(&mut site, 2, Loss::FromClient);
     client.visit(&mut site, 0, Loss::None);
     assert_eq!(client.received, [0, 1, 2]);
+}
+
+#[test]
+fn a_session_that_is_handed_over_delivers_exactly_once() {
+    let losses = [Loss::None, Loss::ToClient, Loss::FromClient];
+    for (first, second) in losses.into_iter().flat_map(|a| losses.map(|b| (a, b))) {
+        let mut client = Client::new();
+        let mut site = Site::new(HOMES[1]);
+        for (slot, loss) in [(1, first), (0, second), (2, first), (1, Loss::None)] {
+            client.visit(&mut site, 3, loss);
+            let last_id = site.host.session().unwrap().progress.last_packet_id;
+            assert_ne!(last_id, SessionProgress::UNKNOWN_PACKET_ID);
+            let mut next = Site::new(Home::Node(Slot(slot)));
+            next.import_as(&site, SessionProgress::INHERITED_PACKET_ID);
+            site = next;
+        }
+        assert_eq!(client.received, Vec::from_iter(0..12));
+    }
 }

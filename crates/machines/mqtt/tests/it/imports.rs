@@ -191,6 +191,24 @@ fn a_copy_is_lost_once_the_cluster_has_published_its_will() {
 }
 
 #[test]
+fn a_delayed_will_that_the_cluster_publishes_neither_returns_nor_is_withdrawn() {
+    let (mut hub, mut edge, id) = (Host::new(HUB), Host::new(EDGE), connection(EDGE, 1));
+    edge.connect(connect(id, 100, Some(5)));
+    edge.disconnect(id, None, false);
+    let mut copy = edge.session().unwrap().clone();
+    assert_eq!(import(&mut hub, &copy, false), Reply::Done);
+    hub.advance_to(6);
+    assert_eq!(import(&mut hub, &copy, true), Reply::Lost);
+    let will = copy.header.will.take();
+    assert_eq!(import(&mut hub, &copy, true), Reply::Done);
+    assert_eq!(hub.session().unwrap().header.will, will);
+    hub.confirm_will(id);
+    copy.header.will = will;
+    assert_eq!(import(&mut hub, &copy, true), Reply::Lost);
+    assert_eq!(hub.wills, [id]);
+}
+
+#[test]
 fn a_later_copy_names_the_connection_that_it_replaces() {
     let (mut hub, mut edge, old) = (Host::new(HUB), Host::new(EDGE), connection(HUB, 1));
     hub.connect(connect(old, 0, None));

@@ -1,0 +1,107 @@
+"""Clients that move between the nodes of a gossip cluster, and the wills of those nodes. One cluster serves all checks."""
+
+import itertools
+from functools import partial
+
+import packets
+import processes
+from cluster import Cluster, Node
+from device import Device
+from outages import resume_when_available
+from packets import Kind, Will
+from records import stored
+from scene import Scene, scenario
+from states import gossip_cluster
+from waiting import eventually, expect
+
+
+@scenario("failures/sites")
+def moves_and_restarts_repeat_nothing(scene: Scene) -> None:
+    cluster = gossip_cluster(scene, "--failure-timeout=3s")
+    edge = scene.own_node("--edge", "--peers", cluster.nodes[1].peer_address, role="edge")
+    edge.wait_for_topic("mqtt")
+    scene.address = cluster.nodes[1].address
+    eventually(lambda: scene.connect().publish(scene.name("first"), "creates the companion", retain=True))
+    scene.persistent().disconnect()
+    cluster.wait_until_healthy()
+    check_moves(scene, cluster, [*cluster.nodes, edge.node] * 2)
+    check_restarts(scene, cluster, edge.node)
+
+
+def check_moves(scene: Scene, cluster: Cluster, route: list[Node]) -> None:
+    """A client leaves each node with open QoS 2 exchanges in both directions. It acknowledges nothing before the last node."""
+    name = scene.name("moves")
+    device = scene.persistent(at=route[0].address).subscribe(name, 2)
+    held: dict[int, str] = {}
+    received: list[str] = []
+
+    def publish(n: int, *, dup: bool) -> None:
+        device.send(packets.publish(scene.version, name, str(n), 2, n + 1, dup=dup))
+        device.expect_success(Kind.PUBREC, n + 1)
+
+    def receive_up_to(text: str) -> None:
+        while text not in received:
+            message = device.take(Kind.PUBLISH)
+            if message.id not in held:
+                held[message.id] = message.text
+                received.append(message.text)
+        released = {it.id for it in device.pending if it.kind == Kind.PUBREL}
+        expect(released & held.keys(), set(), "the released ids of open messages")
+
+    for n, node in enumerate(route):
+        if n:
+            device = scene.resume(device, at=node.address)
+            publish(n - 1, dup=True)
+            device.release(n)
+        publish(n, dup=False)
+        receive_up_to(str(n))
+        if n % 2:
+            device.drop()
+    texts = [str(n) for n in range(len(route))]
+    expect(received, texts, "the messages")
+    eventually(lambda: expect(sorted(it for _, it in stored(cluster, "mqtt", name)), texts, "the records"))
+
+
+def check_restarts(scene: Scene, cluster: Cluster, edge: Node) -> None:
+    """The edge node first restarts before the cluster notices. Then it and a hub stay away until their wills are published."""
+    hub, refuge, _ = cluster.nodes
+    watcher = scene.connect(at=refuge.address).subscribe(scene.name("status/#"))
+
+    def leave_wills(node: Node) -> list[Device]:
+        devices = []
+        for expiry, delay, retain in itertools.product((0, 3600), (0, 1), (False, True)):
+            client = scene.new_id()
+            will = Will(scene.name(f"status/{client}"), client, retain=retain, properties={"will_delay": delay})
+            devices.append(scene.connect(client, at=node.address, will=will, session_expiry=expiry))
+        return devices
+
+    def expect_wills(devices: list[Device]) -> None:
+        expect({watcher.receive().text for _ in devices}, {it.id for it in devices}, "the wills")
+
+    def restart(node: Node, devices: list[Device]) -> None:
+        """A clean start waits for the will of the previous connection."""
+        node.start()
+        for device in devices:
+            last = eventually(partial(scene.connect, device.id, at=node.address))
+        last.publish(scene.name("status/restarted"), "restarted")
+
+    early = leave_wills(edge)
+    processes.kill(edge.process)
+    edge.start()
+    expect_wills(early)
+
+    wills = {edge: leave_wills(edge), hub: leave_wills(hub)}
+    movers = []
+    for node in wills:
+        mover = scene.persistent(at=node.address)
+        # Each change but the last starts an upload, so that the last one finds the uploads busy.
+        for levels in "a", "b", "kept":
+            mover.subscribe(scene.name(levels))
+        processes.kill(node.process)
+        movers.append(mover)
+    expect_wills(wills[edge] + wills[hub])
+    for mover in movers:
+        expect(resume_when_available(scene, mover).unsubscribe(scene.name("kept")), [0], "the last subscription")
+    for node, devices in wills.items():
+        restart(node, devices)
+        watcher.expect_next("restarted")
