@@ -181,14 +181,15 @@ impl Mqtt {
             };
             if let Some(polled) = self.read_chunk(feed, &from, LIVE_WAIT).await {
                 // When a link returns, the origin logs arrive one after the other. A pause lets one read merge them.
-                if self.is_late(topic, &polled)
+                let chunk = self.chunk(topic, &from, &polled);
+                if self.is_late(&chunk)
                     && (last_late.replace(Instant::now()))
                         .is_none_or(|it| it.elapsed() > LATE_AFTER)
                 {
                     sleep(LATE_PAUSE).await;
                     continue;
                 }
-                let dispatched = feed.fanout.lock().on_live(self.chunk(&from, &polled));
+                let dispatched = feed.fanout.lock().on_live(chunk);
                 self.counts.unnamed.fetch_add(dispatched.unnamed, Relaxed);
                 if dispatched.needs_catch_up {
                     feed.request_catch_up();
@@ -198,10 +199,9 @@ impl Mqtt {
         }
     }
 
-    fn is_late(&self, topic: &TopicName, polled: &PollResponse) -> bool {
-        let first = polled.records.first().and_then(|it| it.record.timestamp);
-        first.is_some_and(|it| it.after(LATE_AFTER) < self.node.time())
-            && has_several_origins(self.topics.by_name(topic))
+    fn is_late(&self, chunk: &ReadChunk<'_>) -> bool {
+        let first = chunk.records.first().and_then(|it| it.record.timestamp);
+        chunk.has_several_origins && first.is_some_and(|it| it.after(LATE_AFTER) < self.node.time())
     }
 
     async fn catch_up(&self, feed: &Feed, kind: CatchUpStrategy) {
@@ -230,7 +230,8 @@ impl Mqtt {
                 cursor: from.clone(),
                 ..PollResponse::before_topic()
             });
-            let dispatched = feed.fanout.lock().on_catch_up(&self.chunk(&from, &polled));
+            let chunk = self.chunk(&feed.source.0, &from, &polled);
+            let dispatched = feed.fanout.lock().on_catch_up(&chunk);
             wakers.extend(dispatched.wakers);
             let is_over = polled.cursor == from || Instant::now() >= until || self.meter.is_short();
             if is_over || !dispatched.wants_more {
@@ -262,8 +263,6 @@ impl Mqtt {
             tracing::warn!(%topic, %partition, %from, %to, "records were deleted or damaged before an MQTT session had read them");
             self.counts.missed.fetch_add(to.since(from), Relaxed);
         }
-        let is_audited = has_several_origins(self.topics.by_name(topic));
-        feed.fanout.lock().set_audited(is_audited);
         self.shed_if_short();
         Some(polled)
     }
@@ -277,8 +276,11 @@ impl Mqtt {
         wait: Duration,
     ) -> Result<PollResponse, FetchError> {
         // A client may have published through several nodes. A read can pass from a predecessor into its successor.
-        let is_merged = has_several_origins(self.topics.by_id(from.topic()))
-            || has_several_origins(self.topics.by_name(topic));
+        let is_merged = self.topics.by_name(topic).is_some_and(|current| {
+            let predecessor = (current.id != from.topic()).then(|| self.topics.by_id(from.topic()));
+            has_several_origins(&current)
+                || (predecessor.flatten()).is_some_and(|it| has_several_origins(&it))
+        });
         let poll = |from: &Cursor| {
             self.read.poll(ReadRequest {
                 max_records: CHUNK_RECORDS_MAX,
@@ -306,18 +308,26 @@ impl Mqtt {
         poll(&start).await
     }
 
-    fn chunk<'a>(&self, from: &'a Cursor, polled: &'a PollResponse) -> ReadChunk<'a> {
+    fn chunk<'a>(
+        &self,
+        topic: &TopicName,
+        from: &'a Cursor,
+        polled: &'a PollResponse,
+    ) -> ReadChunk<'a> {
         ReadChunk {
             from,
             records: &polled.records,
             end: polled.cursor.clone(),
             later: self.read.ids_ahead_of(polled.cursor.topic()),
+            // The topic may have gained an origin log while the read was waiting.
+            has_several_origins: (self.topics.by_name(topic))
+                .is_some_and(|it| has_several_origins(&it)),
         }
     }
 }
 
-fn has_several_origins(topic: Option<Arc<Topic>>) -> bool {
-    topic.is_some_and(|it| !it.needs_leaders() && it.partition_count() > 1)
+fn has_several_origins(topic: &Topic) -> bool {
+    !topic.needs_leaders() && topic.partition_count() > 1
 }
 
 fn next_catch_up(feed: &Feed, kind: CatchUpStrategy) -> Option<Cursor> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use model::{Delivered, Offset, PartitionIndex, Timestamp, TopicId};
 
 use crate::message::ParsedRecord;
-use crate::{MemoryMeter, Message, Qos, SubscriptionOptions};
+use crate::{MemoryMeter, Message, Qos, Subscription, SubscriptionOptions};
 
 /// The allocations of an entry's name, payload and publisher.
 const ALLOCATION_OVERHEAD_BYTES: usize = 96;
@@ -128,7 +128,20 @@ impl DeliveryOptions {
         grant
     }
 
-    pub(crate) fn add(&mut self, message: &Message, options: &SubscriptionOptions) {
+    /// Combines the subscriptions of `client` that match a message. Returns `None` if none of them gets it.
+    pub fn combined<'a>(
+        entry: &SharedMessage,
+        client: &str,
+        matching: impl Iterator<Item = &'a Subscription>,
+    ) -> Option<Self> {
+        let mut grant = None::<Self>;
+        for it in matching.filter(|it| !(it.options.no_local && entry.is_from(client))) {
+            (grant.get_or_insert_default()).add(&entry.message, &it.options);
+        }
+        grant
+    }
+
+    fn add(&mut self, message: &Message, options: &SubscriptionOptions) {
         self.qos = self.qos.max(message.qos.min(options.qos));
         self.retain |= message.retain && options.retain_as_published;
         self.subscription_ids.extend(options.id);

@@ -57,6 +57,8 @@ pub struct ReadChunk<'a> {
     pub end: Cursor,
     /// The successors of the topic that the records are from.
     pub later: Vec<TopicId>,
+    /// True if several nodes write the topic without a leader. Only then are messages audited.
+    pub has_several_origins: bool,
 }
 
 /// The result of dispatching a chunk to the subscribers: the tasks to wake, and the follow-up work.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::Instant;
 use mqtt::session::{Input, Output};
-use mqtt::{Delivery, DeliveryOptions, Filter, Qos};
+use mqtt::{Delivery, DeliveryOptions, Filter, SharedMessage};
 
 use super::MqttConnection;
 use crate::system::{INTERVAL, PREFIX, Sample};
@@ -71,7 +71,7 @@ impl MqttConnection {
             let bit = 1 << index;
             if deliveries.len() < wanted && (self.system.retained | self.system.changed) & bit != 0
             {
-                let grant = self.system_grant(&entry.message.name, self.system.retained & bit != 0);
+                let grant = self.system_grant(entry, self.system.retained & bit != 0);
                 let entry = Arc::clone(entry);
                 deliveries.extend(grant.map(|grant| Delivery { entry, grant }));
                 self.system.retained &= !bit;
@@ -83,20 +83,14 @@ impl MqttConnection {
     }
 
     /// Returns `None` unless the client subscribes to a value, and may read it.
-    fn system_grant(&self, name: &str, is_retained: bool) -> Option<DeliveryOptions> {
-        let mut grant = None;
-        let subscriptions = self.session.subscriptions();
-        for it in subscriptions.filter(|it| may_match(&it.filter) && it.filter.matches(name)) {
-            let grant = grant.get_or_insert(DeliveryOptions {
-                qos: Qos::AtMostOnce,
-                retain: is_retained,
-                subscription_ids: Vec::new(),
-            });
-            grant.retain |= it.options.retain_as_published;
-            grant.subscription_ids.extend(it.options.id);
-        }
+    fn system_grant(&self, entry: &SharedMessage, is_retained: bool) -> Option<DeliveryOptions> {
+        let name = &entry.message.name;
+        let all = self.session.subscriptions().map(Arc::as_ref);
+        let matching = all.filter(|it| may_match(&it.filter) && it.filter.matches(name));
+        let mut grant = DeliveryOptions::combined(entry, self.client_id(), matching)?;
+        grant.retain |= is_retained;
         let topic = self.sources.routes.topic_of(name);
-        grant.filter(|_| self.publisher.rights.may_read(topic, name))
+        self.publisher.rights.may_read(topic, name).then_some(grant)
     }
 
     fn reads_system_values(&self) -> bool {

@@ -72,11 +72,6 @@ impl TakenValues {
 }
 
 impl Fanout {
-    /// Sets whether several nodes write the topic without a leader. Only then are messages audited.
-    pub const fn set_audited(&mut self, is_audited: bool) {
-        self.is_audited = is_audited;
-    }
-
     pub fn needs_audit(&self) -> bool {
         let mut all = self.subscribers.iter().flatten();
         all.any(|it| !it.values.0.is_empty())
@@ -131,14 +126,9 @@ impl Fanout {
         if taken.payload_hash == wire::murmur2(&message.payload) {
             return None;
         }
-        let is_own = winner.is_from(&subscriber.client);
-        let mut grant = None::<DeliveryOptions>;
-        for subscription in subscriber.filters.values() {
-            if subscription.filter.matches(name) && !(subscription.options.no_local && is_own) {
-                (grant.get_or_insert_default()).add(message, &subscription.options);
-            }
-        }
-        let mut grant = grant?;
+        let all = subscriber.filters.values().map(Arc::as_ref);
+        let matching = all.filter(|it| it.filter.matches(name));
+        let mut grant = DeliveryOptions::combined(winner, &subscriber.client, matching)?;
         // It is a repeat, which QoS 2 forbids.
         grant.qos = grant.qos.min(Qos::AtLeastOnce);
         let entry = Arc::clone(winner);

@@ -24,6 +24,9 @@ impl Fanout {
         chunk: &ReadChunk<'_>,
         members: Option<&[SubscriberId]>,
     ) -> DispatchOutcome {
+        if !chunk.records.is_empty() {
+            self.is_audited = chunk.has_several_origins;
+        }
         let (is_live, own_tree) = (members.is_none(), OnceCell::new());
         // A catch-up read gets a tree of its own once the matches of other subscribers have cost as much.
         let mut waste_left = members.map_or(usize::MAX, |it| {
@@ -123,17 +126,9 @@ fn grant(
     let precedes = |cursor: &Arc<Cursor>| {
         is_before(entry.position, cursor) || chunk.later.contains(&cursor.topic())
     };
-    let is_own = || entry.is_from(&subscriber.client);
-    let mut grant = None::<DeliveryOptions>;
-    for (_, subscription) in matches {
-        if !(subscription.options.no_local && is_own()
-            || subscription.start_in(topic).is_some_and(precedes))
-        {
-            grant
-                .get_or_insert_default()
-                .add(&entry.message, &subscription.options);
-        }
-    }
+    let matching = matches.iter().map(|(_, subscription)| *subscription);
+    let begun = matching.filter(|it| !it.start_in(topic).is_some_and(precedes));
+    let grant = DeliveryOptions::combined(entry, &subscriber.client, begun);
     grant.filter(|it| {
         it.qos > Qos::AtMostOnce || !subscriber.online_since.as_ref().is_some_and(precedes)
     })

@@ -3,7 +3,7 @@
 use std::task::Waker;
 
 use model::Rng;
-use mqtt::fanout::{Fanout, SubscriberId};
+use mqtt::fanout::{Fanout, ReadChunk, SubscriberId};
 use mqtt::{MemoryMeter, Message, RetainedIndex, RetainedSource, SharedMessage};
 use sorted::SortedMap;
 
@@ -28,7 +28,6 @@ impl Node {
         let meter = MemoryMeter::new(1 << 20);
         let mut fanout = Fanout::new(topic(), None, meter.clone());
         fanout.start(log.end());
-        fanout.set_audited(true);
         let subscriber = fanout.join("reader".into(), log.end(), None);
         fanout.subscribe(subscriber, subscription("#", log.end()));
         fanout.take(subscriber, 1, Waker::noop());
@@ -63,7 +62,10 @@ impl Node {
             (self.index).apply(source, record, Default::default(), usize::MAX);
         }
         let read = self.log.read(&from, 1, &mut Rng::new(1));
-        self.fanout.on_live(self.log.chunk(&read));
+        self.fanout.on_live(ReadChunk {
+            has_several_origins: true,
+            ..self.log.chunk(&read)
+        });
         self.take();
     }
 

@@ -89,6 +89,7 @@ impl Log {
             records: &read.records,
             end: read.end.clone(),
             later: later.map(link_id).collect(),
+            has_several_origins: false,
         }
     }
 }
