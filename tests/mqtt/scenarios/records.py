@@ -85,6 +85,8 @@ def properties_become_headers(scene: Scene) -> None:
     device.publish(name, "none")
     full, bare = (it["headers"] for it in server.records(scene.prefix))
     expect(before - 1 <= int(full.pop("mqtt-expires")) / 1000 - 1000 <= after + 1, True, "the time of expiry")
+    (copy,) = server.records(f"{scene.prefix}.retained")
+    expect(full.pop("mqtt-copy"), f"{copy['partition']}.{copy['offset']}.{copy['timestamp']}", "the copy")
     expected = {"mqtt-qos": "2", "mqtt-client": device.id, "mqtt-retain": "1", "mqtt-payload-format": "utf-8"}
     expected |= {"mqtt-content-type": "text/plain", "mqtt-response-topic": "re/ply", "mqtt-correlation-data": "42"}
     expected |= {"a": "1", "mqtt-user-mqtt-qos": "9", "mqtt-user-hark-id": "x"}

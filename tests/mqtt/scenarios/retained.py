@@ -2,7 +2,7 @@
 
 import time
 
-from packets import NO_RETAINED, RETAIN_AS_PUBLISHED, RETAINED_IF_NEW, V5
+from packets import NO_RETAINED, RETAIN_AS_PUBLISHED, RETAINED_IF_NEW, V5, Kind
 from scene import ALL, BOTH, Scene, scenario
 from waiting import expect
 from world import in_background
@@ -77,15 +77,33 @@ def the_last_of_a_burst_stays(scene: Scene) -> None:
 
 @scenario(GROUP)
 def a_subscriber_during_a_burst_ends_with_the_last_value(scene: Scene) -> None:
-    """No value may fall between the retained message and the live ones."""
+    """No value may fall between the retained message and the live ones, and none may follow a later one."""
     publisher, subscribers = scene.connect(), [scene.connect() for _ in range(6)]
-    burst = in_background(lambda: publisher.publish_all(((scene.name(), str(n)) for n in range(40)), window=2, retain=True))
+    burst = in_background(lambda: publisher.publish_all(((scene.name(), str(n)) for n in range(40)), window=4, retain=True))
     for subscriber in subscribers:
         subscriber.subscribe(scene.name())
     burst.result()
     for subscriber in subscribers:
         values = [int(it.text) for it in subscriber.drain()]
         expect((values[-1:], set(values)), ([39], set(range(min(values, default=0), 40))), "the last value, and all values")
+        expect(values, sorted(values), "the order of the values")
+
+
+@scenario(GROUP)
+def a_slow_subscriber_sees_no_state_go_backwards(scene: Scene) -> None:
+    """The replay waits for an acknowledgement while a name changes. A subscription that exists already gets every change."""
+    publisher = scene.connect()
+    for level in "a", "b":
+        publisher.publish(scene.name(level), level, retain=True)
+    new, old = (scene.connect(receive_maximum=1).subscribe(scene.name(it)) for it in ("#", "+"))
+    old.expect_next("a")
+    held = [(it, it.take(Kind.PUBLISH)) for it in (new, old)]
+    publisher.publish_all(((scene.name("b"), it) for it in "123"), retain=True)
+    old.subscribe(scene.name("b"))
+    for device, message in held:
+        device.acknowledge(message)
+    new.expect_only("3", "3")
+    old.expect_only("1", "2", "3", "3")
 
 
 @scenario(GROUP, *BOTH)

@@ -258,9 +258,7 @@ impl MqttConnection {
     fn run(&mut self, cx: &mut Context<'_>) -> Result<(), Refusal> {
         loop {
             self.count_open_ids()?;
-            while let Some(output) = self.session.poll() {
-                self.perform(output)?;
-            }
+            self.perform_all()?;
             self.end_subscribing();
             let mut has_progressed = self.poll_timer(cx)?;
             while let Some(input) = self.jobs.poll(cx)? {
@@ -268,7 +266,10 @@ impl MqttConnection {
                     Input::Stored(outcomes) => outcomes.iter().find_map(|it| it.clone().err()),
                     _ => None,
                 };
-                self.feed(input);
+                match input {
+                    Input::Located(located) => self.on_located(located)?,
+                    input => self.feed(input),
+                }
                 if let Some(refusal) = refusal.filter(|_| self.publisher.stops_at_refusal) {
                     return Err(refusal);
                 }
@@ -281,6 +282,13 @@ impl MqttConnection {
                 return Ok(());
             }
         }
+    }
+
+    fn perform_all(&mut self) -> Result<(), Refusal> {
+        while let Some(output) = self.session.poll() {
+            self.perform(output)?;
+        }
+        Ok(())
     }
 
     fn perform(&mut self, output: Output) -> Result<(), Refusal> {

@@ -6,20 +6,23 @@
 use broker_api::error::PublishError;
 use broker_partitions::node::tenants::{budget_of, with_tenant};
 use broker_partitions::topic::Topic;
+use model::limits::RECORD_HEADERS_MAX;
 use model::{Record, Timestamp, TopicName};
 use mqtt::{
-    ByteString, ConnectionId, Position, Refusal, RefusalReason, RetainedIndex, mark_as_guarded,
-    publisher_of,
+    ByteString, ConnectionId, Position, Refusal, RefusalReason, RetainedCopy, RetainedIndex,
+    mark_as_guarded, publisher_of,
 };
 use quota::{Budget, Quota};
 use sorted::SortedMap;
 
 use crate::retained::Freshness;
-use crate::store::{Outcome, Pending, Publisher, is_ok, refuse};
+use crate::store::{Outcome, Pending, Publisher, Receipts, is_ok, refuse};
 use crate::{Mqtt, lacking, unavailable};
 
 /// The size of a batch header, and of the fields of its one record.
 const BATCH_OVERHEAD_BYTES: usize = 96;
+/// More than the size of the headers for a message's copy and for its id.
+const LATE_HEADERS_BYTES: usize = 128;
 
 /// The will of a publisher, if it has the retain flag.
 #[derive(Debug, Clone)]
@@ -68,7 +71,8 @@ impl Mqtt {
         );
         drop(state);
         let records = retained.iter().map(|it| it.message.clone()).collect();
-        self.append(&companion.name, records, outcomes).await?;
+        let copies = self.append(&companion.name, records, outcomes).await?;
+        link_to_copies(&mut messages, copies, topic);
         retained.retain(|it| is_ok(outcomes, it.message.index));
         self.delete_inherited(&topic.name, &mut retained, outcomes)
             .await?;
@@ -204,6 +208,27 @@ fn admit<'a>(
         }
     }
     admitted
+}
+
+/// Names its copy in each retained message, so that a session can tell whether it is older than a replayed value. A message at its
+/// topic's limits goes without.
+fn link_to_copies(messages: &mut [Pending<'_>], copies: Receipts, topic: &Topic) {
+    let bytes_max =
+        (topic.max_message_bytes()).saturating_sub(BATCH_OVERHEAD_BYTES + LATE_HEADERS_BYTES);
+    for (index, receipt) in copies {
+        let found = messages.binary_search_by_key(&index, |it| it.index);
+        if let Some(Pending { record, .. }) = found.ok().and_then(|at| messages.get_mut(at))
+            && record.headers.len() + 2 <= RECORD_HEADERS_MAX
+            && record.size() <= bytes_max
+        {
+            let copy = RetainedCopy {
+                partition: receipt.partition,
+                offset: receipt.offset,
+                timestamp: receipt.timestamp,
+            };
+            record.headers.push(copy.to_header());
+        }
+    }
 }
 
 /// Returns the position of the value that an index has for a message's name.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use broker_api::error::{PublishError, TopicError};
-use broker_api::{ID_HEADER, Publish, PublishOutcome};
+use broker_api::{ID_HEADER, Publish, PublishOutcome, Receipt};
 use broker_coordinator::Failover;
 use broker_publish::sources::PublishSource;
 use bytes::Bytes;
@@ -40,6 +40,9 @@ pub(crate) struct Publisher {
     /// `None` for a will and for a client of another protocol.
     pub(crate) connection: Option<Arc<Handle>>,
 }
+
+/// The places in the round of the messages that a topic has stored, with their receipts.
+pub(crate) type Receipts = Vec<(usize, Receipt)>;
 
 /// A message that is not stored yet, with its place in the round.
 #[derive(Debug, Clone)]
@@ -141,7 +144,7 @@ impl Mqtt {
         self.append_once(name, messages, outcomes).await
     }
 
-    /// Like [`Self::append`], with the ids that keep a topic from storing a message twice.
+    /// Like [`Self::append`], with the ids that keep a topic from storing a message twice. Returns the number of stored messages.
     pub(crate) async fn append_once(
         &self,
         topic: &TopicName,
@@ -155,7 +158,7 @@ impl Mqtt {
                 value: Some(it),
             }));
         }
-        self.append(topic, messages, outcomes).await
+        Ok(self.append(topic, messages, outcomes).await?.len())
     }
 
     /// Removes the messages that an earlier connection has stored.
@@ -187,15 +190,15 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Appends records in their order, and returns the number of those that were not refused.
+    /// Appends records in their order, and returns the receipts of those that were not refused.
     pub(crate) async fn append(
         &self,
         topic: &TopicName,
         messages: Vec<Pending<'_>>,
         outcomes: &mut [Outcome],
-    ) -> Result<usize, Refusal> {
+    ) -> Result<Receipts, Refusal> {
         let failover = Failover::lasting(FAILOVER_TIMEOUT);
-        let mut stored = 0;
+        let mut stored = Receipts::new();
         let mut parts = vec![messages];
         while let Some(mut part) = parts.pop() {
             if part.is_empty() {
@@ -207,15 +210,19 @@ impl Mqtt {
                 .all(|it| it.publication.message.qos == Qos::AtMostOnce);
             let error = match self.publish_round(publish, may_linger).await {
                 Ok(PublishOutcome { receipts, refusal }) => {
-                    stored += receipts.iter().flatten().count();
-                    let Some(error) = refusal else { continue };
                     let mut receipts = receipts.into_iter();
-                    part.retain(|_| receipts.next().flatten().is_none());
+                    part.retain(|message| {
+                        let receipt = receipts.next().flatten();
+                        let is_left = receipt.is_none();
+                        stored.extend(receipt.map(|it| (message.index, it)));
+                        is_left
+                    });
+                    let Some(error) = refusal else { continue };
                     error
                 }
                 Err(error) => error,
             };
-            // An earlier attempt has stored these, with another time of expiry.
+            // An earlier attempt has stored these, with another time of expiry or another copy.
             if error == PublishError::IdReused {
                 continue;
             }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use model::{Delivered, Offset, PartitionIndex, Timestamp, TopicId};
 
 use crate::message::ParsedRecord;
-use crate::{MemoryMeter, Message, Qos, Subscription, SubscriptionOptions};
+use crate::{MemoryMeter, Message, Qos, RetainedCopy, Subscription, SubscriptionOptions};
 
 /// The allocations of an entry's name, payload and publisher.
 const ALLOCATION_OVERHEAD_BYTES: usize = 96;
@@ -30,7 +30,8 @@ pub struct SharedMessage {
     pub timestamp: Timestamp,
     pub(crate) publisher: Option<Bytes>,
     pub(crate) is_will: bool,
-    meter: MemoryMeter,
+    pub(crate) copy: Option<RetainedCopy>,
+    pub(crate) meter: MemoryMeter,
     size: usize,
 }
 
@@ -73,6 +74,7 @@ impl SharedMessage {
             timestamp: delivered.record.timestamp.unwrap_or_default(),
             publisher: parsed.publisher,
             is_will: parsed.is_will,
+            copy: parsed.copy,
             meter: meter.clone(),
             size,
         }))

@@ -7,6 +7,7 @@
 //! | `mqtt-qos` | `0`, `1` or `2`. A record without it has QoS 1 |
 //! | `mqtt-client` | the publisher's client id |
 //! | `mqtt-retain`, `mqtt-will` | `1` |
+//! | `mqtt-copy` | the partition, offset and timestamp of a retained message's copy in the companion, in decimal, joined by `.` |
 //! | `mqtt-will-of` | only in a companion: identifies the publisher's connection, if its retained will has the same name |
 //! | `mqtt-expires` | milliseconds since the Unix epoch, in decimal |
 //! | `mqtt-content-type`, `mqtt-response-topic`, `mqtt-correlation-data` | the property |
@@ -21,7 +22,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use model::{Header, Record, Timestamp};
+use model::{Header, Offset, PartitionIndex, Record, Timestamp};
 use wire::mqtt::{EXPIRES_HEADER, expiry_of, has_disallowed, is_disallowed, name_of};
 
 use crate::ConnectionId;
@@ -29,6 +30,7 @@ use crate::ConnectionId;
 const QOS: &[u8] = b"mqtt-qos";
 const CLIENT: &[u8] = b"mqtt-client";
 const RETAIN: &[u8] = b"mqtt-retain";
+const COPY: &[u8] = b"mqtt-copy";
 const WILL: &[u8] = b"mqtt-will";
 const WILL_OF: &[u8] = b"mqtt-will-of";
 const CONTENT_TYPE: &[u8] = b"mqtt-content-type";
@@ -74,12 +76,21 @@ pub struct Properties {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessageId(pub u64, pub u64);
 
+/// The place and time of a record in a companion, which order the values of one name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RetainedCopy {
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    pub timestamp: Timestamp,
+}
+
 /// A record read as a message.
 pub(crate) struct ParsedRecord {
     pub(crate) message: Message,
     pub(crate) publisher: Option<Bytes>,
     pub(crate) expires: Option<Timestamp>,
     pub(crate) is_will: bool,
+    pub(crate) copy: Option<RetainedCopy>,
 }
 
 impl Message {
@@ -193,6 +204,30 @@ impl MessageId {
     }
 }
 
+impl RetainedCopy {
+    pub fn to_header(self) -> Header {
+        let value = format!(
+            "{}.{}.{}",
+            self.partition.0,
+            self.offset.get(),
+            self.timestamp.as_millis()
+        );
+        Header {
+            name: COPY.into(),
+            value: Some(value.into()),
+        }
+    }
+
+    fn parse(value: &[u8]) -> Option<Self> {
+        let mut fields = str::from_utf8(value).ok()?.split('.');
+        Some(Self {
+            partition: PartitionIndex(fields.next()?.parse().ok()?),
+            offset: Offset::new(fields.next()?.parse().ok()?)?,
+            timestamp: Timestamp::from_millis(fields.next()?.parse().ok()?)?,
+        })
+    }
+}
+
 impl ParsedRecord {
     /// Copies a record out of its batch. Returns `None` unless its key is a valid name. Leaves out the headers that MQTT cannot
     /// carry, because a client would close its connection.
@@ -205,6 +240,7 @@ impl ParsedRecord {
         };
         let (mut properties, mut publisher) = (Properties::default(), None);
         let mut is_will = false;
+        let mut retained_copy = None;
         for header in &record.headers {
             let value = header.value.as_deref().unwrap_or_default();
             let copy = || (value.len() <= FIELD_BYTES_MAX).then(|| Bytes::copy_from_slice(value));
@@ -214,6 +250,7 @@ impl ParsedRecord {
                 (CLIENT, _) => publisher = copy(),
                 (RETAIN, b"1") => message.retain = true,
                 (WILL, _) => is_will = true,
+                (COPY, _) => retained_copy = RetainedCopy::parse(value),
                 (CONTENT_TYPE, _) => properties.content_type = text(value),
                 (RESPONSE_TOPIC, _) => properties.response_topic = name_of(value).map(Into::into),
                 (CORRELATION_DATA, _) => properties.correlation_data = copy(),
@@ -235,6 +272,7 @@ impl ParsedRecord {
             publisher,
             expires: expiry_of(record),
             is_will,
+            copy: retained_copy,
         })
     }
 }

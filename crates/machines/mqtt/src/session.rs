@@ -7,6 +7,7 @@ mod incoming;
 mod outgoing;
 mod packet_ids;
 mod protocol;
+mod replayed;
 mod saving;
 mod subscribing;
 
@@ -25,6 +26,7 @@ pub use self::protocol::{
     InboundPacket, Input, LeaseId, OutboundPacket, OutboundPublish, Output, Publication,
     RetainHandling, SubscriptionRequest,
 };
+use self::replayed::ReplayedValues;
 use self::saving::{Saver, Urgency};
 use crate::{Filter, RetainedReplay, SessionProgress, SessionUpdate, StoredSession, Subscription};
 
@@ -44,6 +46,7 @@ pub struct Session {
     subscription_bytes: usize,
     cursors: Vec<(TopicName, Cursor)>,
     replays: VecDeque<RetainedReplay>,
+    replayed: ReplayedValues,
     /// True while the host reads retained messages, or messages to resend.
     is_reading: bool,
     /// True while the messages from the time offline are delivered. Retained ones wait, because they are newer.
@@ -79,6 +82,7 @@ impl Session {
             subscriptions: stored.subscriptions,
             cursors: progress.cursors,
             replays: progress.replays.into(),
+            replayed: ReplayedValues::new(now, header.connected_at),
             is_reading: false,
             is_behind: false,
             is_closing: false,
@@ -99,10 +103,12 @@ impl Session {
             }
             Input::EndsFound(ends) => self.receiver.on_ends(ends, &mut self.saver),
             Input::Stored(outcomes) => self.receiver.on_stored(outcomes, &mut self.saver),
-            Input::Located(starts) => self.on_located(starts),
+            Input::Located(starts) => self.on_located(now, starts),
             Input::Deliver(deliveries) => {
                 for delivery in deliveries {
-                    self.window.send(delivery, None, &mut self.saver);
+                    if !(self.replayed).supersede(now, &delivery.entry, &self.subscriptions) {
+                        self.window.send(delivery, None, &mut self.saver);
+                    }
                 }
             }
             Input::DeliverShared(delivery, lease) => {
@@ -118,7 +124,7 @@ impl Session {
                 replay,
                 entries,
                 after,
-            } => self.on_retained(&replay, entries, after),
+            } => self.on_retained(now, &replay, entries, after),
             Input::Saved => self.saver.on_saved(),
             Input::SavedWithout(filters, why) => self.on_refused(filters, &why),
             Input::Behind(is_behind) => self.is_behind = is_behind,
@@ -126,7 +132,10 @@ impl Session {
                 self.is_closing = true;
                 self.receiver.lingers_until = None;
             }
-            Input::Tick => {}
+            Input::Tick => {
+                let is_busy = self.has_replays() || self.room() == 0;
+                self.replayed.expire(now, is_busy);
+            }
         }
     }
 
@@ -146,7 +155,11 @@ impl Session {
     }
 
     pub fn deadline(&self) -> Option<Instant> {
-        let deadlines = [self.saver.deadline(), self.receiver.lingers_until];
+        let deadlines = [
+            self.saver.deadline(),
+            self.receiver.lingers_until,
+            self.replayed.expires,
+        ];
         deadlines.into_iter().flatten().min()
     }
 

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use model::{Instant, TopicName};
-use mqtt::StartCursors;
 use mqtt::fanout::has_reached;
 use mqtt::session::Input;
+use mqtt::{Filter, Refusal, StartCursors};
 use wire::Cursor;
 
 use super::MqttConnection;
@@ -17,10 +17,16 @@ use crate::lookup::local_end;
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The time without a delivery after which retained messages stop waiting. The rest of a gossip topic may be out of reach.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// With more pairs of a new and an existing filter than this, two of them are assumed to overlap.
+const COMPARISONS_MAX: usize = 1 << 16;
 
 #[derive(Debug)]
 pub(super) struct Backlog {
-    /// The time of the latest delivery, while the session is behind the topics' ends at its connect.
+    /// The ends of the topics at the connect, or at the latest SUBSCRIBE that had a backlog.
+    ends: StartCursors,
+    /// True if the SUBSCRIBE in flight has a backlog.
+    precedes_subscribe: bool,
+    /// The time of the latest delivery, while the session is behind `ends`.
     last_delivery: Option<Instant>,
     /// The position in the default topic that the session must reach before it reads other topics.
     before_claims: Option<Cursor>,
@@ -29,6 +35,8 @@ pub(super) struct Backlog {
 impl Backlog {
     pub(super) fn new(ends: &StartCursors, now: Instant) -> Self {
         Self {
+            ends: ends.clone(),
+            precedes_subscribe: false,
             last_delivery: (!ends.is_empty()).then_some(now),
             before_claims: None,
         }
@@ -48,17 +56,46 @@ impl Backlog {
 }
 
 impl MqttConnection {
+    /// Notes whether older messages for the filters of a SUBSCRIBE may still be on their way to the session.
+    pub(super) fn before_locating(&mut self, filters: &[Filter]) {
+        let session = &self.session;
+        let overlaps = |new: &Filter| session.subscriptions().any(|it| it.filter.overlaps(new));
+        let pairs = filters.len() * session.subscription_count();
+        // A replay that has begun must stay ahead of its live messages.
+        self.sources.backlog.precedes_subscribe =
+            !session.has_replays() && (pairs > COMPARISONS_MAX || filters.iter().any(overlaps));
+    }
+
+    /// Begins the subscriptions of a SUBSCRIBE. Their retained messages wait for its backlog.
+    pub(super) fn on_located(
+        &mut self,
+        located: Vec<Result<StartCursors, Refusal>>,
+    ) -> Result<(), Refusal> {
+        let now = self.service().node.now();
+        let backlog = &mut self.sources.backlog;
+        if std::mem::take(&mut backlog.precedes_subscribe) {
+            for end in located.iter().flatten().flatten() {
+                backlog.ends.retain(|it| it.0 != end.0);
+                backlog.ends.push(end.clone());
+            }
+            backlog.last_delivery = Some(now);
+            self.feed(Input::Behind(true));
+        }
+        self.feed(Input::Located(located));
+        // A topic without a feed would count as passed.
+        self.perform_all()
+    }
+
     /// Holds the other topics back until the session has the default topic's present messages.
     pub(super) fn hold_claims(&mut self) {
         let (sources, default) = (&self.sources, &self.sources.routes.default);
         let topic = self.service().topics.by_name(default);
         let local = topic.map(|it| local_end(&it));
-        let at_connect = sources.online_since.iter().find(|it| it.0 == *default);
+        let known = sources.backlog.ends.iter().find(|it| it.0 == *default);
         let feed = sources.feed_of(default);
         let live = feed.and_then(|(feed, _)| feed.fanout.lock().live().cloned());
         let end = local.filter(|it| !it.positions().is_empty()).or(live);
-        self.sources.backlog.before_claims =
-            end.or_else(|| at_connect.map(|it| Cursor::clone(&it.1)));
+        self.sources.backlog.before_claims = end.or_else(|| known.map(|it| Cursor::clone(&it.1)));
     }
 
     /// Releases what has waited for the backlog. Returns true if anything has.
@@ -70,7 +107,7 @@ impl MqttConnection {
         let frees_retained = sources.backlog.last_delivery.is_some_and(|last| {
             let is_stalled =
                 self.session.wanted() > 0 && self.service().node.now().since(last) >= STALL_TIMEOUT;
-            let mut ends = sources.online_since.iter();
+            let mut ends = sources.backlog.ends.iter();
             is_stalled && self.session.has_replays()
                 || ends.all(|(topic, end)| self.has_passed(topic, end))
         });

@@ -80,6 +80,7 @@ impl MqttConnection {
                 Box::pin(async move { service.find_ends(&names).await.map(Input::EndsFound) })
             }
             Output::Locate(filters) => {
+                self.before_locating(&filters);
                 let bytes = self.begin_subscribing(&filters);
                 let known = filters
                     .iter()

@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytestring::ByteString;
+use model::Instant;
 use wire::Cursor;
 
 use super::incoming::Next;
@@ -28,14 +29,14 @@ impl Session {
         }
     }
 
-    pub(super) fn on_located(&mut self, starts: Vec<Result<StartCursors, Refusal>>) {
+    pub(super) fn on_located(&mut self, now: Instant, starts: Vec<Result<StartCursors, Refusal>>) {
         let Some((id, requests)) = self.receiver.take_subscribe() else {
             return;
         };
         let filters = Vec::from_iter(requests.iter().map(|it| it.filter.clone()));
         let (mut granted, mut needed) = (Vec::new(), Revision::default());
         for (request, starts) in requests.into_iter().zip(starts) {
-            granted.push(starts.and_then(|it| self.subscribe(request, it)).map(
+            granted.push(starts.and_then(|it| self.subscribe(now, request, it)).map(
                 |(qos, revision)| {
                     needed = needed.max(revision);
                     qos
@@ -56,6 +57,7 @@ impl Session {
 
     pub(super) fn on_retained(
         &mut self,
+        now: Instant,
         replay: &RetainedReplay,
         entries: Vec<Arc<SharedMessage>>,
         after: Option<ByteString>,
@@ -77,6 +79,7 @@ impl Session {
         let Some(subscription) = self.subscriptions.get(&replay.filter) else {
             return;
         };
+        self.replayed.note(now, &replay.filter, &entries);
         for entry in entries {
             let grant = DeliveryOptions {
                 retain: true,
@@ -89,6 +92,7 @@ impl Session {
 
     fn subscribe(
         &mut self,
+        now: Instant,
         request: SubscriptionRequest,
         starts: StartCursors,
     ) -> Result<(Qos, Revision), Refusal> {
@@ -118,7 +122,11 @@ impl Session {
         if old.is_none() {
             self.check_limits(&new)?;
             self.subscription_bytes += new.size();
+            if sends_retained {
+                self.replayed.on_subscribed(now, filter.clone());
+            }
         } else if sends_retained {
+            self.replayed.exempt(&filter);
             self.replays.retain(|it| it.filter != filter);
         }
         for (topic, start) in without_fallback(&starts).iter().filter(|_| !is_shared) {
@@ -177,6 +185,7 @@ impl Session {
             return false;
         };
         self.subscription_bytes -= old.size();
+        self.replayed.exempt(filter);
         self.outputs.push_back(Output::Detach(old));
         true
     }

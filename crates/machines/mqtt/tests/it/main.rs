@@ -16,6 +16,7 @@ mod imports;
 mod log;
 mod page;
 mod presence;
+mod replayed;
 mod retained;
 mod session;
 mod simulation;
