@@ -1,8 +1,13 @@
 """MQTT names, retained messages and sessions in the command line."""
 
 import json
+import signal
 import time
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
 from functools import partial
+from itertools import takewhile
 from typing import Any
 
 import packets
@@ -63,6 +68,80 @@ def rules_for_names_suffice(scene: Scene) -> None:
             raise Failure(f"hark {arguments} was allowed")
 
 
+def events(scene: Scene, address: str, filters: list[str], cursor: str = "", token: str = "") -> Iterator[tuple[str, str]]:
+    """Opens a stream. Yields the id of each event with its payload, or else with its type, which is empty for a heartbeat."""
+    headers = {"last-event-id": cursor} | ({"authorization": f"Bearer {token}"} if token else {})
+    call = urllib.request.Request(f"http://{address}/mqtt/stream", json.dumps({"filters": filters}).encode(), headers)
+    fields: dict[str, str] = {}
+    for line in scene.enter_context(urllib.request.urlopen(call, timeout=30)):
+        name, _, value = line.decode().rstrip("\n").partition(": ")
+        fields[name] = value
+        if line == b"\n":
+            yield fields["id"], fields.get("event") or json.loads(fields.get("data", "{}")).get("message", "")
+            fields = {}
+
+
+def expect_events(stream: Iterator[tuple[str, str]], *texts: str) -> list[str]:
+    """Returns the ids of the events."""
+    found = [next(stream) for _ in texts]
+    expect([text for _, text in found], list(texts), "the events")
+    return [cursor for cursor, _ in found]
+
+
+@scenario(GROUP)
+def a_stream_continues_at_each_id(scene: Scene) -> None:
+    user, other = User(scene), administrator(scene)
+    user.rule("deny", "read", "--mqtt", f"{user.home}/secret")
+
+    def follow(cursor: str = "") -> Iterator[tuple[str, str]]:
+        return events(scene, user.server.address, [f"{user.home}/#"], cursor, user.token)
+
+    other.publish(f"{user.home}/a", "state", retain=True)
+    stream = follow()
+    start, _, live = expect_events(stream, "", "state", "live")
+    other.publish_all((f"{user.home}/{it}", it) for it in ("1", "secret", "2"))
+    first, second = expect_events(stream, "1", "2")
+    user.server.hark("topic", "create", scene.prefix, "--mqtt-filter", f"{user.home}/#")
+    other.publish(f"{user.home}/b", "claimed", 0)
+    (claimed,) = expect_events(stream, "claimed")
+    for cursor, texts in (live, ["1", "2"]), (first, ["2"]), (second, []):
+        resumed = (it for it in follow(cursor) if it[1] != "live")
+        expect_events(resumed, "", *texts, "claimed")
+    replayed = {text for _, text in takewhile(lambda it: it[1] != "live", follow(start))}
+    expect(replayed, {"", "1", "2", "claimed", "state"}, "the events after an id from before the retained messages")
+
+    user.server.hark("topic", "delete", scene.prefix, "--yes")
+    other.publish(f"{user.home}/b", "unclaimed")
+    expect_events((it for it in follow(claimed) if it[1] != "live"), "", "unclaimed")
+    for cursor in "retained", f"{live}.", live[1:]:
+        try:
+            next(follow(cursor))
+        except urllib.error.HTTPError as error:
+            expect(json.load(error)["error"]["code"], "invalid_cursor", "the error")
+        else:
+            raise Failure(f"the cursor {cursor} was accepted")
+
+
+def a_subscriber_outlives_its_node(scene: Scene, cluster: Cluster) -> None:
+    """Stops the first node while `hark sub` is suspended, so that all later messages are published before it reconnects."""
+    publisher = scene.connect(at=cluster.nodes[1].address)
+    publisher.publish(scene.name(), "state", retain=True)
+    subscriber = scene.start([scene.servers.program, "--server", cluster.servers, "sub", scene.name("#")])
+
+    def printed() -> list[str]:
+        return [it.split()[1] for it in scene.file(".log").read_text().splitlines() if it.startswith(scene.prefix)]
+
+    until("the retained message is printed", lambda: printed() == ["state"])
+    publisher.publish(scene.name(), "before")
+    until("the first message is printed", lambda: printed() == ["state", "before"])
+    subscriber.send_signal(signal.SIGSTOP)
+    cluster.nodes[0].stop()
+    texts = [str(n) for n in range(300)]
+    publisher.publish_all(((scene.name(), it) for it in texts), window=100)
+    subscriber.send_signal(signal.SIGCONT)
+    eventually(lambda: expect(printed(), ["state", "before", *texts], "the printed messages"))
+
+
 def sessions_are_selected_and_deleted(scene: Scene, mode: str) -> None:
     cluster = scene.own_cluster(f"--default-mode={mode}")
     watcher = scene.connect("watcher").subscribe(scene.name())
@@ -90,6 +169,7 @@ def sessions_are_selected_and_deleted(scene: Scene, mode: str) -> None:
         device.until_closed()
     watcher.expect_only()
     expect(client_ids(cluster), ["watcher"], "the remaining sessions")
+    a_subscriber_outlives_its_node(scene, cluster)
 
 
 def a_client_that_returns_during_a_deletion_keeps_its_session(scene: Scene, mode: str) -> None:

@@ -330,4 +330,7 @@ pub struct MqttStreamRequest {
     /// Leaves out the retained messages, with which the stream otherwise begins.
     #[serde(default)]
     pub skip_retained: bool,
+    /// The `id` of the last event of an earlier stream with the same filters, after which this one continues.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cursor: Option<String>,
 }

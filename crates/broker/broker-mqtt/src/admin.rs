@@ -7,6 +7,7 @@ mod deletion;
 mod follow;
 mod lists;
 mod names;
+mod position;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -4,6 +4,7 @@ mod backlog;
 mod budget;
 mod jobs;
 mod membership;
+mod resumption;
 mod sources;
 mod system;
 
@@ -26,6 +27,7 @@ use tokio::time::{Sleep, sleep};
 use self::budget::ConnectionBudget;
 use self::jobs::Jobs;
 use self::membership::Memberships;
+pub(crate) use self::resumption::Resumption;
 use self::sources::Sources;
 use self::system::SystemReader;
 use crate::registry::{EVICTION_TIMEOUT, Eviction, Handle, Registration};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use axum::body::Body;
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use broker::{MqttEvent, MqttFollower, MqttPublish, MqttQos, MqttRecord};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -26,9 +26,7 @@ use crate::event_source::EVENTS;
 use crate::input::{Json, NoQuery, Reader};
 use crate::record_text::{RecordText, TextPosition};
 use crate::reply::{self, Reply};
-use crate::stream::event;
-
-const HEARTBEAT: &[u8] = b": heartbeat\n\n";
+use crate::stream::{begin_event, event, last_event_id};
 
 /// Moves events from a session to a response. It is a task, because the session must also run while the client does not read.
 struct Pump {
@@ -92,6 +90,7 @@ pub(crate) async fn stream(
     door: Door,
     _: NoQuery,
     reader: Reader,
+    headers: HeaderMap,
     Json(request, _memory): Json<MqttStreamRequest>,
 ) -> Reply {
     if request.filters.is_empty() {
@@ -101,10 +100,11 @@ pub(crate) async fn stream(
     let filters = filters
         .collect::<Result<_, _>>()
         .map_err(HttpError::invalid_request)?;
+    let cursor = last_event_id(&headers)?.or(request.cursor);
     let slot = door.reader_slot()?;
     let follower = door
         .client()
-        .follow_mqtt(filters, !request.skip_retained)
+        .follow_mqtt(filters, !request.skip_retained, cursor)
         .await?;
     let (pieces, mut receiver) = mpsc::channel(1);
     let pump = Pump {
@@ -112,7 +112,7 @@ pub(crate) async fn stream(
         connection: reader.connection,
         follower,
         pieces,
-        piece: HEARTBEAT.to_vec(),
+        piece: Vec::new(),
     };
     tasks::spawn(contain(async move {
         pump.run().await;
@@ -143,6 +143,7 @@ impl Pump {
     }
 
     async fn forward(&mut self) -> Result<Infallible, End> {
+        self.send(MqttEvent::Idle).await?;
         loop {
             let ready = poll_fn(|cx| self.follower.poll_event(cx)).now_or_never();
             let next = match ready {
@@ -160,12 +161,28 @@ impl Pump {
                     () = sleep(self.door.options().heartbeat) => Ok(MqttEvent::Idle),
                 },
             };
-            match next.map_err(|it| Some(it.into()))? {
-                MqttEvent::Message(record) => self.write(&record).await?,
-                MqttEvent::Live => self.piece.extend_from_slice(b"event: live\ndata: {}\n\n"),
-                MqttEvent::Idle => self.piece.extend_from_slice(HEARTBEAT),
+            self.send(next.map_err(|it| Some(it.into()))?).await?;
+        }
+    }
+
+    async fn send(&mut self, event: MqttEvent) -> Result<(), End> {
+        let id = self.follower.cursor(&event);
+        match event {
+            MqttEvent::Message(record) => {
+                begin_event(&mut self.piece, "", id.as_deref());
+                self.write(&record).await?;
+            }
+            MqttEvent::Live => {
+                begin_event(&mut self.piece, "live", id.as_deref());
+                self.piece.extend_from_slice(b"{}\n\n");
+            }
+            MqttEvent::Idle => {
+                let id = id.map(|id| format!("id: {id}\n"));
+                let block = format!(": heartbeat\n{}\n", id.unwrap_or_default());
+                self.piece.extend_from_slice(block.as_bytes());
             }
         }
+        Ok(())
     }
 
     /// Encodes a record at the client's pace.
@@ -174,7 +191,6 @@ impl Pump {
         if let Some(topic) = &record.topic {
             text = text.with_topic(topic);
         }
-        self.piece.extend_from_slice(b"data: ");
         let mut from = TextPosition::default();
         while let Some(rest) = text.write(from, &mut self.piece, PIECE_BYTES) {
             // No error event fits into the middle of a record.

@@ -199,7 +199,7 @@ pub(crate) fn event(to: &mut Vec<u8>, name: &str, id: Option<&str>, data: &impl 
 }
 
 /// Writes an event's fields up to `data: `. Compact JSON has no newlines, so one `data` line suffices.
-fn begin_event(to: &mut Vec<u8>, name: &str, id: Option<&str>) {
+pub(crate) fn begin_event(to: &mut Vec<u8>, name: &str, id: Option<&str>) {
     for (field, value) in [
         ("id: ", id),
         ("event: ", Some(name).filter(|it| !it.is_empty())),
@@ -213,7 +213,7 @@ fn begin_event(to: &mut Vec<u8>, name: &str, id: Option<&str>) {
     to.extend_from_slice(b"data: ");
 }
 
-fn last_event_id(headers: &HeaderMap) -> Result<Option<String>, HttpError> {
+pub(crate) fn last_event_id(headers: &HeaderMap) -> Result<Option<String>, HttpError> {
     match headers.get("last-event-id").map(HeaderValue::to_str) {
         None | Some(Ok("")) => Ok(None),
         Some(Ok(id)) => Ok(Some(id.to_owned())),

@@ -20,6 +20,10 @@ pub enum MqttError {
     NotRetained,
     #[error("give a condition, such as a state, so that all sessions are not deleted by mistake")]
     NoCondition,
+    #[error(
+        "this is not the cursor of a stream of MQTT filters; give an event's id back exactly as it was received"
+    )]
+    InvalidCursor,
     #[error("{0}")]
     Denied(String),
     #[error("{0}")]
@@ -35,6 +39,7 @@ codes!(MqttError, Self::Fetch(inner) => inner {
     Self::UnknownSession | Self::NotRetained => NotFound;
     Self::Resumed | Self::Unavailable(_) => ClusterUnavailable;
     Self::PageSize(_) | Self::TooLong | Self::NoCondition | Self::Rejected(_) => InvalidRequest;
+    Self::InvalidCursor => InvalidCursor;
     Self::Denied(_) => NotAuthorized;
     Self::TooLarge(_) => MessageTooLarge;
     Self::Limit(_) => LimitReached;

@@ -1,4 +1,6 @@
 //! Follows MQTT filters for a client of another protocol. It gets a clean session with QoS 0, so it sees what an MQTT client would.
+//!
+//! No session outlives the stream. The client keeps its [position](super::position) instead, and can continue on any node.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -10,11 +12,17 @@ use mqtt::coordinator::Disconnection;
 use mqtt::limits::WINDOW_MAX;
 use mqtt::presence::{Protocol, Reason};
 use mqtt::session::{InboundPacket, Options, OutboundPacket, RetainHandling, SubscriptionRequest};
-use mqtt::{Filter, PacketId, Refusal, SessionExpiry, SubscriptionOptions};
+use mqtt::{Filter, PacketId, Refusal, SessionExpiry, SharedSubscription, SubscriptionOptions};
+use wire::Cursor;
 
 use super::MqttRecord;
 use super::names::error_of;
+use super::position::StreamPosition;
+use crate::connection::Resumption;
 use crate::{Mqtt, MqttCaller, MqttConnect, MqttConnection};
+
+/// The identifier of shared subscriptions. Their messages come from queues, and so do not move the position.
+const SHARED_ID: u32 = 1;
 
 /// A subscription, which its owner must keep polling and then [close](Self::close).
 #[derive(Debug)]
@@ -23,6 +31,8 @@ pub struct MqttFollower {
     caller: MqttCaller,
     connection: MqttConnection,
     stage: Stage,
+    /// The position after the latest event.
+    position: StreamPosition,
     failure: Option<Refusal>,
 }
 
@@ -39,16 +49,19 @@ pub enum MqttEvent {
 enum Stage {
     Subscribing,
     Replaying,
+    /// The retained messages were delivered, but not yet the event that says so.
+    Replayed,
     Live,
 }
 
 impl Mqtt {
-    /// Fails unless all filters are granted.
+    /// Fails unless all filters are granted. With a `cursor`, that decides about the retained messages.
     pub fn follow_filters(
         self: &Arc<Self>,
         caller: MqttCaller,
         filters: Vec<Filter>,
         wants_retained: bool,
+        cursor: Option<String>,
     ) -> BoxFuture<'_, Result<MqttFollower, MqttError>> {
         Box::pin(async move {
             // Checked before the connect, so that a client without rights makes no coordinator write.
@@ -56,6 +69,12 @@ impl Mqtt {
             for filter in &filters {
                 (rights.check_subscription(&self.routes(), filter)).map_err(error_of)?;
             }
+            let resumed = cursor
+                .map(|it| StreamPosition::parse(&it, self))
+                .transpose()?;
+            let lacks_retained = resumed
+                .as_ref()
+                .map_or(wants_retained, |it| it.lacks_retained);
             let connect = MqttConnect {
                 client: None,
                 is_clean: true,
@@ -76,18 +95,13 @@ impl Mqtt {
                 caller,
                 connection: connection.map_err(error_of)?,
                 stage: Stage::Subscribing,
+                position: StreamPosition {
+                    lacks_retained,
+                    ..StreamPosition::default()
+                },
                 failure: None,
             };
-            let requests = filters.into_iter().map(|filter| SubscriptionRequest {
-                filter,
-                options: SubscriptionOptions::default(),
-                retained: match wants_retained {
-                    true => RetainHandling::Always,
-                    false => RetainHandling::Never,
-                },
-            });
-            let subscribe = InboundPacket::Subscribe(PacketId::MIN, requests.collect());
-            follower.connection.receive(subscribe);
+            follower.subscribe(filters, resumed);
             if let Err(error) = poll_fn(|cx| follower.poll_event(cx)).await {
                 follower.close().await;
                 return Err(error);
@@ -101,10 +115,16 @@ impl MqttFollower {
     /// An error ends the subscription.
     pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<MqttEvent, MqttError>> {
         self.drive(cx)?;
+        if self.stage == Stage::Replayed {
+            return Poll::Ready(Ok(self.go_live()));
+        }
         while let Some(packet) = self.connection.next_packet() {
             match packet {
                 OutboundPacket::Publish(publish) => {
                     let delivery = publish.delivery;
+                    if delivery.grant.subscription_ids.is_empty() {
+                        self.position.pass(delivery.entry.position);
+                    }
                     let retain = delivery.grant.retain;
                     let record = self.service.record_of(&self.caller, delivery.entry, retain);
                     return Poll::Ready(Ok(MqttEvent::Message(record)));
@@ -113,24 +133,30 @@ impl MqttFollower {
                     for result in granted {
                         result.map_err(error_of)?;
                     }
-                    self.stage = Stage::Replaying;
+                    self.on_subscribed();
                     return Poll::Ready(Ok(MqttEvent::Idle));
                 }
                 OutboundPacket::Disconnect(refusal) => return Poll::Ready(Err(error_of(refusal))),
                 _ => {}
             }
         }
-        let session = self.connection.session();
-        if self.stage == Stage::Replaying && !session.has_replays() && session.unsent_packets() == 0
-        {
-            self.stage = Stage::Live;
-            return Poll::Ready(Ok(MqttEvent::Live));
+        self.note_progress();
+        match self.stage {
+            Stage::Replayed => Poll::Ready(Ok(self.go_live())),
+            _ => Poll::Pending,
         }
-        Poll::Pending
+    }
+
+    /// Returns the text with which another stream continues after the latest event. A message within a burst has no long one.
+    pub fn cursor(&self, event: &MqttEvent) -> Option<String> {
+        let is_within_burst = matches!(event, MqttEvent::Message(_))
+            && self.connection.session().unsent_packets() > 0;
+        (!is_within_burst || self.position.is_short()).then(|| self.position.encode())?
     }
 
     /// Keeps the session running while its client takes no messages.
     pub fn drive(&mut self, cx: &mut Context<'_>) -> Result<(), MqttError> {
+        self.note_progress();
         self.connection.drive(cx).map_err(|refusal| {
             self.failure = Some(refusal.clone());
             error_of(refusal)
@@ -147,5 +173,56 @@ impl MqttFollower {
         let reason = failure.map_or(Reason::Normal, |it| it.reason.into());
         (self.connection).report_end(reason, failure.map(|it| &*it.text));
         self.connection.close(Disconnection::WITHOUT_WILL)
+    }
+
+    fn subscribe(&mut self, filters: Vec<Filter>, resumed: Option<StreamPosition>) {
+        if let Some(resumed) = resumed {
+            self.connection.resume_at(Resumption {
+                starts: resumed.into_starts(),
+                are_shared: filters
+                    .iter()
+                    .map(SharedSubscription::is_prefix_of)
+                    .collect(),
+            });
+        }
+        let requests = filters.into_iter().map(|filter| SubscriptionRequest {
+            options: SubscriptionOptions {
+                id: SharedSubscription::is_prefix_of(&filter).then_some(SHARED_ID),
+                ..SubscriptionOptions::default()
+            },
+            filter,
+            retained: match self.position.lacks_retained {
+                true => RetainHandling::Always,
+                false => RetainHandling::Never,
+            },
+        });
+        let subscribe = InboundPacket::Subscribe(PacketId::MIN, requests.collect());
+        self.connection.receive(subscribe);
+    }
+
+    fn on_subscribed(&mut self) {
+        let all = self.connection.session().subscriptions();
+        for (topic, start) in all.filter(|it| !it.is_shared()).flat_map(|it| &it.starts) {
+            (self.position.cursors).insert(topic.clone(), Cursor::clone(start));
+        }
+        self.stage = Stage::Replaying;
+    }
+
+    /// Takes over the progress of the session, if all its messages were returned.
+    fn note_progress(&mut self) {
+        let session = self.connection.session();
+        if self.stage == Stage::Subscribing || session.unsent_packets() > 0 {
+            return;
+        }
+        self.position.cursors.extend(self.connection.cursors());
+        if self.stage == Stage::Replaying && !session.has_replays() {
+            self.stage = Stage::Replayed;
+        }
+    }
+
+    const fn go_live(&mut self) -> MqttEvent {
+        self.stage = Stage::Live;
+        self.position.lacks_retained = false;
+        MqttEvent::Live
     }
 }

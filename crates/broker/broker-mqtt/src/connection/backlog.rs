@@ -69,11 +69,11 @@ impl MqttConnection {
     /// Begins the subscriptions of a SUBSCRIBE. Their retained messages wait for its backlog.
     pub(super) fn on_located(
         &mut self,
-        located: Vec<Result<StartCursors, Refusal>>,
+        mut located: Vec<Result<StartCursors, Refusal>>,
     ) -> Result<(), Refusal> {
         let now = self.service().node.now();
         let backlog = &mut self.sources.backlog;
-        if std::mem::take(&mut backlog.precedes_subscribe) {
+        if std::mem::take(&mut backlog.precedes_subscribe) || self.sources.resumption.is_some() {
             for end in located.iter().flatten().flatten() {
                 backlog.ends.retain(|it| it.0 != end.0);
                 backlog.ends.push(end.clone());
@@ -81,6 +81,7 @@ impl MqttConnection {
             backlog.last_delivery = Some(now);
             self.feed(Input::Behind(true));
         }
+        self.rewind(&mut located);
         self.feed(Input::Located(located));
         // A topic without a feed would count as passed.
         self.perform_all()

@@ -10,9 +10,9 @@ use mqtt::session::Input;
 use mqtt::{Filter, Routes, StartCursors, Subscription};
 use wire::Cursor;
 
-use super::MqttConnection;
 use super::backlog::Backlog;
 use super::budget::attached_size;
+use super::{MqttConnection, Resumption};
 use crate::Mqtt;
 use crate::feed::Feed;
 
@@ -25,6 +25,7 @@ pub(super) struct Sources {
     /// Rotated, so that no topic starves the others.
     pub(super) feeds: Vec<(Arc<Feed>, SubscriberId)>,
     pub(super) backlog: Backlog,
+    pub(super) resumption: Option<Box<Resumption>>,
     /// The memory of the subscriptions in the feeds.
     pub(super) bytes: usize,
 }
@@ -42,6 +43,7 @@ impl Sources {
             routes: service.routes(),
             backlog: Backlog::new(&online_since, service.node.now()),
             online_since,
+            resumption: None,
             feeds: Vec::new(),
             bytes: 0,
         }
@@ -218,9 +220,8 @@ impl MqttConnection {
 
     /// Moves the session's cursors past the records that it does not subscribe to.
     pub(super) fn note_cursors(&mut self) {
-        for (feed, id) in self.sources.feeds.clone() {
-            let cursor = feed.fanout.lock().cursor(id);
-            self.feed(Input::Advanced(feed.source.0.clone(), cursor));
+        for (topic, cursor) in Vec::from_iter(self.cursors()) {
+            self.feed(Input::Advanced(topic, Some(cursor)));
         }
     }
 

@@ -1,10 +1,10 @@
-//! `hark sub` with MQTT filters. The node subscribes as an MQTT client with a clean session would, and sends events.
+//! `hark sub` with MQTT filters. The node subscribes as an MQTT client with a clean session would, and sends events. Their ids
+//! let another stream continue.
 
 use hark_client::Request;
 use hark_client::consumer::{Position, Selection};
 use http_api::MqttStreamRequest;
 use terminal::exit::{Failure, Outcome};
-use terminal::output::note;
 use wire::TopicSelector;
 use wire::mqtt::{DEFAULT_TOPIC, Filter};
 
@@ -42,6 +42,7 @@ pub(super) fn parse_targets(args: &mut SubscribeArgs) -> Outcome<Option<MqttStre
     Ok(Some(MqttStreamRequest {
         filters,
         skip_retained,
+        cursor: None,
     }))
 }
 
@@ -78,17 +79,15 @@ fn check_options(args: &SubscribeArgs) -> Outcome {
 }
 
 async fn follow(reader: &mut TopicReader, request: &MqttStreamRequest) -> Outcome<StopReason> {
-    let request = Request::post(&["mqtt", "stream"]).json(request);
-    let request = request.harmless().streams();
-    let mut was_open = false;
+    let mut request = request.clone();
+    let mut position = Position::From(String::new());
     while !reader.is_done() {
-        let read = match reader.context.client.open(&request).await {
-            Ok(response) => {
-                if std::mem::replace(&mut was_open, true) {
-                    note("hark: subscribed again; the messages in between are missing");
-                }
-                read_events(reader, &mut Position::From(String::new()), response).await?
-            }
+        if let Position::After(id) = &position {
+            request.cursor = Some(id.clone());
+        }
+        let call = Request::post(&["mqtt", "stream"]).json(&request);
+        let read = match reader.context.client.open(&call.harmless().streams()).await {
+            Ok(response) => read_events(reader, &mut position, response).await?,
             Err(error) => Err(error),
         };
         if let Err(error) = read {

@@ -246,7 +246,7 @@ fn mqtt() -> Vec<Operation> {
             .describe(&["Needs the right that an MQTT client needs. After an error, some of the messages may be stored."])
             .body::<MqttPublishRequest>().ok::<MqttPublishedAnswer>("The messages are on disk."),
         op("POST /mqtt/stream", "streamMqtt", "Follow MQTT filters with server-sent events")
-            .describe(&["The stream is a clean MQTT session with QoS 0, so it cannot be resumed."])
+            .describe(&["An event's `id` is a cursor. With it in `cursor` or `Last-Event-ID`, a stream of the same filters continues on any node."])
             .body::<MqttStreamRequest>().response(200, events, &[("text/event-stream", reference::<String>())]),
         op("GET /admin/mqtt/sessions", "listMqttSessions", "List MQTT sessions")
             .query::<MqttSessionQuery>().ok::<MqttSessionsAnswer>(sessions),

@@ -88,9 +88,10 @@ impl Client {
         &self,
         filters: Vec<Filter>,
         wants_retained: bool,
+        cursor: Option<String>,
     ) -> Call<'_, MqttFollower, MqttError> {
         call_boxed(self.authorize_login(), |services| {
-            (services.mqtt).follow_filters(self.mqtt_caller(), filters, wants_retained)
+            (services.mqtt).follow_filters(self.mqtt_caller(), filters, wants_retained, cursor)
         })
     }
 

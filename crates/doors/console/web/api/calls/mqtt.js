@@ -77,10 +77,10 @@ export const deleteRetained = (filter) => ({
 	hark: { name: "mqtt delete-retained", args: [filter], options: { yes: true } },
 });
 
-/** @param {string[]} filters @param {boolean} skipsRetained @returns {Call} */
-export const streamFilters = (filters, skipsRetained) => ({
+/** @param {string[]} filters @param {boolean} skipsRetained @param {string} [cursor] @returns {Call} */
+export const streamFilters = (filters, skipsRetained, cursor) => ({
 	method: "POST",
 	path: "mqtt/stream",
-	body: { filters, skip_retained: skipsRetained },
+	body: { filters, skip_retained: skipsRetained, cursor },
 	hark: { name: "sub", args: filters, options: { mqtt: true, from: skipsRetained ? "latest" : undefined } },
 });

@@ -1,8 +1,7 @@
 // Follows several topics over one event stream.
 //
 // A browser has few connections to a node, so the stream is closed while it is paused or its tab is hidden, and resumes
-// at its cursor. A stream that is too fast to read skips to the newest messages instead of falling behind. A stream of
-// MQTT filters has no cursor.
+// at its cursor. A stream that is too fast to read skips to the newest messages instead of falling behind.
 
 import { stream } from "../../api/calls/messages.js";
 import { streamFilters } from "../../api/calls/mqtt.js";
@@ -28,7 +27,6 @@ export const MQTT_BYTES_MAX = 2 ** 16;
  * @property {string} [cursor]
  * @property {boolean} [isConnected]
  * @property {boolean} [hasSkipped]
- * @property {number} [streams] The streams that have opened.
  * @property {Api.Gap} [gap] The latest one.
  * @property {Api.Unavailable[]} [unavailable]
  * @property {ApiError} [error]
@@ -40,9 +38,12 @@ export const keyOf = (row) => `${row.topic || `${row.key} ${row.timestamp}`}:${p
 /** Returns true for MQTT filters, which can be no topics or patterns. @param {string} topics */
 export const isMqtt = (topics) => /[/+#$]/.test(topics);
 
-/** With MQTT filters, every start but `latest` means the retained messages. @param {string} topics @param {string} from */
-export const streamCall = (topics, from) =>
-	isMqtt(topics) ? streamFilters(topics.split(","), from === "latest") : stream(topics, { from });
+/**
+ * With MQTT filters, every start but `latest` means the retained messages.
+ * @param {string} topics @param {string} from @param {string} [cursor] Only for MQTT filters.
+ */
+export const streamCall = (topics, from, cursor) =>
+	isMqtt(topics) ? streamFilters(topics.split(","), from === "latest", cursor) : stream(topics, { from });
 
 /** `topics` and `from` must not change. @param {string} topics @param {string} from @param {boolean} isPaused */
 export function useFollow(topics, from, isPaused) {
@@ -85,10 +86,9 @@ function read(topics, from, progress, signal, onChange) {
 	let [windowStart, characters] = [performance.now(), 0];
 	progress.unavailable = [];
 	/** @type {Call} */
-	const call = isMqtt(topics) ? streamCall(topics, from) : { ...stream(topics), method: "POST", body };
-	const streams = (progress.streams ?? 0) + 1;
+	const call = isMqtt(topics) ? streamCall(topics, from, progress.cursor) : { ...stream(topics), method: "POST", body };
 	return readEvents(call, signal, (events, length) => {
-		Object.assign(progress, { error: undefined, isConnected: true, streams });
+		Object.assign(progress, { error: undefined, isConnected: true });
 		for (const event of events) apply(progress, event, topics);
 		onChange();
 		if (performance.now() - windowStart > WINDOW_MS) [windowStart, characters] = [performance.now(), 0];

@@ -93,14 +93,6 @@ function Arrivals({ topics, from }) {
 		box(
 			"stack tight",
 			warnings(feed),
-			isMqtt(topics) &&
-				!feed.hasSkipped &&
-				(feed.streams ?? 0) > 1 &&
-				notice(
-					"info",
-					"Some messages may be missing.",
-					"MQTT filters get none while the view is paused, hidden or disconnected.",
-				),
 			loaded({ data: feed, error: feed.error }, () =>
 				isMqtt(topics) ? h(NameRows, { records: feed.records, nothing }) : rows(feed.records, nothing),
 			),
