@@ -111,6 +111,18 @@ impl Mqtt {
                 outcome = Outcome::Unconfirmed;
             }
         }
+        // A node does not report whether it still had the session, so look for a client that has resumed it.
+        if outcome == Outcome::Deleted && self.works_alone() {
+            let resumes = |new: &SessionCopy| {
+                let new = &new.session.header;
+                let mut deleted = copies.iter().map(|it| &it.session.header);
+                deleted.clone().any(|it| it.lineage == new.lineage)
+                    && deleted.all(|it| it.connection != new.connection)
+            };
+            if self.copies_of(client).await.0.iter().any(resumes) {
+                outcome = Outcome::Skipped;
+            }
+        }
         Ok(outcome)
     }
 }
