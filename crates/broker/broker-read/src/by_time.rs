@@ -27,15 +27,59 @@ pub(super) struct Position {
     pub(super) has_more: bool,
 }
 
+/// An amount of records.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Amount {
+    pub(super) records: usize,
+    pub(super) bytes: usize,
+}
+
 /// Records that were read and not yet delivered, by partition.
 type Queues = SortedMap<PartitionIndex, VecDeque<Delivered>>;
 
-/// Merges the records in `found`, keeping at most `records_max`, and rewinds `positions` (sorted by partition) to
+/// Returns the partition whose unread records keep a merge from delivering half of `max`, and how much more to read of it.
+///
+/// Partitions are read in equal shares. If they were written at different times, a merge would deliver one share and discard all
+/// others. Doubling the earliest share, until twice `max` is read, keeps the cost of a record independent of their number.
+pub(super) fn next_refill(
+    found: &DecodedRecords,
+    unfinished: &[PartitionIndex],
+    max: Amount,
+) -> Option<(PartitionIndex, Amount)> {
+    if unfinished.is_empty() {
+        return None;
+    }
+    // The last timestamp and the number of records of each partition.
+    let mut tails = SortedMap::<_, (Option<Timestamp>, usize)>::new();
+    for run in found.records.chunk_by(|a, b| a.partition == b.partition) {
+        let last = run.last()?;
+        let tail = tails.entry(last.partition).or_default();
+        *tail = (last.record.timestamp, tail.1 + run.len());
+    }
+    let tail_of = |partition: &PartitionIndex| {
+        let (time, count) = tails.get(partition).copied().unwrap_or_default();
+        (time, *partition, count)
+    };
+    let (time, partition, count) = unfinished.iter().map(tail_of).min()?;
+    let due = (found.records.iter())
+        .filter(|it| (it.record.timestamp, it.partition) <= (time, partition));
+    let due_bytes: usize = due.clone().map(|it| it.record.size()).sum();
+    let room = Amount {
+        records: (2 * max.records)
+            .saturating_sub(found.records.len())
+            .min(count.max(1)),
+        bytes: max.bytes.saturating_mul(2).saturating_sub(found.bytes),
+    };
+    let is_poor = due.count() < max.records / 2 && due_bytes < max.bytes / 2;
+    (is_poor && room.records > 0 && room.bytes > 0).then_some((partition, room))
+}
+
+/// Merges the records in `found`, keeping at most `max`, and rewinds `positions` (sorted by partition) to
 /// before the rest. Returns the time until the next held-back record is due.
 pub(super) fn sort(
     found: &mut DecodedRecords,
     positions: &mut [Position],
-    records_max: usize,
+    max: Amount,
     (now, hold): (Timestamp, Duration),
 ) -> Option<Duration> {
     let mut queues = Queues::new();
@@ -43,13 +87,7 @@ pub(super) fn sort(
         let queue = queues.entry(record.partition).or_default();
         queue.push_back(record);
     }
-    let held = release(
-        &mut queues,
-        positions,
-        (now, hold),
-        &mut found.records,
-        records_max,
-    );
+    let held = release(&mut queues, positions, (now, hold), &mut found.records, max);
     for position in &mut *positions {
         let next = queues.get(&position.partition).and_then(VecDeque::front);
         position.next = next.map_or(position.next, |next| next.offset);
@@ -67,7 +105,7 @@ fn release(
     positions: &[Position],
     (now, hold): (Timestamp, Duration),
     released: &mut Vec<Delivered>,
-    records_max: usize,
+    max: Amount,
 ) -> Option<Duration> {
     let time = |record: &Delivered| {
         let time = record.record.timestamp.unwrap_or(now);
@@ -84,8 +122,9 @@ fn release(
     // Stop when a partition has unread records, because they may be earlier. One record is always released, so that the
     // read advances even if the next records of all partitions do not fit in one scan.
     let mut is_next_unknown = positions.iter().filter(is_unread).any(|it| it.has_more);
-    while (!is_next_unknown || released.is_empty())
-        && released.len() < records_max
+    let mut bytes = 0;
+    while (!is_next_unknown && bytes < max.bytes || released.is_empty())
+        && released.len() < max.records
         && let Some(Reverse((due, partition))) = heads.pop()
     {
         let until = due.after(hold);
@@ -96,6 +135,7 @@ fn release(
         let Some(queue) = queues.get_mut(&partition) else {
             continue;
         };
+        bytes += queue.front().map_or(0, |it| it.record.size());
         released.extend(queue.pop_front());
         match queue.front() {
             Some(next) => heads.push(Reverse((time(next), partition))),
@@ -137,6 +177,11 @@ mod tests {
         }
     }
 
+    fn amount(records: usize) -> Amount {
+        let bytes = usize::MAX;
+        Amount { records, bytes }
+    }
+
     /// Reads the logs to their ends, `share` records of each at a time, and returns the delivered partitions and
     /// offsets.
     fn read_all(logs: &[Vec<i64>], share: usize, records_max: usize) -> Vec<(u32, u64)> {
@@ -155,7 +200,12 @@ mod tests {
                     has_more: to < log.len(),
                 });
             }
-            let held = sort(&mut found, &mut positions, records_max, (time(NOW), HOLD));
+            let held = sort(
+                &mut found,
+                &mut positions,
+                amount(records_max),
+                (time(NOW), HOLD),
+            );
             assert!(found.records.len() <= records_max);
             let of = |record: &Delivered| (record.partition.0, record.offset.get());
             delivered.extend(found.records.iter().map(of));
@@ -217,10 +267,57 @@ mod tests {
             next: Offset::new(1).unwrap(),
             has_more: logs[log as usize].len() > 1,
         });
-        let held = sort(&mut found, &mut positions, 9, (time(NOW), HOLD));
+        let held = sort(&mut found, &mut positions, amount(9), (time(NOW), HOLD));
         assert_eq!(found.records, [record(0, 0, NOW - 100)]);
         assert_eq!(held, None);
         assert_eq!(positions.map(|it| it.next.get()), [1, 0]);
+    }
+
+    #[test]
+    fn the_cost_of_a_record_does_not_grow_with_the_number_of_logs() {
+        const LOGS: u32 = 50;
+        const LENGTH: u64 = 1_000;
+        const SHARE: usize = 8;
+        let max = amount(SHARE * LOGS as usize);
+        // The time between the starts of two logs: interleaved, overlapping, and one after the other.
+        for stagger in [0, 100, LENGTH] {
+            let read = |found: &mut DecodedRecords, at: &mut Position, count: usize| {
+                let (log, from) = (at.partition.0, at.next.get());
+                let to = LENGTH.min(from + count as u64);
+                let time = |offset| (u64::from(log) * stagger + offset) as i64;
+                (found.records).extend((from..to).map(|it| record(log, it, time(it))));
+                at.next = Offset::new(to).unwrap();
+                at.has_more = to < LENGTH;
+            };
+            let mut positions = Vec::from_iter((0..LOGS).map(|log| Position {
+                partition: PartitionIndex(log),
+                next: Offset::ZERO,
+                has_more: true,
+            }));
+            let (mut cost, mut delivered) = (0, Vec::new());
+            while delivered.len() < LOGS as usize * LENGTH as usize {
+                let mut found = DecodedRecords::default();
+                for position in &mut positions {
+                    read(&mut found, position, SHARE);
+                }
+                loop {
+                    let unfinished = positions.iter().filter(|it| it.has_more);
+                    let unfinished = Vec::from_iter(unfinished.map(|it| it.partition));
+                    let Some((log, more)) = next_refill(&found, &unfinished, max) else {
+                        break;
+                    };
+                    read(&mut found, &mut positions[log.0 as usize], more.records);
+                }
+                cost += found.records.len();
+                sort(&mut found, &mut positions, max, (time(NOW), Duration::ZERO));
+                delivered.extend(found.records.iter().map(|it| it.record.timestamp));
+            }
+            assert!(delivered.is_sorted());
+            assert!(
+                cost <= 4 * delivered.len(),
+                "{cost} records with a stagger of {stagger}"
+            );
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ use model::{Offset, PartitionIndex, Record, Timestamp};
 use wire::Compression;
 use wire::cursor::Cursor;
 
+use super::by_time::Amount;
 use super::output::{BatchSource, OutputPolicy, ScanOutput};
 use super::scan::{Scan, ScanRange};
 use super::{ActiveRead, by_time};
@@ -38,6 +39,8 @@ pub struct Decoder {
     bytes_left: usize,
     /// True once the response pins as much decompression memory as one read may.
     is_full: bool,
+    /// The number of records before the latest refill of this pass.
+    refilled_at: Option<usize>,
     held: Option<Duration>,
 }
 
@@ -134,6 +137,26 @@ impl ScanOutput for Decoder {
         scan.positions = positions;
     }
 
+    fn refill(scan: &mut Scan<Self>) -> Option<usize> {
+        let count = scan.output.found.records.len();
+        if scan.output.order != ReadOrder::StoredTime || scan.output.refilled_at == Some(count) {
+            return None;
+        }
+        let unfinished = scan.positions.iter().filter(|it| scan.has_updates_at(**it));
+        let unfinished = Vec::from_iter(unfinished.map(|it| it.0));
+        let max = Amount {
+            records: scan.output.max_records,
+            bytes: scan.max_bytes.bytes(),
+        };
+        let (partition, more) = by_time::next_refill(&scan.output.found, &unfinished, max)?;
+        // More of a remote partition would need another fetch.
+        scan.local(partition)?;
+        scan.output.records_left = more.records;
+        scan.output.bytes_left = more.bytes;
+        scan.output.refilled_at = Some(count);
+        scan.positions.iter().position(|it| it.0 == partition)
+    }
+
     fn complete(scan: &mut Scan<Self>, now: &dyn Fn() -> Timestamp) {
         scan.output.is_full = false;
         let hold = match scan.output.order {
@@ -147,13 +170,13 @@ impl ScanOutput for Decoder {
             has_more: scan.has_updates_at((partition, next)),
         };
         let mut positions: Vec<_> = scan.positions.iter().map(position).collect();
+        let max = Amount {
+            records: scan.output.max_records,
+            // Only a refill reads beyond the limit.
+            bytes: (scan.output.refilled_at.take()).map_or(usize::MAX, |_| scan.max_bytes.bytes()),
+        };
         let output = &mut scan.output;
-        output.held = by_time::sort(
-            &mut output.found,
-            &mut positions,
-            output.max_records,
-            (now(), hold),
-        );
+        output.held = by_time::sort(&mut output.found, &mut positions, max, (now(), hold));
         scan.positions = positions.iter().map(|it| (it.partition, it.next)).collect();
     }
 

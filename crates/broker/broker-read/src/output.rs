@@ -70,6 +70,10 @@ pub trait ScanOutput: Sized + Send + 'static {
     fn note_bounds(&mut self, _part: &FetchedPartition) {}
     /// Handles an aborted pass that began at `positions`.
     fn abort(_scan: &mut Scan<Self>, _positions: Vec<(PartitionIndex, Offset)>) {}
+    /// Begins to read more of one partition after all have had their share, and returns its slot.
+    fn refill(_scan: &mut Scan<Self>) -> Option<usize> {
+        None
+    }
     fn complete(_scan: &mut Scan<Self>, _now: &dyn Fn() -> Timestamp) {}
 
     fn fetch_size(&self, max_bytes: usize) -> FetchSize;

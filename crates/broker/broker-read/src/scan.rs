@@ -136,9 +136,19 @@ impl<O: ScanOutput> Scan<O> {
         let (before, ready) = (self.positions.clone(), self.ready());
         let mut damaged = Vec::new();
         (self.skipped, self.ended_in_skipped) = (0, false);
-        for (served, &(slot, position)) in ready.iter().enumerate() {
-            self.output
-                .begin(ready.len() - served, self.max_bytes.bytes());
+        for served in 0_usize.. {
+            let (slot, position) = if let Some(&next) = ready.get(served) {
+                self.output
+                    .begin(ready.len() - served, self.max_bytes.bytes());
+                next
+            } else if damaged.is_empty()
+                && let Some(slot) = O::refill(self)
+                && let Some(&position) = self.positions.get(slot)
+            {
+                (slot, position)
+            } else {
+                break;
+            };
             match self.read_partition(slot, position, store) {
                 Ok(()) => {}
                 Err(Stop::Failed(error)) => self.output.fail(slot, error)?,
