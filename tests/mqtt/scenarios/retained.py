@@ -99,6 +99,7 @@ def a_slow_subscriber_sees_no_state_go_backwards(scene: Scene) -> None:
     old.expect_next("a")
     held = [(it, it.take(Kind.PUBLISH)) for it in (new, old)]
     publisher.publish_all(((scene.name("b"), it) for it in "123"), retain=True)
+    scene.subscriber("b").expect_only("3")
     old.subscribe(scene.name("b"))
     for device, message in held:
         device.acknowledge(message)

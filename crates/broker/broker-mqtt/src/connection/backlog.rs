@@ -28,6 +28,8 @@ pub(super) struct Backlog {
     precedes_subscribe: bool,
     /// The time of the latest delivery, while the session is behind `ends`.
     last_delivery: Option<Instant>,
+    /// True if the session took no messages at the last check. That time is no stall.
+    was_full: bool,
     /// The position in the default topic that the session must reach before it reads other topics.
     before_claims: Option<Cursor>,
 }
@@ -38,6 +40,7 @@ impl Backlog {
             ends: ends.clone(),
             precedes_subscribe: false,
             last_delivery: (!ends.is_empty()).then_some(now),
+            was_full: false,
             before_claims: None,
         }
     }
@@ -101,6 +104,12 @@ impl MqttConnection {
 
     /// Releases what has waited for the backlog. Returns true if anything has.
     pub(super) fn check_backlog(&mut self) -> bool {
+        let backlog = &mut self.sources.backlog;
+        if backlog.is_behind()
+            && std::mem::replace(&mut backlog.was_full, self.session.wanted() == 0)
+        {
+            backlog.note_delivery(self.registration.service.node.now());
+        }
         let sources = &self.sources;
         let before_claims = sources.backlog.before_claims.as_ref();
         let frees_claims =
