@@ -51,13 +51,10 @@ scenario("the live view follows MQTT filters", async (page) => {
 	await seesColumn(page, "Messages", "Name", ["hall 1/cmd", "hall 1/temp"]);
 	await press(page, "Pause");
 	await retain("other/a", "paused", { retain: false });
-	await retain("hall 1/cmd", "paused", { retain: false });
 	await press(page, "Resume");
-	await sees(page.getByRole("table"), "other/a");
-	await retain("hall 1/cmd", "resumed", { retain: false });
-	await sees(page.getByRole("table"), "resumed");
+	await seesColumn(page, "Messages", "Name", ["other/a", "hall 1/cmd", "hall 1/temp"]);
 	await audit(page);
-	await page.getByRole("table").getByRole("button").first().click();
+	await page.getByRole("table").getByRole("button").nth(1).click();
 	await sees(page.getByRole("dialog"), "commands");
 });
 

@@ -125,6 +125,7 @@ impl MqttFollower {
                     if delivery.grant.subscription_ids.is_empty() {
                         self.position.pass(delivery.entry.position);
                     }
+                    self.note_progress();
                     let retain = delivery.grant.retain;
                     let record = self.service.record_of(&self.caller, delivery.entry, retain);
                     return Poll::Ready(Ok(MqttEvent::Message(record)));
