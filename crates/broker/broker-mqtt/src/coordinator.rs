@@ -100,11 +100,13 @@ impl Mqtt {
             };
             match job {
                 Some(Output::PublishWill(will)) => running.push(Box::pin(async move {
+                    if coordinator.is_will_copied(&will.client) {
+                        self.mirror.mark(&will.client, Some(will.connection));
+                    }
                     self.publish_will(coordinator, &will, attempts).await;
-                    let ended = coordinator.ending_copy(&will.client, will.connection);
                     coordinator.feed(Input::WillPublished(will.client.clone(), will.connection));
                     if coordinator.index() == LOCAL_PARTITION {
-                        self.mirror.mark(&will.client, ended);
+                        self.mirror.mark(&will.client, None);
                     }
                 })),
                 Some(Output::ShareVacated(share)) => {
@@ -217,13 +219,6 @@ impl Coordinator {
             self.step(machine, Input::Restate(client.clone()), &Cause::default());
         }
         is_new
-    }
-
-    /// Returns `connection` if its session ends with its will, and the cluster has a copy of both.
-    fn ending_copy(&self, client: &str, connection: ConnectionId) -> Option<ConnectionId> {
-        let header = self.header_of(client)?;
-        let ends = header.connection == connection && header.has_ended(self.node.time());
-        (ends && self.is_will_copied(client)).then_some(connection)
     }
 
     pub(crate) fn index(&self) -> PartitionIndex {

@@ -34,8 +34,7 @@ impl Mqtt {
 
     /// A copy that stayed here would bring the session back after the cluster has ended it.
     pub(crate) async fn hand_over(&self, client: ClientId, is_clean: bool) -> Result<(), Outage> {
-        let header = || self.coordinators.get(LOCAL_PARTITION)?.header_of(&client);
-        let connection = header().map(|it| it.connection);
+        let connection = self.local_header(&client).map(|it| it.connection);
         if let Some(connection) = connection {
             self.evict_own(connection, Eviction::TakenOver).await;
             if is_clean {
@@ -51,21 +50,17 @@ impl Mqtt {
                 let _ = self.call_once(LOCAL_PARTITION, end).await;
             }
         }
-        let is_will_due = || header().is_some_and(|it| it.is_will_due(self.node.time()));
         let published = async {
-            while is_will_due() {
+            while self.has_due_will(&client) {
                 sleep(CHECK_INTERVAL).await;
             }
         };
-        let _ = timeout(MOVE_WILL_TIMEOUT, published).await;
-        // The mark for a published will may not be set yet.
-        self.mirror.mark_quietly(&client);
+        if timeout(MOVE_WILL_TIMEOUT, published).await.is_err() {
+            return Box::pin(self.upload(&client, None)).await;
+        }
         self.upload_if_marked(&client).await?;
         // The upload for a later mark would take the deletion for the end of the session.
-        if let Some(connection) = connection
-            && !is_will_due()
-            && !self.mirror.has_closed(&client)
-        {
+        if let Some(connection) = connection.filter(|_| !self.mirror.is_marked(&client)) {
             let _ = self.delete_locally(&client, connection).await;
         }
         Ok(())

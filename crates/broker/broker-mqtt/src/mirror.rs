@@ -62,20 +62,17 @@ impl Mirror {
         self.marked.lock().contains_key(client)
     }
 
-    /// Makes sure that the next [`Mqtt::upload_if_marked`] uploads a session, without starting one in the background.
-    pub(crate) fn mark_quietly(&self, client: &ClientId) {
-        self.marked.lock().entry(client.clone()).or_default();
-    }
-
-    pub(crate) fn has_closed(&self, client: &ClientId) -> bool {
-        let marked = self.marked.lock();
-        marked.get(client).is_some_and(|it| it.closed.is_some())
-    }
-
     pub(crate) fn closed_numbers(&self) -> Vec<u64> {
         let marked = self.marked.lock();
         let closed = marked.values().filter_map(|it| it.closed);
         closed.map(|it| it.number).collect()
+    }
+
+    /// Leaves a session's end to the cluster. Deleting its copy could cancel a will that is being published.
+    fn forget_closed(&self, client: &ClientId) {
+        if let Some(mark) = self.marked.lock().get_mut(client) {
+            mark.closed = None;
+        }
     }
 
     fn note_diverged(&self, client: &str) {
@@ -115,6 +112,10 @@ impl Mqtt {
         let Some(mark) = self.mirror.marked.lock().get(client).copied() else {
             return Ok(());
         };
+        // Until the will is published, the mark keeps the cluster from counting its connection as lost.
+        if self.has_due_will(client) && !self.mirror.is_final.load(SeqCst) {
+            return Ok(());
+        }
         Box::pin(self.upload(client, mark.closed)).await?;
         let mut marked = self.mirror.marked.lock();
         if marked.get(client) == Some(&mark) {
@@ -151,8 +152,7 @@ impl Mqtt {
             return Err(other_user());
         }
         let connection = copy.header.connection;
-        let coordinator = self.coordinators.get(LOCAL_PARTITION);
-        let local = coordinator.and_then(|it| it.header_of(client));
+        let local = self.local_header(client);
         if !is_clean
             && connection.owner.node == self.node.id()
             && local.as_ref().is_some_and(|it| {
@@ -236,7 +236,20 @@ impl Mqtt {
         timeout(CLUSTER_TIMEOUT, reply).await.ok()?.ok()
     }
 
-    async fn upload(&self, client: &ClientId, closed: Option<ConnectionId>) -> Result<(), Outage> {
+    pub(crate) fn local_header(&self, client: &str) -> Option<SessionHeader> {
+        self.coordinators.get(LOCAL_PARTITION)?.header_of(client)
+    }
+
+    pub(crate) fn has_due_will(&self, client: &str) -> bool {
+        let header = self.local_header(client);
+        header.is_some_and(|it| it.is_will_due(self.node.time()))
+    }
+
+    pub(crate) async fn upload(
+        &self,
+        client: &ClientId,
+        closed: Option<ConnectionId>,
+    ) -> Result<(), Outage> {
         let index = partition_of(client);
         let export = Request::Export(client.clone());
         let local = match self.call_once(LOCAL_PARTITION, export).await? {
@@ -282,14 +295,8 @@ impl Mqtt {
         let time = self.node.time();
         let is_will_copied = local.is_will_copied(client);
         let is_closed = !session.header.is_online();
-        let progress = &mut session.progress;
-        let has_open = !progress.outgoing.is_empty();
-        progress.last_packet_id = match progress.last_packet_id {
-            ..SessionProgress::UNKNOWN_PACKET_ID if is_closed => {
-                SessionProgress::INHERITED_PACKET_ID
-            }
-            _ => SessionProgress::UNKNOWN_PACKET_ID,
-        };
+        let has_open = !session.progress.outgoing.is_empty();
+        label_packet_ids(&mut session.progress, is_closed);
         if is_closed && !self.mirror.is_final.load(SeqCst) {
             defer_will(&mut session.header, is_will_copied, time);
         }
@@ -303,16 +310,7 @@ impl Mqtt {
         };
         match self.call_once(index, request).await? {
             Reply::Full => return Err(Outage::NoLeader),
-            Reply::Lost if is_closed => {
-                let request = Request::Disconnect {
-                    client: client.clone(),
-                    connection: id,
-                    update: None,
-                    disconnection: Disconnection::WITHOUT_WILL,
-                };
-                self.call_once(LOCAL_PARTITION, request).await?;
-                self.mirror.mark(client, None);
-            }
+            Reply::Lost if is_closed => self.drop_will(client, id).await?,
             Reply::Lost => self.evict_own(id, Eviction::Outdated).await,
             reply @ (Reply::Fenced | Reply::Merged(_)) => {
                 self.evict_own(id, Eviction::Superseded).await;
@@ -337,17 +335,27 @@ impl Mqtt {
                     self.call_once(LOCAL_PARTITION, export).await?;
                 }
                 if let Some(handle) = handle {
-                    handle.is_uploaded.store(true, SeqCst);
-                    // The cluster may have published the will of the client's previous connection before this upload.
-                    if handle.began_alone && has_will {
-                        handle.evict(Eviction::Outdated);
-                    }
+                    on_uploaded(&handle, has_will);
                 }
                 if let Reply::Occupied(replaced) = reply {
                     self.evict(replaced, Eviction::TakenOver).await;
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Drops the will of a closed connection, because the cluster has published it.
+    async fn drop_will(&self, client: &ClientId, id: ConnectionId) -> Result<(), Outage> {
+        let request = Request::Disconnect {
+            client: client.clone(),
+            connection: id,
+            update: None,
+            disconnection: Disconnection::WITHOUT_WILL,
+        };
+        self.mirror.forget_closed(client);
+        self.call_once(LOCAL_PARTITION, request).await?;
+        self.mirror.mark(client, None);
         Ok(())
     }
 
@@ -375,6 +383,22 @@ impl Mqtt {
         }
         Ok(())
     }
+}
+
+fn on_uploaded(handle: &Handle, has_will: bool) {
+    handle.is_uploaded.store(true, SeqCst);
+    // The cluster may have published the will of the client's previous connection before this upload.
+    if handle.began_alone && has_will {
+        handle.evict(Eviction::Outdated);
+    }
+}
+
+/// Lets the next node keep the ids of a copy's open publishes, if its connection can change them no more.
+const fn label_packet_ids(progress: &mut SessionProgress, is_closed: bool) {
+    progress.last_packet_id = match progress.last_packet_id {
+        ..SessionProgress::UNKNOWN_PACKET_ID if is_closed => SessionProgress::INHERITED_PACKET_ID,
+        _ => SessionProgress::UNKNOWN_PACKET_ID,
+    };
 }
 
 /// Changes the copy of an offline session so that the cluster leaves its will to this node, unless this node fails to publish it.

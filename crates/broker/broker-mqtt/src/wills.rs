@@ -130,6 +130,7 @@ impl Mqtt {
             rights,
             tenant: self.node.tenants.of(due.user.as_deref()),
             address: None,
+            connection: None,
             stops_at_refusal: false,
             will: Some(RetainedWill::Due(date)),
         };
