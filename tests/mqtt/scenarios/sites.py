@@ -81,6 +81,7 @@ def check_restarts(scene: Scene, cluster: Cluster, edge: Node) -> None:
     def restart(node: Node, devices: list[Device]) -> None:
         """A clean start waits for the will of the previous connection."""
         node.start()
+        eventually(lambda: node.get_bytes("/healthz"))
         for device in devices:
             last = eventually(partial(scene.connect, device.id, at=node.address))
         last.publish(scene.name("status/restarted"), "restarted")
@@ -89,6 +90,7 @@ def check_restarts(scene: Scene, cluster: Cluster, edge: Node) -> None:
     processes.kill(edge.process)
     edge.start()
     expect_wills(early)
+    eventually(lambda: edge.get_bytes("/readyz"))
 
     wills = {edge: leave_wills(edge), hub: leave_wills(hub)}
     movers = []
