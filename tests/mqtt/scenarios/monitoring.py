@@ -3,6 +3,8 @@
 import json
 import re
 import signal
+import ssl
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -15,7 +17,7 @@ from processes import free_address
 from records import expect_refusal
 from rights import NOT_AUTHORIZED, User, administrator
 from scene import ALL, BOTH, Scene, add, scenario
-from transports import WebSocket
+from transports import Stream, WebSocket
 from waiting import Failure, NotYet, eventually, expect, until
 
 GROUP = "monitoring"
@@ -272,8 +274,17 @@ def system_values_are_current_and_not_stored(scene: Scene) -> None:
     expected = {"clients/connected": "2", "clients/disconnected": "1", "retained messages/count": "1", "subscriptions/count": "2"}
     for name, text in (expected | {"publish/bytes/received": "13"}).items():
         eventually(partial(expect_value, scene, name, text))
+    expect(server.hark("mqtt", "read", "$SYS/broker/version").strip(), first[0].text, "the value that `hark mqtt read` prints")
     expect([it.name for it in device.drain() if it.name.startswith("$")], [], "values that match #")
     expect([it for it in server.records("mqtt") if "$SYS" in str(it)], [], "the stored values")
+
+
+@scenario(GROUP, V5)
+def a_device_that_distrusts_the_certificate_is_logged(scene: Scene) -> None:
+    server = scene.servers.secured
+    with suppress(ssl.SSLCertVerificationError):
+        scene.connect(at=Stream(server.address, ssl.create_default_context()))
+    expect_line(server.node, "a TLS handshake failed", "UnknownCA")
 
 
 @scenario(GROUP, V5)

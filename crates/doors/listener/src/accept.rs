@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::proxy_protocol::RefusalLog;
+use crate::log_limit::LogLimit;
 use crate::refusal::Refuser;
 use crate::registry::{Activity, Registry};
 use crate::slots::{Slot, SlotKind, Slots};
@@ -44,7 +44,9 @@ struct ListenerState {
     closing: watch::Sender<bool>,
     cut_off: AtomicU64,
     certificates_refused: AtomicU64,
-    refused_headers: RefusalLog,
+    /// A misconfigured proxy sends a header for every client and health check.
+    refused_headers: LogLimit,
+    failed_handshakes: LogLimit,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +73,8 @@ impl Listener {
             closing: watch::Sender::new(false),
             cut_off: AtomicU64::new(0),
             certificates_refused: AtomicU64::new(0),
-            refused_headers: RefusalLog::default(),
+            refused_headers: LogLimit::new(1),
+            failed_handshakes: LogLimit::new(30),
         }))
     }
 
@@ -193,8 +196,12 @@ impl Listener {
         self.0.certificates_refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn refused_headers(&self) -> &RefusalLog {
+    pub(crate) fn refused_headers(&self) -> &LogLimit {
         &self.0.refused_headers
+    }
+
+    pub(crate) fn failed_handshakes(&self) -> &LogLimit {
+        &self.0.failed_handshakes
     }
 
     pub(crate) fn count_cut_off(&self) {

@@ -10,6 +10,7 @@ mod blocks;
 mod budget;
 mod keepalive;
 mod limits;
+mod log_limit;
 mod pacing;
 mod proxy_protocol;
 mod readers;

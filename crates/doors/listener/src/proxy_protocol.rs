@@ -10,12 +10,13 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use parking_lot::Mutex;
 use proxy_header::{ParseConfig, ProxyHeader};
 use tasks::Backoff;
 use tokio::io::{AsyncReadExt as _, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
+
+use crate::log_limit::LogLimit;
 
 /// The beginnings of both versions, as far as needed to tell them from all other protocols.
 const SIGNATURES: [&[u8]; 2] = [b"PROXY", b"\r\n\r\n\0"];
@@ -23,12 +24,6 @@ const SIGNATURES: [&[u8]; 2] = [b"PROXY", b"\r\n\r\n\0"];
 const HEADER_BYTES_MAX: usize = 16 * 1024;
 /// The delays between two looks at an incomplete header. A socket with unread bytes does not signal further ones.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(250));
-
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Logs refused headers at a bounded rate, because a misconfigured proxy sends one for every client and health check.
-#[derive(Debug, Default)]
-pub(crate) struct RefusalLog(Mutex<Option<Instant>>);
 
 /// The meaning of a connection's first bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,7 +43,7 @@ enum Preamble {
 pub(crate) async fn receive(
     tcp: &mut TcpStream,
     proxy: SocketAddr,
-    log: &RefusalLog,
+    log: &LogLimit,
 ) -> io::Result<SocketAddr> {
     let mut backoff = BACKOFF;
     loop {
@@ -60,7 +55,7 @@ pub(crate) async fn receive(
                 return Ok(client.unwrap_or(proxy));
             }
             Preamble::Invalid(why) => {
-                log.report(proxy, why);
+                report_refusal(log, proxy, why);
                 return Err(io::ErrorKind::InvalidData.into());
             }
         }
@@ -90,13 +85,9 @@ fn poll_preamble(tcp: &TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<Pream
     })
 }
 
-impl RefusalLog {
-    pub(crate) fn report(&self, sender: SocketAddr, why: &str) {
-        let mut last = self.0.lock();
-        if last.is_none_or(|it| it.elapsed() >= LOG_INTERVAL) {
-            *last = Some(Instant::now());
-            tracing::warn!(%sender, %why, "refused a PROXY protocol header");
-        }
+pub(crate) fn report_refusal(log: &LogLimit, sender: SocketAddr, why: &str) {
+    if log.admit() {
+        tracing::warn!(%sender, %why, "refused a PROXY protocol header");
     }
 }
 

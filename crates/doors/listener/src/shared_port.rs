@@ -9,6 +9,7 @@ use futures_util::future::{BoxFuture, Either};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{timeout, timeout_at};
 
+use crate::proxy_protocol::report_refusal;
 use crate::refusal::RECEIVED_BYTES_MAX;
 use crate::slots::SlotKind;
 use crate::{Clients, Connection, LimitError, Service, Stream, TLS_HANDSHAKE};
@@ -187,10 +188,7 @@ async fn first_byte(
     };
     if matches!(first, b'P' | b'\r') && stream.has_proxy_header() {
         let why = "--proxy-protocol does not list its sender";
-        connection
-            .listener
-            .refused_headers()
-            .report(connection.client, why);
+        report_refusal(connection.listener.refused_headers(), connection.client, why);
         return None;
     }
     Some((first, stream, connection))

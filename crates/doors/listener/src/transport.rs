@@ -163,6 +163,9 @@ fn log_failed_handshake(client: SocketAddr, error: &io::Error, listener: &Listen
             let why = format!("it {}", tls::describe(why));
             tracing::warn!(client, %why, "login failed: the client's certificate is refused");
         }
-        _ => tracing::debug!(client, %error, "a TLS handshake failed"),
+        _ if listener.failed_handshakes().admit() => {
+            tracing::info!(client, %error, "a TLS handshake failed");
+        }
+        _ => {}
     }
 }
