@@ -71,6 +71,9 @@ def a_certificate_logs_in(scene: Scene) -> None:
     device.publish(name, "hello")
     device.expect_next("hello")
     expect_refused_filters(device, "devices/other/#")
+    for user in CERTIFIED_USER, "firmware":
+        stream = Stream(scene.servers.secured.address, scene.servers.tls(certified=True))
+        expect_refused_filters(scene.connect(at=stream, user=user, password="unused").subscribe(name), "devices/other/#")
 
 
 @scenario(GROUP, *BOTH)

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{AccessError, MqttConnect, MqttConnection};
+use broker::AccessError;
 use bytes::BytesMut;
 use door::{Door, IncomingClient};
-use listener::{Budget, Connection, LimitError};
+use listener::{Connection, LimitError};
 use login::LoginProof;
 use model::ErrorClass;
 use mqtt::ClientId;
@@ -50,8 +50,8 @@ pub(crate) async fn accept(
     let mut input = Input::new(before_login, BytesMut::new(), CONNECT_BYTES_MAX);
     let mut limits = ClientLimits::of(Version::V311);
     let forwarded_for = || forwarded_for.iter().map(Vec::as_slice);
-    let address = (door.visitor(connection, None, None, forwarded_for())).address;
-    let mut applicant = Applicant::at(address);
+    let visitor_with = |proof| door.visitor(connection, proof, None, forwarded_for());
+    let mut applicant = Applicant::at(visitor_with(None).address);
     let opened = door.unless_closing(async {
         let packet = receive_connect(&mut input, &mut stream, &mut limits.version);
         let packet = timeout(door.limits().header_timeout, packet)
@@ -63,12 +63,14 @@ pub(crate) async fn accept(
             packet.keep_alive,
             packet.connect.client.is_some(),
         );
-        let visitor = door.visitor(connection, packet.proof, None, forwarded_for());
+        let visitor = visitor_with(packet.proof);
         applicant.client.clone_from(&packet.connect.client);
         applicant.user = (visitor.proof.user()).map(|it| door::listed_name(it).to_owned());
-        let (session, budget) = open_session(door, &visitor, packet.connect)
-            .await
-            .map_err(ReadError::Fault)?;
+        let door = log_in(door, &visitor, &|| visitor_with(None)).await;
+        let door = door.map_err(|error| ReadError::Fault(login_fault(&error, &visitor.proof)))?;
+        let session = door.client().connect_mqtt(packet.connect).await;
+        let session = session.map_err(|why| ReadError::Fault(why.into()))?;
+        let budget = Arc::clone(door.budget());
         Ok((session, budget, decoder, keep_alive, has_id))
     });
     let opened = opened.await;
@@ -184,21 +186,25 @@ async fn receive_connect(
     }
 }
 
-/// Also returns the budget of the client's user.
-async fn open_session(
+/// Falls back from a wrong name and password to the client's certificate. Some firmware cannot leave those fields empty, and
+/// Mosquitto ignores them with `use_identity_as_username`.
+async fn log_in(
     door: &Door,
     visitor: &IncomingClient,
-    connect: MqttConnect,
-) -> Result<(MqttConnection, Arc<Budget>), Fault> {
-    let door = match door.authenticate_now(visitor) {
-        Some(door) => door,
-        None => door
-            .authenticate(visitor)
-            .await
-            .map_err(|error| login_fault(&error, &visitor.proof))?,
-    };
-    let session = door.client().connect_mqtt(connect).await?;
-    Ok((session, Arc::clone(door.budget())))
+    without_password: &(dyn Fn() -> IncomingClient + Sync),
+) -> Result<Door, AccessError> {
+    if let Some(door) = door.authenticate_now(visitor) {
+        return Ok(door);
+    }
+    let outcome = door.authenticate(visitor).await;
+    if let (Err(AccessError::NoLogin(_)), LoginProof::Password { .. }) = (&outcome, &visitor.proof) {
+        let certified = without_password();
+        let principal = door.client().recognise(&certified.proof, None);
+        if principal.is_some_and(|it| it.user().is_some()) {
+            return Box::pin(door.authenticate(&certified)).await;
+        }
+    }
+    outcome
 }
 
 fn login_fault(error: &AccessError, proof: &LoginProof) -> Fault {
