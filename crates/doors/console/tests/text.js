@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { publish } from "../web/api/calls/messages.js";
 import { layOut } from "../web/cube/layout.js";
 import { bytesOf, parseHex, toBase64, toHex } from "../web/text/bytes.js";
+import { visibleName } from "../web/text/escapes.js";
 import { EventParser } from "../web/text/events.js";
 import { indentJson } from "../web/text/json.js";
 import { curlLine, quote } from "../web/text/shell.js";
@@ -132,4 +133,8 @@ test("an edge node that is away advises no recovery of its hubs", async () => {
 	};
 	assert.deepEqual(texts(3), ["This edge node is away, with 69 unsent messages"]);
 	assert.equal(texts(0)[0], "This node reaches no majority of the voters");
+});
+
+test("names that differ only in spaces look different", () => {
+	assert.deepEqual(["a b", " a", "a /b", "a  b", " "].map(visibleName), ["a b", "␣a", "a␣/b", "a␣␣b", "␣"]);
 });

@@ -12,6 +12,9 @@ const escape = (char) => SHORT[char] ?? `\\u${char.charCodeAt(0).toString(16).pa
 /** Escapes text for one line. @param {string} text */
 export const visible = (text) => text.replace(INVISIBLE, escape);
 
+/** Like `visible`, and marks the spaces that a page would not show. @param {string} name */
+export const visibleName = (name) => visible(name).replace(/(?<=^|[ /]) | (?=$|[ /])/g, "␣");
+
 /** Escapes text, but keeps its lines and tabs. @param {string} text */
 export const visibleLines = (text) =>
 	text.replace(INVISIBLE, (char) => (char === "\n" || char === "\t" ? char : escape(char)));

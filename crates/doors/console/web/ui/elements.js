@@ -1,7 +1,7 @@
 // Small pieces of markup without state.
 
 import { now } from "../api/session.js";
-import { visible, visibleLines } from "../text/escapes.js";
+import { visible, visibleLines, visibleName } from "../text/escapes.js";
 import { localTime } from "../text/time.js";
 import { duration } from "../text/units.js";
 import { h } from "../vendor/preact.js";
@@ -21,6 +21,9 @@ export const muted = (...children) => span("muted", ...children);
 
 /** Shows users' text, so that it cannot hide or reorder the text around it. @param {string} text */
 export const plain = (text) => h("bdi", null, visible(text));
+
+/** Like `plain`, for an MQTT name or client id. @param {string} name */
+export const plainName = (name) => h("bdi", null, visibleName(name));
 
 /** Like `plain`, but keeps line breaks. Those at the end would not show, and stay escaped. @param {string} text */
 export function lines(text) {

@@ -1,7 +1,7 @@
 // The messages of MQTT filters, by name.
 
 import { size } from "../../text/units.js";
-import { badge, notice, plain } from "../../ui/elements.js";
+import { badge, notice, plainName } from "../../ui/elements.js";
 import { table } from "../../ui/table.js";
 import { useState } from "../../vendor/hooks.js";
 import { Fragment, h } from "../../vendor/preact.js";
@@ -31,7 +31,7 @@ export function NameRows({ records, nothing }) {
 			keyOf,
 			columns: [
 				["Time", (it) => h("button", { class: "link", onClick: () => open(it) }, timeOf(it.timestamp))],
-				["Name", (it) => plain(abridged(it).key ?? ""), "wide half name"],
+				["Name", (it) => plainName(abridged(it).key ?? ""), "wide half name"],
 				["Message", (it) => preview(abridged(it).message, it.message_encoding), "wide half"],
 				["Retained", (it) => it.headers?.["mqtt-retain"] && badge("plain", "retained"), "minor"],
 			],

@@ -12,7 +12,7 @@ import { Input, Select, useFields } from "../../ui/fields.js";
 import { required, useSubmit } from "../../ui/form.js";
 import { Loading, Page, loaded } from "../../ui/page.js";
 import { table } from "../../ui/table.js";
-import { useState } from "../../vendor/hooks.js";
+import { useEffect, useRef, useState } from "../../vendor/hooks.js";
 import { Fragment, h } from "../../vendor/preact.js";
 import { liveControls } from "../messages/browser.js";
 import { MessageDrawer } from "../messages/drawer.js";
@@ -31,6 +31,15 @@ export function LivePage() {
 	const start = Object.hasOwn(starts, values.from) ? values.from : isNames ? "retained" : "latest";
 	// An address only fills the form, because following makes this node copy gossip topics.
 	const [followed, setFollowed] = useState(/** @type {typeof values & {key: number} | null} */ (null));
+	const addressed = useRef(topics);
+	useEffect(() => {
+		if (addressed.current === topics) return;
+		addressed.current = topics;
+		if (followed?.topics === topics) return;
+		bind("topics").onValue?.(topics);
+		bind("from").onValue?.(from);
+		setFollowed(null);
+	}, [topics]);
 	const { onSubmit, failure } = useSubmit(async () => {
 		const chosen = {
 			from: start,

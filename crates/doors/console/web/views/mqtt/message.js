@@ -6,7 +6,7 @@ import { TIME_ZONE, localTime } from "../../text/time.js";
 import { listed } from "../../text/units.js";
 import { Button } from "../../ui/button.js";
 import { Dialog, openDialog } from "../../ui/dialog.js";
-import { muted, notice, plain } from "../../ui/elements.js";
+import { muted, notice, plain, plainName } from "../../ui/elements.js";
 import { loaded } from "../../ui/page.js";
 import { h } from "../../vendor/preact.js";
 import { ContentsDrawer } from "../messages/contents.js";
@@ -52,7 +52,7 @@ export const askToDelete = (filter) =>
 				/[+#]/.test(filter)
 					? "This deletes all retained messages that match "
 					: "This deletes the retained message of ",
-				h("code", null, plain(filter)),
+				h("code", null, plainName(filter)),
 				". Subscribers get an empty message for each name. This cannot be undone.",
 			),
 		),

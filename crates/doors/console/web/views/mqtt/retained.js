@@ -8,7 +8,7 @@ import { href, replaceQuery, route } from "../../app/router.js";
 import { visible } from "../../text/escapes.js";
 import { counted, size } from "../../text/units.js";
 import { Button } from "../../ui/button.js";
-import { age, box, empty, link, plain } from "../../ui/elements.js";
+import { age, box, empty, link, plain, plainName } from "../../ui/elements.js";
 import { Filter } from "../../ui/fields.js";
 import { loaded } from "../../ui/page.js";
 import { PAGE_ROWS, Pager, table } from "../../ui/table.js";
@@ -54,7 +54,11 @@ function Matches({ onOpen }) {
 			empty: empty("search", "No retained message matches", "Use an MQTT filter, such as plant/+/temp or plant/#."),
 			keyOf: (it) => it.name,
 			columns: [
-				["Name", (it) => h("button", { class: "link", onClick: () => onOpen(it.name) }, plain(it.name)), "wide name"],
+				[
+					"Name",
+					(it) => h("button", { class: "link", onClick: () => onOpen(it.name) }, plainName(it.name)),
+					"wide name",
+				],
 				["Topic", (it) => link(href(["topics", it.topic]), plain(it.topic)), "key minor"],
 				["Size", (it) => size(it.bytes), "number minor"],
 				["Age", (it) => age(it.timestamp), "number"],

@@ -10,7 +10,7 @@ import { visible } from "../../text/escapes.js";
 import { count, counted, duration } from "../../text/units.js";
 import { Button } from "../../ui/button.js";
 import { Dialog, openDialog } from "../../ui/dialog.js";
-import { age, badge, definitions, empty, link, muted, notice, plain, sentence } from "../../ui/elements.js";
+import { age, badge, definitions, empty, link, muted, notice, plain, plainName, sentence } from "../../ui/elements.js";
 import { form } from "../../ui/form.js";
 import { loaded } from "../../ui/page.js";
 import { PAGE_ROWS, Pager, table } from "../../ui/table.js";
@@ -54,7 +54,7 @@ export function Sessions() {
 				columns: [
 					[
 						"Client id",
-						(it) => h("button", { class: "link", onClick: () => open(it.client_id) }, plain(it.client_id)),
+						(it) => h("button", { class: "link", onClick: () => open(it.client_id) }, plainName(it.client_id)),
 						"wide name",
 					],
 					["State", stateBadge],
@@ -85,13 +85,13 @@ function SessionDrawer({ id, onClose }) {
 		{ title: "MQTT session", isDrawer: true, onClose },
 		loaded(query, ({ session, will_topic, subscriptions, open_outgoing, open_incoming, topics, ...connection }) => [
 			definitions("facts", [
-				["Client id", h("code", null, plain(id))],
+				["Client id", h("code", null, plainName(id))],
 				["State", [stateBadge(session), " for ", age(session.since)]],
 				["User", session.user ? plain(session.user) : muted("none")],
 				["Node", nodeName(session.node, status)],
 				...connectionFacts(connection),
 				["Expires", expiryOf(session)],
-				["Will topic", will_topic ? h("code", null, plain(will_topic)) : muted("none")],
+				["Will topic", will_topic ? h("code", null, plainName(will_topic)) : muted("none")],
 				["Open packets", `${count(open_outgoing)} to the client, ${count(open_incoming)} from it`],
 			]),
 			table({
@@ -100,7 +100,7 @@ function SessionDrawer({ id, onClose }) {
 				empty: h("p", null, muted("No subscriptions.")),
 				keyOf: (it) => it.filter,
 				columns: [
-					["Filter", (it) => plain(it.filter), "wide name"],
+					["Filter", (it) => plainName(it.filter), "wide name"],
 					["QoS", (it) => it.qos, "number"],
 				],
 			}),
@@ -165,7 +165,7 @@ const deletion = (id) =>
 			"p",
 			null,
 			"The client ",
-			h("code", null, plain(id)),
+			h("code", null, plainName(id)),
 			" loses its connection, its subscriptions and the messages that wait for it. Its will is not published. This cannot be undone.",
 		),
 		h("p", null, "The client can connect again, and then starts a new session."),

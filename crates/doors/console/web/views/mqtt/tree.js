@@ -6,7 +6,7 @@ import { REFRESH_MS } from "../../app/context.js";
 import { visible } from "../../text/escapes.js";
 import { size } from "../../text/units.js";
 import { Button } from "../../ui/button.js";
-import { age, box, icon, muted, plain, span } from "../../ui/elements.js";
+import { age, box, icon, muted, plainName, span } from "../../ui/elements.js";
 import { loaded } from "../../ui/page.js";
 import { useState } from "../../vendor/hooks.js";
 import { Fragment, h } from "../../vendor/preact.js";
@@ -48,7 +48,7 @@ function Branch({ prefix, label, onOpen }) {
 		null,
 		box(
 			"row",
-			h("button", toggle, icon("chevron"), plain(label)),
+			h("button", toggle, icon("chevron"), plainName(label)),
 			// `plant/#` would also match the name `plant`.
 			deleteButton(`${prefix}+/#`, `Delete all below ${visible(prefix)}`),
 		),
@@ -63,7 +63,7 @@ const leaf = ({ name, bytes, timestamp }, label, onOpen) =>
 		{ key: `message ${name}` },
 		box(
 			"row",
-			h("button", { class: "link", onClick: () => onOpen(name) }, label ? plain(label) : "(empty level)"),
+			h("button", { class: "link", onClick: () => onOpen(name) }, label ? plainName(label) : "(empty level)"),
 			span("minor", muted(size(bytes), " · ", age(timestamp, " ago"))),
 			deleteButton(name, `Delete: ${visible(name)}`),
 		),
