@@ -153,6 +153,7 @@ impl From<CallError> for Failure {
         };
         let advice = match error.code() {
             Some(model::ErrorCode::NotAuthenticated) => LOGIN_ADVICE,
+            Some(model::ErrorCode::NotFound) => ". The server may run an earlier release",
             _ => "",
         };
         Self::new(exit, format!("{error}{advice}"))
