@@ -29,6 +29,7 @@ pub(crate) use self::cache::RetainedCache;
 use crate::Mqtt;
 use crate::lookup::{READ_RECORDS_MAX, without_unresolved};
 use crate::rights::Rights;
+use crate::system::is_reserved;
 
 /// The time for which an index may keep names that have expired, or that an operator has deleted.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
@@ -164,8 +165,11 @@ impl Mqtt {
         Ok(look(RetainedView {
             own: own.as_ref().map(|it| &it.index),
             inherited: inherited.as_ref().map(|it| &it.index),
+            // Release 0.3.0 let clients retain reserved names.
             is_wanted: &|name| {
-                routes.topic_of(name) == topic && rights.is_none_or(|it| it.may_read(topic, name))
+                routes.topic_of(name) == topic
+                    && !is_reserved(name)
+                    && rights.is_none_or(|it| it.may_read(topic, name))
             },
             time: self.node.time(),
         }))

@@ -53,10 +53,14 @@ pub(crate) struct Sample {
     pub(crate) values: Vec<(Instant, Arc<SharedMessage>)>,
 }
 
-/// Refuses a publish to a name under which the nodes publish.
-pub(crate) fn check_not_reserved(name: &str) -> Result<(), Refusal> {
+/// Returns true for a name under which only the nodes publish.
+pub(crate) fn is_reserved(name: &str) -> bool {
     let is_event = name.starts_with(MQTT_EVENTS_FILTER.trim_end_matches('#'));
-    if is_event || name.starts_with(PREFIX) && bridge_of(name).is_none() {
+    is_event || name.starts_with(PREFIX) && bridge_of(name).is_none()
+}
+
+pub(crate) fn check_not_reserved(name: &str) -> Result<(), Refusal> {
+    if is_reserved(name) {
         let text = "only the nodes publish below $SYS/broker and $SYS/events, apart from a bridge's $SYS/broker/connection/ID/state";
         return Err(Refusal::new(RefusalReason::NotAuthorized, text));
     }

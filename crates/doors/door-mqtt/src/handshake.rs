@@ -197,7 +197,8 @@ async fn log_in(
         return Ok(door);
     }
     let outcome = door.authenticate(visitor).await;
-    if let (Err(AccessError::NoLogin(_)), LoginProof::Password { .. }) = (&outcome, &visitor.proof) {
+    if let (Err(AccessError::NoLogin(_)), LoginProof::Password { .. }) = (&outcome, &visitor.proof)
+    {
         let certified = without_password();
         let principal = door.client().recognise(&certified.proof, None);
         if principal.is_some_and(|it| it.user().is_some()) {

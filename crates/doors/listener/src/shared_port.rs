@@ -188,7 +188,11 @@ async fn first_byte(
     };
     if matches!(first, b'P' | b'\r') && stream.has_proxy_header() {
         let why = "--proxy-protocol does not list its sender";
-        report_refusal(connection.listener.refused_headers(), connection.client, why);
+        report_refusal(
+            connection.listener.refused_headers(),
+            connection.client,
+            why,
+        );
         return None;
     }
     Some((first, stream, connection))

@@ -16,6 +16,7 @@ use mqtt::{
 use super::MqttRetainedScope;
 use crate::retained::Freshness;
 use crate::store::Publisher;
+use crate::system::is_reserved;
 use crate::{Mqtt, MqttCaller};
 
 /// The client id in the records of these publishes.
@@ -91,8 +92,15 @@ impl Mqtt {
             let rights = self.rights_of(&caller, None).map_err(error_of)?;
             let routes = self.routes();
             (rights.check_subscription(&routes, &filter)).map_err(error_of)?;
+            let topic = routes.topic_of(&name);
+            if is_reserved(&name) && rights.may_read(topic, &name) {
+                let sample = self.system_sample();
+                let value = sample.values.iter().find(|it| *it.1.message.name == *name);
+                let entry = Arc::clone(&value.ok_or(MqttError::NotRetained)?.1);
+                return Ok(self.record_of(&caller, entry, true));
+            }
             let replay = RetainedReplay {
-                topic: routes.topic_of(&name).clone(),
+                topic: topic.clone(),
                 filter,
                 after: None,
             };
