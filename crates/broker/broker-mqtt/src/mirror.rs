@@ -395,9 +395,10 @@ fn on_uploaded(handle: &Handle, has_will: bool) {
 
 /// Lets the next node keep the ids of a copy's open publishes, if its connection can change them no more.
 const fn label_packet_ids(progress: &mut SessionProgress, is_closed: bool) {
-    progress.last_packet_id = match progress.last_packet_id {
-        ..SessionProgress::UNKNOWN_PACKET_ID if is_closed => SessionProgress::INHERITED_PACKET_ID,
-        _ => SessionProgress::UNKNOWN_PACKET_ID,
+    let is_known = progress.last_packet_id != SessionProgress::UNKNOWN_PACKET_ID;
+    progress.last_packet_id = match is_closed && is_known {
+        true => SessionProgress::INHERITED_PACKET_ID,
+        false => SessionProgress::UNKNOWN_PACKET_ID,
     };
 }
 
