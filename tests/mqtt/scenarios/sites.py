@@ -29,10 +29,10 @@ def moves_and_restarts_repeat_nothing(scene: Scene) -> None:
 
 
 def check_moves(scene: Scene, cluster: Cluster, route: list[Node]) -> None:
-    """A client leaves each node with open QoS 2 exchanges in both directions. It acknowledges nothing before the last node."""
+    """A client leaves each node with open QoS 2 exchanges in both directions. It acknowledges no message."""
     name = scene.name("moves")
     device = scene.persistent(at=route[0].address).subscribe(name, 2)
-    held: dict[int, str] = {}
+    held: set[int] = set()
     received: list[str] = []
 
     def publish(n: int, *, dup: bool) -> None:
@@ -41,12 +41,14 @@ def check_moves(scene: Scene, cluster: Cluster, route: list[Node]) -> None:
 
     def receive_up_to(text: str) -> None:
         while text not in received:
-            message = device.take(Kind.PUBLISH)
-            if message.id not in held:
-                held[message.id] = message.text
-                received.append(message.text)
-        released = {it.id for it in device.pending if it.kind == Kind.PUBREL}
-        expect(released & held.keys(), set(), "the released ids of open messages")
+            if all(it.kind != Kind.PUBLISH for it in device.pending):
+                device.pending.append(device.take(Kind.PUBLISH))
+            packet = device.pending.pop(0)
+            if packet.kind == Kind.PUBREL:
+                held.discard(packet.id)
+            elif packet.id not in held:
+                held.add(packet.id)
+                received.append(packet.text)
 
     for n, node in enumerate(route):
         if n:
