@@ -145,8 +145,11 @@ impl MqttConnection {
         let feed = self.sources.feed_of(topic);
         let cursor = feed.and_then(|(feed, id)| feed.fanout.lock().cursor(id));
         let read = &self.service().read;
+        let topics = &self.service().topics;
         cursor.is_none_or(|it| match it.topic() == end.topic() {
             true => has_reached(&it, end),
+            // The session has yet to begin in a topic that is newer than its cursor.
+            false if topics.has_no_topic(&it) => topics.has_no_topic(end),
             false => !read.ids_ahead_of(it.topic()).contains(&end.topic()),
         })
     }
