@@ -19,6 +19,7 @@ import consumer_protocol
 import each_client
 import exactly_once
 import faults
+import manual
 import one_model
 import processes
 import programs
@@ -71,6 +72,7 @@ def main() -> int:
 def quick_scenarios() -> Scenarios:
     """Returns the scenarios of every test run, the longest first."""
     scenarios: Scenarios = {"faults/kill-pause-restart": faults.kill_pause_restart}
+    scenarios["manual/exactly-once-loop"] = manual.exactly_once_loop
     for scenario in one_model.changes, one_model.mixed_group, one_model.kcat_and_curl, one_model.refusals:
         scenarios[f"hark/{name_of(scenario)}"] = scenario
     for scenario in share_groups.with_http_worker, share_groups.through_changes:

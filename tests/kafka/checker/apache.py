@@ -11,6 +11,7 @@ import processes
 from clients import wait_for_values
 from cluster import Cluster, request
 from load import messages, values_of
+from manual import code_block
 from processes import NICE, Command, free_address, java, run
 from transactions import end_offsets, expect_fenced, kcat_to_end
 from waiting import Failure, NotYet, eventually, expect, until
@@ -205,46 +206,44 @@ def start_worker(
 
 
 def mirror_maker(world: World) -> None:
-    """MirrorMaker 2 copies a topic and a group's position from a Kafka broker, and the group continues on Hark."""
+    """The manual's migration copies the committed records of a topic from a Kafka broker, and a group continues on Hark."""
     kafka, broker = start_kafka(world)
     client = world.driver("java")
     client.start("create", kafka, "orders", partitions=3, retention=3_600_000).wait()
-    consumed, pending = messages("consumed", 60), messages("pending", 60)
-    receipts = client.start("produce", kafka, "orders").send(consumed).stop().receipts()
-    consumer = client.start("consume", kafka, "orders", group="billing")
-    wait_for_values([consumer], receipts)
-    consumer.stop()
+    older, newer, pending = messages("older", 60), messages("newer", 60), messages("pending", 60)
+    receipts = client.start("produce", kafka, "orders").send(older).stop().receipts()
 
-    settings: dict[str, object] = {
-        "clusters": "kafka,hark",
-        "kafka.bootstrap.servers": kafka,
-        "hark.bootstrap.servers": world.cluster.servers,
-        "kafka->hark.enabled": "true",
-        "kafka->hark.topics": "orders",
-        "kafka->hark.sync.group.offsets.enabled": "true",
-        "replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy",
-        # The source has one broker, and needs no heartbeats.
-        "offset-syncs.topic.location": "target",
-        "hark->kafka.emit.heartbeats.enabled": "false",
-        "offset.lag.max": 0,
-        "plugin.discovery": "service_load",
-        **{f"{task}.interval.seconds": 1 for task in ("emit.checkpoints", "sync.group.offsets", "refresh.groups")},
-    }
+    printed = code_block("kafka.md", "clusters=kafka,hark")
+    printed = printed.replace("kafka:9092", kafka).replace("hark:9092", world.cluster.servers)
+    settings: dict[str, object] = {"plugin.discovery": "service_load"}
+    settings.update((name, value) for name, _, value in (line.partition("=") for line in printed.splitlines()))
     main = "org.apache.kafka.connect.mirror.MirrorMaker"
     command = program(main, properties(world, "mirror", settings), libraries="connect")
     mirror = processes.start(command, world.directory / "mirror.log")
-    eventually(lambda: expect(sum(it["offset"] for it in world.cluster.group("billing")["commits"]), 60, "copied commits"))
-    receipts |= client.start("produce", kafka, "orders", codec="zstd").send(pending).stop().receipts()
+    eventually(lambda: expect(len(world.cluster.records("orders")), len(older), "copied messages"))
+    receipts |= client.start("produce", kafka, "orders", codec="zstd").send(newer).stop().receipts()
+    producer = client.start("transact", kafka, "orders", id="billing", group="unused")
+    producer.run("begin", "write orders aborted", "abort", "begin", "write orders committed", "commit")
+    producer.stop()
+    consumer = client.start("consume", kafka, "orders", group="billing", isolation="read_committed")
+    wait_for_values([consumer], [*receipts, "committed"])
+    consumer.stop()
 
-    def copied() -> list[tuple[object, ...]]:
-        return sorted(
-            (it["partition"], it["offset"], it["timestamp"], it["key"], it["message"]) for it in world.cluster.records("orders")
-        )
+    def expect_copy() -> None:
+        copied = {it["message"]: it for it in world.cluster.records("orders")}
+        expect(sorted(copied), sorted([*receipts, "committed"]), "copied messages")
+        for message in older + newer:
+            it = copied[message.value]
+            fields = (it["partition"], it["offset"], it["timestamp"], it["key"], it["message"])
+            expect(fields, (*receipts[message.value], *message), "a copied message")
+        expect(sum(it["offset"] for it in world.cluster.group("billing")["commits"]), len(copied), "copied commits")
 
-    eventually(lambda: expect(copied(), sorted((*receipts[it.value], *it) for it in consumed + pending), "copied messages"))
+    eventually(expect_copy)
     processes.stop(mirror)
     processes.stop(broker)
     expect(world.start("java", "describe", "orders").topic(), (3, 3_600_000), "the copied topic")
+    shows(world, "TopicCommand", "--describe --topic orders", "ReplicationFactor: 3")
+    world.start("java", "produce", "orders").send(pending).stop()
     consumer = world.start("java", "consume", "orders", group="billing")
     wait_for_values([consumer], values_of(pending))
     expect(sorted(consumer.stop().values()), sorted(values_of(pending)), "messages after the migration")
@@ -261,6 +260,9 @@ def start_kafka(world: World) -> tuple[str, "subprocess.Popen[str]"]:
         "log.dirs": world.directory / "kafka-data",
         "offsets.topic.num.partitions": 1,
         "offsets.topic.replication.factor": 1,
+        "transaction.state.log.num.partitions": 1,
+        "transaction.state.log.replication.factor": 1,
+        "transaction.state.log.min.isr": 1,
     }
     file = properties(world, "kafka", settings)
     run(program("kafka.tools.StorageTool", "format", "--standalone", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", file))
