@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Delivered, Header, PartitionIndex, Record, TopicId, TopicName};
-use wire::cursor::BrowseCursor;
+use wire::cursor::{BrowseCursor, BrowsedTopic, Cursor};
 
 use super::{Gap, PartitionOutage, ReadAllowance, ReadMode, SearchFilter};
 
@@ -67,6 +67,15 @@ impl BrowsedRecord {
             delivered: Delivered { record, ..*whole },
         }
     }
+}
+
+/// Returns the cursor that reads forwards from these positions.
+pub fn cursor_at(generation: &BrowsedTopic) -> Cursor {
+    let positions = generation.positions.iter();
+    Cursor::new(
+        generation.topic,
+        positions.map(|it| (it.partition, it.offset)),
+    )
 }
 
 /// Copies at most `max` bytes of a record's key, of its message and of each header value.

@@ -12,6 +12,7 @@ mod failed_copies;
 mod groups;
 mod health;
 mod ids;
+mod key_filter;
 mod lists;
 mod multi_topic;
 mod node_set;
@@ -44,7 +45,7 @@ pub use wire::cursor::{FOLLOWED_PARTITIONS_MAX, FOLLOWED_TOPICS_MAX, IdPrefix, O
 pub use wire::cursor::{MultiCursor, MultiCursorError};
 
 pub use self::access::*;
-pub use self::browse::{BrowsePage, BrowseRequest, BrowsedRecord, truncated_copy};
+pub use self::browse::{BrowsePage, BrowseRequest, BrowsedRecord, cursor_at, truncated_copy};
 pub use self::chain::*;
 pub use self::classic::*;
 pub use self::configuration::*;
@@ -56,6 +57,7 @@ pub use self::ids::{
     GENERATED_ID_PREFIX, ID_HEADER, ID_WINDOW, check_id, has_id, id_of, is_generated_id, is_id,
     set_id,
 };
+pub use self::key_filter::KeyFilter;
 pub use self::lists::*;
 pub use self::multi_topic::*;
 pub use self::node_set::NodeSet;
@@ -66,7 +68,7 @@ pub use self::queues::*;
 pub use self::read::*;
 pub use self::routes::*;
 pub use self::scheduled::*;
-pub use self::search::{SearchFields, SearchFilter};
+pub use self::search::{SearchFields, SearchFilter, TextSearch};
 pub use self::settings::check_settings;
 pub use self::share::ReadAllowance;
 pub use self::share_groups::*;

@@ -1,13 +1,21 @@
-//! Case-insensitive search for text in records.
+//! Searches records for a key, or for text in any case.
 
 use bytes::Bytes;
 use model::Record;
+
+use crate::KeyFilter;
 
 /// The bytes that are case-folded at once, so that searching a large value needs little memory.
 const CHUNK_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SearchFilter {
+pub enum SearchFilter {
+    Text(TextSearch),
+    Key(KeyFilter),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TextSearch {
     /// Case-folded.
     text: String,
     fields: SearchFields,
@@ -33,10 +41,19 @@ impl SearchFields {
 impl SearchFilter {
     pub fn new(text: &str, fields: SearchFields) -> Self {
         let text = fold(text);
-        Self { text, fields }
+        Self::Text(TextSearch { text, fields })
     }
 
     pub fn matches(&self, record: &Record) -> bool {
+        match self {
+            Self::Text(search) => search.matches(record),
+            Self::Key(filter) => filter.matches(record),
+        }
+    }
+}
+
+impl TextSearch {
+    fn matches(&self, record: &Record) -> bool {
         let is_in = |bytes: Option<&Bytes>| bytes.is_some_and(|bytes| self.is_in(bytes));
         let mut headers = record.headers.iter();
         self.fields.key && is_in(record.key.as_ref())
@@ -100,7 +117,10 @@ mod tests {
             ("xnÄh", across_chunks.as_bytes(), true),
         ];
         for (text, bytes, expected) in cases {
-            let search = SearchFilter::new(text, SearchFields::ALL);
+            let search = TextSearch {
+                text: fold(text),
+                fields: SearchFields::ALL,
+            };
             assert_eq!(search.is_in(bytes), expected, "{text}");
         }
     }

@@ -11,6 +11,7 @@
 mod follow;
 mod lane;
 mod merge;
+mod newest;
 mod survey;
 mod window;
 

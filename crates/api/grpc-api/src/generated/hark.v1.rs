@@ -251,6 +251,12 @@ pub struct SubscribeRequest {
     /// Names and patterns, instead of `topic`.
     #[prost(string, repeated, tag = "13")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Delivers only the records with this key. Not allowed in a group.
+    #[prost(bytes = "bytes", optional, tag = "14")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Delivers only the records whose key begins with these bytes, instead of `key`.
+    #[prost(bytes = "bytes", optional, tag = "15")]
+    pub key_prefix: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeResponse {
@@ -276,6 +282,9 @@ pub struct SubscribeResponse {
     /// are none.
     #[prost(string, tag = "7")]
     pub start: ::prost::alloc::string::String,
+    /// True if the request has `key` or `key_prefix`. Release 0.3.0 ignores those fields, and never sets this one.
+    #[prost(bool, tag = "8")]
+    pub filtered: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Record {

@@ -2,13 +2,13 @@
 
 use broker_api::error::{AccessDenied, FetchError};
 use broker_api::{
-    BatchesResponse, BrowsePage, BrowseRequest, Delivered, PollResponse, ReadMode, ReadRequest,
-    ReadStart,
+    BatchesResponse, BrowsePage, BrowseRequest, Delivered, KeyFilter, PollResponse, ReadMode,
+    ReadRequest, ReadStart,
 };
 use broker_read::SharedResponse;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _};
-use model::{NodeId, TopicName};
+use model::{NodeId, PartitionIndex, TopicName};
 use tasks::join_all;
 use wire::cursor::Cursor;
 
@@ -90,6 +90,22 @@ impl<'a> Client {
         let granted = self.authorize(Read, Topic(&topic));
         let read = call_boxed(granted, |services| services.read.browse(request));
         Box::pin(self.while_allowed(read, move || self.check(Read, Topic(&topic))))
+    }
+
+    /// Returns the cursor before the newest `count` records that match `filter`.
+    pub fn before_last(
+        &'a self,
+        topic: &'a TopicName,
+        partitions: Option<Vec<PartitionIndex>>,
+        count: usize,
+        filter: Option<KeyFilter>,
+    ) -> ReadCall<'a, Cursor> {
+        let mode = self.caller().read_mode;
+        call_boxed(self.authorize(Read, Topic(topic)), |services| {
+            services
+                .read
+                .before_last(topic, partitions, count, filter, mode)
+        })
     }
 
     /// Returns the newest of the partitions' last records, by timestamp and then by offset.
