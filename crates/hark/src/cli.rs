@@ -81,7 +81,7 @@ pub(crate) enum Command {
     Last(last::LastArgs),
     /// Show the last messages of a topic, or search it.
     Browse(browse::BrowseArgs),
-    /// Create, rotate and show keys for sealed (end-to-end encrypted) messages.
+    /// Create, rotate and show keys for sealed (end-to-end encrypted) messages, and secrets for webhooks.
     #[command(subcommand)]
     Key(key::KeyCommand),
     /// Subscribe a node to a topic.

@@ -1,4 +1,4 @@
-//! `hark key`: creates and rotates the keys for sealed messages. Nodes never see these keys.
+//! `hark key`: creates and rotates the keys for sealed messages, and the secrets of webhooks. Nodes never see them.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,8 @@ use terminal::output::{Format, Out, Table};
 use terminal::text::{quoted, yes_or_no};
 use terminal::time::{now, rfc3339};
 
+use crate::webhook_secrets::add_secret;
+
 /// The subcommands of `hark key`.
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
@@ -21,6 +23,12 @@ pub enum KeyCommand {
     Rotate(KeyFile),
     /// Show the ids and public keys in a file, the newest first.
     Show(KeyFile),
+    /// Create a secret that signs the requests of `hark sub --post`. FILE keeps its earlier secrets.
+    Webhook {
+        /// The file with the secrets.
+        #[arg(default_value = "webhook.secret")]
+        file: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -51,7 +59,24 @@ pub fn run(command: &KeyCommand, format: Format) -> Outcome {
             print_key(&mut out, file, &key, &advice)
         }
         KeyCommand::Show(KeyFile { file }) => show(&mut out, file),
+        KeyCommand::Webhook { file } => add_webhook_secret(&mut out, file),
     }
+}
+
+fn add_webhook_secret(out: &mut Out, file: &Path) -> Outcome {
+    let count = add_secret(file)?;
+    let typed = shell_argument(file);
+    let made = json!({ "secret_file": file.to_string_lossy(), "secrets": count });
+    out.show_text(&made, || match count {
+        1 => format!(
+            "Made a secret in {typed}. Give it to the receiver, and run:\n\n\
+             hark sub TOPIC --queue NAME --post URL --webhook-secret-file {typed}"
+        ),
+        _ => format!(
+            "Added a secret as the first line of {typed}. Restart the workers, give the new secret to the receiver, \
+             and then remove the other lines."
+        ),
+    })
 }
 
 fn create(file: &Path) -> Outcome<PublicKey> {

@@ -11,6 +11,7 @@ pub mod publish;
 pub mod subscribe;
 mod topic_prompt;
 pub mod unavailable;
+mod webhook_secrets;
 
 use hark_client::Request;
 use terminal::exit::{Failure, Outcome};

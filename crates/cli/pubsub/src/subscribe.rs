@@ -149,7 +149,8 @@ impl Subscription {
     }
 
     fn stop_events(&self) -> Outcome<StopEvents> {
-        let is_drained = self.args.exec.is_some() || self.args.group.is_some();
+        let args = &self.args;
+        let is_drained = args.exec.is_some() || args.webhook.post.is_some() || args.group.is_some();
         let drain = if is_drained {
             DRAIN_TIMEOUT
         } else {

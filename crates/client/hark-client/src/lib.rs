@@ -99,6 +99,8 @@ pub use message::{Message, ReceivedMessage};
 pub use model::{ErrorCode, Header};
 pub use overview::Overview;
 pub use producer::{Acks, PendingReceipt, Producer, ProducerBuilder};
+#[doc(hidden)]
+pub use proxy::retry_after;
 pub use proxy::{ProxyError, ProxyErrorKind};
 pub use redact::escape;
 pub use request::Request;

@@ -4,7 +4,7 @@
 //! by its status: whether a retry can succeed, whether the request may have reached a node, and what the user can do.
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use reqwest::header::{CONTENT_TYPE, DATE, HeaderMap, HeaderName, LOCATION, RETRY_AFTER};
 use reqwest::{StatusCode, Url};
@@ -210,15 +210,17 @@ fn classify(status: StatusCode, page: &str) -> ProxyErrorKind {
     }
 }
 
-/// Parses `Retry-After` (RFC 9110, section 10.2.3). A date is compared with the response's `Date`, not the local clock.
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+/// Parses `Retry-After` (RFC 9110, section 10.2.3). A date is compared with the response's `Date`, and only without one
+/// with the local clock.
+pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let value = text(headers, &RETRY_AFTER)?.trim();
     if let Ok(seconds) = value.parse::<u32>() {
         return Some(Duration::from_secs(seconds.into()));
     }
-    let sent = httpdate::parse_http_date(text(headers, &DATE)?).ok()?;
+    let sent = text(headers, &DATE).and_then(|it| httpdate::parse_http_date(it).ok());
     let due = httpdate::parse_http_date(value).ok()?;
-    due.duration_since(sent).ok()
+    due.duration_since(sent.unwrap_or_else(SystemTime::now))
+        .ok()
 }
 
 /// Returns the target of a redirect without its login and query, which may hold secrets.

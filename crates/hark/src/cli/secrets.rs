@@ -8,7 +8,7 @@ use redact::SecretRegistry;
 use terminal::exit::{Failure, Outcome};
 
 /// Options that name the file of a secret, and so are often given the secret itself.
-const SECRET_FILES: [&str; 8] = [
+const SECRET_FILES: [&str; 9] = [
     "client-key",
     "encryption-key-file",
     "first-user-file",
@@ -17,6 +17,7 @@ const SECRET_FILES: [&str; 8] = [
     "tls-key",
     "token-file",
     "user-password-file",
+    "webhook-secret-file",
 ];
 /// Arguments that are the user's data or commands, and may contain anything.
 const DATA: [&str; 6] = ["message", "key", "header", "exec", "command", "words"];
@@ -99,7 +100,8 @@ impl Values {
 
     /// Rejects a value that contains a token or a key, before it becomes the name of a file, a node or a topic.
     pub(crate) fn refuse_credentials(&self) -> Outcome {
-        let exempt = [&DATA[..], &CHECKED_LATER].concat();
+        // The URL of a webhook may contain the receiver's token.
+        let exempt = [&DATA[..], &CHECKED_LATER, &["post"]].concat();
         let mut checked = self.other_than(&exempt).filter(|_| !self.is_removal);
         let Some(value) = checked.find(|value| value.contains_credential()) else {
             return Ok(());

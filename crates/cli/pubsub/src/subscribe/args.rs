@@ -13,11 +13,13 @@ use terminal::output::{Format, Out};
 use terminal::units::Span;
 use wire::TopicSelector;
 
+use super::work_queue::PostArgs;
 use crate::open_args::OpenArgs;
 
 /// Options of `hark sub`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("shared").args(["group", "queue"])))]
+#[command(group(ArgGroup::new("handler").args(["exec", "post"])))]
 pub struct SubscribeArgs {
     /// The topics; without any, the command asks for one. In a pattern such as 'orders.*' a star
     /// stands for any characters, and topics that are created later are followed too. With
@@ -57,7 +59,7 @@ pub struct SubscribeArgs {
     #[arg(long, short, env = "HARK_SUB_GROUP", value_name = "NAME")]
     pub(super) group: Option<String>,
     /// Take single messages from this work queue, which is created if necessary. Any number of workers
-    /// can share it. A message is acknowledged once it is printed, or when --exec says so.
+    /// can share it. A message is acknowledged once it is printed, or when --exec or --post says so.
     #[arg(
         long,
         env = "HARK_SUB_QUEUE",
@@ -89,6 +91,8 @@ pub struct SubscribeArgs {
         conflicts_with_all = ["json", "key_separator", "topic_separator"]
     )]
     pub(super) exec: Option<String>,
+    #[command(flatten)]
+    pub(super) webhook: PostArgs,
     /// Number of retries for a failing command, with exponential backoff
     /// [default: 3].
     #[arg(long, env = "HARK_SUB_RETRIES", value_name = "N", requires = "exec")]
@@ -102,14 +106,14 @@ pub struct SubscribeArgs {
         requires = "exec"
     )]
     pub(super) failed_topic: Option<TopicName>,
-    /// Number of commands that run at once; messages with the same key are processed in order
-    /// [default: 1].
+    /// Number of commands or requests that run at once; messages with the same key are processed in
+    /// order [default: 1].
     #[arg(
         long,
         short,
         env = "HARK_SUB_JOBS",
         value_name = "N",
-        requires = "exec",
+        requires = "handler",
         value_parser = clap::value_parser!(u16).range(1..=256)
     )]
     pub(super) jobs: Option<u16>,
@@ -240,6 +244,9 @@ impl SubscribeArgs {
         let why = match (&self.exec, &self.failed_topic) {
             // The shell treats an empty command as a success, so every message would be committed unprocessed.
             (Some(exec), _) if exec.trim().is_empty() => "--exec: the command is empty",
+            _ if self.webhook.post.is_some() && self.queue.is_none() => {
+                "--post: add --queue NAME, which remembers the progress and counts the attempts"
+            }
             (_, Some(_)) if self.queue.is_some() => {
                 "--failed-topic: a queue has its own; set it with `hark group config NAME --failed-topic TOPIC`"
             }

@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use self::command::CommandHandler;
-pub(super) use self::command::{Invocation, Phase, check_started, place};
+pub(super) use self::command::{Invocation, Phase, check_started, during, place};
 use self::failed_topic::FailedTopic;
 use self::paused::PausedTopics;
 use self::polling::Committing;

@@ -1,9 +1,10 @@
 //! `--queue`: takes single messages from a work queue, and answers for their leases.
 //!
 //! The command takes only as many messages as it can start at once, and extends their leases until it has answered.
-//! [`print`] prints them, and [`jobs`] runs `--exec` for them.
+//! [`print`] prints them, and [`jobs`] runs `--exec` or [`post`] for them.
 
 mod jobs;
+mod post;
 mod print;
 mod stderr;
 
@@ -21,6 +22,9 @@ use terminal::text::counted;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use self::jobs::Action;
+pub(super) use self::post::PostArgs;
+use self::post::Poster;
 use super::{StopEvents, SubscribeArgs, TopicReader};
 use crate::group_request;
 
@@ -49,6 +53,9 @@ pub(super) async fn run(
     stop_events: StopEvents,
 ) -> Outcome {
     let describe = group_request(queue, Request::get, &[])?;
+    let jobs_max = args.jobs.map_or(1, usize::from);
+    let poster = Poster::new(&args.webhook, jobs_max, &reader.context.client, &describe)?;
+    let action = poster.map(|it| Action::Post(Box::new(it)));
     let worker = reader.context.client.worker(reader.topic.as_str(), queue);
     let worker = worker
         .name(args.consumer.clone().unwrap_or_default())
@@ -61,8 +68,8 @@ pub(super) async fn run(
         has_reported_stall: false,
         pending: None,
     };
-    match &args.exec {
-        Some(command) => jobs::run(source, command, args.jobs, stop_events).await,
+    match action.or_else(|| args.exec.clone().map(Action::Exec)) {
+        Some(action) => jobs::run(source, action, jobs_max, stop_events).await,
         None => print::run(source, stop_events).await,
     }
 }

@@ -199,7 +199,7 @@ pub(in crate::subscribe) fn check_started(code: i32, message: &RecordAnswer<'_>)
 }
 
 /// Awaits a future. Returns `None` if the shutdown advances beyond `phase` first.
-async fn during<T>(
+pub(in crate::subscribe) async fn during<T>(
     current: &watch::Receiver<Phase>,
     phase: Phase,
     waiting: impl Future<Output = T>,

@@ -1,8 +1,11 @@
-//! Runs `--exec` for the messages of a queue. The exit code selects the answer, and the queue does the retries.
+//! Runs `--exec` or `--post` for the messages of a queue. The exit code or status selects the answer, and the queue does the
+//! retries.
 //!
 //! Each job is a task that extends its own lease and sends its own answer, so a waiting take delays neither.
 
+use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hark_client::{CallError, Lease, Verdict, Worker};
@@ -18,6 +21,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
 
+use super::post::{Delivery, Poster, Webhook};
 use super::stderr::StderrTail;
 use super::{Source, note_lost, while_leased};
 use crate::subscribe::exec::{Invocation, KILL_AFTER, Phase, SIGNAL_BASE, check_started, place};
@@ -25,6 +29,13 @@ use crate::subscribe::{ANSWER_TIMEOUT, DRAIN_TIMEOUT, StopEvents, StopReason};
 
 /// `EX_DATAERR` of `sysexits.h`: the input is invalid, so a retry is pointless.
 const EXIT_REJECT: i32 = 65;
+
+/// The work for each message.
+#[derive(Debug)]
+pub(super) enum Action {
+    Exec(String),
+    Post(Box<Poster>),
+}
 
 #[derive(Debug)]
 struct Runner {
@@ -40,7 +51,7 @@ struct Runner {
 #[derive(Debug)]
 struct Handler {
     worker: Worker,
-    command: String,
+    action: Action,
     topic: String,
     phase: watch::Receiver<Phase>,
 }
@@ -48,20 +59,20 @@ struct Handler {
 #[derive(Debug)]
 struct JobEnd {
     lease: String,
-    /// True if the message counts for `--count`: its command acknowledged or rejected it.
+    /// True if the message counts for `--count`: its job acknowledged or rejected it.
     is_finished: bool,
 }
 
 pub(super) async fn run(
     source: Source,
-    command: &str,
-    jobs: Option<u16>,
+    action: Action,
+    jobs_max: usize,
     mut stop_events: StopEvents,
 ) -> Outcome {
     let phase = watch::Sender::new(Phase::Running);
     let handler = Handler {
         worker: source.worker.clone(),
-        command: command.to_owned(),
+        action,
         topic: source.reader.topic.to_string(),
         phase: phase.subscribe(),
     };
@@ -69,7 +80,7 @@ pub(super) async fn run(
         source,
         handler: Arc::new(handler),
         phase,
-        jobs_max: jobs.map_or(1, usize::from),
+        jobs_max,
         jobs: JoinSet::new(),
         leases: SortedMap::new(),
     };
@@ -95,10 +106,18 @@ impl Runner {
             if self.source.reader.printer.is_done() {
                 return Ok(StopReason::Complete);
             }
-            let slots = self.jobs_max.min(self.source.wanted());
+            let capacity = match &self.handler.action {
+                Action::Exec(_) => self.jobs_max,
+                Action::Post(poster) => poster.capacity(),
+            };
+            let slots = capacity.min(self.source.wanted());
             match slots.saturating_sub(self.jobs.len()) {
                 0 => {
-                    if let Some(ended) = self.jobs.join_next().await {
+                    let ended = tokio::select! {
+                        ended = self.jobs.join_next() => ended,
+                        () = self.handler.action.capacity_changed() => None,
+                    };
+                    if let Some(ended) = ended {
                         self.on_ended(ended)?;
                     }
                 }
@@ -138,9 +157,13 @@ impl Runner {
         self.phase.send_replace(Phase::Draining);
         self.source.cancel_take().await;
         if !self.drain(DRAIN_TIMEOUT).await {
+            let noun = match self.handler.action {
+                Action::Exec(_) => "command",
+                Action::Post(_) => "request",
+            };
             note(&format!(
                 "hark: {} did not finish in time, and will run again for the same messages",
-                counted(self.jobs.len() as u64, "command")
+                counted(self.jobs.len() as u64, noun)
             ));
             self.phase.send_replace(Phase::Terminating);
             self.drain(KILL_AFTER + HURRY).await;
@@ -160,6 +183,15 @@ impl Runner {
     }
 }
 
+impl Action {
+    async fn capacity_changed(&self) {
+        match self {
+            Self::Exec(_) => pending().await,
+            Self::Post(poster) => poster.changed().await,
+        }
+    }
+}
+
 impl Handler {
     async fn handle(
         &self,
@@ -167,15 +199,15 @@ impl Handler {
         opened: OpenResult,
     ) -> Outcome<JobEnd> {
         let (lease, is_skipped) = ([Lease::from(&leased)], opened == OpenResult::Skipped);
-        let mut is_reported = false;
-        let mut report = |why: CallError| {
-            if !std::mem::replace(&mut is_reported, true) {
+        let is_lease_lost = AtomicBool::new(false);
+        let report = |why: CallError| {
+            if !is_lease_lost.swap(true, Ordering::Relaxed) {
                 note_lost(&place(&leased.record), &why);
             }
         };
         // A command outlives a lost lease: its ack counts until the message is delivered again.
-        let outcome = self.verdict(&leased, opened);
-        let outcome = while_leased(&self.worker, &lease, &mut report, outcome).await;
+        let outcome = self.verdict(&leased, opened, &is_lease_lost);
+        let outcome = while_leased(&self.worker, &lease, report, outcome).await;
         let verdict = outcome.as_ref().unwrap_or(&Verdict::Release);
         if let Some(Err(why)) = self.worker.answer(&lease, verdict).await?.pop() {
             report(why);
@@ -190,6 +222,7 @@ impl Handler {
         &self,
         leased: &LeasedRecordAnswer<'_>,
         opened: OpenResult,
+        is_lease_lost: &AtomicBool,
     ) -> Outcome<Verdict> {
         let (input, is_sealed) = match opened {
             OpenResult::Message(bytes) => (bytes.into(), true),
@@ -197,11 +230,38 @@ impl Handler {
             OpenResult::Skipped => return Ok(Verdict::Ack),
             OpenResult::Unopenable(why) => return Ok(Verdict::Reject(why.to_string())),
         };
+        let poster = match &self.action {
+            Action::Exec(command) => return self.exec(command, leased, &input, is_sealed).await,
+            Action::Post(poster) => poster,
+        };
+        let delivery = Delivery {
+            webhook: Webhook::new(&self.topic, &leased.record, input, is_sealed),
+            phase: &self.phase,
+            is_lease_lost,
+        };
+        let verdict = poster.deliver(&delivery).await?;
+        if let Verdict::Nack { reason, .. } = &verdict {
+            let place = place(&leased.record);
+            note(&format!(
+                "hark: attempt {} has failed for {place}: {reason}",
+                leased.attempt
+            ));
+        }
+        Ok(verdict)
+    }
+
+    async fn exec(
+        &self,
+        command: &str,
+        leased: &LeasedRecordAnswer<'_>,
+        input: &[u8],
+        is_sealed: bool,
+    ) -> Outcome<Verdict> {
         let invocation = Invocation {
-            command: &self.command,
+            command,
             topic: &self.topic,
             message: &leased.record,
-            input: &input,
+            input,
             attempt: leased.attempt,
         };
         // The error output may quote a sealed message, which the nodes must not see.

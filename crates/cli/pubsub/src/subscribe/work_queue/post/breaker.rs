@@ -1,0 +1,238 @@
+//! A circuit breaker with slow start. It decides which job may send a request, and tells a failing job from an outage.
+//!
+//! After a fault, all requests pause. One job at a time then probes the endpoint, the one with the fewest faults first. So
+//! if a job causes the faults itself, another gets through, and that is the evidence on which it is charged attempts.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use hark_client::Backoff;
+use tokio::time::Instant;
+
+const PAUSE_FIRST: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The longest wait of a job that is rate limited while others get through.
+const JOB_PAUSE_MAX: Duration = Duration::from_secs(300);
+/// The number of failing jobs that the worker looks past for one that gets through.
+const SUSPECTS_MAX: usize = 32;
+/// The strikes at which a job is charged. A single one is common at the start of an outage.
+const STRIKES_MAX: u32 = 2;
+const CHARGED_IDS_MAX: usize = 256;
+
+#[derive(Debug)]
+pub(super) struct Breaker {
+    /// The limit of concurrent requests. It is 1 after a fault, and grows by 1 with each response.
+    window: usize,
+    window_max: usize,
+    is_down: bool,
+    paused_until: Instant,
+    backoff: Backoff,
+    /// The number of responses that have shown the endpoint to work.
+    responses: u64,
+    failing: FailingJobs,
+    /// The ids of the last jobs that were charged. They need no new evidence when the queue delivers them again.
+    charged: VecDeque<String>,
+    /// The jobs in the order of their arrival.
+    jobs: Vec<Job>,
+    next_ticket: Ticket,
+}
+
+/// Identifies a job from [`Breaker::join`] to [`Breaker::leave`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Ticket(u64);
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Fault {
+    pub(super) kind: FaultKind,
+    pub(super) retry_after: Option<Duration>,
+    /// Replaces the evidence of other jobs, which cannot be tried while they wait behind this one's key.
+    pub(super) has_blocked_too_long: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FaultKind {
+    /// The request was not sent, so the job is not the cause.
+    Unreachable,
+    /// Status 429, which never uses an attempt.
+    RateLimited,
+    /// A timeout, a broken connection, or status 502 to 504. Either the job or the endpoint is the cause.
+    Failed,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Decision {
+    /// The job waits for another turn. The endpoint gets no request for this time.
+    Retry(Duration),
+    CountAttempt,
+}
+
+/// The jobs that have reached the endpoint and failed since its last response.
+#[derive(Debug)]
+enum FailingJobs {
+    None,
+    One(String),
+    Several,
+}
+
+#[derive(Debug)]
+struct Job {
+    ticket: Ticket,
+    id: String,
+    state: JobState,
+    not_before: Instant,
+    backoff: Backoff,
+    /// The job's faults in the current outage.
+    faults: u32,
+    /// The value of `responses` at the job's first fault. The job is a suspect from then on.
+    suspect_since: Option<u64>,
+    /// The faults that this job alone has had after another got through.
+    strikes: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum JobState {
+    Waiting,
+    Sending,
+    /// Sending during an outage.
+    Probing,
+}
+
+impl Breaker {
+    pub(super) const fn new(window_max: usize, now: Instant) -> Self {
+        Self {
+            window: 1,
+            window_max,
+            is_down: false,
+            paused_until: now,
+            backoff: Backoff::exponential(PAUSE_FIRST, PAUSE_MAX),
+            responses: 0,
+            failing: FailingJobs::None,
+            charged: VecDeque::new(),
+            jobs: Vec::new(),
+            next_ticket: Ticket(0),
+        }
+    }
+
+    /// Returns the number of jobs that the worker should hold. Each suspect makes room for another job.
+    pub(super) fn capacity(&self) -> usize {
+        let suspects = self.jobs.iter().filter(|it| it.suspect_since.is_some());
+        self.window + suspects.count().min(SUSPECTS_MAX)
+    }
+
+    pub(super) fn join(&mut self, id: &str, now: Instant) -> Ticket {
+        self.next_ticket.0 += 1;
+        self.jobs.push(Job {
+            ticket: self.next_ticket,
+            id: id.to_owned(),
+            state: JobState::Waiting,
+            not_before: now,
+            backoff: Backoff::exponential(PAUSE_FIRST, JOB_PAUSE_MAX),
+            faults: 0,
+            suspect_since: None,
+            strikes: 0,
+        });
+        self.next_ticket
+    }
+
+    pub(super) fn leave(&mut self, ticket: Ticket) {
+        self.jobs.retain(|it| it.ticket != ticket);
+    }
+
+    /// Returns the earliest time at which the job may get its turn.
+    pub(super) fn due(&self, ticket: Ticket) -> Instant {
+        let job = self.jobs.iter().find(|it| it.ticket == ticket);
+        job.map_or(self.paused_until, |it| it.not_before.max(self.paused_until))
+    }
+
+    /// Returns true if it is the job's turn. It must then report the outcome of its request, or leave.
+    pub(super) fn try_send(&mut self, ticket: Ticket, now: Instant) -> bool {
+        let sending = self.jobs.iter().filter(|it| it.state != JobState::Waiting);
+        if now < self.paused_until || sending.count() >= self.window {
+            return false;
+        }
+        let is_ready = |it: &&mut Job| it.state == JobState::Waiting && it.not_before <= now;
+        let next = self
+            .jobs
+            .iter_mut()
+            .filter(is_ready)
+            .min_by_key(|it| it.faults);
+        let Some(job) = next.filter(|it| it.ticket == ticket) else {
+            return false;
+        };
+        job.state = match self.is_down {
+            true => JobState::Probing,
+            false => JobState::Sending,
+        };
+        true
+    }
+
+    /// Records a response that is not a fault. Returns true if it ends an outage.
+    pub(super) fn on_response(&mut self, ticket: Ticket) -> bool {
+        let is_probe = |it: &Job| it.ticket == ticket && it.state == JobState::Probing;
+        // A request from before the outage proves nothing.
+        if self.is_down && !self.jobs.iter().any(is_probe) {
+            return false;
+        }
+        self.responses += 1;
+        self.failing = FailingJobs::None;
+        self.window = self.window_max.min(self.window + 1);
+        self.backoff.renew();
+        self.jobs.iter_mut().for_each(|it| it.faults = 0);
+        std::mem::take(&mut self.is_down)
+    }
+
+    pub(super) fn on_fault(&mut self, ticket: Ticket, fault: Fault, now: Instant) -> Decision {
+        let Some(job) = self.jobs.iter_mut().find(|it| it.ticket == ticket) else {
+            return Decision::Retry(Duration::ZERO);
+        };
+        let is_probe = std::mem::replace(&mut job.state, JobState::Waiting) == JobState::Probing;
+        let have_others_passed = job.suspect_since.is_some_and(|it| it < self.responses);
+        let is_rate_limited = fault.kind == FaultKind::RateLimited;
+        if is_rate_limited && have_others_passed {
+            job.not_before = now + job.backoff.next_delay();
+        }
+        // A job that runs into a rate limit keeps its place for the first probe. Newer jobs would starve it otherwise.
+        if fault.kind == FaultKind::Failed || is_rate_limited && is_probe {
+            job.faults += 1;
+            job.suspect_since.get_or_insert(self.responses);
+        }
+        if fault.kind == FaultKind::Failed && self.failing.add(&job.id) {
+            job.strikes += u32::from(have_others_passed);
+            if job.strikes >= STRIKES_MAX
+                || fault.has_blocked_too_long
+                || self.charged.contains(&job.id)
+            {
+                self.charged.retain(|it| *it != job.id);
+                self.charged.truncate(CHARGED_IDS_MAX - 1);
+                self.charged.push_front(job.id.clone());
+                self.is_down = false;
+                return Decision::CountAttempt;
+            }
+        }
+        // The requests that were in flight at the start of an outage count as one fault.
+        let pause = match is_probe || !self.is_down {
+            true => self.backoff.next_delay(),
+            false => Duration::ZERO,
+        };
+        let pause = pause.max(fault.retry_after.unwrap_or_default());
+        self.paused_until = self.paused_until.max(now + pause);
+        self.is_down = true;
+        self.window = 1;
+        Decision::Retry((self.paused_until - now).max(PAUSE_FIRST))
+    }
+}
+
+impl FailingJobs {
+    /// Returns true if this is the only failing job.
+    fn add(&mut self, id: &str) -> bool {
+        *self = match self {
+            Self::None => Self::One(id.to_owned()),
+            Self::One(only) if only == id => return true,
+            _ => Self::Several,
+        };
+        matches!(self, Self::One(_))
+    }
+}
+
+#[cfg(test)]
+mod tests;

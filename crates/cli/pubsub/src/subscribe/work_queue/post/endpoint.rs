@@ -1,0 +1,233 @@
+//! Sends one signed request, and classifies the response.
+
+use std::borrow::Cow;
+use std::error::Error;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hark_client::url::UrlText;
+use hark_client::{plain_http, retry_after};
+use http_api::RecordAnswer;
+use model::limits::REASON_BYTES_MAX;
+use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue};
+use reqwest::redirect::Policy;
+use reqwest::{Response, Url};
+use ring::digest;
+use serde::de::IgnoredAny;
+use terminal::exit::{Failure, FailureContext as _, Outcome};
+use terminal::text::joined;
+use terminal::time::now;
+use tls::TrustRoots;
+use tokio::time::timeout;
+
+use super::breaker::FaultKind;
+use crate::webhook_secrets::WebhookSecrets;
+
+/// The headers of a record that its request gets. Others could change the request's framing or forge a login.
+const FORWARDED: [&str; 3] = ["content-type", "traceparent", "tracestate"];
+const ID_BYTES: usize = 16;
+/// The wait for the start of a response's body. The status has decided the outcome already.
+const BODY_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
+
+/// The receiver of the webhooks. Its HTTP client has none of the logins and certificates for Hark.
+#[derive(Debug)]
+pub(super) struct Endpoint {
+    http: reqwest::Client,
+    url: Url,
+    secrets: WebhookSecrets,
+}
+
+/// The parts of a request that are the same in every attempt.
+#[derive(Debug)]
+pub(in crate::subscribe::work_queue) struct Webhook {
+    pub(super) id: String,
+    headers: HeaderMap,
+    body: Bytes,
+    /// True if the body was sealed. The response may quote it, so the nodes must not see that.
+    is_confidential: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Reply {
+    pub(super) kind: ReplyKind,
+    pub(super) retry_after: Option<Duration>,
+    /// The status and the start of the body, or the transport error.
+    pub(super) reason: String,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ReplyKind {
+    Accepted,
+    /// The endpoint works, but has not accepted this message.
+    Refused,
+    /// The endpoint wants no more messages.
+    Gone,
+    Fault(FaultKind),
+}
+
+/// Parses `--post`. An error does not quote it, because the path of a webhook is often a secret.
+pub(super) fn parse_url(text: &UrlText) -> Outcome<Url> {
+    let why = match Url::parse(text.exposed()) {
+        Ok(url) if matches!(url.scheme(), "http" | "https") => return Ok(url),
+        Ok(_) => String::new(),
+        Err(why) => format!(" ({why})"),
+    };
+    Err(Failure::usage(format!(
+        "--post: write a URL that begins with http:// or https://{why}"
+    )))
+}
+
+impl Endpoint {
+    pub(super) fn new(url: Url, secrets: WebhookSecrets, limit: Duration) -> Outcome<Self> {
+        let mut builder = plain_http();
+        if url.scheme() == "https" {
+            let config = tls::client_config(TrustRoots::System, None).while_doing("set up TLS")?;
+            builder = builder.tls_backend_preconfigured(config);
+        }
+        let builder = builder
+            .user_agent(concat!("hark/", env!("CARGO_PKG_VERSION")))
+            .redirect(Policy::none())
+            // Expires first, so that an unreachable host is not mistaken for a slow job.
+            .connect_timeout(limit / 2)
+            .timeout(limit);
+        let http = builder.build().while_doing("create an HTTP client")?;
+        Ok(Self { http, url, secrets })
+    }
+
+    /// Returns the scheme, host and port: the part of the URL that is safe to print.
+    pub(super) fn origin(&self) -> String {
+        self.url.origin().ascii_serialization()
+    }
+
+    pub(super) async fn post(&self, webhook: &Webhook) -> Reply {
+        let seconds = now() / 1000;
+        let signature = self.secrets.sign(&webhook.id, seconds, &webhook.body);
+        let request = self
+            .http
+            .post(self.url.clone())
+            .headers(webhook.headers.clone())
+            .header("webhook-id", &webhook.id)
+            .header("webhook-timestamp", seconds)
+            .header("webhook-signature", signature)
+            .body(webhook.body.clone());
+        match request.send().await {
+            Ok(response) => Reply::of_response(response, webhook.is_confidential).await,
+            Err(error) => Reply::of_error(&error.without_url()),
+        }
+    }
+}
+
+impl Webhook {
+    /// Takes the decrypted payload as `body` if the record `is_sealed`.
+    pub(in crate::subscribe::work_queue) fn new(
+        topic: &str,
+        record: &RecordAnswer<'_>,
+        body: Cow<'_, [u8]>,
+        is_sealed: bool,
+    ) -> Self {
+        let mut headers = HeaderMap::new();
+        for (name, values) in &record.headers.0 {
+            if let Some(name) = FORWARDED
+                .into_iter()
+                .find(|it| it.eq_ignore_ascii_case(name))
+                && let Some(http_api::HeaderValue::Text(text)) = values.last()
+                && let Ok(value) = HeaderValue::from_str(text)
+            {
+                headers.insert(name, value);
+            }
+        }
+        headers
+            .entry(CONTENT_TYPE)
+            .or_insert_with(|| HeaderValue::from_static(guess_type(&body)));
+        // Without this header, some servers refuse an empty body.
+        headers.insert(CONTENT_LENGTH, body.len().into());
+        Self {
+            id: webhook_id(topic, record),
+            headers,
+            body: body.into_owned().into(),
+            is_confidential: is_sealed,
+        }
+    }
+}
+
+/// Derives the id from the record alone, so that all workers, both sides of a network partition and a redrive agree.
+///
+/// Offsets repeat after a topic is recreated or changes its partitions, so the hash includes the time and the contents.
+fn webhook_id(topic: &str, record: &RecordAnswer<'_>) -> String {
+    let key = record.key.as_deref().unwrap_or_default();
+    let position = format!(
+        "{topic} {} {} {} {} {key}",
+        record.partition,
+        record.offset,
+        record.timestamp,
+        key.len()
+    );
+    let mut hash = digest::Context::new(&digest::SHA256);
+    hash.update(position.as_bytes());
+    hash.update(record.message.as_deref().unwrap_or_default().as_bytes());
+    let hash = hash.finish();
+    let digits = hash
+        .as_ref()
+        .iter()
+        .take(ID_BYTES)
+        .map(|byte| format!("{byte:02x}"));
+    format!("msg_{}", joined(digits, ""))
+}
+
+fn guess_type(body: &[u8]) -> &'static str {
+    match str::from_utf8(body) {
+        Ok(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => "application/json",
+        Ok(_) => "text/plain; charset=utf-8",
+        Err(_) => "application/octet-stream",
+    }
+}
+
+impl Reply {
+    async fn of_response(mut response: Response, is_confidential: bool) -> Self {
+        let status = response.status().as_u16();
+        let mut start = Vec::new();
+        let read = async {
+            while start.len() < REASON_BYTES_MAX
+                && let Ok(Some(chunk)) = response.chunk().await
+            {
+                start.extend(chunk.iter().take(REASON_BYTES_MAX - start.len()));
+            }
+        };
+        let _ = timeout(BODY_TIMEOUT, read).await;
+        let text = joined(String::from_utf8_lossy(&start).split_whitespace(), " ");
+        let delay = retry_after(response.headers()).filter(|it| !it.is_zero());
+        Self {
+            kind: match status {
+                200..=299 => ReplyKind::Accepted,
+                410 => ReplyKind::Gone,
+                429 => ReplyKind::Fault(FaultKind::RateLimited),
+                502..=504 => ReplyKind::Fault(FaultKind::Failed),
+                _ => ReplyKind::Refused,
+            },
+            retry_after: delay.map(|it| it.min(RETRY_AFTER_MAX)),
+            reason: match status {
+                300..=399 => format!("status {status}: redirects are not followed"),
+                _ if is_confidential || text.is_empty() => format!("status {status}"),
+                _ => format!("status {status}: {text}"),
+            },
+        }
+    }
+
+    fn of_error(error: &reqwest::Error) -> Self {
+        let mut cause: &dyn Error = error;
+        while let Some(deeper) = cause.source() {
+            cause = deeper;
+        }
+        let (kind, reason) = match (error.is_connect(), error.is_timeout()) {
+            (true, _) => (FaultKind::Unreachable, format!("cannot connect: {cause}")),
+            (false, true) => (FaultKind::Failed, "no response in time".to_owned()),
+            (false, false) => (FaultKind::Failed, format!("no response: {cause}")),
+        };
+        Self {
+            kind: ReplyKind::Fault(kind),
+            retry_after: None,
+            reason,
+        }
+    }
+}
