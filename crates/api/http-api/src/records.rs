@@ -368,10 +368,14 @@ pub enum SocketFrame<'a> {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cursor: Option<String>,
     },
-    /// The partitions that cannot be read now. Sent whenever the set changes; empty once all are readable again.
+    /// The partitions that cannot be read now. Sent whenever the set changes; empty once all are readable again. A
+    /// reader's first frame has an empty list and a `cursor`.
     Unavailable {
         #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
         unavailable: Vec<UnavailableAnswer>,
+        /// The position of the reader.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cursor: Option<String>,
     },
     /// The acknowledgement of a message that the client published.
     Receipt { receipt: Receipt },

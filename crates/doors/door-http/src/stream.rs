@@ -17,9 +17,10 @@ use model::{ErrorCode, TopicName};
 use serde::Serialize;
 
 use crate::convert::{popped_gap, popped_record, unavailable_frame};
+use crate::cors::is_browser;
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::event_source::EVENTS;
+use crate::event_source::{EVENTS, accepts_only_events};
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Params, Reader, Topics};
 use crate::paced::{PacedResponse, RecordsLost};
@@ -50,6 +51,7 @@ pub(crate) async fn stream(
             ..query
         };
     }
+    let is_event_source = accepts_only_events(&headers) && is_browser(&headers);
     drop(headers);
     let mut response = if reader.is_head() {
         match &topics {
@@ -68,6 +70,7 @@ pub(crate) async fn stream(
         let client = Client {
             door,
             connection: reader.connection,
+            is_event_source,
         };
         let begin = Step::Begin(client, subscription);
         let body = Body::from_stream(Box::pin(stream::unfold(begin, step)));
@@ -91,6 +94,8 @@ enum Step {
 struct Client {
     door: Door,
     connection: Arc<Connection>,
+    /// True for a browser's `EventSource`, which shows its script an id only together with an event.
+    is_event_source: bool,
 }
 
 impl Client {
@@ -111,6 +116,10 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
         let (block, next) = match step {
             Step::Begin(client, subscription) => {
                 let head = format!("retry: {RETRY_MS}\nid: {}\n\n", subscription.cursor_text());
+                let mut head = head.into_bytes();
+                if client.is_event_source {
+                    event(&mut head, "unavailable", None, &unavailable_frame(&[]));
+                }
                 (Bytes::from(head), Step::Follow(client, subscription))
             }
             Step::Follow(client, mut subscription) => {

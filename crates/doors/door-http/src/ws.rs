@@ -128,7 +128,10 @@ struct SessionEnded;
 impl Session {
     /// Serves the socket until it closes. A client that only publishes has no subscription.
     async fn run(mut self, topic: Option<&TopicName>, mut subscription: Option<Subscription>) {
-        while let Ok(()) = self.forward_next(topic, &mut subscription).await {}
+        let start = subscription.as_ref().map(Subscription::cursor_text);
+        if self.send_start(start).await.is_ok() {
+            while let Ok(()) = self.forward_next(topic, &mut subscription).await {}
+        }
         let Self {
             publishes,
             socket,
@@ -138,6 +141,21 @@ impl Session {
         // Received messages are published even if the client has disconnected.
         drop((socket, subscription, connection));
         publishes.finish().await;
+    }
+
+    /// Sends a reader its start position, so that it misses nothing if it disconnects before the first record. The frame
+    /// is of a kind that all readers know, because some fail on an unknown one.
+    async fn send_start(&mut self, cursor: Option<String>) -> Result<(), SessionEnded> {
+        if cursor.is_none() {
+            return Ok(());
+        }
+        let unavailable = Vec::new();
+        self.feed(&SocketFrame::Unavailable {
+            unavailable,
+            cursor,
+        })
+        .await?;
+        self.socket.flush().await.map_err(|_| SessionEnded)
     }
 
     async fn forward_next(

@@ -172,7 +172,7 @@ fn show(reader: &mut TopicReader, event: &Event) -> Outcome {
             Ok(())
         }
         "unavailable" => {
-            if let SocketFrame::Unavailable { unavailable } = decode_event(&event.data)? {
+            if let SocketFrame::Unavailable { unavailable, .. } = decode_event(&event.data)? {
                 reader.unavailable.update(unavailable);
             }
             Ok(())

@@ -171,7 +171,10 @@ pub(crate) fn unavailable_frame(
 ) -> SocketFrame<'static> {
     let answer = |(topic, it): &(Option<_>, _)| unavailable_answer(topic.as_ref(), it);
     let unavailable = partitions.iter().map(answer).collect();
-    SocketFrame::Unavailable { unavailable }
+    SocketFrame::Unavailable {
+        unavailable,
+        cursor: None,
+    }
 }
 
 fn unavailable_answer(topic: Option<&TopicName>, it: &PartitionOutage) -> UnavailableAnswer {

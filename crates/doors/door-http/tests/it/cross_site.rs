@@ -138,3 +138,20 @@ async fn requests_from_allowed_origins_are_accepted() {
         assert_eq!(response.contains(&allows), status != 403, "{response}");
     }
 }
+
+/// A page that replaces its `EventSource`, as it must for a new token, needs the start of a quiet stream.
+#[tokio::test(start_paused = true)]
+async fn an_event_source_gets_its_start_with_an_event() {
+    let node = node().await;
+    node.publish("t", "old").await;
+    for (agent, has_event) in [("Mozilla/5.0", true), ("curl/8.5.0", false)] {
+        let request = node.request(Method::GET, "/topics/t/stream");
+        let request = request.header("accept", "text/event-stream");
+        let mut stream = request.header("user-agent", agent).send().await;
+        let first = stream.chunk().await.unwrap().unwrap();
+        let first = String::from_utf8_lossy(&first);
+        assert!(first.contains("\nid: "), "{first}");
+        let event = "\n\nevent: unavailable\ndata: {\"unavailable\":[]}\n\n";
+        assert_eq!(first.ends_with(event), has_event, "{first}");
+    }
+}

@@ -16,8 +16,19 @@ type Socket = WebSocketStream<DuplexStream>;
 const HEARTBEAT: Duration = Duration::from_millis(300);
 
 pub(crate) async fn open(node: &Node, path: &str) -> Socket {
+    open_with_start(node, path).await.0
+}
+
+/// Opens a socket, and returns the cursor of its first frame. A client that only publishes gets none.
+async fn open_with_start(node: &Node, path: &str) -> (Socket, String) {
     let url = format!("ws://{}{path}", node.address);
-    client_async(url, node.connect()).await.unwrap().0
+    let (mut socket, _) = client_async(url, node.connect()).await.unwrap();
+    if path.contains("from=none") {
+        return (socket, String::new());
+    }
+    let first = next(&mut socket).await;
+    assert_eq!(first["unavailable"], json!([]), "{first}");
+    (socket, first["cursor"].as_str().unwrap().to_owned())
 }
 
 /// Returns the next frame of any kind, or `None` at the end of the connection.
@@ -56,6 +67,27 @@ async fn a_socket_resumes_from_a_cursor() {
     assert_eq!(next(&mut socket).await["record"]["message"], "2");
     node.publish("t", "live").await;
     assert_eq!(next(&mut socket).await["record"]["message"], "live");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_socket_that_breaks_before_its_first_record_misses_nothing() {
+    let node = node().await;
+    node.create(json!({"name": "wide", "partitions": 65})).await;
+    node.publish("quiet", "old").await;
+    for (topics, topic) in [
+        ("quiet", "quiet"),
+        ("wide", "wide"),
+        ("missing", "missing"),
+        ("quiet,wide", "quiet"),
+        ("quiet,absent", "absent"),
+        ("new.*", "new.one"),
+    ] {
+        let (socket, start) = open_with_start(&node, &format!("/topics/{topics}/ws")).await;
+        drop(socket);
+        node.publish(topic, topics).await;
+        let mut socket = open(&node, &format!("/topics/{topics}/ws?cursor={start}")).await;
+        assert_eq!(next(&mut socket).await["record"]["message"], topics);
+    }
 }
 
 /// Creating the topic, and looking for an id in its predecessor, delay some publishes more than others.
