@@ -6,12 +6,14 @@ use axum::response::Response;
 use broker::{
     GroupPollRequest, MemberOptions, PollRequest, PollResponse, ReadStart, TopicSelection,
 };
-use door::{ReadOptions, ReaderTopics, session_timeout, wait_time};
+use door::{ReadOptions, ReaderTopics, millis, session_timeout, wait_time};
 use http_api::{
     NodeRef, Partitions, PollAnswer, TopicTexts, list_text_or_null, owned_text_or_null,
     record_answer, too_many,
 };
-use model::limits::{PARTITIONS_PER_TOPIC_MAX, POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX};
+use model::limits::{
+    PARTITIONS_PER_TOPIC_MAX, POLL_RECORDS_DEFAULT, POLL_RECORDS_MAX, SESSION_TIMEOUT_DEFAULT,
+};
 use model::{PartitionIndex, Timestamp, TopicName};
 use serde::Deserialize;
 use sorted::Order as _;
@@ -165,11 +167,14 @@ impl PollQuery {
 }
 
 fn check_plain_query(query: &PollQuery) -> Result<(), HttpError> {
+    // Generated clients send the default of every parameter.
+    let has_session =
+        (query.session_timeout_ms).is_some_and(|it| it != millis(SESSION_TIMEOUT_DEFAULT));
     let of_groups = [
         ("consumer", query.consumer.is_some()),
-        ("session_timeout_ms", query.session_timeout_ms.is_some()),
-        ("auto_commit", query.auto_commit.is_some()),
-        ("commit", query.commit.is_some()),
+        ("session_timeout_ms", has_session),
+        ("auto_commit", query.auto_commit == Some(true)),
+        ("commit", query.commit == Some(false)),
         ("after", query.after.is_some()),
     ];
     if let Some((name, _)) = of_groups.iter().find(|(_, given)| *given) {

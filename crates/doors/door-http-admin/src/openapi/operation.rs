@@ -4,7 +4,7 @@ use http_api::schema::{group_name, node_name, topic_name, topic_selection};
 use schemars::{JsonSchema, json_schema};
 use serde_json::{Value, json};
 
-use super::schemas::{query_parameters, reference};
+use super::schemas::{describe_default, query_parameters, reference};
 
 pub(super) const JSON: &str = "application/json";
 
@@ -101,6 +101,27 @@ impl Operation {
         self.json["requestBody"]["required"] = true.into();
         self.json["requestBody"]["content"][content_type]["schema"] = schema;
         self
+    }
+
+    /// Describes a JSON body that may replace the query, with its parameters and `more_fields`. The parameters lose their
+    /// defaults, which a generated client would send beside the body.
+    pub(super) fn query_in_body(mut self, more_fields: Value) -> Self {
+        let mut fields = more_fields;
+        let parameters = self.json["parameters"].as_array_mut().unwrap();
+        for parameter in parameters.iter_mut().filter(|it| it["in"] == "query") {
+            let mut field = parameter["schema"].clone();
+            if let Some(description) = parameter.get("description") {
+                field["description"] = description.clone();
+            }
+            describe_default((&mut field).try_into().unwrap());
+            parameter["schema"]
+                .as_object_mut()
+                .unwrap()
+                .remove("default");
+            fields[parameter["name"].as_str().unwrap()] = field;
+        }
+        let schema = json!({"type": "object", "properties": fields});
+        self.body_as(JSON, schema).body_is_optional()
     }
 
     pub(super) fn body_is_optional(mut self) -> Self {

@@ -116,14 +116,14 @@ fn read() -> Vec<Operation> {
         ]),
         poll(op("POST /poll", "pollByPost", "Poll with POST, for long cursors and for groups in browsers"))
             .describe(&[in_body, "In the body, `partition` may be a list of numbers, and a list `topics` may replace `topic`."])
-            .body_as(JSON, json!({"type": "object"})).body_is_optional(),
+            .query_in_body(json!({"topics": {"type": "array", "items": {"type": "string"}, "description": "Names and patterns, instead of `topic`."}})),
         batches(op("GET /topics/{topic}/batches", "pollBatches", "Read stored batches, with long polling")).describe(&[
             "The fastest way to read, for clients that decode record batches. The response is one line of JSON",
             "(`BatchesAnswer`), followed by the Kafka RecordBatch v2 batches of each partition that it lists.",
             start,
         ]),
         batches(op("POST /topics/{topic}/fetch", "fetchBatches", "Read stored batches with POST, for long cursors"))
-            .describe(&[in_body]),
+            .describe(&[in_body]).query_in_body(json!({})),
         stream(op("GET /topics/{topic}/stream", "stream", "Follow a topic with server-sent events"))
             .describe(&[
                 start,
@@ -134,7 +134,7 @@ fn read() -> Vec<Operation> {
             ])
             .security(logins(&["tokenInQuery"])),
         stream(op("POST /topics/{topic}/stream", "streamWithBody", "Follow a topic with POST, for long cursors"))
-            .describe(&[in_body]),
+            .describe(&[in_body]).query_in_body(json!({})),
         op("GET /topics/{topic}/ws", "socket", "Follow and publish over WebSocket")
             .describe(&[start, "With `from=none`, the client only publishes."])
             .query::<FollowQuery>().security(logins(&["tokenInQuery"]))
@@ -146,7 +146,7 @@ fn read() -> Vec<Operation> {
             "A search is bounded per request, so continue with `next` until it is null.",
         ]),
         browse(op("POST /topics/{topic}/browse", "browseByPost", "Browse with POST, for long cursors"))
-            .describe(&[in_body]).body_as(JSON, json!({"type": "object"})).body_is_optional(),
+            .describe(&[in_body]).query_in_body(json!({})),
     ]
 }
 

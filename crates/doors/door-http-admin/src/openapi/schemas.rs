@@ -34,6 +34,7 @@ impl Components {
         for (name, schema) in &mut definitions {
             assert!(schema["example"].is_object(), "{name} has no example");
             RecursiveTransform(normalize).transform(schema.try_into().unwrap());
+            RecursiveTransform(describe_default).transform(schema.try_into().unwrap());
         }
         definitions
     }
@@ -111,6 +112,17 @@ fn normalize(schema: &mut Schema) {
         true => schema.remove("required"),
         false => schema.insert("required".into(), required.into()),
     };
+}
+
+/// Moves a field's default into its description. Generators take a field with a default for one that is always present.
+pub(super) fn describe_default(schema: &mut Schema) {
+    let Some(default) = schema.remove("default") else {
+        return;
+    };
+    let default = default.to_string().replace('"', "");
+    let before = schema.get("description").and_then(Value::as_str);
+    let text = format!("{} Defaults to `{default}`.", before.unwrap_or_default());
+    schema.insert("description".into(), text.trim_start().into());
 }
 
 fn remove_null(property: &mut Map<String, Value>) {

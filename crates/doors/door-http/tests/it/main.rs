@@ -32,6 +32,7 @@ mod missing_topic;
 mod multi_topic;
 mod node;
 mod nodes;
+mod openapi;
 mod parked;
 mod poll;
 mod publish;
