@@ -3,6 +3,8 @@
 //! Any web page can make a browser send requests to a node that the browser can reach. The `Origin` and Fetch Metadata
 //! headers identify such requests.
 
+use std::time::Duration;
+
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
 use model::ErrorCode;
@@ -10,6 +12,9 @@ use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, Any, CorsLayer};
 
 use crate::Origin;
 use crate::error::HttpError;
+
+/// The longest time for which Chromium caches a preflight. Every request is checked again, so caching grants nothing.
+const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(7200);
 
 pub(crate) fn layer(allowed: &[Origin]) -> CorsLayer {
     let allowed = allowed.to_vec();
@@ -19,6 +24,7 @@ pub(crate) fn layer(allowed: &[Origin]) -> CorsLayer {
         .allow_methods(AllowMethods::mirror_request())
         .allow_headers(AllowHeaders::mirror_request())
         .allow_private_network(true)
+        .max_age(PREFLIGHT_MAX_AGE)
         .expose_headers(Any)
 }
 

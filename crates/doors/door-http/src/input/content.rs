@@ -6,6 +6,9 @@ use model::ErrorCode;
 
 use crate::error::HttpError;
 
+/// The content type that curl and urllib send unless they are given one.
+pub(crate) const CURL_DEFAULT: &str = "application/x-www-form-urlencoded";
+
 /// Returns the content type in lower case, without parameters.
 pub fn media_type(headers: &HeaderMap) -> Option<String> {
     let value = headers.get(header::CONTENT_TYPE)?;

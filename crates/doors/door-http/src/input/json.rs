@@ -11,16 +11,14 @@ use model::ErrorCode;
 use model::limits::JSON_DEPTH_MAX;
 use serde::de::DeserializeOwned;
 
-use super::content::{coding, media_type};
+use super::content::{CURL_DEFAULT, coding, media_type};
 use crate::door::Door;
 use crate::error::HttpError;
 
-const CURL_DEFAULT: &str = "application/x-www-form-urlencoded";
-
 /// A JSON body with its memory reservation, which the handler must keep while it uses the value.
 ///
-/// A missing content type and the default of `curl -d` count as JSON. A cross-site HTML form can send that type too,
-/// but the origin check rejects it.
+/// A missing content type and the defaults of `curl -d` and `fetch` count as JSON. A page of another site can send those
+/// types without a preflight, but the origin check rejects it.
 #[derive(Debug)]
 pub struct Json<T>(pub T, pub Reservation);
 
@@ -56,7 +54,7 @@ async fn receive(request: Request) -> Result<(Bytes, Reservation), HttpError> {
 }
 
 fn counts_as_json(media: &str) -> bool {
-    matches!(media, "application/json" | CURL_DEFAULT)
+    matches!(media, "application/json" | CURL_DEFAULT | "text/plain")
         || (media.starts_with("application/") && media.ends_with("+json"))
 }
 

@@ -121,8 +121,12 @@ async fn requests_from_allowed_origins_are_accepted() {
     let preflight =
         "access-control-request-method: POST\r\naccess-control-request-headers: content-type\r\n";
     let message = "content-type: application/json\r\ncontent-length: 27\r\n";
+    let fetch = "content-type: text/plain;charset=UTF-8\r\ncontent-length: 27\r\n";
     let body = r#"{"topic":"t","message":"m"}"#;
     let cases = [
+        ("POST /publish", own, fetch, body, 200),
+        ("POST /publish", foreign, fetch, body, 403),
+        ("POST /publish", "null", fetch, body, 403),
         ("OPTIONS /publish", own, preflight, "", 200),
         ("POST /publish", own, message, body, 200),
         ("GET /topics/none/last", own, "", "", 404),
@@ -136,7 +140,14 @@ async fn requests_from_allowed_origins_are_accepted() {
         assert_status(&response, status);
         let allows = format!("access-control-allow-origin: {origin}\r\n");
         assert_eq!(response.contains(&allows), status != 403, "{response}");
+        let is_cached = response.contains("access-control-max-age: 7200\r\n");
+        assert_eq!(
+            is_cached,
+            headers == preflight && status == 200,
+            "{response}"
+        );
     }
+    assert_eq!(node.stored("t").await, ["m", "m"]);
 }
 
 /// A page that replaces its `EventSource`, as it must for a new token, needs the start of a quiet stream.
