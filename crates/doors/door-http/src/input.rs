@@ -8,7 +8,7 @@ mod query;
 mod reader;
 
 pub use compat::FirstReleaseClient;
-pub(crate) use content::check_transfer;
+pub(crate) use content::{CURL_DEFAULT, check_transfer};
 pub use content::{coding, media_type};
 pub use json::Json;
 #[cfg(feature = "testing")]

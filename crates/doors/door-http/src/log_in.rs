@@ -11,8 +11,12 @@ use login::LoginProof;
 use crate::error::TOKEN_CHALLENGE;
 use crate::route::HEALTH_PATHS;
 
-/// Routes for which browsers cannot set headers. They accept a token in the query (RFC 6750, section 2.3).
-const QUERY_TOKEN_ROUTES: [&str; 2] = ["/topics/{topic}/stream", "/topics/{topic}/ws"];
+/// Routes whose clients may be unable to set headers: browsers, and the senders of webhooks. They accept a token in the query (RFC 6750, section 2.3).
+const QUERY_TOKEN_ROUTES: [&str; 3] = [
+    "/topics/{topic}/stream",
+    "/topics/{topic}/ws",
+    "/topics/{topic}/records",
+];
 const PARAMETER: &str = "access_token=";
 
 /// Returns the client to authenticate, or `None` if the request needs no login. Removes an access token from the query.

@@ -2,6 +2,7 @@
 
 mod bulk;
 mod idempotency_key;
+mod kept_headers;
 mod lines;
 #[cfg(test)]
 mod tests;
@@ -20,10 +21,11 @@ use door::round::MessageReceipt;
 use http_api::{BulkReceipt, DeliverAt, PublishRequest, ScheduleReceipt};
 use listener_http::BodyReader;
 use memory::Reservation;
-use model::{PartitionIndex, Record, TopicName};
+use model::{ErrorCode, PartitionIndex, Record, TopicName};
 use serde::Deserialize;
 
 use self::idempotency_key::IdempotencyKey;
+use self::kept_headers::{id_in, kept_headers};
 use crate::convert::{receipt, request_record};
 use crate::door::Door;
 use crate::error::HttpError;
@@ -130,6 +132,12 @@ pub struct RecordsQuery {
     delay_ms: Option<u64>,
     /// Delivers at this time, instead of `delay_ms`: milliseconds since 1970, or an RFC 3339 time.
     deliver_at: Option<DeliverAt>,
+    /// The request headers to keep as record headers, separated by commas, besides `content-type`, `traceparent` and
+    /// `tracestate`. Credentials are refused. Not allowed with NDJSON.
+    headers: Option<String>,
+    /// The request header that holds the message id. A repeat of the id succeeds, even with other contents, and is not
+    /// stored. Not allowed with NDJSON.
+    id_header: Option<String>,
 }
 
 /// `POST /topics/{topic}/records`: the body is one message, whatever its type, unless it is NDJSON.
@@ -143,12 +151,23 @@ pub(crate) async fn records(
     let (parts, body) = request.into_parts();
     let coding = coding(&parts.headers)?;
     let is_many = media_type(&parts.headers).is_some_and(|media| NDJSON.contains(&media.as_str()));
+    let headers = match is_many {
+        true => Vec::new(),
+        false => kept_headers(&parts.headers, query.headers.as_deref())?,
+    };
+    let id_header = query.id_header.as_deref().filter(|_| !is_many);
+    let named_id = id_header.map(|it| id_in(&parts.headers, it)).transpose()?;
     drop(parts);
     let placement = Placement::new(query.partition, query.delay_ms, query.deliver_at)?;
     let acks = query.acks.into();
     if is_many {
         if query.key.is_some() {
             let message = "NDJSON lines carry their own keys: leave out 'key'";
+            return Err(HttpError::invalid_query(message));
+        }
+        if query.headers.is_some() || query.id_header.is_some() {
+            let message =
+                "NDJSON lines carry their own headers and ids: leave out 'headers' and 'id_header'";
             return Err(HttpError::invalid_query(message));
         }
         let id = id.into_prefix()?;
@@ -161,10 +180,22 @@ pub(crate) async fn records(
     let mut record = Record {
         key: query.key.map(Into::into),
         value: Some(value),
-        ..Record::default()
+        headers,
+        timestamp: None,
     };
-    set_id(&mut record, id.0)?;
-    respond_to_one(&door, topic, placement, record, memory, acks).await
+    let webhook_topic = named_id.is_some().then(|| topic.clone());
+    set_id(&mut record, named_id.or(id.0))?;
+    let response = respond_to_one(&door, topic, placement, record, memory, acks).await;
+    match (response, webhook_topic) {
+        // A webhook's sender signs each attempt anew, and repeats it until it succeeds.
+        (Err(error), Some(topic)) if error.code() == ErrorCode::IdReused => {
+            reply::ok(&BulkReceipt {
+                duplicates: Some(1),
+                ..without_offsets(&topic, 1)
+            })
+        }
+        (response, _) => response,
+    }
 }
 
 async fn respond_to_one(
@@ -183,14 +214,17 @@ async fn respond_to_one(
 }
 
 pub(crate) fn accepted(topic: &TopicName, count: u64) -> Response {
-    let accepted = BulkReceipt {
+    reply::json(StatusCode::ACCEPTED, &without_offsets(topic, count))
+}
+
+fn without_offsets(topic: &TopicName, count: u64) -> BulkReceipt {
+    BulkReceipt {
         topic: topic.to_string(),
         count,
         duplicates: None,
         scheduled: None,
         partitions: Vec::new(),
-    };
-    reply::json(StatusCode::ACCEPTED, &accepted)
+    }
 }
 
 /// Publishes one record, holding `memory` until it is acknowledged. With `acks=0`, only a delayed one has a receipt.

@@ -57,10 +57,10 @@ fn publish() -> Vec<Operation> {
                 "An error response says how many leading lines are on disk; later lines may be stored too.",
                 "The content type may also be `ndjson`, `jsonl` or `x-jsonlines`.",
             ])
-            .query::<RecordsQuery>().request_header("Idempotency-Key", "acks", id)
+            .query::<RecordsQuery>().request_header("Idempotency-Key", "acks", id).security(logins(&["tokenInQuery"]))
             .body_as(OCTETS, binary("One message. Every content type other than NDJSON is treated this way."))
             .body_as("application/x-ndjson", reference::<PublishLine<'_>>())
-            .response(200, "On disk: a `Receipt` or `ScheduleReceipt` for raw bytes, a `BulkReceipt` for NDJSON.", &[(JSON, json!({
+            .response(200, "On disk: a `Receipt` or `ScheduleReceipt` for raw bytes, a `BulkReceipt` for NDJSON or a changed repeat with `id_header`.", &[(JSON, json!({
                 "oneOf": [reference::<Receipt>(), reference::<BulkReceipt>(), reference::<ScheduleReceipt>()],
             }))])
             .status::<BulkReceipt>(202, accepted),

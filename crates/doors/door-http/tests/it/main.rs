@@ -45,6 +45,7 @@ mod status;
 mod stream;
 mod transactions;
 mod web;
+mod webhooks;
 mod ws;
 
 #[global_allocator]

@@ -88,7 +88,8 @@ fn with_epoch(batch: &Batch, epoch: [u8; 2]) -> Result<Batch, BatchError> {
     Batch::parse(bytes.freeze())
 }
 
-/// Sums the checksums of key, value and headers. A retry may have another timestamp, and another order of headers.
+/// Sums the checksums of key, value and headers. A retry may have another timestamp, another trace context, and
+/// another order of headers.
 fn content_of(record: &Record) -> u32 {
     let pair = |first: Option<&[u8]>, second: Option<&[u8]>| {
         [first, second].into_iter().fold(0, |sum, field| {
@@ -99,7 +100,8 @@ fn content_of(record: &Record) -> u32 {
             )
         })
     };
-    let headers = record.headers.iter().filter(|header| !is_id(header));
+    let is_trace = |name: &[u8]| name == b"traceparent" || name == b"tracestate";
+    let headers = (record.headers.iter()).filter(|it| !is_id(it) && !is_trace(&it.name));
     let headers = headers.map(|it| pair(Some(&it.name), it.value.as_deref()));
     let message = pair(record.key.as_deref(), record.value.as_deref());
     // The rotation distinguishes key and value from a header with the same bytes.

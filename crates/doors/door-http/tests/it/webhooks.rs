@@ -1,0 +1,88 @@
+//! The request headers that a raw publish keeps.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::node::{NDJSON, Node, assert_error, execute, node};
+
+async fn send(node: &Node, query: &str, headers: &[(&'static str, &str)]) -> (u16, Value) {
+    let mut request = node.request(Method::POST, &format!("/topics/t/records?{query}"));
+    for (name, value) in headers {
+        request = request.header(name, value);
+    }
+    execute(request.body("{}")).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_raw_publish_keeps_its_type_its_trace_and_chosen_headers() {
+    let node = node().await;
+    let form = ("content-type", "application/x-www-form-urlencoded");
+    let json = ("content-type", "application/json");
+    let events = vec![("x-event", "a"), ("x-event", "b"), ("x-other", "c")];
+    let rows = [
+        ("", vec![form, ("cookie", "a=b")], json!({})),
+        (
+            "",
+            vec![("content-type", "text/plain;charset=UTF-8")],
+            json!({}),
+        ),
+        (
+            "headers=content-type",
+            vec![form],
+            json!({"content-type": form.1}),
+        ),
+        (
+            "",
+            vec![json, ("traceparent", "00-1")],
+            json!({"content-type": json.1, "traceparent": "00-1"}),
+        ),
+        (
+            "headers=X-Event,x-absent,x-event",
+            events,
+            json!({"x-event": ["a", "b"]}),
+        ),
+        (
+            "id_header=x-id",
+            vec![("x-id", "7")],
+            json!({"hark-id": "7"}),
+        ),
+    ];
+    for (query, headers, expected) in rows {
+        assert_eq!(send(&node, query, &headers).await.0, 200, "{query}");
+        let last = node.get_ok("/topics/t/last").await;
+        assert_eq!(last["record"]["headers"], expected, "{query}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_with_a_new_signature_or_trace_is_stored_once() {
+    let node = node().await;
+    for attempt in ["1", "2"] {
+        let signed = [("x-id", "a"), ("x-signature", attempt)];
+        let (status, receipt) = send(&node, "id_header=x-id&headers=x-signature", &signed).await;
+        assert_eq!(status, 200, "{receipt}");
+        let traced = [("idempotency-key", "b"), ("traceparent", attempt)];
+        assert_eq!(send(&node, "", &traced).await.1["offset"], 1);
+    }
+    assert_eq!(node.stored("t").await.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn credentials_and_reserved_headers_are_never_kept() {
+    let node = node().await;
+    let names = "Authorization proxy-authorization cookie x-gitlab-token x-api-key hark-publisher mqtt-qos x-* a%20b";
+    for name in names.split(' ') {
+        for query in [format!("headers=x-a,{name}"), format!("id_header={name}")] {
+            assert_error(&send(&node, &query, &[]).await, 400, "invalid_query");
+        }
+    }
+    let lines = send(&node, "headers=x-a", &[("content-type", NDJSON)]).await;
+    assert_error(&lines, 400, "invalid_query");
+    assert_error(
+        &send(&node, "id_header=x-id", &[]).await,
+        400,
+        "invalid_request",
+    );
+    let large = send(&node, "headers=x-a", &[("x-a", &"a".repeat(9000))]).await;
+    assert_error(&large, 400, "invalid_request");
+}
