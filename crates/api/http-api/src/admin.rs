@@ -77,10 +77,14 @@ pub struct TopicConfig {
     /// `retention_ms`. A partition refuses publishes at `retention_bytes`. Responses omit the default, `limits`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention_policy: Option<RetentionPolicyName>,
+    /// Fixed at creation. With `publisher`, the header `hark-publisher` of each record names the user who published it, and
+    /// no client can set it. Responses omit the default, `none`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<StampName>,
 }
 
 /// The field names of [`TopicConfig`].
-const SETTINGS: [&str; 8] = [
+const SETTINGS: [&str; 9] = [
     "retention_policy",
     "retention_ms",
     "retention_bytes",
@@ -89,6 +93,7 @@ const SETTINGS: [&str; 8] = [
     "min_isr",
     "cleanup",
     "integrity",
+    "stamp",
 ];
 
 /// Deserializes the settings in a response, ignoring any that a later release has added.
@@ -130,6 +135,18 @@ pub enum IntegrityName {
     Link,
     /// The node that accepts a message signs it.
     Signed,
+}
+
+/// The header that a topic adds to each record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = crate::schema::plain_enum))]
+pub enum StampName {
+    /// Headers are stored as they are sent.
+    None,
+    /// `hark-publisher` names the user who published the record.
+    Publisher,
 }
 
 /// The rule by which a topic deletes messages.

@@ -156,6 +156,7 @@ fn unknown_settings_in_a_response_are_ignored() {
         min_isr: Some(5),
         cleanup: Some(CleanupName::Compact),
         integrity: Some(IntegrityName::Signed),
+        stamp: Some(StampName::Publisher),
     };
     let answer = TopicAnswer {
         mqtt_filter: None,

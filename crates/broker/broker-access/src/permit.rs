@@ -28,6 +28,8 @@ pub enum Right<'a> {
 pub enum Permit<'a> {
     /// The node's own authority, which needs no check.
     Node,
+    /// The authority of the node's owner, whose rights no user or rule can take away.
+    Owner,
     /// A client's authority, which is checked again when the change is applied.
     Client(RequiredAccess<'a>),
 }
@@ -40,10 +42,20 @@ pub struct RequiredAccess<'a> {
     pub right: Right<'a>,
 }
 
-impl Permit<'_> {
+impl<'a> Permit<'a> {
+    /// Returns the client that holds the permit, or `None` for the node.
+    pub fn principal(self) -> Option<&'a Principal> {
+        static OWNER: Principal = Principal::OWNER;
+        match self {
+            Self::Node => None,
+            Self::Owner => Some(&OWNER),
+            Self::Client(claim) => Some(claim.principal),
+        }
+    }
+
     pub fn check(self) -> Result<(), AccessDenied> {
         match self {
-            Self::Node => Ok(()),
+            Self::Node | Self::Owner => Ok(()),
             Self::Client(claim) => claim.check(&claim.access.node.catalog()),
         }
     }
@@ -55,7 +67,7 @@ impl Permit<'_> {
         command: Command,
     ) -> Result<Result<CommandOutcome, ProposeError>, AccessDenied> {
         match self {
-            Self::Node => Ok(node.cluster.propose(command).await),
+            Self::Node | Self::Owner => Ok(node.cluster.propose(command).await),
             Self::Client(claim) => Box::pin(claim.propose(command)).await,
         }
     }

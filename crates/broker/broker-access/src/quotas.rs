@@ -15,7 +15,7 @@ impl Permit<'_> {
     /// Returns the user towards whom a change counts. The node may act for one too.
     pub fn tenant(self) -> Tenant {
         match self {
-            Self::Node => current_tenant(),
+            Self::Node | Self::Owner => current_tenant(),
             Self::Client(claim) => claim.access.tenant_of(claim.principal),
         }
     }

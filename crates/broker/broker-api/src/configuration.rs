@@ -29,6 +29,9 @@ pub const SEGMENT_AGE: &str = "segment.ms";
 /// The property that keeps a requested minimum ISR size which exceeds the topic's replicas.
 pub const REQUESTED_MIN_ISR: &str = "min.insync.replicas";
 
+/// The property that makes a topic stamp each record with its publisher. It is fixed at creation, and hidden from Kafka clients.
+pub const STAMP: &str = "hark.stamp";
+
 /// Whether a change is made, or only checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChangeMode {

@@ -35,6 +35,8 @@ pub struct NewTopic {
     pub kind: TopicKind,
     /// True to delete records once all groups and queues have finished them, and no earlier.
     pub deletes_consumed: bool,
+    /// True to give each record the header `hark-publisher`. Fixed from then on.
+    pub stamps_publisher: bool,
     /// The MQTT names whose messages go to this topic. Validated at creation, and fixed from then on.
     pub mqtt_filter: Option<String>,
 }
@@ -82,6 +84,7 @@ impl NewTopic {
             settings: TopicSettings::default(),
             kind: TopicKind::Plain,
             deletes_consumed: false,
+            stamps_publisher: false,
             mqtt_filter: None,
         }
     }
@@ -103,6 +106,7 @@ pub struct TopicDescription {
     /// Applies only while the topic is in gossip mode.
     pub is_signed: bool,
     pub deletes_consumed: bool,
+    pub stamps_publisher: bool,
     /// The MQTT names that the topic claims.
     pub mqtt_filter: Option<Filter>,
     /// The number of replicas that the settings ask for, capped by the nodes that can hold one. In gossip mode these are

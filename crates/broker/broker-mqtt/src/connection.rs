@@ -100,6 +100,7 @@ impl MqttConnection {
             budget: ConnectionBudget::new(service, tenant.clone()),
             publisher: Publisher {
                 client: Bytes::from_owner(Arc::<[u8]>::from(handle.client.clone())),
+                user: caller.principal.user().map(Into::into),
                 rights,
                 tenant,
                 address: caller.address,

@@ -17,7 +17,7 @@ use crate::Mqtt;
 use crate::system::check_not_reserved;
 
 /// The user of the owner's sessions. No account can have this name.
-const OWNER: &str = "";
+pub(crate) const OWNER: &str = "";
 
 /// The client behind a connection.
 #[derive(Debug, Clone)]

@@ -32,6 +32,7 @@ pub(crate) type Outcome = Result<(), Refusal>;
 #[derive(Debug, Clone)]
 pub(crate) struct Publisher {
     pub(crate) client: Bytes,
+    pub(crate) user: Option<Box<str>>,
     pub(crate) rights: Rights,
     pub(crate) tenant: Tenant,
     pub(crate) address: Option<SocketAddr>,
@@ -133,6 +134,11 @@ impl Mqtt {
         outcomes: &mut [Outcome],
     ) -> Result<usize, Refusal> {
         let topic = self.topic_to_use(name, &publisher.rights).await?;
+        if let Some(stamp) = self.publish.stamp(&topic, publisher.user.as_deref()) {
+            for message in &mut messages {
+                stamp.apply(&mut message.record);
+            }
+        }
         let needs_search = |it: &Pending<'_>| it.publication.search_from.is_some();
         if messages.iter().any(needs_search) {
             Box::pin(self.drop_stored(name, &mut messages)).await?;

@@ -18,6 +18,7 @@ use wire::Cursor;
 
 use crate::coordinator::Coordinator;
 use crate::retaining::RetainedWill;
+use crate::rights::OWNER;
 use crate::route::RETRY_INTERVAL;
 use crate::store::Publisher;
 use crate::{Mqtt, unavailable};
@@ -127,6 +128,11 @@ impl Mqtt {
         };
         let publisher = Publisher {
             client: Bytes::copy_from_slice(due.client.as_bytes()),
+            user: due
+                .user
+                .as_deref()
+                .filter(|it| *it != OWNER)
+                .map(Into::into),
             rights,
             tenant: self.node.tenants.of(due.user.as_deref()),
             address: None,

@@ -289,6 +289,7 @@ impl Topic {
             is_compacted: false,
             is_signed: false,
             deletes_consumed: false,
+            stamps_publisher: false,
             mqtt_filter: None,
             partitions: self.known_partitions().map(Partition::describe).collect(),
             predecessors: Vec::new(),

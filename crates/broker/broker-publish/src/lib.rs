@@ -23,6 +23,7 @@ mod retried;
 mod retries;
 pub mod rpc;
 pub mod sources;
+pub mod stamp;
 mod successor;
 pub mod switching;
 pub mod transaction;
@@ -118,6 +119,7 @@ impl PublishService {
             Some(id) => self.topic_with_id(name, id).await?,
             None => self.topics.topic_to_publish(name, permit).await?,
         };
+        let batch = self.stamp_batch(&topic, permit, batch).await?;
         if topic.needs_leaders() && topic.partition(index).is_none() {
             // The producer may have learned of an added partition from another node.
             Box::pin(self.topics.refresh()).await?;

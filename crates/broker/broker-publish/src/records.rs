@@ -41,7 +41,7 @@ impl PublishService {
     /// Publishes records, and reports the outcome of each, so that a partial failure is visible.
     pub fn publish_each<'a>(
         &'a self,
-        publish: Publish,
+        mut publish: Publish,
         acks: Acks,
         permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<PublishOutcome, PublishError>> {
@@ -54,6 +54,11 @@ impl PublishService {
                 has_ids |= check_id(record).inspect_err(|_| self.count_refusal())?;
             }
             let topic = self.topics.topic_to_publish(&publish.topic, permit).await?;
+            if let Some(stamp) = self.stamp_of(&topic, permit) {
+                for record in &mut publish.records {
+                    stamp.apply(record);
+                }
+            }
             let max = topic.max_message_bytes();
             match has_ids {
                 true => {

@@ -31,7 +31,7 @@ impl Scheduler {
     pub async fn schedule(
         &self,
         name: &TopicName,
-        messages: Vec<DelayedMessage>,
+        mut messages: Vec<DelayedMessage>,
         acks: Acks,
         permit: Permit<'_>,
     ) -> Result<Vec<ScheduleReceipt>, ScheduleError> {
@@ -39,6 +39,11 @@ impl Scheduler {
             return Err(PublishError::Empty.into());
         }
         let topic = self.topics.topic_to_publish(name, permit).await?;
+        if let Some(stamp) = self.publish.stamp_of(&topic, permit) {
+            for message in &mut messages {
+                stamp.apply(&mut message.record);
+            }
+        }
         let is_local = match (topic.needs_leaders(), acks) {
             (true, Acks::Copies(_)) => {
                 return Err(TopicError::Setting(InvalidSetting::CopiesWithoutGossip).into());

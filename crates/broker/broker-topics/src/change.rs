@@ -11,12 +11,13 @@ use broker_api::error::{
     InvalidSetting, LimitExceeded, Outage, StoreFailure, TopicError, TopicRef,
 };
 use broker_api::{
-    NewTopic, Properties, REQUESTED_MIN_ISR, TopicChanges, TopicDescription, TopicKind, settings,
+    NewTopic, Properties, REQUESTED_MIN_ISR, STAMP, TopicChanges, TopicDescription, TopicKind,
+    settings,
 };
 use broker_partitions::topic::Topic;
 use broker_remote::version::{
     VERSION_OF_CONSUMPTION, VERSION_OF_GOSSIP, VERSION_OF_KAFKA, VERSION_OF_MQTT,
-    VERSION_OF_REPLICA_SETTINGS, VERSION_OF_SIGNING, VERSION_OF_UNDERSCORES,
+    VERSION_OF_REPLICA_SETTINGS, VERSION_OF_SIGNING, VERSION_OF_STAMPS, VERSION_OF_UNDERSCORES,
 };
 use catalog::{
     CONSUMED, Command, CommandOutcome, MQTT_CLAIM_PROPERTY, RETENTION_POLICY, Refusal,
@@ -139,6 +140,10 @@ impl Topics {
         if new.deletes_consumed {
             self.remote.require_version(VERSION_OF_CONSUMPTION).await?;
             properties.insert(RETENTION_POLICY.into(), CONSUMED.into());
+        }
+        if new.stamps_publisher {
+            self.remote.require_version(VERSION_OF_STAMPS).await?;
+            properties.insert(STAMP.into(), "publisher".into());
         }
         if let Some(filter) = &new.mqtt_filter {
             self.prepare_claim(&new.name, filter).await?;

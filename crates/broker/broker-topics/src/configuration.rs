@@ -115,6 +115,7 @@ impl Topics {
             settings: configuration.settings.clone(),
             kind: TopicKind::of(configuration.is_compacted, false)?,
             deletes_consumed: has_consumed_policy(&configuration.properties),
+            stamps_publisher: false,
             mqtt_filter: None,
         };
         let partitions = settings::check_new(&new, options.default_partitions)?;

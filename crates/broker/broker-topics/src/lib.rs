@@ -268,12 +268,26 @@ impl Topics {
         described.created = created.fold(described.created, Ord::min);
         described.is_compacted = self.node.catalog().is_compacted(topic.id);
         described.deletes_consumed = self.node.catalog().deletes_consumed(topic.id);
+        described.stamps_publisher = self.stamps_publisher(topic);
         described.mqtt_filter = self.node.catalog().mqtt_claim_of(topic.id).cloned();
         described.homes = self.assigned_replicas(topic).len();
         if !topic.needs_leaders() {
             described.is_signed = self.node.catalog().is_signed(topic.id);
         }
         described
+    }
+
+    /// Returns true if a topic stamps its records with their publisher. The topic for its retained MQTT messages does so too,
+    /// because a late will can make the node publish one of them again.
+    pub fn stamps_publisher(&self, topic: &Topic) -> bool {
+        let catalog = self.node.catalog();
+        let has_stamp = |id| catalog.properties_of(id).contains_key(broker_api::STAMP);
+        let main = topic
+            .name
+            .as_str()
+            .strip_suffix(wire::mqtt::RETAINED_SUFFIX);
+        let main = main.and_then(|it| catalog.topic(&it.parse::<TopicName>().ok()?));
+        has_stamp(topic.id) || main.is_some_and(|it| has_stamp(it.id))
     }
 
     /// Returns true if the topic deletes old records by itself.

@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use archive::contents::{SavedChainLink, SavedTopic};
 use broker_access::Permit;
+use broker_api::STAMP;
 use broker_api::error::{Outage, TopicError};
 use broker_partitions::topic::Topic;
+use broker_remote::version::VERSION_OF_STAMPS;
 use catalog::{
     Catalog, Command, FINAL_OFFSETS_MAX, FinalOffset, MQTT_CLAIM_PROPERTY, OWN_PROPERTY_PREFIX,
     Properties, RESTORED_PROPERTY, RESTORING_PROPERTY, ReplicationChanges, ReplicationSettings,
@@ -46,7 +48,7 @@ impl Topics {
         });
         let mut properties = public_properties(&catalog, topic.id);
         for (name, value) in catalog.properties_of(topic.id) {
-            if name.starts_with(catalog::FAILED_SOURCE_PREFIX) {
+            if name.starts_with(catalog::FAILED_SOURCE_PREFIX) || name == STAMP {
                 properties.insert(name.clone(), value.clone());
             }
         }
@@ -81,6 +83,9 @@ impl Topics {
             .await?;
         if (saved.properties.iter()).any(|(name, _)| name == MQTT_CLAIM_PROPERTY) {
             self.remote.require_version(VERSION_OF_MQTT).await?;
+        }
+        if saved.properties.iter().any(|(name, _)| name == STAMP) {
+            self.remote.require_version(VERSION_OF_STAMPS).await?;
         }
         self.refresh().await?;
         let replication = self.fitted(saved.replication);

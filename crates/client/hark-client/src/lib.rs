@@ -92,8 +92,8 @@ pub use http_api::{
     QueueConfigRequest as QueueSettings, QueueMessagesAnswer as QueueMessagePage,
     QuotaUsageAnswer as QuotaUsage, QuotaValues, Receipt, RedriveAnswer as Redriven,
     RetentionPolicyName as RetentionPolicy, ScheduleReceipt, ScheduledAnswer as ScheduledPage,
-    StatsAnswer as ClusterStats, TopicAnswer as TopicDescription, TopicConfig, TopicSummary,
-    TransactAnswer as Transacted, UserQuotas,
+    StampName as Stamp, StatsAnswer as ClusterStats, TopicAnswer as TopicDescription, TopicConfig,
+    TopicSummary, TransactAnswer as Transacted, UserQuotas,
 };
 pub use message::{Message, ReceivedMessage};
 pub use model::{ErrorCode, Header};

@@ -18,6 +18,7 @@ use grpc_api::{
 const CLEANUP: [&str; 2] = ["delete", "compact"];
 const RETENTION_POLICY: [&str; 2] = ["limits", "consumed"];
 const INTEGRITY: [&str; 2] = ["link", "signed"];
+const STAMP: [&str; 2] = ["none", "publisher"];
 
 pub(crate) async fn create(door: &Door, request: CreateTopicRequest) -> Result<Topic, GrpcError> {
     let client = door.client();
@@ -37,6 +38,7 @@ pub(crate) async fn create(door: &Door, request: CreateTopicRequest) -> Result<T
             &config.retention_policy,
             RETENTION_POLICY,
         )? == Some(true),
+        stamps_publisher: choice("stamp", &config.stamp, STAMP)? == Some(true),
         mqtt_filter: non_empty(&request.mqtt_filter).map(str::to_owned),
     };
     Ok(topic(door, &client.create_topic(new).await?))
@@ -81,10 +83,11 @@ pub(crate) async fn configure(
 ) -> Result<Topic, GrpcError> {
     let name = topic_name(&request.topic)?;
     let config = request.config.unwrap_or_default();
-    if non_empty(&config.integrity).is_some() {
-        return Err(GrpcError::request(
-            "'integrity' is chosen when a topic is created",
-        ));
+    for (field, value) in [("integrity", &config.integrity), ("stamp", &config.stamp)] {
+        if !value.is_empty() {
+            let why = format!("'{field}' is chosen when a topic is created");
+            return Err(GrpcError::request(why));
+        }
     }
     let mut changes = Reconfiguration {
         partitions: request.partitions,
@@ -176,6 +179,7 @@ fn topic(door: &Door, topic: &TopicDescription) -> Topic {
         cleanup: word(CLEANUP, topic.is_compacted),
         integrity: word(INTEGRITY, topic.is_signed),
         retention_policy: word(RETENTION_POLICY, topic.deletes_consumed),
+        stamp: word(STAMP, topic.stamps_publisher),
     };
     let effective = TopicConfig {
         retention_ms: effective.retention.map(millis),

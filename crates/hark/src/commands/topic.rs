@@ -9,7 +9,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use hark_client::Request;
 use http_api::{
     CleanupName, ClusterAnswer, ConfigRequest, CreateTopicRequest, IntegrityName, ModeName,
-    ModeRequest, RetentionPolicyName, TopicAnswer, TopicConfig, TopicsAnswer,
+    ModeRequest, RetentionPolicyName, StampName, TopicAnswer, TopicConfig, TopicsAnswer,
 };
 use model::TopicName;
 use pubsub::unavailable;
@@ -94,7 +94,7 @@ pub(crate) struct CreateArgs {
         value_name = "N"
     )]
     replication_factor: Option<u16>,
-    /// Maximum age of records [default: forever].
+    /// Maximum age of records [default: the node's default, normally forever].
     #[arg(long, env = "HARK_TOPIC_CREATE_RETENTION", value_name = "DURATION")]
     retention: Option<Span>,
     /// Maximum size of each partition [default: no limit].
@@ -123,6 +123,9 @@ pub(crate) struct CreateArgs {
     /// link].
     #[arg(long, env = "HARK_TOPIC_CREATE_INTEGRITY", value_name = "HOW")]
     integrity: Option<IntegrityArg>,
+    /// Header to add to each record; fixed at creation [default: none].
+    #[arg(long, env = "HARK_TOPIC_CREATE_STAMP", value_name = "WHAT")]
+    stamp: Option<StampArg>,
     /// MQTT names whose messages go to this topic instead of `mqtt`, such as 'devices/+/cmd/#'; fixed at creation.
     #[arg(long, env = "HARK_TOPIC_CREATE_MQTT_FILTER", value_name = "FILTER")]
     mqtt_filter: Option<String>,
@@ -217,6 +220,15 @@ pub(crate) enum IntegrityArg {
     Signed,
 }
 
+/// A value of `--stamp`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum StampArg {
+    /// Headers are stored as they are sent
+    None,
+    /// `hark-publisher` names the user who published the record, and no client can set it
+    Publisher,
+}
+
 /// A setting's new value. `None` resets it to the default.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct OrDefault<T>(pub(super) Option<T>);
@@ -267,6 +279,7 @@ async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
             cleanup: (args.cleanup == Some(CleanupArg::Compact)).then_some(CleanupName::Compact),
             integrity: (args.integrity == Some(IntegrityArg::Signed))
                 .then_some(IntegrityName::Signed),
+            stamp: (args.stamp == Some(StampArg::Publisher)).then_some(StampName::Publisher),
         },
     });
     let topic: TopicAnswer = context.client.call(&request).await?;

@@ -105,7 +105,7 @@ async fn fill_every_kind_of_topic(source: &mut Cluster) {
         "trimmed --partitions 1",
         "gossip --mode gossip",
         "switched --partitions 2",
-        "signed --mode gossip --integrity signed",
+        "signed --mode gossip --integrity signed --stamp publisher",
         "empty --partitions 2",
     ] {
         run(&server, &format!("topic create {options}")).ok();

@@ -586,6 +586,9 @@ pub struct TopicConfig {
     /// "limits", or "consumed" to delete records once all groups and queues have finished them, and no earlier.
     #[prost(string, tag = "8")]
     pub retention_policy: ::prost::alloc::string::String,
+    /// "none", or "publisher" to name each record's user in the header hark-publisher. It can be set only at creation.
+    #[prost(string, tag = "9")]
+    pub stamp: ::prost::alloc::string::String,
 }
 /// Unset fields stay unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

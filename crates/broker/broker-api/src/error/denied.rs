@@ -89,6 +89,10 @@ pub enum PermissionError {
     )]
     FailedCopy(Box<TopicName>),
     #[error(
+        "a redrive could deliver a record with these hark-failed-* headers as a message of topic '{0}', which stamps its records; publish to that topic instead"
+    )]
+    StampedCopy(Box<TopicName>),
+    #[error(
         "the hark-failed-* headers of one request may name at most {COPY_SOURCES_MAX} queues; send fewer records at once"
     )]
     TooManyFailedCopies,

@@ -209,12 +209,19 @@ impl QueueHost {
 }
 
 impl QueueService {
-    /// Rejects a compacted failed topic, which would keep only one failed message of each key.
+    /// Rejects a compacted failed topic, which would keep only one failed message of each key. Also rejects one that
+    /// stamps its records, because a copy keeps the headers that it has.
     pub(super) fn check_failed_topic(&self, topic: Option<&TopicName>) -> Result<(), QueueError> {
         match topic.and_then(|it| self.topics.by_name(it)) {
             Some(topic) if self.node.catalog().is_compacted(topic.id) => {
                 Err(QueueError::FailedTopic(format!(
                     "'{}' is compacted, so it would keep only one failed message of each key",
+                    topic.name
+                )))
+            }
+            Some(topic) if self.topics.stamps_publisher(&topic) => {
+                Err(QueueError::FailedTopic(format!(
+                    "'{}' stamps its records with their publisher, so it takes no copies from other topics",
                     topic.name
                 )))
             }

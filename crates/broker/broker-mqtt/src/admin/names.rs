@@ -178,6 +178,7 @@ impl Mqtt {
     async fn store_for(&self, caller: &MqttCaller, round: &[Publication]) -> Result<(), Refusal> {
         let publisher = Publisher {
             client: Bytes::from_static(CLIENT),
+            user: caller.principal.user().map(Into::into),
             rights: self.rights_of(caller, None)?,
             tenant: self.access.tenant_of(&caller.principal),
             address: caller.address,

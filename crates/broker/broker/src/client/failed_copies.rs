@@ -2,12 +2,13 @@
 //!
 //! A redrive recognises a queue's copies by their headers alone. Publishing such a record to the failed topic therefore
 //! adds a message to the queue. So would one that is in flight while its topic becomes the failed topic. Only a queue that
-//! has another failed topic lets it pass, so that failed messages can be archived.
+//! has another failed topic lets it pass, so that failed messages can be archived. No client may add a message to a topic
+//! that stamps its records in this way, because the copy could name any publisher.
 
 use broker_api::error::{
     AccessDenied, COPY_SOURCES_MAX, GroupError, Outage, PermissionError, PublishError,
 };
-use broker_api::{CopySource, FailedCopies};
+use broker_api::{CopySource, FailedCopies, STAMP};
 use model::TopicName;
 
 use super::Operation::Write;
@@ -29,7 +30,7 @@ impl Client {
                 .await?
                 .is_none_or(|it| it == *target)
             {
-                return Err(denied(source).into());
+                return Err(self.denied(source).into());
             }
         }
         Ok(())
@@ -38,20 +39,39 @@ impl Client {
     /// Checks copies that are published later, when any topic may have become a failed topic.
     pub(super) fn check_delayed_copies(&self, copies: &FailedCopies) -> Result<(), AccessDenied> {
         let sources = self.unwritable_sources(copies)?;
-        sources.first().map_or(Ok(()), |it| Err(denied(it)))
+        sources.first().map_or(Ok(()), |it| Err(self.denied(it)))
     }
 
     fn unwritable_sources<'a>(
         &self,
         copies: &'a FailedCopies,
     ) -> Result<Vec<&'a CopySource>, AccessDenied> {
-        if copies.0.len() > COPY_SOURCES_MAX && !self.may_on_every_topic(Write)? {
-            return Err(PermissionError::TooManyFailedCopies.into());
+        if copies.0.len() > COPY_SOURCES_MAX {
+            let catalog = self.authorize_login()?.node.catalog();
+            if !self.may_on_every_topic(Write)? || catalog.topics_with(STAMP).next().is_some() {
+                return Err(PermissionError::TooManyFailedCopies.into());
+            }
         }
         let sources = copies.0.iter();
         Ok(Vec::from_iter(sources.filter(|it| {
-            self.check_all_keys(Write, &it.topic).is_err()
+            self.check_all_keys(Write, &it.topic).is_err() || self.is_stamping(&it.topic)
         })))
+    }
+
+    /// Returns false also if the caller may not write to the topic.
+    fn is_stamping(&self, name: &TopicName) -> bool {
+        self.authorize(Write, Topic(name)).is_ok_and(|services| {
+            let topic = services.topics.by_name(name);
+            topic.is_some_and(|it| services.topics.stamps_publisher(&it))
+        })
+    }
+
+    fn denied(&self, source: &CopySource) -> AccessDenied {
+        let topic = Box::new(source.topic.clone());
+        match self.is_stamping(&topic) {
+            true => PermissionError::StampedCopy(topic).into(),
+            false => PermissionError::FailedCopy(topic).into(),
+        }
     }
 }
 
@@ -69,8 +89,4 @@ fn failed_topic_of<'a>(
             Err(_) => Err(PublishError::LeaderUnavailable(Outage::NoLeader)),
         }
     })
-}
-
-fn denied(source: &CopySource) -> AccessDenied {
-    PermissionError::FailedCopy(Box::new(source.topic.clone())).into()
 }

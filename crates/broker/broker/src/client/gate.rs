@@ -216,9 +216,8 @@ impl Client {
 
     /// Returns an unchecked permit, for an operation that may turn out to change the catalog.
     pub(super) fn permit<'a>(&'a self, right: Right<'a>) -> Permit<'a> {
-        // No user or rule can take the owner's rights away.
         if self.caller.principal.is_owner() {
-            return Permit::Node;
+            return Permit::Owner;
         }
         Permit::Client(RequiredAccess {
             access: &self.services.access,

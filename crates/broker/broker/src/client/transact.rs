@@ -15,7 +15,10 @@ use super::{Call, Client, call};
 
 impl Client {
     /// Publishes messages and finishes their input, all or nothing. Needs the rights of the same plain requests.
-    pub fn transact(&self, request: TransactRequest) -> Call<'_, TransactResponse, TransactError> {
+    pub fn transact(
+        &self,
+        mut request: TransactRequest,
+    ) -> Call<'_, TransactResponse, TransactError> {
         call(self.authorize_login(), |services| async move {
             login::check_no_credential(&request.id).map_err(|_| transactions::InvalidId)?;
             let id = TransactionalId::of_request(self.caller().principal.user(), &request.id)?;
@@ -49,6 +52,20 @@ impl Client {
                 Ok::<_, TransactError>(topics)
             };
             let topics = topics.await;
+            for topic in topics.iter().flatten() {
+                if let Some(stamp) = services
+                    .publish
+                    .stamp(topic, self.caller().principal.user())
+                {
+                    for message in request
+                        .messages
+                        .iter_mut()
+                        .filter(|it| it.topic == topic.name)
+                    {
+                        stamp.apply(&mut message.record);
+                    }
+                }
+            }
             let counts = by_topic.into_iter();
             let counts = Vec::from_iter(counts.map(|(name, it)| (name, it.len() as u64)));
             let transacted = self

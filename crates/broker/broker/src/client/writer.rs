@@ -127,6 +127,7 @@ impl TopicWriter<'_> {
         append: ChainAppend<'a>,
     ) -> Call<'a, Option<Receipt>, PublishError> {
         Box::pin(async move {
+            let append = self.stamped(append).await?;
             let (topic, header) = (self.chain.current(), append.batch.header());
             self.check(append.partition, header.size)?;
             let appended = self.services.publish.append_to_chain(topic, append, false);
@@ -146,6 +147,7 @@ impl TopicWriter<'_> {
     ) -> Call<'a, Option<Receipt>, TransactionError> {
         Box::pin(async move {
             self.client.check(Write, resource(&transaction.id))?;
+            let append = self.stamped(append).await?;
             let (topic, header) = (self.chain.current(), append.batch.header());
             self.check(append.partition, header.size)?;
             let transactions = &self.services.transactions;
@@ -155,5 +157,15 @@ impl TopicWriter<'_> {
                 .record_publish(self.services, &topic.name, producer, count);
             Ok(receipt)
         })
+    }
+
+    async fn stamped<'a>(
+        &self,
+        mut append: ChainAppend<'a>,
+    ) -> Result<ChainAppend<'a>, PublishError> {
+        let (topic, publish) = (self.chain.current(), &self.services.publish);
+        let permit = self.client.creation_permit(&topic.name);
+        append.batch = publish.stamp_batch(topic, permit, append.batch).await?;
+        Ok(append)
     }
 }

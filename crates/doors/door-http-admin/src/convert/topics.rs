@@ -12,7 +12,7 @@ use door_http::error::HttpError;
 use door_http::input::topic_name;
 use http_api::{
     CleanupName, ConfigRequest, CreateTopicRequest, FollowerAnswer, IntegrityName, PartitionAnswer,
-    PredecessorAnswer, PublisherAnswer, RetentionPolicyName, TopicAnswer, TopicConfig,
+    PredecessorAnswer, PublisherAnswer, RetentionPolicyName, StampName, TopicAnswer, TopicConfig,
 };
 use model::{Mode, Timestamp};
 
@@ -43,6 +43,7 @@ pub(crate) fn new_topic(
         name,
         kind,
         deletes_consumed: config.retention_policy == Some(RetentionPolicyName::Consumed),
+        stamps_publisher: config.stamp == Some(StampName::Publisher),
         mqtt_filter: request.mqtt_filter.clone(),
     })
 }
@@ -142,6 +143,7 @@ fn config(topic: &TopicDescription) -> TopicConfig {
         min_isr: topic.copies.in_sync_min,
         cleanup: cleanup(topic),
         integrity: integrity(topic),
+        stamp: topic.stamps_publisher.then_some(StampName::Publisher),
         retention_policy: topic
             .deletes_consumed
             .then_some(RetentionPolicyName::Consumed),
@@ -158,6 +160,7 @@ fn effective(topic: &TopicDescription) -> TopicConfig {
         min_isr: topic.effective_in_sync_min(),
         cleanup: cleanup(topic),
         integrity: integrity(topic),
+        stamp: topic.stamps_publisher.then_some(StampName::Publisher),
         retention_policy: topic
             .deletes_consumed
             .then_some(RetentionPolicyName::Consumed),

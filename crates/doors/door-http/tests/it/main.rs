@@ -41,6 +41,7 @@ mod rights;
 mod scheduled;
 mod server;
 mod slow;
+mod stamps;
 mod status;
 mod stream;
 mod transactions;

@@ -158,7 +158,7 @@ fn rule(effect: Effect, right: &str) -> AclEntry {
 }
 
 /// Adds the topic `t`, the administrator root, and the user ann with these rights. Both have the password `secret`.
-async fn guarded(node: Node, rights: &[&str]) -> Node {
+pub(crate) async fn guarded(node: Node, rights: &[&str]) -> Node {
     node.publish("t", "first").await;
     for (name, is_admin) in [("root", true), ("ann", false)] {
         let settings = UserChanges {
@@ -195,7 +195,7 @@ fn request(node: &Node, route: &str, body: &str) -> Request {
     }
 }
 
-async fn as_ann(node: &Node, route: &str, body: &str) -> (u16, Value) {
+pub(crate) async fn as_ann(node: &Node, route: &str, body: &str) -> (u16, Value) {
     execute(request(node, route, body).basic_auth("ann", Some("secret"))).await
 }
 

@@ -229,6 +229,8 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
             setting(own.max_message_bytes, effective.max_message_bytes, size),
         ),
     ];
+    let stamp = effective.stamp.map(|_| ("stamp", "publisher".to_owned()));
+    let rows = rows.into_iter().chain(stamp);
     let mut table = Table::new(&["TOPIC", &topic.name]);
     let is_shown = |name: &str| name != "min-isr" || topic.mode == ModeName::Leader;
     let rows = rows.into_iter().filter(|(name, _)| is_shown(name));

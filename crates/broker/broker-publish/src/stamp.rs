@@ -1,0 +1,103 @@
+//! Stamps records with the user who published them. See `docs/decisions/2027-01-02-stamps.md`.
+
+use broker_access::Permit;
+use broker_api::error::PublishError;
+use broker_partitions::topic::Topic;
+use bytes::Bytes;
+use model::limits::BATCH_BYTES_MAX;
+use model::{Header, Record};
+use wire::batch::TimestampType;
+use wire::{Batch, BatchBuilder, Compression};
+
+use super::PublishService;
+use super::batches::unfit;
+
+const PUBLISHER_HEADER: &[u8] = b"hark-publisher";
+
+/// The verified publisher of records: a user's name, or none for a client that is no user.
+#[derive(Debug)]
+pub struct Stamp(Option<Bytes>);
+
+impl PublishService {
+    /// Returns the stamp for a user's records, or `None` if the topic stores headers as they are.
+    pub fn stamp(&self, topic: &Topic, user: Option<&str>) -> Option<Stamp> {
+        if self.topics.stamps_publisher(topic) {
+            return Some(Stamp(user.map(|it| Bytes::copy_from_slice(it.as_bytes()))));
+        }
+        // Its records may be merged into a topic that stamps, which this node does not know yet.
+        self.topics.is_provisional(topic.id).then_some(Stamp(None))
+    }
+
+    /// Like [`Self::stamp`], for the holder of a permit. The node's own publishes keep the stamps that they have.
+    pub fn stamp_of(&self, topic: &Topic, permit: Permit<'_>) -> Option<Stamp> {
+        self.stamp(topic, permit.principal()?.user())
+    }
+
+    /// Stamps the records of a client's batch. Waits only if the batch is compressed.
+    pub async fn stamp_batch(
+        &self,
+        topic: &Topic,
+        permit: Permit<'_>,
+        batch: Batch,
+    ) -> Result<Batch, PublishError> {
+        let Some(stamp) = self.stamp_of(topic, permit) else {
+            return Ok(batch);
+        };
+        let bytes_max = topic.max_message_bytes();
+        if batch.header().compression == Compression::None {
+            return stamp.rebuild(batch, bytes_max);
+        }
+        let rebuilt = Box::pin(self.node.on_disk(move |_| stamp.rebuild(batch, bytes_max)));
+        rebuilt.await.map_err(|_| PublishError::stopping())?
+    }
+}
+
+impl Stamp {
+    /// Replaces any publisher that a record claims. Returns false if there was neither one to remove nor one to add.
+    pub fn apply(&self, record: &mut Record) -> bool {
+        let count = record.headers.len();
+        record.headers.retain(|it| it.name != PUBLISHER_HEADER);
+        record.headers.extend(self.0.clone().map(|user| Header {
+            name: Bytes::from_static(PUBLISHER_HEADER),
+            value: Some(user),
+        }));
+        self.0.is_some() || record.headers.len() != count
+    }
+
+    /// Keeps the producer, its sequence and the number of records, so that a retry is still recognised.
+    fn rebuild(&self, batch: Batch, bytes_max: usize) -> Result<Batch, PublishError> {
+        let header = batch.header();
+        // Readers skip control records, and a client's signed batch is refused later.
+        if header.is_control || header.is_signed {
+            return Ok(batch);
+        }
+        let undecodable = |why: String| PublishError::Undecodable { why };
+        let (mut builder, mut is_changed) = (BatchBuilder::new(header.max_timestamp), false);
+        for item in compress::records(&batch).map_err(|it| undecodable(it.to_string()))? {
+            let (_, mut record) = item.map_err(|it| undecodable(it.to_string()))?;
+            is_changed |= self.apply(&mut record);
+            builder
+                .push(&record)
+                .map_err(|it| unfit(it, BATCH_BYTES_MAX))?;
+        }
+        if !is_changed {
+            return Ok(batch);
+        }
+        if let Some(producer) = header.producer {
+            builder = builder.producer(producer);
+        }
+        let compression = match header.compression {
+            // The client has filled its batch without knowing about the stamps, which compress well.
+            Compression::None if builder.size() > bytes_max => Compression::Lz4,
+            compression => compression,
+        };
+        let mut stamped = compress::build(builder, compression).ok_or(PublishError::Empty)?;
+        if header.is_transactional {
+            stamped = stamped.in_transaction();
+        }
+        if header.timestamp_type == TimestampType::LogAppendTime {
+            stamped = stamped.appended_at(header.max_timestamp);
+        }
+        Ok(stamped)
+    }
+}
