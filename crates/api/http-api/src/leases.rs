@@ -105,7 +105,7 @@ pub struct NackRequest {
     /// False to give the messages back without using an attempt. Defaults to true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<bool>,
-    /// The cause of the failure, for operators. It is truncated to 512 bytes.
+    /// The cause of the failure, for operators. Above 512 bytes, it loses its middle.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -137,7 +137,7 @@ pub struct RejectRequest {
     /// The `lease` of each record. At most 1000.
     #[serde(deserialize_with = "list::<Leases, _, _>")]
     pub leases: Vec<String>,
-    /// The cause of the failure, for operators. It is truncated to 512 bytes.
+    /// The cause of the failure, for operators. Above 512 bytes, it loses its middle.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }

@@ -55,7 +55,7 @@ pub struct Lease {
     pub duration: Duration,
 }
 
-/// A worker's answer for leased messages. A reason is for operators, and is truncated to 512 bytes.
+/// A worker's answer for leased messages. A reason is for operators, and loses its middle above 512 bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// The messages are done.
@@ -289,10 +289,12 @@ impl From<&LeasedRecordAnswer<'_>> for Lease {
 
 impl Verdict {
     fn request(&self, group: String, leases: Vec<String>) -> Request {
-        // A long reason would make the request too large.
+        // A long reason would make the request too large. The node keeps only a part of each end.
         let truncated = |text: &str| {
-            let (start, _) = text.split_at(text.floor_char_boundary(REASON_BYTES_MAX));
-            (!start.is_empty()).then(|| start.to_owned())
+            let (start, rest) = text.split_at(text.floor_char_boundary(REASON_BYTES_MAX));
+            let (_, end) = rest
+                .split_at(rest.floor_char_boundary(rest.len().saturating_sub(REASON_BYTES_MAX)));
+            (!start.is_empty()).then(|| [start, end].concat())
         };
         match self {
             Self::Ack => Request::post(&["ack"]).json(&AckRequest { group, leases }),

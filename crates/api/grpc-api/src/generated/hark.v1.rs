@@ -479,7 +479,7 @@ pub struct Nack {
     /// False to give the messages back without using an attempt. Defaults to true.
     #[prost(bool, optional, tag = "2")]
     pub count: ::core::option::Option<bool>,
-    /// The cause of the failure, for operators. It is truncated to 512 bytes.
+    /// The cause of the failure, for operators. Above 512 bytes, it loses its middle.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
 }
@@ -493,7 +493,7 @@ pub struct Extend {
 /// The messages have failed, regardless of their remaining attempts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Reject {
-    /// The cause of the failure, for operators. It is truncated to 512 bytes.
+    /// The cause of the failure, for operators. Above 512 bytes, it loses its middle.
     #[prost(string, tag = "1")]
     pub reason: ::prost::alloc::string::String,
 }

@@ -137,10 +137,14 @@ fn limit_leases(leases: &mut [String]) -> Result<(), QueueError> {
     Ok(())
 }
 
-/// Truncates a reason instead of refusing it: a worker that sends a stack trace must still be able to answer.
+/// Shortens a reason instead of refusing it: a worker that sends a stack trace must still be able to answer. Keeps both ends,
+/// because Java names the exception first, and Python last.
 fn limit_reason(reason: &mut Option<Arc<str>>) {
-    if let Some(text) = reason {
-        let (kept, _) = text.split_at(text.floor_char_boundary(REASON_BYTES_MAX));
-        *text = kept.into();
+    const START_BYTES: usize = 200;
+    const END_BYTES: usize = REASON_BYTES_MAX - START_BYTES - '…'.len_utf8();
+    if let Some(text) = reason.as_mut().filter(|it| it.len() > REASON_BYTES_MAX) {
+        let (start, _) = text.split_at(text.floor_char_boundary(START_BYTES));
+        let (_, end) = text.split_at(text.ceil_char_boundary(text.len() - END_BYTES));
+        *text = format!("{start}…{end}").into();
     }
 }

@@ -70,8 +70,7 @@ async fn a_failed_message_is_listed_with_its_reason_and_redriven() {
     node.publish("jobs", "aé").await;
     let first = take(&node, json!({"consumer": "w"})).await;
     assert_eq!(node.get_ok("/admin/groups?failed=true").await["total"], 0);
-    let nack =
-        json!({"group": "q", "leases": [first["records"][0]["lease"]], "reason": "é".repeat(300)});
+    let nack = json!({"group": "q", "leases": [first["records"][0]["lease"]], "reason": "é".repeat(300) + "KeyError"});
     node.post_ok("/nack", nack).await;
     let copied = node.get_ok("/poll?topic=dead&from=earliest").await;
     assert_eq!(copied["records"][0]["headers"]["hark-failed-queue"], "q");
@@ -82,7 +81,8 @@ async fn a_failed_message_is_listed_with_its_reason_and_redriven() {
         (&listed["consumer"], &listed["record"]["message"]),
         (&json!("w"), &json!("aé"))
     );
-    assert_eq!(listed["reason"], "é".repeat(256));
+    let ends = format!("{}…{}KeyError", "é".repeat(100), "é".repeat(150));
+    assert_eq!(listed["reason"], ends);
     assert_eq!(listed.get("truncated"), None);
     let path = "/admin/groups/q/messages?state=failed&truncate=2";
     let cut = &node.get_ok(path).await["messages"][0];
