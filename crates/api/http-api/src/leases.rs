@@ -58,6 +58,9 @@ pub struct TakeAnswer<'a> {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]
     pub unavailable: Vec<UnavailableAnswer>,
+    /// True if the topic does not exist yet. Check its name if that is unexpected.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_topic: bool,
 }
 
 /// A message that is leased to a worker.

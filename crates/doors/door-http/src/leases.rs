@@ -52,6 +52,11 @@ pub(crate) async fn take(
         results: taken.acks.iter().map(lease_result).collect(),
         gaps: taken.gaps.iter().map(gap_answer).collect(),
         unavailable: unavailable(&taken.unavailable),
+        awaits_topic: taken.records.is_empty()
+            && matches!(
+                door.client().topic(&take.topic),
+                Err(broker::TopicError::Unknown(_))
+            ),
     };
     let sizes = taken.records.iter().map(|it| it.delivered.record.size());
     if sizes.sum::<usize>() > UNCOUNTED_BYTES {

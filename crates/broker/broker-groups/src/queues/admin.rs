@@ -11,7 +11,7 @@ use broker_partitions::node::tenants::current_tenant;
 use broker_remote::version::VERSION_OF_QUEUES;
 use groups::GroupName;
 use model::{Offset, PartitionIndex, TopicName};
-use queue::{Queue, Request, Settings, SettingsChange, ShareGroupConfig};
+use queue::{MessageNumber, Queue, Request, Settings, SettingsChange, ShareGroupConfig};
 use quota::Quota;
 use sorted::SortedMap;
 use wire::Cursor;
@@ -37,11 +37,27 @@ impl QueueService {
             let is_own = host.state.lock().queue.topic().map(|it| *it == take.topic);
             match is_own {
                 Some(true) => return Ok(host),
+                Some(false) if self.was_mistyped(&host, take) => {
+                    Box::pin(self.delete(&host)).await?
+                }
                 Some(false) => return Err(QueueError::WrongTopic.into()),
                 None => {}
             }
         }
         Box::pin(self.start_queue(coordinator, take)).await
+    }
+
+    /// Returns true if a take may replace a queue that holds nothing but the name of a topic that has never existed.
+    fn was_mistyped(&self, host: &QueueHost, take: &LeaseRequest) -> bool {
+        let exists = |topic: &TopicName| self.topics.by_name(topic).is_some();
+        let state = host.state.lock();
+        let (queue, reader) = (&state.queue, &state.reader);
+        let is_abandoned = reader.has_had_take && reader.running_takes == 0;
+        let is_blank = queue.cursor().awaits_topic()
+            && queue.next_number() == MessageNumber::default()
+            && queue.sharing().is_none()
+            && *queue.settings() == initial_settings(&take.group);
+        is_abandoned && is_blank && exists(&take.topic) && !queue.topic().is_some_and(exists)
     }
 
     async fn start_queue(

@@ -245,3 +245,22 @@ async fn a_large_message_is_listed_whole_in_the_queue_and_in_its_failed_topic() 
         true
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_take_on_a_mistyped_topic_says_so_and_can_be_corrected() {
+    let node = node().await;
+    node.publish("jobs", "a").await;
+    node.publish("other", "b").await;
+    let of = |topic| json!({"topic": topic, "group": "q", "timeout_ms": 100});
+    let mistyped = node.post_ok("/take", of("jbos")).await;
+    assert_eq!(mistyped, json!({"records": [], "awaits_topic": true}));
+    let corrected = node.post_ok("/take", of("jobs")).await;
+    assert_eq!(corrected["records"][0]["message"], "a");
+    assert_eq!(
+        node.post_ok("/take", of("jobs")).await,
+        json!({"records": []})
+    );
+    for topic in ["other", "jbos"] {
+        assert_eq!(node.post("/take", of(topic)).await.0, 409);
+    }
+}
