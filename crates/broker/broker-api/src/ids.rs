@@ -57,6 +57,11 @@ pub fn is_id(header: &Header) -> bool {
     header.name == ID_HEADER.as_bytes()
 }
 
+/// Returns true for the headers of W3C Trace Context. A retry has its own, so they are no part of a message's content.
+pub fn is_trace_context(header: &Header) -> bool {
+    matches!(&*header.name, b"traceparent" | b"tracestate")
+}
+
 pub fn is_generated_id(id: &[u8]) -> bool {
     let digits = id.strip_prefix(GENERATED_ID_PREFIX.as_bytes());
     digits.is_some_and(|it| it.len() == 32 && it.iter().all(u8::is_ascii_hexdigit))

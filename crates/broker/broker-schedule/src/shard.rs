@@ -409,7 +409,7 @@ impl Fingerprint {
 
 /// A retry may have another timestamp, and another order of headers.
 fn content_hash(record: &Record) -> u64 {
-    let headers = record.headers.iter();
+    let headers = (record.headers.iter()).filter(|it| !broker_api::is_trace_context(it));
     let headers = headers.map(|it| hash_of(&(&it.name, &it.value)));
     let headers = headers.fold(0, u64::wrapping_add);
     hash_of(&(&record.key, &record.value, headers))

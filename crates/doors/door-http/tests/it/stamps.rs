@@ -37,8 +37,7 @@ async fn publishers(node: &Node, count: usize) -> Vec<Value> {
             .1
     };
     let is_complete = |it: &Value| it["records"].as_array().unwrap().len() >= count;
-    test_broker::until(read, is_complete).await;
-    let polled = read().await;
+    let polled = test_broker::until(read, is_complete).await;
     let records = polled["records"].as_array().unwrap().iter();
     records
         .map(|it| it["headers"]["hark-publisher"].clone())

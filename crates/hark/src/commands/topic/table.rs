@@ -229,12 +229,13 @@ pub(super) fn summary(topic: &TopicAnswer) -> Table {
             setting(own.max_message_bytes, effective.max_message_bytes, size),
         ),
     ];
-    let stamp = effective.stamp.map(|_| ("stamp", "publisher".to_owned()));
-    let rows = rows.into_iter().chain(stamp);
     let mut table = Table::new(&["TOPIC", &topic.name]);
     let is_shown = |name: &str| name != "min-isr" || topic.mode == ModeName::Leader;
     let rows = rows.into_iter().filter(|(name, _)| is_shown(name));
     rows.for_each(|(name, value)| table.row([name, &value]));
+    if effective.stamp.is_some() {
+        table.row(["stamp", "publisher"]);
+    }
     if let Some(filter) = &topic.mqtt_filter {
         table.row(["mqtt-filter", filter]);
     }

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use broker_api::{id_of, is_id};
+use broker_api::{id_of, is_id, is_trace_context};
 use bytes::BytesMut;
 use crc32c::{crc32c, crc32c_append};
 use model::Record;
@@ -100,8 +100,7 @@ fn content_of(record: &Record) -> u32 {
             )
         })
     };
-    let is_trace = |name: &[u8]| name == b"traceparent" || name == b"tracestate";
-    let headers = (record.headers.iter()).filter(|it| !is_id(it) && !is_trace(&it.name));
+    let headers = (record.headers.iter()).filter(|it| !is_id(it) && !is_trace_context(it));
     let headers = headers.map(|it| pair(Some(&it.name), it.value.as_deref()));
     let message = pair(record.key.as_deref(), record.value.as_deref());
     // The rotation distinguishes key and value from a header with the same bytes.
