@@ -6,11 +6,14 @@ use broker::{
     Delivered, GapReason, MemberOptions, MultiCursor, MultiReadStart, Operation, ReadStart,
     Resource, TopicSelection,
 };
-use door::{Delivery, Door, Encoding, MemberSettings, ReadOptions, ReaderTopics, Subscription};
+use door::{
+    Delivery, Door, Encoding, FILTER_IN_GROUP, LastRecords, MemberSettings, ReadOptions,
+    ReaderTopics, Subscription,
+};
 use grpc_api::{Gap, Record, SubscribeRequest, SubscribeResponse, Unavailable};
 use listener::LimitError;
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
-use model::{Offset, PartitionIndex, TopicName};
+use model::{ErrorCode, Offset, PartitionIndex, TopicName};
 use prost::Message as _;
 use sorted::Order as _;
 use tokio::time::Instant;
@@ -113,21 +116,17 @@ async fn alone(
     door: &Door,
     request: SubscribeRequest,
 ) -> Result<(TopicSelection, Subscription), GrpcError> {
-    if non_empty(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
-        return Err(GrpcError::request(
-            "'consumer' and 'session_timeout_ms' need a 'group'",
-        ));
-    }
-    if request.commit.is_some() || request.max_uncommitted.is_some() {
-        return Err(GrpcError::request(
-            "'commit' and 'max_uncommitted' need a 'group'",
-        ));
-    }
+    refuse_group_fields(&request)?;
     let (topics, cursor) = (selection(&request)?, non_empty(&request.cursor));
     if cursor.is_some() && !request.start.is_empty() {
         return Err(GrpcError::request("give 'cursor' or 'start', not both"));
     }
-    let start = fields::start(door, &request.start, ReadStart::Latest)?;
+    let filter = door::key_filter(request.key, request.key_prefix, ErrorCode::InvalidRequest)?;
+    let last = LastRecords::parse("start", &request.start)?;
+    let start = match last {
+        Some(_) => ReadStart::Latest,
+        None => fields::start(door, &request.start, ReadStart::Latest)?,
+    };
     let by_time = match request.order.as_str() {
         "" | "partition" => false,
         "hlc" => true,
@@ -140,8 +139,14 @@ async fn alone(
     let memory = door.reserve_reader(read, None).await?;
     let mut subscription = match topics.clone() {
         TopicSelection::One(topic) => {
-            let cursor = cursor.map(door::parse_cursor).transpose()?;
-            let start = cursor.map_or(start, ReadStart::Cursor);
+            let cursor = cursor.map(door::parse_read_cursor).transpose()?;
+            let start = match last {
+                Some(last) => {
+                    last.in_topic(door, &topic, partitions.clone(), filter.clone())
+                        .await?
+                }
+                None => cursor.map_or(start, ReadStart::Cursor),
+            };
             Subscription::to_topic(door, slot, topic, partitions, start, options).await?
         }
         TopicSelection::Several(_) if partitions.is_some() => {
@@ -150,12 +155,27 @@ async fn alone(
         }
         TopicSelection::Several(topics) => {
             let cursor = cursor.map(str::parse::<MultiCursor>).transpose()?;
-            let start = cursor.map_or(MultiReadStart::At(start), MultiReadStart::After);
+            let start = match last {
+                Some(last) => last.in_topics(door, &topics, filter.clone()).await?,
+                None => cursor.map_or(MultiReadStart::At(start), MultiReadStart::After),
+            };
             Subscription::to_topics(door, slot, topics, start, options).await?
         }
     };
     subscription.keep_memory(memory);
+    subscription.set_filter(filter);
     Ok((topics, subscription))
+}
+
+fn refuse_group_fields(request: &SubscribeRequest) -> Result<(), GrpcError> {
+    let why = if non_empty(&request.consumer).is_some() || request.session_timeout_ms.is_some() {
+        "'consumer' and 'session_timeout_ms' need a 'group'"
+    } else if request.commit.is_some() || request.max_uncommitted.is_some() {
+        "'commit' and 'max_uncommitted' need a 'group'"
+    } else {
+        return Ok(());
+    };
+    Err(GrpcError::request(why))
 }
 
 fn selection(request: &SubscribeRequest) -> Result<TopicSelection, GrpcError> {
@@ -180,6 +200,9 @@ async fn member(
             "a group assigns the partitions and continues at its commits: leave out '{name}'"
         );
         return Err(GrpcError::request(why));
+    }
+    if request.key.is_some() || request.key_prefix.is_some() {
+        return Err(GrpcError::request(FILTER_IN_GROUP));
     }
     if request.consumer.is_empty() {
         return Err(GrpcError::request("'group' needs 'consumer'"));
@@ -232,6 +255,7 @@ fn next_response(
 ) -> SubscribeResponse {
     let mut response = SubscribeResponse {
         unavailable: previous.unavailable.clone(),
+        filtered: subscription.is_filtered(),
         ..SubscribeResponse::default()
     };
     let mut room = RESPONSE_BYTES.max(4 * POSITION_BYTES * subscription.cursor_entries());

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::input::{Params, Reader, Topic};
+use crate::keyed::KeyedRead;
 use crate::paced::{Item, PacedResponse};
 use crate::poll::{partitions, start};
 use crate::reply::{self, Reply};
@@ -26,7 +27,8 @@ pub struct FetchQuery {
     /// The cursor of an earlier response, to continue after it.
     cursor: Option<String>,
     /// The start position: `earliest`, `latest`, an offset, an age (`30m`, `1h`, `7d`), a date (midnight UTC), an RFC
-    /// 3339 time or `@milliseconds` since 1970. A bare number is an offset.
+    /// 3339 time or `@milliseconds` since 1970. A bare number is an offset. `last:N` starts before the newest N
+    /// records.
     #[serde(default, deserialize_with = "owned_text_or_null")]
     from: Option<String>,
     /// The partitions to read, separated by commas. Defaults to all.
@@ -42,9 +44,12 @@ pub(crate) async fn batches(
     door: Door,
     Topic(topic): Topic,
     reader: Reader,
-    Params(query): Params<FetchQuery>,
+    Params(mut query): Params<FetchQuery>,
 ) -> Reply {
-    let poll = PollRequest {
+    let keyed = KeyedRead::default()
+        .starting(query.cursor.as_deref(), &mut query.from)?
+        .boxed();
+    let mut poll = PollRequest {
         topic,
         partitions: query.partition.as_deref().map(partitions).transpose()?,
         start: start(
@@ -64,6 +69,10 @@ pub(crate) async fn batches(
     reader.check_stored_locally(&door, &name)?;
     let topics = ReaderTopics::One(&name, poll.partitions.as_deref());
     let _memory = door.reserve_reader(topics, None).await?;
+    if let Some(keyed) = keyed {
+        poll.start =
+            Box::pin(keyed.start(&door, &name, poll.partitions.as_deref(), poll.start)).await?;
+    }
     let request = ReadOptions::default().request(&door, poll);
     let read = door.client().read(vec![request]);
     reader.connection.allow_parking();

@@ -16,6 +16,7 @@ use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Json, NoQuery, Reader, topic_name};
+use crate::keyed::explain_take_refusal;
 use crate::paced;
 use crate::poll::group_start;
 use crate::reply::{self, Reply};
@@ -28,8 +29,9 @@ pub(crate) async fn take(
     door: Door,
     reader: Reader,
     _: NoQuery,
-    Json(request, memory): Json<TakeRequest>,
+    body: Result<Json<TakeRequest>, HttpError>,
 ) -> Reply {
+    let Json(request, memory) = body.map_err(explain_take_refusal)?;
     let mut take = take_of(request, door.client().now())?;
     // A take may wait for minutes, and keeps little of the body.
     take.shrink();

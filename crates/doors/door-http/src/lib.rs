@@ -21,6 +21,7 @@ mod groups;
 mod hosts;
 pub mod index;
 pub mod input;
+mod keyed;
 pub mod last;
 mod leases;
 pub mod lists;

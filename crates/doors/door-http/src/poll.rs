@@ -6,9 +6,9 @@ use axum::response::Response;
 use broker::{
     GroupPollRequest, MemberOptions, PollRequest, PollResponse, ReadStart, TopicSelection,
 };
-use door::{ReadOptions, ReaderTopics, millis, session_timeout, wait_time};
+use door::{FILTER_IN_GROUP, ReadOptions, ReaderTopics, millis, session_timeout, wait_time};
 use http_api::{
-    NodeRef, Partitions, PollAnswer, TopicTexts, list_text_or_null, owned_text_or_null,
+    Encoding, NodeRef, Partitions, PollAnswer, TopicTexts, list_text_or_null, owned_text_or_null,
     record_answer, too_many,
 };
 use model::limits::{
@@ -22,6 +22,7 @@ use crate::convert::{assignment, cursor, gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Params, Reader, parse_from};
+use crate::keyed::KeyedRead;
 use crate::paced;
 use crate::reply::{self, Reply};
 
@@ -38,12 +39,19 @@ pub struct PollQuery {
     /// The cursor of an earlier response, to continue after it.
     cursor: Option<String>,
     /// The start position: `earliest`, `latest`, an offset, an age (`30m`, `1h`, `7d`), a date (midnight UTC), an RFC
-    /// 3339 time or `@milliseconds` since 1970. A bare number is an offset.
+    /// 3339 time or `@milliseconds` since 1970. A bare number is an offset. Without a group, `last:N` starts before
+    /// the newest N records that match.
     #[serde(default, deserialize_with = "owned_text_or_null")]
     from: Option<String>,
     /// The partitions to read, separated by commas. Defaults to all.
     #[serde(default, deserialize_with = "list_text_or_null::<Partitions, _>")]
     partition: Option<String>,
+    /// Delivers only the records with this key, of at most 1024 bytes. Not allowed in a group.
+    key: Option<String>,
+    /// Delivers only the records whose key begins with this text, instead of `key`.
+    key_prefix: Option<String>,
+    /// The encoding of `key` or `key_prefix`.
+    key_encoding: Option<Encoding>,
     /// The maximum number of records. Values above 10000 count as 10000. At least 1, unless `topic_ids` is true and there
     /// is no group.
     #[cfg_attr(feature = "schema", schemars(transform = http_api::schema::poll_records))]
@@ -102,7 +110,11 @@ pub(crate) fn read_options(
 
 /// Waits for records. Without a group, starts at `cursor`, at `from`, or by default at the end of the topic. In a
 /// group, starts at the committed offsets, at `from`, or by default at the beginning.
-pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQuery>) -> Reply {
+pub(crate) async fn poll(
+    door: Door,
+    reader: Reader,
+    Params(mut query): Params<PollQuery>,
+) -> Reply {
     // Thousands of polls may wait at once. To keep their futures small, box them and consume the query first.
     let topic = match query.selection()? {
         TopicSelection::One(topic) => topic,
@@ -126,12 +138,16 @@ pub(crate) async fn poll(door: Door, reader: Reader, Params(query): Params<PollQ
         Box::pin(wait_in_group(&door, &reader, poll, options)).await
     } else {
         let options = read_options(&door, query.prefer.as_ref(), query.order)?;
+        let keyed = query.take_keyed()?;
         let poll = plain_poll(topic, query, door.client().now())?;
         if reader.is_head() {
             return head(&door, &poll.topic).await;
         }
         reader.check_stored_locally(&door, &poll.topic)?;
-        Box::pin(wait(&door, &reader, poll, options)).await
+        match keyed {
+            None => Box::pin(wait(&door, &reader, poll, options)).await,
+            Some(keyed) => Box::pin(wait_keyed(&door, &reader, poll, options, keyed)).await,
+        }
     }
 }
 
@@ -150,6 +166,13 @@ impl PollQuery {
             )),
             (None, None) => Err(HttpError::invalid_query("missing field `topic`")),
         }
+    }
+
+    fn take_keyed(&mut self) -> Result<Option<Box<KeyedRead>>, HttpError> {
+        let keyed = KeyedRead::new(self.key.take(), self.key_prefix.take(), self.key_encoding)?;
+        Ok(keyed
+            .starting(self.cursor.as_deref(), &mut self.from)?
+            .boxed())
     }
 
     /// Returns the cursor that a member commits, and the cursor after which it reads.
@@ -203,6 +226,8 @@ pub(crate) fn plain_poll(
 fn check_group_query(query: &PollQuery) -> Result<(), HttpError> {
     let why = if query.partition.is_some() {
         "a group assigns the partitions: leave out 'partition'"
+    } else if query.key.is_some() || query.key_prefix.is_some() {
+        FILTER_IN_GROUP
     } else if query.commit == Some(false) && query.auto_commit == Some(true) {
         "give 'commit=false' or 'auto_commit=true', not both"
     } else if query.order == Some(Order::Hlc) {
@@ -251,6 +276,27 @@ async fn wait(door: &Door, reader: &Reader, poll: PollRequest, options: ReadOpti
     let read = ReaderTopics::One(&topic, poll.partitions.as_deref());
     let _memory = door.reserve_reader(read, None).await?;
     let polled = door.client().poll(options.request(door, poll));
+    reader.connection.allow_parking();
+    let polled = door.wait_for_records(polled).await??;
+    respond(door, topic, polled, None)
+}
+
+async fn wait_keyed(
+    door: &Door,
+    reader: &Reader,
+    mut poll: PollRequest,
+    options: ReadOptions,
+    keyed: Box<KeyedRead>,
+) -> Reply {
+    let (topic, partitions) = (poll.topic.clone(), poll.partitions.as_deref());
+    let _memory = door
+        .reserve_reader(ReaderTopics::One(&topic, partitions), None)
+        .await?;
+    poll.start = keyed.start(door, &topic, partitions, poll.start).await?;
+    let polled = match &keyed.filter {
+        Some(filter) => door.poll_filtered(poll, options, filter),
+        None => door.client().poll(options.request(door, poll)),
+    };
     reader.connection.allow_parking();
     let polled = door.wait_for_records(polled).await??;
     respond(door, topic, polled, None)
@@ -305,7 +351,7 @@ pub(crate) fn start(
         (Some(_), Some(_)) => Err(HttpError::invalid_query(
             "give 'cursor' or 'from', not both",
         )),
-        (Some(text), None) => cursor(text).map(ReadStart::Cursor),
+        (Some(text), None) => Ok(ReadStart::Cursor(door::parse_read_cursor(text)?)),
         (None, Some(text)) => parse_from(text, now),
         (None, None) => Ok(ReadStart::Latest),
     }

@@ -141,7 +141,11 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLost>, Step)> {
                     },
                     Ok(Ok(false)) => {
                         // Send the cursor too, so that a client resumes in the new topic if it was recreated.
-                        let id = subscription.cheap_cursor().map(|id| format!("id: {id}\n"));
+                        let id = match subscription.is_filtered() {
+                            true => Some(subscription.cursor_text()),
+                            false => subscription.cheap_cursor(),
+                        };
+                        let id = id.map(|id| format!("id: {id}\n"));
                         let block = format!(": heartbeat\n{}\n", id.unwrap_or_default());
                         (Bytes::from(block), Step::Follow(client, subscription))
                     }

@@ -129,7 +129,7 @@ impl Session {
     /// Serves the socket until it closes. A client that only publishes has no subscription.
     async fn run(mut self, topic: Option<&TopicName>, mut subscription: Option<Subscription>) {
         let start = subscription.as_ref().map(Subscription::cursor_text);
-        if self.send_start(start).await.is_ok() {
+        if self.send_position(start).await.is_ok() {
             while let Ok(()) = self.forward_next(topic, &mut subscription).await {}
         }
         let Self {
@@ -143,9 +143,9 @@ impl Session {
         publishes.finish().await;
     }
 
-    /// Sends a reader its start position, so that it misses nothing if it disconnects before the first record. The frame
+    /// Sends a reader its position, so that it can resume there if it disconnects before the next record. The frame
     /// is of a kind that all readers know, because some fail on an unknown one.
-    async fn send_start(&mut self, cursor: Option<String>) -> Result<(), SessionEnded> {
+    async fn send_position(&mut self, cursor: Option<String>) -> Result<(), SessionEnded> {
         if cursor.is_none() {
             return Ok(());
         }
@@ -165,6 +165,7 @@ impl Session {
     ) -> Result<(), SessionEnded> {
         let door = self.door.clone();
         let filled = self.handle_during(fill(subscription, &door, topic)).await?;
+        let is_idle = matches!(filled, Ok(false));
         if let Err(error) = filled {
             let (code, why) = match error.code() {
                 ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized => {
@@ -176,6 +177,10 @@ impl Session {
             return self.close(code, why).await;
         }
         if let Some(subscription) = subscription {
+            // The frame also says that all partitions are available.
+            if is_idle && subscription.is_filtered() && !subscription.has_unavailable() {
+                return self.send_position(Some(subscription.cursor_text())).await;
+            }
             self.feed_records(subscription).await?;
         }
         self.socket.flush().await.map_err(|_| SessionEnded)
@@ -414,14 +419,15 @@ fn json_of(frame: &SocketFrame<'_>) -> Result<Vec<u8>, SessionEnded> {
     })
 }
 
-/// Waits until the subscription may have items. Fails if the right to read (to write, for a publisher) is lost.
+/// Waits until the subscription may have items. Returns false when a heartbeat is due. Fails if the right to read (to write,
+/// for a publisher) is lost.
 async fn fill(
     subscription: &mut Option<Subscription>,
     door: &Door,
     topic: Option<&TopicName>,
-) -> Result<(), GroupError> {
+) -> Result<bool, GroupError> {
     if let Some(subscription) = subscription {
-        return subscription.fill(door.options().heartbeat).await.map(drop);
+        return subscription.fill(door.options().heartbeat).await;
     }
     let check = |topic| {
         door.client()

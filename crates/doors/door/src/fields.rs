@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use broker::{MultiCursor, ReadStart};
+use broker::{MultiCursor, ReadStart, cursor_at};
 use model::limits::{POLL_TIMEOUT_DEFAULT, POLL_TIMEOUT_MAX, SESSION_TIMEOUT_DEFAULT};
 use model::{ErrorCode, STARTS, Timestamp};
-use wire::cursor::{Cursor, CursorError};
+use wire::cursor::{BrowseCursor, BrowseKind, Cursor, CursorError};
 
 use crate::Refusal;
+use crate::last_records::LAST_PREFIX;
 
 /// Parses the cursor of one topic.
 pub fn parse_cursor(text: &str) -> Result<Cursor, Refusal> {
@@ -20,9 +21,32 @@ pub fn parse_cursor(text: &str) -> Result<Cursor, Refusal> {
     })
 }
 
+/// Parses the cursor at which a reader of one topic continues. That may be the head of a browsed page.
+pub fn parse_read_cursor(text: &str) -> Result<Cursor, Refusal> {
+    parse_cursor(text).or_else(|refusal| {
+        let browsed: BrowseCursor = text.parse().map_err(|_| refusal)?;
+        let oldest = browsed
+            .generations
+            .first()
+            .filter(|_| browsed.kind == BrowseKind::Head);
+        oldest.map(cursor_at).ok_or_else(|| {
+            let why = "this is the 'next' of a browsed page; a read continues at its 'head'";
+            Refusal::new(ErrorCode::InvalidCursor, why)
+        })
+    })
+}
+
 /// Parses the start position of a read, in one of the forms of [`STARTS`]. The error names the request's `field`.
 pub fn parse_start(field: &str, text: &str, now: Timestamp) -> Result<ReadStart, Refusal> {
-    let invalid = || Refusal::new(ErrorCode::InvalidFrom, format!("'{field}' is {STARTS}"));
+    let invalid = || {
+        let why = match text.starts_with(LAST_PREFIX) {
+            true => format!(
+                "'{field}' cannot be last:N in a group or queue, which starts each partition by itself"
+            ),
+            false => format!("'{field}' is {STARTS}; without a group or queue also last:N"),
+        };
+        Refusal::new(ErrorCode::InvalidFrom, why)
+    };
     let start = model::parse_start(text, now);
     start.map(ReadStart::from).ok_or_else(invalid)
 }

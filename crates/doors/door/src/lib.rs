@@ -6,7 +6,9 @@
 mod connections;
 mod counters;
 mod fields;
+mod filtered;
 mod forwarded;
+mod last_records;
 mod read_options;
 mod reader_memory;
 mod refusal;
@@ -34,8 +36,12 @@ use tokio::net::TcpListener;
 
 pub use connections::ListenerConnections;
 pub use counters::RequestCounter;
-pub use fields::{millis, parse_cursor, parse_start, session_timeout, take_limit, wait_time};
+pub use fields::{
+    millis, parse_cursor, parse_read_cursor, parse_start, session_timeout, take_limit, wait_time,
+};
+pub use filtered::{FILTER_IN_GROUP, key_filter};
 pub use forwarded::forwarded_client;
+pub use last_records::LastRecords;
 pub use listener::TrustedProxy;
 pub use read_options::ReadOptions;
 pub use reader_memory::{ReaderMemory, ReaderTopics};
@@ -72,6 +78,7 @@ struct DoorState {
     readers: ReaderSlots,
     share: ReadAllowance,
     feeds: subscription::Feeds,
+    key_feeds: filtered::KeyFeeds,
     reading_members: Arc<reader_memory::ReadingMembers>,
     request_counters: Mutex<Vec<Arc<RequestCounter>>>,
     trusted_proxies: Vec<TrustedProxy>,
@@ -98,6 +105,7 @@ impl Door {
             share: ReadAllowance::of(budget.memory().answers.clone()),
             reading_members: Arc::default(),
             feeds: subscription::Feeds::default(),
+            key_feeds: filtered::KeyFeeds::default(),
             request_counters: Mutex::default(),
             logins_missing: AtomicU64::new(0),
             trusted_proxies,

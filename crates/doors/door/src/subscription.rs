@@ -10,7 +10,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use broker::{
-    Assignment, Delivered, FetchError, Gap, GroupError, MemberOptions, MultiReadStart,
+    Assignment, Delivered, FetchError, Gap, GroupError, KeyFilter, MemberOptions, MultiReadStart,
     PartitionOutage, PollRequest, ReadStart, TopicSelection, TopicSet,
 };
 use bytes::Bytes;
@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
 pub use self::chunk::Encoding;
-pub(crate) use self::feed::Feeds;
+pub(crate) use self::feed::{Feeds, is_passed, is_shareable};
 use self::feed::{Next, Subscriber};
 use self::page::{Page, Position, TopicRun};
 use self::source::Source;
@@ -49,6 +49,7 @@ const OVERHEAD_BYTES: usize = 128;
 pub struct Subscription {
     door: Door,
     source: Source,
+    filter: Option<Box<KeyFilter>>,
     /// Set by the first poll of a whole topic without a group. That poll checks the cursor, and sees all earlier records.
     subscriber: Option<Subscriber>,
     /// `None` without a group.
@@ -183,6 +184,7 @@ impl Subscription {
             door: door.clone(),
             assignment: source.session_timeout().map(|_| Assignment::default()),
             source,
+            filter: None,
             subscriber: None,
             end: cursor.clone(),
             cursor,
@@ -201,6 +203,21 @@ impl Subscription {
     /// Keeps the result of [`Door::reserve_reader`] until the subscription ends.
     pub fn keep_memory(&mut self, memory: ReaderMemory) {
         self.memory = memory;
+    }
+
+    /// Delivers only the records that match. Has no effect in a group.
+    pub fn set_filter(&mut self, filter: Option<KeyFilter>) {
+        self.filter = filter.map(Box::new);
+    }
+
+    /// Returns true if the cursor also passes records that are not delivered, and so must be sent while nothing matches.
+    pub const fn is_filtered(&self) -> bool {
+        self.filter.is_some()
+    }
+
+    /// Returns true if the last list of unavailable partitions was not empty.
+    pub const fn has_unavailable(&self) -> bool {
+        !self.unavailable.is_empty()
     }
 
     /// Returns the topic of the last record or gap that was popped.
@@ -253,6 +270,7 @@ impl Subscription {
             .await?;
         if let (Source::Topic(poll, options), None) = (&self.source, &self.subscriber)
             && poll.partitions.is_none()
+            && self.filter.is_none()
         {
             self.subscriber = Some(Subscriber::new(&self.door, poll.topic.clone(), *options));
         }
@@ -324,7 +342,9 @@ impl Subscription {
     /// Sends a heartbeat as a poll, which also takes part in rebalances. Its record is dropped and reread later.
     fn heartbeat(&mut self) -> BoxFuture<'_, Result<(), GroupError>> {
         Box::pin(async {
-            let poll = self.source.poll(&self.door, &self.end, 1, Duration::ZERO);
+            let poll = self
+                .source
+                .poll(&self.door, &self.end, None, 1, Duration::ZERO);
             let page = poll.await?;
             if !page.awaits_assignment() && page.assignment != self.assignment {
                 // The prefetched records may now belong to another member.
@@ -375,7 +395,9 @@ impl Subscription {
             loop {
                 let (door, budget) = (&self.door, self.door.budget());
                 let bytes = {
-                    let poll = (self.source).poll(door, &self.cursor, PREFETCH_RECORDS_MAX, wait);
+                    let filter = self.filter.as_deref();
+                    let poll =
+                        (self.source).poll(door, &self.cursor, filter, PREFETCH_RECORDS_MAX, wait);
                     let page = poll.await?;
                     let bytes = page.memory_cost();
                     let enough = bytes.min(budget.memory().answers.bytes_max());

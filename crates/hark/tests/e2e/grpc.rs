@@ -4,6 +4,7 @@ mod admin;
 mod client;
 mod fan_out;
 mod faults;
+mod keys;
 mod multi_topic;
 mod protocol;
 mod python;

@@ -18,6 +18,7 @@ use crate::convert::{assignment, gap_answer, multi_cursor, unavailable_in};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::Reader;
+use crate::keyed::KeyedRead;
 use crate::paced;
 use crate::reply::{self, Reply};
 
@@ -25,7 +26,7 @@ pub(super) async fn poll(
     door: &Door,
     reader: &Reader,
     topics: TopicSet,
-    query: PollQuery,
+    mut query: PollQuery,
 ) -> Reply {
     let client = door.client();
     refuse_partitions(query.partition.as_deref())?;
@@ -41,15 +42,38 @@ pub(super) async fn poll(
         }
         client.group_poll_topics(poll)
     } else {
+        let keyed = query.take_keyed()?;
         let poll = plain_poll(door, topics, query)?;
         if reader.is_head() {
             return head(door, &poll.topics, "application/json").await;
         }
         reader.check_named_stored_locally(door, &poll.topics)?;
+        if let Some(keyed) = keyed {
+            return respond(
+                door,
+                Box::pin(wait_keyed(door, reader, poll, keyed)).await?,
+                has_ids,
+            );
+        }
         client.poll_topics(poll)
     };
     reader.connection.allow_parking();
     respond(door, door.wait_for_records(polled).await??, has_ids)
+}
+
+async fn wait_keyed(
+    door: &Door,
+    reader: &Reader,
+    mut poll: MultiPollRequest,
+    keyed: Box<KeyedRead>,
+) -> Result<MultiPollResponse, HttpError> {
+    poll.start = keyed.multi_start(door, &poll.topics, poll.start).await?;
+    let polled = match &keyed.filter {
+        Some(filter) => door.poll_topics_filtered(poll, filter),
+        None => door.client().poll_topics(poll),
+    };
+    reader.connection.allow_parking();
+    Ok(door.wait_for_records(polled).await??)
 }
 
 pub(crate) async fn head(door: &Door, topics: &TopicSet, media_type: &'static str) -> Reply {

@@ -25,6 +25,7 @@ mod fan_out;
 mod groups;
 mod half_closed;
 mod ids;
+mod keys;
 mod large;
 mod lists;
 mod many_partitions;

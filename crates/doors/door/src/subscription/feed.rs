@@ -363,7 +363,7 @@ impl Drop for Waiting<'_> {
 }
 
 /// Returns true if `cursor` is at or after `earlier` in every partition.
-fn is_passed(earlier: &Cursor, cursor: &Cursor) -> bool {
+pub(crate) fn is_passed(earlier: &Cursor, cursor: &Cursor) -> bool {
     earlier.topic() == cursor.topic()
         && (earlier.positions() == cursor.positions()
             || earlier
@@ -372,7 +372,7 @@ fn is_passed(earlier: &Cursor, cursor: &Cursor) -> bool {
                 .all(|(index, at)| cursor.position(*index) >= Some(*at)))
 }
 
-fn is_shareable(cursor: &Cursor) -> bool {
+pub(crate) fn is_shareable(cursor: &Cursor) -> bool {
     !cursor.awaits_topic() && !cursor.positions().iter().any(|(_, at)| is_unresolved(*at))
 }
 

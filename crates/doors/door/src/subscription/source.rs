@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker::{
-    GroupError, GroupPollRequest, MemberOptions, MultiGroupPollRequest, MultiPollRequest,
-    MultiReadStart, PollRequest, ReadStart, TopicSelection,
+    GroupError, GroupPollRequest, KeyFilter, MemberOptions, MultiGroupPollRequest,
+    MultiPollRequest, MultiReadStart, PollRequest, ReadStart, TopicSelection,
 };
 use model::TopicName;
 
@@ -78,6 +78,7 @@ impl Source {
         &self,
         door: &Door,
         after: &Position,
+        filter: Option<&KeyFilter>,
         max_records: usize,
         wait: Duration,
     ) -> Result<Page, GroupError> {
@@ -93,7 +94,10 @@ impl Source {
                     max_records,
                     wait,
                 };
-                let polled = client.poll(options.request(door, poll));
+                let polled = match filter {
+                    Some(filter) => door.poll_filtered(poll, *options, filter),
+                    None => client.poll(options.request(door, poll)),
+                };
                 return Ok(Page::of_topic(polled.await?, None));
             }
             Self::GroupTopic(poll, options) => {
@@ -107,15 +111,21 @@ impl Source {
                 let response = polled.await?;
                 return Ok(Page::of_topic(response.polled, Some(response.assignment)));
             }
-            Self::Topics(poll) => client.poll_topics(MultiPollRequest {
-                start: (after.of_topics()).map_or(
-                    MultiReadStart::At(ReadStart::Earliest),
-                    MultiReadStart::After,
-                ),
-                max_records,
-                wait,
-                ..MultiPollRequest::clone(poll)
-            }),
+            Self::Topics(poll) => {
+                let poll = MultiPollRequest {
+                    start: (after.of_topics()).map_or(
+                        MultiReadStart::At(ReadStart::Earliest),
+                        MultiReadStart::After,
+                    ),
+                    max_records,
+                    wait,
+                    ..MultiPollRequest::clone(poll)
+                };
+                match filter {
+                    Some(filter) => door.poll_topics_filtered(poll, filter),
+                    None => client.poll_topics(poll),
+                }
+            }
             Self::GroupTopics(poll) => client.group_poll_topics(MultiGroupPollRequest {
                 after: after.of_topics(),
                 max_records,

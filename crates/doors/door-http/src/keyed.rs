@@ -1,0 +1,99 @@
+//! The parameters that select by key, and the start `last:N`.
+
+use broker::{KeyFilter, MultiReadStart, ReadStart, TopicSet};
+use bytes::Bytes;
+use door::{FILTER_IN_GROUP, LastRecords};
+use http_api::Encoding;
+use model::{ErrorCode, PartitionIndex, TopicName};
+
+use crate::convert::decode;
+use crate::door::Door;
+use crate::error::HttpError;
+
+/// A reader's filter, and the start that depends on it.
+#[derive(Debug, Default)]
+pub(crate) struct KeyedRead {
+    pub(crate) filter: Option<KeyFilter>,
+    last: Option<LastRecords>,
+}
+
+impl KeyedRead {
+    pub(crate) fn new(
+        key: Option<String>,
+        key_prefix: Option<String>,
+        encoding: Option<Encoding>,
+    ) -> Result<Self, HttpError> {
+        let bytes = |field, text: Option<String>| {
+            let decoded =
+                text.map(|it| decode(field, Bytes::from(it), encoding.unwrap_or_default()));
+            decoded
+                .transpose()
+                .map_err(|error| HttpError::invalid_query(&error.body().message))
+        };
+        let (key, prefix) = (bytes("'key'", key)?, bytes("'key_prefix'", key_prefix)?);
+        let filter = door::key_filter(key, prefix, ErrorCode::InvalidQuery)?;
+        Ok(Self { filter, last: None })
+    }
+
+    /// Takes `from` out of the request if it is `last:N`. With a cursor it stays, and is refused like any other.
+    pub(crate) fn starting(
+        mut self,
+        cursor: Option<&str>,
+        from: &mut Option<String>,
+    ) -> Result<Self, HttpError> {
+        if let (None, Some(text)) = (cursor, from.as_deref()) {
+            self.last = LastRecords::parse("from", text)?;
+        }
+        from.take_if(|_| self.last.is_some());
+        Ok(self)
+    }
+
+    /// Returns `None` for an ordinary read, which then keeps nothing while it waits.
+    pub(crate) fn boxed(self) -> Option<Box<Self>> {
+        (self.filter.is_some() || self.last.is_some()).then(|| Box::new(self))
+    }
+
+    /// Returns the start in one topic: the position for `last:N`, or else `start`.
+    pub(crate) async fn start(
+        &self,
+        door: &Door,
+        topic: &TopicName,
+        partitions: Option<&[PartitionIndex]>,
+        start: ReadStart,
+    ) -> Result<ReadStart, HttpError> {
+        let Some(last) = self.last else {
+            return Ok(start);
+        };
+        let partitions = partitions.map(<[_]>::to_vec);
+        Ok(last
+            .in_topic(door, topic, partitions, self.filter.clone())
+            .await?)
+    }
+
+    /// Returns the start in several topics, like [`start`](Self::start).
+    pub(crate) async fn multi_start(
+        &self,
+        door: &Door,
+        topics: &TopicSet,
+        start: MultiReadStart,
+    ) -> Result<MultiReadStart, HttpError> {
+        match self.last {
+            Some(last) => Ok(last.in_topics(door, topics, self.filter.clone()).await?),
+            None => Ok(start),
+        }
+    }
+}
+
+/// Gives the reason if the body of a take was refused for a filter.
+pub(crate) fn explain_take_refusal(error: HttpError) -> HttpError {
+    let is_unknown = |field| {
+        error
+            .body()
+            .message
+            .contains(&format!("unknown field `{field}`"))
+    };
+    match ["key", "key_prefix"].into_iter().any(is_unknown) {
+        true => HttpError::invalid_request(FILTER_IN_GROUP),
+        false => error,
+    }
+}

@@ -1,0 +1,220 @@
+//! Polls that deliver only the records of a key or prefix.
+//!
+//! The client's node filters, so leaders need to know nothing of it. A reader scans a backlog by itself, in bounded steps. At
+//! the end of a whole topic it waits in a shared [feed](self::feed), which wakes it only for its own records.
+
+mod feed;
+mod recent;
+
+use std::time::Duration;
+
+use broker::{
+    Delivered, FetchError, Gap, GroupError, KeyFilter, MultiPollRequest, MultiPollResponse,
+    MultiReadStart, PollRequest, PollResponse, ReadStart, deadline, truncated_copy,
+};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use listener::PIECE_BYTES;
+use model::ErrorCode;
+use tokio::time::Instant;
+use wire::cursor::Cursor;
+
+pub(crate) use self::feed::KeyFeeds;
+use self::feed::KeySubscriber;
+use crate::{Door, ReadOptions, Refusal, memory_cost};
+
+/// The reason for refusing a filter in a group or queue.
+pub const FILTER_IN_GROUP: &str = "a group or queue cannot filter by key, because its members share one position, and \
+                                   would skip each other's messages";
+const FILTER_BYTES_MAX: usize = 1024;
+/// The records of one step of a scan. The first step reads as many as the reader wants, and later ones grow.
+const STEP_RECORDS_MAX: usize = 4096;
+const STEP_GROWTH: usize = 4;
+/// The number of steps that a poll may take even if its time is up.
+const STEPS_MIN: usize = 16;
+/// A shorter poll does not use a feed. It must see every acknowledged record, and a feed may lag a little.
+const SHARED_WAIT_MIN: Duration = Duration::from_secs(1);
+
+/// The progress of a poll's own reads.
+struct KeyScan {
+    until: Instant,
+    steps: usize,
+    step_records: usize,
+    /// The bytes read in this turn.
+    bytes: usize,
+}
+
+/// Returns the filter that a request's `key` and `key_prefix` stand for. An error has this `code`.
+pub fn key_filter(
+    key: Option<Bytes>,
+    prefix: Option<Bytes>,
+    code: ErrorCode,
+) -> Result<Option<KeyFilter>, Refusal> {
+    // A copy does not pin the request's buffer.
+    let copy = |bytes: Bytes| match bytes.len() {
+        ..=FILTER_BYTES_MAX => Ok(Bytes::copy_from_slice(&bytes)),
+        _ => {
+            let why = format!("'key' and 'key_prefix' have at most {FILTER_BYTES_MAX} bytes");
+            Err(Refusal::new(code, why))
+        }
+    };
+    Ok(match (key, prefix) {
+        (None, None) => None,
+        (Some(key), None) => Some(KeyFilter::Exact(copy(key)?)),
+        (None, Some(prefix)) => Some(KeyFilter::Prefix(copy(prefix)?)),
+        (Some(_), Some(_)) => {
+            return Err(Refusal::new(code, "give 'key' or 'key_prefix', not both"));
+        }
+    })
+}
+
+impl Door {
+    /// Polls one topic until a record matches, there is a gap, or the time is up. The cursor passes the other records.
+    pub fn poll_filtered<'a>(
+        &'a self,
+        mut poll: PollRequest,
+        options: ReadOptions,
+        filter: &'a KeyFilter,
+    ) -> BoxFuture<'a, Result<PollResponse, FetchError>> {
+        Box::pin(async move {
+            let mut scan = KeyScan::new(poll.max_records, poll.wait);
+            let subscriber = (poll.partitions.is_none() && poll.wait >= SHARED_WAIT_MIN)
+                .then(|| KeySubscriber::new(self, poll.topic.clone(), options));
+            let mut polled = loop {
+                if let (Some(subscriber), ReadStart::Cursor(cursor)) =
+                    (&subscriber, &mut poll.start)
+                {
+                    let is_checked = scan.steps > 0;
+                    let next =
+                        subscriber.next(cursor, is_checked, filter, poll.max_records, scan.until);
+                    if let Some(records) = next.await? {
+                        let cursor = cursor.clone();
+                        break PollResponse {
+                            records,
+                            cursor,
+                            ..PollResponse::before_topic()
+                        };
+                    }
+                }
+                let mut request = options.request(self, poll.clone());
+                (request.max_records, request.wait) = scan.next_step(self).await;
+                // Only the matches count as delivered.
+                request.is_repeated = true;
+                let mut polled = self.client().poll(request).await?;
+                let is_idle = polled.records.is_empty();
+                scan.select(filter, &mut polled.records);
+                if is_final(&poll, &polled) || scan.is_over(is_idle) {
+                    break polled;
+                }
+                poll.start = ReadStart::Cursor(polled.cursor);
+            };
+            cut(
+                &mut polled.records,
+                &mut polled.gaps,
+                &mut polled.cursor,
+                poll.max_records,
+            );
+            let bytes = polled.records.iter().map(|it| it.record.size()).sum();
+            self.client()
+                .deliver_shared(&poll.topic, (polled.records.len(), bytes))?;
+            Ok(polled)
+        })
+    }
+
+    /// Polls several topics, like [`poll_filtered`](Self::poll_filtered).
+    pub fn poll_topics_filtered<'a>(
+        &'a self,
+        mut poll: MultiPollRequest,
+        filter: &'a KeyFilter,
+    ) -> BoxFuture<'a, Result<MultiPollResponse, GroupError>> {
+        Box::pin(async move {
+            let mut scan = KeyScan::new(poll.max_records, poll.wait);
+            loop {
+                let mut request = poll.clone();
+                (request.max_records, request.wait) = scan.next_step(self).await;
+                let mut polled = self.client().poll_topics(request).await?;
+                let is_idle = polled.topics.is_empty();
+                let mut room = poll.max_records;
+                for topic in &mut polled.topics {
+                    scan.select(filter, &mut topic.records);
+                    if let Some(mut cursor) = polled.cursor.of_topic(topic.id) {
+                        cut(&mut topic.records, &mut topic.gaps, &mut cursor, room);
+                        polled.cursor.insert(&cursor);
+                    }
+                    room = room.saturating_sub(topic.records.len());
+                }
+                polled
+                    .topics
+                    .retain(|it| !it.records.is_empty() || !it.gaps.is_empty());
+                if is_idle || !polled.topics.is_empty() || scan.is_over(false) {
+                    return Ok(polled);
+                }
+                poll.start = MultiReadStart::After(polled.cursor);
+            }
+        })
+    }
+}
+
+impl KeyScan {
+    fn new(max_records: usize, wait: Duration) -> Self {
+        Self {
+            until: deadline(wait),
+            steps: 0,
+            step_records: max_records,
+            bytes: 0,
+        }
+    }
+
+    /// Waits for the reader's turn, and returns the record limit and the wait of its next read.
+    async fn next_step(&mut self, door: &Door) -> (usize, Duration) {
+        door.budget().take_turns(&mut self.bytes).await;
+        let records = self.step_records;
+        self.step_records = records.max(STEP_RECORDS_MAX.min(records * STEP_GROWTH));
+        self.steps += 1;
+        (
+            records,
+            self.until.saturating_duration_since(Instant::now()),
+        )
+    }
+
+    /// Drops the records that do not match.
+    fn select(&mut self, filter: &KeyFilter, records: &mut Vec<Delivered>) {
+        self.bytes += memory_cost(records.iter().map(|it| it.record.size()));
+        let matches = records.iter().filter(|it| filter.matches(&it.record));
+        *records = matches.map(detached).collect();
+    }
+
+    /// `is_idle` says that the last read found no record at all.
+    fn is_over(&self, is_idle: bool) -> bool {
+        Instant::now() >= self.until && (is_idle || self.steps >= STEPS_MIN)
+    }
+}
+
+/// Returns true if a read's filtered response must go to the client, although the poll has time left.
+fn is_final(poll: &PollRequest, polled: &PollResponse) -> bool {
+    let has_items = !polled.records.is_empty() || !polled.gaps.is_empty();
+    let ReadStart::Cursor(before) = &poll.start else {
+        return has_items;
+    };
+    // Chosen partitions may mean nothing in a successor, and the caller must see the change.
+    let has_left_topic = !before.awaits_topic() && before.topic() != polled.cursor.topic();
+    has_items || *before == polled.cursor || has_left_topic && poll.partitions.is_some()
+}
+
+/// Keeps the first `max` records, and moves the cursor back before the others.
+fn cut(records: &mut Vec<Delivered>, gaps: &mut Vec<Gap>, cursor: &mut Cursor, max: usize) {
+    if records.len() > max {
+        let surplus = records.drain(max..).map(|it| (it.partition, it.offset));
+        *cursor = cursor.clone().before(surplus);
+        gaps.retain(|gap| cursor.position(gap.partition) >= Some(gap.to));
+    }
+}
+
+/// Copies a small record, so that it does not pin the records that were read with it.
+fn detached(found: &Delivered) -> Delivered {
+    let record = match found.record.size() {
+        ..=PIECE_BYTES => truncated_copy(&found.record, usize::MAX),
+        _ => found.record.clone(),
+    };
+    Delivered { record, ..*found }
+}

@@ -1,0 +1,159 @@
+//! The latest reads of a [feed](super::feed), indexed by key. They serve the readers that are between two polls.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::{Delivered, KeyFilter};
+use memory::{Evictable, Pool, Reservation};
+use sorted::Order as _;
+use tokio::time::Instant;
+use wire::cursor::Cursor;
+
+use super::detached;
+use crate::memory_cost;
+use crate::subscription::is_passed;
+
+/// Limits on the chunks, apart from the latest one.
+const KEPT_BYTES_MAX: usize = 4 << 20;
+const KEPT_FOR: Duration = Duration::from_secs(5);
+/// The memory of a chunk without records, and of each position in its cursor.
+const CHUNK_BYTES: usize = 256;
+const POSITION_BYTES: usize = 16;
+
+#[derive(Debug)]
+pub(super) struct RecentRecords {
+    /// The position after the latest read.
+    pub(super) head: Arc<Cursor>,
+    /// Consecutive reads that end at the head.
+    chunks: Evictable<VecDeque<Chunk>>,
+    bytes: usize,
+}
+
+/// The records of one read.
+#[derive(Debug)]
+pub(super) struct Chunk {
+    before: Arc<Cursor>,
+    after: Arc<Cursor>,
+    /// Sorted by key, each with its place in the read.
+    records: Vec<(usize, Delivered)>,
+    read_at: Instant,
+    memory: Reservation,
+}
+
+impl RecentRecords {
+    pub(super) fn new(head: Arc<Cursor>) -> Self {
+        Self {
+            head,
+            chunks: Evictable::gone(),
+            bytes: 0,
+        }
+    }
+
+    /// Moves the head past a chunk. If memory is short, forgets all chunks.
+    pub(super) fn append(&mut self, mut chunk: Chunk, pool: &Pool) {
+        self.head = Arc::clone(&chunk.after);
+        let records = memory_cost(chunk.records.iter().map(|(_, it)| it.record.size()));
+        let cost = CHUNK_BYTES + POSITION_BYTES * self.head.positions().len() + records;
+        let Some(memory) = pool.take_now(cost) else {
+            self.chunks = Evictable::gone();
+            return;
+        };
+        chunk.memory = memory;
+        if self.chunks.with(|_| ()).is_none() {
+            // The chunks hold the reservations, and an eviction drops them all.
+            self.chunks = pool.keep(VecDeque::new(), Reservation::default(), Duration::ZERO);
+            self.bytes = 0;
+        }
+        let bytes = &mut self.bytes;
+        self.chunks.with(|chunks| {
+            while let Some(oldest) =
+                chunks.pop_front_if(|it| *bytes > KEPT_BYTES_MAX || it.read_at.elapsed() > KEPT_FOR)
+            {
+                *bytes -= oldest.memory.bytes();
+            }
+            *bytes += chunk.memory.bytes();
+            chunks.push_back(chunk);
+        });
+    }
+
+    /// Returns the matches after `cursor`, and moves it past them. Stops after the chunk that reaches a limit. Returns `None`
+    /// if some records after the cursor are not kept.
+    pub(super) fn take(
+        &self,
+        cursor: &mut Cursor,
+        filter: &KeyFilter,
+        max_records: usize,
+        max_bytes: usize,
+    ) -> Option<Vec<Delivered>> {
+        let mut found = Vec::new();
+        if is_passed(&self.head, cursor) {
+            return Some(found);
+        }
+        self.chunks.with(|chunks| {
+            let first = chunks.partition_point(|it| is_passed(&it.after, cursor));
+            let mut end = &chunks
+                .get(first)
+                .filter(|it| is_passed(&it.before, cursor))?
+                .after;
+            let mut bytes = 0;
+            for chunk in chunks.range(first..) {
+                for record in chunk.matches(filter) {
+                    if cursor.position(record.partition) <= Some(record.offset) {
+                        bytes += record.record.size();
+                        found.push(detached(record));
+                    }
+                }
+                end = &chunk.after;
+                if found.len() >= max_records || bytes >= max_bytes {
+                    break;
+                }
+            }
+            advance(cursor, end);
+            Some(found)
+        })?
+    }
+}
+
+impl Chunk {
+    pub(super) fn new(before: Arc<Cursor>, records: Vec<Delivered>, after: Arc<Cursor>) -> Self {
+        let mut records = Vec::from_iter(records.into_iter().enumerate());
+        records.order_by(|a, b| a.1.record.key.cmp(&b.1.record.key));
+        Self {
+            before,
+            after,
+            records,
+            read_at: Instant::now(),
+            memory: Reservation::default(),
+        }
+    }
+
+    /// Returns each key once.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &bytes::Bytes> {
+        let runs = self
+            .records
+            .chunk_by(|a, b| a.1.record.key == b.1.record.key);
+        runs.filter_map(|run| run.first()?.1.record.key.as_ref())
+    }
+
+    /// Returns the matches in the order of the read.
+    fn matches(&self, filter: &KeyFilter) -> impl Iterator<Item = &Delivered> {
+        let lowest = Some(filter.bytes());
+        let first = self
+            .records
+            .partition_point(|(_, it)| it.record.key.as_ref() < lowest);
+        let rest = self.records.iter().skip(first);
+        let mut found = Vec::from_iter(rest.take_while(|(_, it)| filter.matches(&it.record)));
+        found.order_by_key(|it| it.0);
+        found.into_iter().map(|it| &it.1)
+    }
+}
+
+/// Moves the cursor up to `end` in the partitions where it is behind.
+pub(super) fn advance(cursor: &mut Cursor, end: &Cursor) {
+    for &(partition, next) in end.positions() {
+        if cursor.position(partition) < Some(next) {
+            cursor.set(partition, next);
+        }
+    }
+}

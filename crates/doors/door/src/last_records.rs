@@ -1,0 +1,94 @@
+//! The start `last:N`, which becomes a cursor before the read begins.
+
+use broker::{KeyFilter, MultiReadStart, ReadStart, TopicSet};
+use futures_util::future::BoxFuture;
+use model::{ErrorCode, PartitionIndex, TopicName};
+use tasks::join_all;
+
+use crate::{Door, ReadOptions, Refusal};
+
+pub(crate) const LAST_PREFIX: &str = "last:";
+const LAST_RECORDS_MAX: usize = 10_000;
+/// Each topic needs a search of its own.
+const LAST_TOPICS_MAX: usize = 100;
+
+/// A start before the newest records that match the reader's filter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LastRecords(usize);
+
+impl LastRecords {
+    /// Returns `None` for any other kind of start. The error names the request's `field`.
+    pub fn parse(field: &str, text: &str) -> Result<Option<Self>, Refusal> {
+        match text.strip_prefix(LAST_PREFIX).map(str::parse::<usize>) {
+            None => Ok(None),
+            Some(Ok(count @ ..=LAST_RECORDS_MAX)) => Ok(Some(Self(count))),
+            Some(_) => {
+                let why = format!("in '{field}', last:N takes a number up to {LAST_RECORDS_MAX}");
+                Err(Refusal::new(ErrorCode::InvalidFrom, why))
+            }
+        }
+    }
+
+    /// Counts the records over all of these partitions.
+    pub fn in_topic<'a>(
+        self,
+        door: &'a Door,
+        topic: &'a TopicName,
+        partitions: Option<Vec<PartitionIndex>>,
+        filter: Option<KeyFilter>,
+    ) -> BoxFuture<'a, Result<ReadStart, Refusal>> {
+        Box::pin(async move {
+            if self.0 == 0 {
+                return Ok(ReadStart::Latest);
+            }
+            let found = door.client().before_last(topic, partitions, self.0, filter);
+            Ok(ReadStart::Cursor(door.unless_closing(found).await??))
+        })
+    }
+
+    /// Counts the records in each topic.
+    pub fn in_topics<'a>(
+        self,
+        door: &'a Door,
+        topics: &'a TopicSet,
+        filter: Option<KeyFilter>,
+    ) -> BoxFuture<'a, Result<MultiReadStart, Refusal>> {
+        Box::pin(async move {
+            let latest = MultiReadStart::At(ReadStart::Latest);
+            if self.0 == 0 {
+                return Ok(latest);
+            }
+            let listing = ReadOptions::default().multi_poll(door, topics.clone(), latest);
+            let listed = door.client().poll_topics(listing).await?;
+            if let Some((topic, outage)) = listed.unavailable.first() {
+                let why = format!("cannot find the end of topic '{topic}': {}", outage.reason);
+                return Err(Refusal::new(ErrorCode::LeaderUnavailable, why));
+            }
+            if listed.ids.len() > LAST_TOPICS_MAX {
+                let why = format!(
+                    "last:N reads at most {LAST_TOPICS_MAX} topics, and {} match",
+                    listed.ids.len()
+                );
+                return Err(Refusal::new(ErrorCode::InvalidFrom, why));
+            }
+            let mut searches = Vec::new();
+            for topic in listed.ids.keys() {
+                searches.push(
+                    door.client()
+                        .before_last(topic, None, self.0, filter.clone()),
+                );
+            }
+            let starts = door.unless_closing(join_all(searches)).await?;
+            let mut cursor = listed.cursor;
+            for (id, start) in listed.ids.values().zip(starts) {
+                let start = start?;
+                // The start may lie in a predecessor.
+                cursor.topics.remove(&(*id).into());
+                if !start.awaits_topic() {
+                    cursor.insert(&start);
+                }
+            }
+            Ok(MultiReadStart::After(cursor))
+        })
+    }
+}
