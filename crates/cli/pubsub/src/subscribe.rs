@@ -187,6 +187,7 @@ impl Subscription {
             },
             bookmark: Bookmark::default(),
             partitions: args.partition.clone(),
+            filter: args.filter(),
             prefer: args.prefer_replica.clone(),
             is_by_time: args.order == Some(Order::Hlc),
             printer: Printer::new(&topic, Rc::clone(&self.output)),
@@ -217,8 +218,10 @@ impl Subscription {
             (Some(command), _) => exec::run(reader, args, command, &self.slots, stop_events).await,
             (None, Some(group)) => member::run(reader, group, args, stop_events).await,
             (None, None) => match reader.topic.clone() {
-                Selection::One(topic) => follow::run(reader, &topic, stop_events).await,
-                Selection::Several(_) => combined::print(reader, stop_events).await,
+                Selection::One(topic) if reader.filter.is_none() => {
+                    follow::run(reader, &topic, stop_events).await
+                }
+                _ => combined::print(reader, stop_events).await,
             },
         }
     }

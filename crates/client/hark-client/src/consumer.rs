@@ -4,6 +4,7 @@
 //! blocks, for programs that need their own flow control, such as `hark sub`.
 
 mod fetch;
+mod filtered;
 mod group;
 mod member;
 mod membership;
@@ -18,6 +19,7 @@ mod topics;
 use std::time::Duration;
 
 pub use self::fetch::{Fetch, FetchRequest, FetchedBatches, Position};
+pub use self::filtered::KeyFilter;
 pub use self::group::GroupConsumer;
 pub use self::member::{GroupMember, PollCursors};
 pub use self::membership::Membership;
@@ -57,6 +59,9 @@ pub struct ConsumerBuilder {
     client: Client,
     topic: String,
     start: Option<Start>,
+    /// Overrides `start`.
+    last: Option<u32>,
+    filter: Option<KeyFilter>,
     retry_for: Duration,
     member_name: Option<String>,
     session_timeout: Option<Duration>,
@@ -71,6 +76,8 @@ impl Client {
             client: self.clone(),
             topic: topic.to_owned(),
             start: None,
+            last: None,
+            filter: None,
             retry_for: Duration::MAX,
             member_name: None,
             session_timeout: None,
@@ -83,6 +90,7 @@ impl ConsumerBuilder {
     /// defaults to [`Start::Earliest`].
     pub const fn start(mut self, start: Start) -> Self {
         self.start = Some(start);
+        self.last = None;
         self
     }
 
@@ -102,6 +110,14 @@ impl ConsumerBuilder {
     pub const fn session_timeout(mut self, timeout: Duration) -> Self {
         self.session_timeout = Some(timeout);
         self
+    }
+
+    /// Returns the parameter `from`.
+    fn start_query(&self, default: &Start) -> String {
+        match self.last {
+            Some(count) => format!("last:{count}"),
+            None => self.start.as_ref().unwrap_or(default).to_query(),
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! The `hark-client` library, used as an application would use it, against real nodes.
 
+mod keys;
 mod multi_topic;
 mod queues;
 mod quotas;

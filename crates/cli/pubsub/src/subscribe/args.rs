@@ -1,10 +1,11 @@
 //! The options of `hark sub`.
 
+use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use clap::{ArgGroup, Args};
-use hark_client::consumer::Membership;
+use hark_client::consumer::{KeyFilter, Membership};
 use http_api::{NodeRef, STARTS, StartAt, parse_start};
 use model::{Timestamp, TopicName};
 use pubsub_records::printer::Style;
@@ -36,8 +37,9 @@ pub struct SubscribeArgs {
     /// Start position: earliest, latest, an offset, an age (1h), a date (2026-01-31, midnight UTC),
     /// an RFC 3339 time or @MILLISECONDS [default: latest; in a group its last commit, or earliest
     /// if there is none; earliest for a new queue]. With MQTT filters only `latest`, which leaves out
-    /// the retained messages.
-    #[arg(long, short, env = "HARK_SUB_FROM", value_name = "POSITION", value_parser = checked_start)]
+    /// the retained messages. Without a group or queue, last:N starts with the newest N messages
+    /// of each topic, counting only those that match --key or --key-prefix.
+    #[arg(long, short, env = "HARK_SUB_FROM", value_name = "POSITION", value_parser = checked_from)]
     pub(super) from: Option<String>,
     /// Stop position: `end` means everything published before the command started; with --queue,
     /// that no message is unfinished; with MQTT filters, the last retained message.
@@ -53,6 +55,17 @@ pub struct SubscribeArgs {
         conflicts_with = "group"
     )]
     pub(super) partition: Vec<u32>,
+    /// Read only the messages with this key. Not for a group or queue.
+    #[arg(long, env = "HARK_SUB_KEY", value_name = "KEY")]
+    key: Option<OsString>,
+    /// Read only the messages whose key begins with this text.
+    #[arg(
+        long,
+        env = "HARK_SUB_KEY_PREFIX",
+        value_name = "TEXT",
+        conflicts_with = "key"
+    )]
+    key_prefix: Option<OsString>,
     /// Share the topic with the other members of this group and remember its progress. A message
     /// counts as finished when the program that reads the output asks for more, or when --exec says
     /// so. Unfinished messages are redelivered.
@@ -199,6 +212,18 @@ impl SubscribeArgs {
         }
     }
 
+    pub(super) fn filter(&self) -> Option<KeyFilter> {
+        let key = self
+            .key
+            .clone()
+            .map(|it| KeyFilter::exact(it.into_encoded_bytes()));
+        key.or_else(|| {
+            Some(KeyFilter::prefix(
+                self.key_prefix.clone()?.into_encoded_bytes(),
+            ))
+        })
+    }
+
     pub(super) fn has_patterns(&self) -> bool {
         self.topics.iter().any(|it| it.name().is_none())
     }
@@ -241,6 +266,7 @@ impl SubscribeArgs {
 
     /// Rejects the invalid combinations that clap cannot express.
     pub(super) fn check(&self) -> Outcome {
+        self.check_shared()?;
         let why = match (&self.exec, &self.failed_topic) {
             // The shell treats an empty command as a success, so every message would be committed unprocessed.
             (Some(exec), _) if exec.trim().is_empty() => "--exec: the command is empty",
@@ -266,6 +292,31 @@ impl SubscribeArgs {
         };
         Err(Failure::usage(why))
     }
+
+    fn check_shared(&self) -> Outcome {
+        let why = if self.group.is_none() && self.queue.is_none() {
+            return Ok(());
+        } else if self.filter().is_some() {
+            "--key, --key-prefix: the members of a group or queue share one position, and would skip each other's messages"
+        } else if self.from.as_deref().is_some_and(is_last) {
+            "--from last:N: a group or queue starts each partition by itself; give a time instead"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::usage(why))
+    }
+}
+
+fn checked_from(text: &str) -> Result<String, String> {
+    match is_last(text) {
+        true => Ok(text.to_owned()),
+        false => checked_start(text).map_err(|why| format!("{why}, or last:N")),
+    }
+}
+
+fn is_last(text: &str) -> bool {
+    text.strip_prefix("last:")
+        .is_some_and(|it| it.parse::<u32>().is_ok())
 }
 
 pub(crate) fn checked_start(text: &str) -> Result<String, String> {

@@ -72,7 +72,7 @@ pub(super) async fn run(subscription: &Subscription) -> Outcome<Option<()>> {
     failure.map_or_else(|| survey.outcome(), Err).map(Some)
 }
 
-/// Prints the topics without a group.
+/// Prints several topics without a group, or one with a filter.
 pub(super) async fn print(mut reader: TopicReader, mut stop_events: StopEvents) -> Outcome {
     let end = stop_events.of(follow(&mut reader)).await;
     reader.finish(end?, &mut stop_events).await

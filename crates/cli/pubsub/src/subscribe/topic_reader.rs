@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hark_client::consumer::{Membership, Positions, Selection, Topics};
+use hark_client::consumer::{KeyFilter, Membership, Positions, Selection, Topics};
 use hark_client::{CallError, Request};
 use http_api::{NodeRef, PollAnswer};
 use pubsub_records::end_offsets::{EndOffsets, EndsByTopic};
@@ -45,6 +45,7 @@ pub(super) struct TopicReader {
     pub bookmark: Bookmark,
     /// The partitions to read. Empty means all.
     pub partitions: Vec<u32>,
+    pub filter: Option<KeyFilter>,
     /// The node whose replicas are read.
     pub prefer: Option<NodeRef>,
     /// Whether messages are ordered by timestamp (`--order hlc`).
@@ -159,6 +160,10 @@ impl TopicReader {
             .query_opt("partition", self.partition_list())
             .query_opt("prefer", self.prefer.as_ref())
             .query_opt("order", self.is_by_time.then_some("hlc"));
+        let request = match &self.filter {
+            Some(filter) => filter.apply(request),
+            None => request,
+        };
         match cursor {
             Some(cursor) => request.query("cursor", cursor),
             None => request.query_opt("from", self.from.as_ref()),
@@ -194,6 +199,14 @@ impl TopicReader {
 
     /// Prepares the retry of a failed poll, or fails. May remove topics from the selection.
     pub(super) async fn recover(&mut self, error: CallError) -> Outcome {
+        if self.filter.is_some() && error.to_string().contains("unknown field `key") {
+            let why = "this server runs an earlier release, which cannot filter by key";
+            if !self.retry.has_reached() {
+                return Err(Failure::failed(why));
+            }
+            self.context.client.prefer_another_server();
+            return self.retry.pause(CallError::Lost(why.to_owned())).await;
+        }
         let Some(survey) = &self.survey else {
             return self.retry.pause(error).await;
         };

@@ -68,6 +68,7 @@ impl ConsumerBuilder {
     /// Joins a consumer group, and waits for the rebalance. With [`Start::Latest`], also waits for the leaders of
     /// partitions without a commit.
     pub async fn join(self, group: &str) -> Result<GroupConsumer, Error> {
+        self.check_for_group()?;
         let mut end_probe = (self.start == Some(Start::Latest)).then(|| self.clone());
         let membership = Membership {
             from: self.start.unwrap_or(Start::Earliest).to_query(),

@@ -8,7 +8,9 @@ use http_api::{
 use model::limits::POLL_RECORDS_DEFAULT;
 use sorted::SortedSet;
 
-use super::{ConsumerBuilder, Membership, POLL_WAIT, POLL_WAIT_BRIEF, Start, record_gaps};
+use super::{
+    ConsumerBuilder, KeyFilter, Membership, POLL_WAIT, POLL_WAIT_BRIEF, Start, record_gaps,
+};
 use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage, Request};
 
 /// A message with the name of its topic.
@@ -30,6 +32,7 @@ pub struct MultiTopicConsumer {
     /// Names and patterns, separated by commas.
     topics: String,
     from: String,
+    filter: Option<KeyFilter>,
     retry_for: Duration,
     membership: Option<Membership>,
     /// The position after the last messages that `poll` has returned.
@@ -69,6 +72,7 @@ impl ConsumerBuilder {
     /// Joins a consumer group for several topics, and waits for the rebalance. The members share the partitions of all
     /// topics. With [`Start::Latest`], also waits for the leaders of partitions without a commit.
     pub async fn join_many(mut self, group: &str) -> Result<MultiTopicConsumer, Error> {
+        self.check_for_group()?;
         let is_latest = self.start == Some(Start::Latest);
         let name = self.member_name.take();
         let session_timeout = self.session_timeout;
@@ -88,7 +92,8 @@ impl ConsumerBuilder {
 
     fn many(self, default: &Start) -> MultiTopicConsumer {
         MultiTopicConsumer {
-            from: self.start.as_ref().unwrap_or(default).to_query(),
+            from: self.start_query(default),
+            filter: self.filter,
             client: self.client,
             topics: self.topic,
             retry_for: self.retry_for,
@@ -238,7 +243,10 @@ impl MultiTopicConsumer {
     fn request(&self, wait: Duration) -> Request {
         let max = POLL_RECORDS_DEFAULT as u64;
         let poll = Request::poll(&self.topics, max, self.client.poll_wait(wait));
-        let poll = poll.query_opt("cursor", self.cursor.as_ref());
+        let mut poll = poll.query_opt("cursor", self.cursor.as_ref());
+        if let Some(filter) = &self.filter {
+            poll = filter.apply(poll);
+        }
         match &self.membership {
             Some(member) => member.identify(poll),
             None => poll.query_opt("from", self.cursor.is_none().then_some(&self.from)),

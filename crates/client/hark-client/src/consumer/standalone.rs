@@ -5,15 +5,26 @@ use std::time::Duration;
 use model::Offset;
 use wire::cursor::Cursor;
 
+use super::filtered::FilteredConsumer;
 use super::{
-    ConsumerBuilder, Fetch, FetchRequest, FetchedBatches, POLL_WAIT, Position, Start, record_gaps,
+    ConsumerBuilder, Fetch, FetchRequest, FetchedBatches, MultiTopicConsumer, POLL_WAIT, Position,
+    Start, record_gaps,
 };
 use crate::error::topic_name;
 use crate::{Backoff, CallError, Client, Error, Gap, ReceivedMessage};
 
 /// A consumer that reads all partitions of a topic, each in order, and stores no position on the server.
 #[derive(Debug)]
-pub struct Consumer {
+pub struct Consumer(Source);
+
+#[derive(Debug)]
+enum Source {
+    Batches(Box<BatchConsumer>),
+    Filtered(Box<FilteredConsumer>),
+}
+
+#[derive(Debug)]
+struct BatchConsumer {
     client: Client,
     retry_for: Duration,
     /// The request of `prefetch`, kept to repeat it after an error.
@@ -28,12 +39,20 @@ impl ConsumerBuilder {
     ///
     /// [`Start::Latest`] and [`Start::TimestampMs`] wait until every partition has a leader.
     pub async fn subscribe(self) -> Result<Consumer, Error> {
-        let from = self.start.as_ref().unwrap_or(&Start::Latest).to_query();
+        if self.filter.is_some() {
+            topic_name(&self.topic)?;
+            return Consumer::filtered(Box::pin(self.subscribe_many()).await?).await;
+        }
+        let from = self.start_query(&Start::Latest);
         self.subscribe_at(Position::From(from)).await
     }
 
     /// Starts a consumer without a group at a position that [`Consumer::cursor`] has returned.
     pub async fn resume(self, cursor: &str) -> Result<Consumer, Error> {
+        if self.filter.is_some() {
+            topic_name(&self.topic)?;
+            return Consumer::filtered(Box::pin(self.resume_many(cursor)).await?).await;
+        }
         self.subscribe_at(Position::After(cursor.to_owned())).await
     }
 
@@ -59,14 +78,15 @@ impl ConsumerBuilder {
         client.discover_servers().await;
         request.position = Position::After(current.head.cursor.clone());
         request.wait = POLL_WAIT;
-        Ok(Consumer {
+        let consumer = BatchConsumer {
             prefetch: request.clone().start(&client, retry_for, None),
             gaps: std::mem::take(&mut current.head.gaps),
             client,
             retry_for,
             request,
             current,
-        })
+        };
+        Ok(Consumer(Source::Batches(Box::new(consumer))))
     }
 }
 
@@ -76,6 +96,36 @@ impl Consumer {
     pub async fn recv(&mut self) -> Result<ReceivedMessage, Error> {
         // Yield to the runtime now and then: with a backlog, `recv` would otherwise never wait.
         tokio::task::coop::consume_budget().await;
+        match &mut self.0 {
+            Source::Batches(consumer) => consumer.recv().await,
+            Source::Filtered(consumer) => Box::pin(consumer.recv()).await,
+        }
+    }
+
+    /// Returns the position after the last received message, for [`ConsumerBuilder::resume`].
+    pub fn cursor(&self) -> Result<String, Error> {
+        match &self.0 {
+            Source::Batches(consumer) => Ok(consumer.current.cursor()?.encode()),
+            Source::Filtered(consumer) => consumer.cursor(),
+        }
+    }
+
+    /// Returns the offset ranges skipped since the last call, because their messages were deleted or damaged.
+    pub fn take_gaps(&mut self) -> Vec<Gap> {
+        match &mut self.0 {
+            Source::Batches(consumer) => std::mem::take(&mut consumer.gaps),
+            Source::Filtered(consumer) => consumer.take_gaps(),
+        }
+    }
+
+    async fn filtered(polls: MultiTopicConsumer) -> Result<Self, Error> {
+        let consumer = Box::pin(FilteredConsumer::new(polls)).await?;
+        Ok(Self(Source::Filtered(Box::new(consumer))))
+    }
+}
+
+impl BatchConsumer {
+    async fn recv(&mut self) -> Result<ReceivedMessage, Error> {
         loop {
             if let Some(record) = self.current.next() {
                 return record.map(ReceivedMessage::from_stored);
@@ -89,16 +139,6 @@ impl Consumer {
             self.current = response?;
             record_gaps(&mut self.gaps, std::mem::take(&mut self.current.head.gaps));
         }
-    }
-
-    /// Returns the position after the last received message, for [`ConsumerBuilder::resume`].
-    pub fn cursor(&self) -> Result<String, Error> {
-        Ok(self.current.cursor()?.encode())
-    }
-
-    /// Returns the offset ranges skipped since the last call, because their messages were deleted or damaged.
-    pub fn take_gaps(&mut self) -> Vec<Gap> {
-        std::mem::take(&mut self.gaps)
     }
 }
 

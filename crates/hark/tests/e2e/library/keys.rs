@@ -1,0 +1,45 @@
+//! Filters by key and the last messages, in the library and in `hark sub`.
+
+use hark_client::{ErrorCode, Message};
+
+use super::{create, from_start, number, soon, start};
+use crate::fixtures::run;
+
+#[tokio::test]
+async fn consumers_filter_by_key_and_start_at_the_last_messages() {
+    let (_dir, node, client) = start().await;
+    let producer = create(&client, 1).await;
+    for n in 0..9 {
+        let key: &[u8] = [b"a", b"b", b"\xff"][n % 3];
+        producer.enqueue(Message::new(n.to_string()).key(key)).await;
+    }
+    soon(producer.flush()).await.unwrap();
+
+    let binary = || from_start(&client).key(&b"\xff"[..]);
+    let mut consumer = soon(binary().subscribe()).await.unwrap();
+    for expected in [2, 5, 8] {
+        let cursor = consumer.cursor().unwrap();
+        let mut resumed = soon(binary().resume(&cursor)).await.unwrap();
+        assert_eq!(number(&soon(resumed.recv()).await.unwrap()), expected);
+        assert_eq!(number(&soon(consumer.recv()).await.unwrap()), expected);
+    }
+    let mut last = soon(client.consumer("t").last(2).subscribe())
+        .await
+        .unwrap();
+    assert_eq!(number(&soon(last.recv()).await.unwrap()), 7);
+    let refused = soon(binary().join("g")).await.unwrap_err();
+    assert_eq!(refused.code(), Some(ErrorCode::InvalidQuery));
+
+    for (words, expected) in [
+        ("sub t --key a --from earliest --until end", "0\n3\n6\n"),
+        ("sub t* --key-prefix b --from last:2 --until end", "4\n7\n"),
+        ("sub t --from last:1 --until end", "8\n"),
+    ] {
+        assert_eq!(
+            run(&node.url(), words).ok().trim(),
+            expected.trim(),
+            "{words}"
+        );
+    }
+    run(&node.url(), "sub t --key a --group g").fails(2, "skip each other's messages");
+}
