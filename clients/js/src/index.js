@@ -1,0 +1,138 @@
+// The client of Hark for Node and browsers. The manual is docs/javascript.md.
+
+import { Connection, topicPath } from "./connection.js";
+import { Consumer } from "./consumer.js";
+import { Message } from "./message.js";
+import { Producer } from "./producer.js";
+import { Publisher } from "./publisher.js";
+import { Subscription } from "./subscription.js";
+import { Transaction } from "./transaction.js";
+import { Reject, work } from "./worker.js";
+import { Writer } from "./writer.js";
+
+export {
+	AuthError,
+	ConflictError,
+	HarkError,
+	InvalidError,
+	NotFoundError,
+	TimeoutError,
+	UnavailableError,
+} from "./errors.js";
+export { Message, Producer, Reject, Subscription, Transaction };
+
+/** @typedef {import("./connection.js").ConnectionOptions & import("./login.js").LoginOptions} HarkOptions */
+/** @typedef {import("./consumer.js").ConsumeOptions} ConsumeOptions */
+/** @typedef {import("./errors.js").ErrorCode} ErrorCode */
+/** @typedef {import("./message.js").Gap} Gap */
+/** @typedef {import("./message.js").MessageOptions} MessageOptions */
+/** @typedef {import("./subscription.js").SubscribeOptions} SubscribeOptions */
+/** @typedef {import("./subscription.js").SubscriptionMessage} SubscriptionMessage */
+/** @typedef {import("./worker.js").Job} Job */
+/** @typedef {import("./worker.js").WorkOptions} WorkOptions */
+/** @typedef {MessageOptions & {id?: string, delayMs?: number, signal?: AbortSignal}} PublishOptions */
+/**
+ * The confirmation that a message is on disk.
+ * @typedef {object} Receipt
+ * @property {string} topic
+ * @property {number} copies The number of disks that hold the message.
+ * @property {number} [partition] Absent for a delayed message, like `offset` and `timestamp`.
+ * @property {number} [offset]
+ * @property {number} [timestamp]
+ * @property {boolean} [duplicate] True if an earlier request had stored the message.
+ * @property {string} [id] The id of a delayed message.
+ * @property {number} [deliver_at] The time at which a delayed message is due.
+ */
+
+/** A client of one cluster. It connects on demand, and needs no closing. */
+export class Hark {
+	#connection;
+	#publisher;
+
+	/**
+	 * @param {string | string[]} [servers] Addresses or URLs, separated by commas. By default `HARK_SERVER`, or `localhost:7070`.
+	 * @param {HarkOptions} [options] `token` may be a function, which is called again when its token expires or is refused.
+	 */
+	constructor(servers, options = {}) {
+		if (servers != null && typeof servers !== "string" && !Array.isArray(servers)) {
+			throw new TypeError(
+				"the servers come first, as a string or a list: new Hark(undefined, options) keeps the default",
+			);
+		}
+		const environment = Reflect.get(globalThis, "process")?.env ?? {};
+		const hasLogin = options.token !== undefined || options.user !== undefined;
+		const { HARK_SERVER, HARK_TOKEN, HARK_USER, HARK_PASSWORD } = environment;
+		const login = HARK_TOKEN ? { token: HARK_TOKEN } : HARK_USER && { user: HARK_USER, password: HARK_PASSWORD };
+		this.#connection = new Connection(servers ?? (HARK_SERVER || "localhost:7070"), {
+			...options,
+			...(!hasLogin && login),
+		});
+		this.#publisher = new Publisher(this.#connection);
+	}
+
+	/**
+	 * Publishes one message, and returns when it is on disk. Retries store it once. With `id`, so do further calls within five minutes.
+	 * @param {string} topic
+	 * @param {unknown} value Bytes, a string, `null` to delete the key, or any other value as JSON.
+	 * @param {PublishOptions} [options]
+	 * @returns {Promise<Receipt>}
+	 */
+	async publish(topic, value, options = {}) {
+		return this.#publisher.publish(topic, value, options);
+	}
+
+	/** Returns a producer, which publishes many messages in batches. @param {string} topic @param {{signal?: AbortSignal}} [options] */
+	producer(topic, { signal } = {}) {
+		return new Producer(new Writer(this.#connection, topic), signal);
+	}
+
+	/**
+	 * Follows topics or patterns. The subscription gets every message that is published after this call has returned.
+	 * @param {string | string[]} topics @param {SubscribeOptions} [options] @returns {Promise<Subscription>}
+	 */
+	async subscribe(topics, options = {}) {
+		return Subscription.open(this.#connection, [topics].flat().join(), options);
+	}
+
+	/**
+	 * Runs `handler` on this member's share of a group's messages, one at a time, and commits those for which it has
+	 * returned. An exception leaves the group, and is thrown again.
+	 * @param {string | string[]} topics @param {string} group @param {(message: Message) => unknown} handler @param {ConsumeOptions} [options]
+	 */
+	async consume(topics, group, handler, options = {}) {
+		checkHandler(handler);
+		await new Consumer(this.#connection, [topics].flat().join(), group, options).run(handler);
+	}
+
+	/**
+	 * Runs `handler` on the jobs of a queue. A job is done when the handler returns, and is retried if it throws anything but `Reject`.
+	 * @param {string} topic @param {string} queue @param {(job: Job) => unknown} handler @param {WorkOptions} [options]
+	 */
+	async work(topic, queue, handler, options = {}) {
+		checkHandler(handler);
+		await work(this.#connection, topic, queue, handler, options);
+	}
+
+	/**
+	 * Returns the newest message of a topic or of a key, or `null`.
+	 * @param {string} topic @param {{key?: string, signal?: AbortSignal}} [options] @returns {Promise<Message | null>}
+	 */
+	async last(topic, { key, signal } = {}) {
+		const { record } = await this.#connection.request(topicPath(topic, "last", { key }), undefined, { signal });
+		return record && new Message(topic, record);
+	}
+
+	/**
+	 * Publishes the messages that `body` adds, and finishes their input, all or nothing. If `body` throws, nothing is sent.
+	 * @param {(transaction: Transaction) => unknown} body @param {{id?: string, signal?: AbortSignal}} [options]
+	 * @returns {Promise<Receipt[]>}
+	 */
+	async transaction(body, options = {}) {
+		return Transaction.run(this.#connection, body, options);
+	}
+}
+
+/** A worker would otherwise use up the attempts of every job. @param {unknown} handler */
+function checkHandler(handler) {
+	if (typeof handler !== "function") throw new TypeError("the third argument must be the handler, a function");
+}

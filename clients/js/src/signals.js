@@ -1,0 +1,50 @@
+// Timers and cancellation. `AbortSignal.any` is avoided: in Node 20, it leaks memory on a long-lived signal.
+
+/** Calls `listener` once `signal` is aborted. Returns a function that removes it. @param {AbortSignal | undefined} signal @param {() => void} listener */
+export function onAbort(signal, listener) {
+	if (signal?.aborted) listener();
+	else signal?.addEventListener("abort", listener, { once: true });
+	return () => signal?.removeEventListener("abort", listener);
+}
+
+/** Waits for `ms`, or until `signal` is aborted. @param {number} ms @param {AbortSignal} [signal] @returns {Promise<void>} */
+export async function sleep(ms, signal) {
+	let cancel = () => {};
+	await new Promise((resolve) => {
+		const timer = setTimeout(resolve, ms);
+		const unlisten = onAbort(signal, () => resolve(undefined));
+		cancel = () => {
+			clearTimeout(timer);
+			unlisten();
+		};
+	});
+	cancel();
+}
+
+/** Awaits `promise`, or throws the reason of `signal`. @template T @param {Promise<T>} promise @param {AbortSignal} [signal] @returns {Promise<T>} */
+export function unlessAborted(promise, signal) {
+	return new Promise((resolve, reject) => {
+		const unlisten = onAbort(signal, () => reject(signal?.reason));
+		promise.then(resolve, reject).finally(unlisten);
+	});
+}
+
+/**
+ * Runs `task` after every pause of `intervalMs`. The returned function cancels that, and waits for a running task.
+ * @param {number} intervalMs @param {(cancelled: AbortSignal) => Promise<void>} task must not throw
+ */
+export function repeat(intervalMs, task) {
+	const cancel = new AbortController();
+	const loop = async () => {
+		for (;;) {
+			await sleep(intervalMs, cancel.signal);
+			if (cancel.signal.aborted) return;
+			await task(cancel.signal);
+		}
+	};
+	const ended = loop();
+	return () => {
+		cancel.abort();
+		return ended;
+	};
+}

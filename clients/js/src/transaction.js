@@ -1,0 +1,80 @@
+import { randomId, toWire } from "./message.js";
+
+/** @import { Connection } from "./connection.js" */
+/** @import { Message, MessageOptions } from "./message.js" */
+/**
+ * The part of a consumer or worker in a transaction that finishes one of its messages.
+ * @typedef {object} Input
+ * @property {{group: string, lease: string}} [ack]
+ * @property {() => Promise<{group: string, from: string, cursor: string}>} [prepareCommit]
+ * @property {() => void} [onCommitted]
+ */
+
+/** The messages that handlers have received. @type {WeakMap<Message, Input>} */
+export const inputs = new WeakMap();
+
+/** Collects messages and their input. All of it takes effect, or nothing. */
+export class Transaction {
+	/** @type {object[]} */
+	#messages = [];
+	/** @type {Set<Input>} */
+	#inputs = new Set();
+	#isOpen = true;
+
+	/**
+	 * Runs `body`, and sends what it has collected.
+	 * @param {Connection} connection @param {(transaction: Transaction) => unknown} body @param {{id?: string, signal?: AbortSignal}} options
+	 * @returns {Promise<import("./index.js").Receipt[]>}
+	 */
+	static async run(connection, body, { id = randomId(), signal }) {
+		const transaction = new Transaction();
+		try {
+			await body(transaction);
+		} finally {
+			transaction.#isOpen = false;
+		}
+		const finished = [...transaction.#inputs];
+		if (finished.length === 0 && transaction.#messages.length === 0) return [];
+		const leases = finished.flatMap((it) => it.ack?.lease ?? []);
+		const ack = finished[0]?.ack && { group: finished[0].ack.group, leases };
+		const commit = await finished[0]?.prepareCommit?.();
+		const request = { id, messages: transaction.#messages, ack, commit };
+		const { receipts } = await connection.request("/transactions", request, { signal });
+		for (const input of finished) input.onCommitted?.();
+		return receipts;
+	}
+
+	/** @param {string} topic @param {unknown} value @param {MessageOptions} [options] */
+	publish(topic, value, options = {}) {
+		this.#checkOpen();
+		this.#messages.push(toWire(topic, value, options));
+	}
+
+	/** Acknowledges a job that `work` has passed to its handler. @param {Message} job */
+	ack(job) {
+		const input = inputs.get(job);
+		if (!input?.ack) throw new TypeError("ack() takes a job of work()");
+		this.#add(input);
+	}
+
+	/** Commits a message that `consume` has passed to its handler. @param {Message} message */
+	commit(message) {
+		const input = inputs.get(message);
+		if (!input?.prepareCommit) throw new TypeError("commit() takes a message of consume() on a single topic");
+		this.#add(input);
+	}
+
+	/** @param {Input} input */
+	#add(input) {
+		this.#checkOpen();
+		const [first = input] = this.#inputs;
+		if (first !== input && (!input.ack || first.ack?.group !== input.ack.group)) {
+			throw new TypeError("a transaction finishes one message of a group, or jobs of one queue");
+		}
+		this.#inputs.add(input);
+	}
+
+	#checkOpen() {
+		if (!this.#isOpen) throw new TypeError("the transaction has ended: await everything in its function");
+	}
+}

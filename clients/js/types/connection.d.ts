@@ -1,0 +1,99 @@
+/** @param {string} server @param {number} timeoutMs */
+export function noResponse(server: string, timeoutMs: number): UnavailableError;
+/** Wraps an error of `fetch`, whose own message in Node is only "fetch failed". @param {string} server @param {any} cause */
+export function unreachable(server: string, cause: any): HarkError;
+/** Returns the path of a topic's route. @param {string} topic @param {string} route @param {Record<string, unknown>} [query] */
+export function topicPath(topic: string, route: string, query?: Record<string, unknown>): string;
+/**
+ * @typedef {object} ConnectionOptions
+ * @property {number} [timeoutMs] The time that a node may take to respond, beyond the wait of a poll. 10 seconds by default.
+ * @property {number} [retryForMs] The time for which a request is retried. A minute by default.
+ * @property {(error: unknown) => void} [onError] Gets the errors that no call can throw: failed jobs, lost leases, gaps
+ *   without `onGap`, and outages that a reader waits through. By default they go to `console.warn`.
+ */
+/**
+ * @typedef {object} RequestOptions
+ * @property {AbortSignal} [signal] Cancels the request.
+ * @property {AbortSignal} [until] Ends the retries, but lets an attempt finish.
+ * @property {number} [timeoutMs]
+ * @property {number} [retryForMs]
+ * @property {boolean} [persistent] Retries without limit, and reports the error after each `retryForMs`.
+ * @property {boolean} [sticky] Prefers the node that may have stored the request: in a gossip topic, only it knows the id.
+ * @property {() => unknown} [onRetry]
+ * @property {Record<string, string>} [headers]
+ */
+/** @typedef {{server: string, authorization: string}} Target */
+/** True in pages and web workers. */
+export const IN_BROWSER: boolean;
+export class Connection {
+    /** @param {string | string[]} servers @param {ConnectionOptions & import("./login.js").LoginOptions} options */
+    constructor(servers: string | string[], options: ConnectionOptions & import("./login.js").LoginOptions);
+    servers: string[];
+    timeoutMs: number;
+    retryForMs: number;
+    onError: (error: unknown) => void;
+    /**
+     * Posts JSON or bytes, or sends a GET without `body`. Returns the response's JSON. The request must be safe to repeat.
+     * @param {string} path @param {object} [body] @param {RequestOptions} [options] @returns {Promise<any>}
+     */
+    request(path: string, body?: object, options?: RequestOptions): Promise<any>;
+    /**
+     * Runs `attempt` until it succeeds, at one node after another.
+     * @template T @param {RequestOptions} options @param {(target: Target) => Promise<T>} attempt @returns {Promise<T>}
+     */
+    retry<T>({ signal, until, retryForMs, persistent, sticky, onRetry }: RequestOptions, attempt: (target: Target) => Promise<T>): Promise<T>;
+    /**
+     * Sends one request. Returns a successful response, and throws for any other.
+     * @param {Target} target @param {string} path @param {string | Uint8Array | undefined} body @param {AbortSignal} signal
+     * @param {Record<string, string>} [extraHeaders]
+     */
+    fetch({ server, authorization }: Target, path: string, body: string | Uint8Array | undefined, signal: AbortSignal, extraHeaders?: Record<string, string>): Promise<Response>;
+    /** Moves later requests away from a failed node. Returns the node to use instead. @param {string} server */
+    avoid(server: string): string;
+    /** Returns whether a node responds at all. @param {string} server @param {number} timeoutMs @param {RequestMode} [mode] */
+    responds(server: string, timeoutMs: number, mode?: RequestMode): Promise<boolean>;
+    #private;
+}
+export type ConnectionOptions = {
+    /**
+     * The time that a node may take to respond, beyond the wait of a poll. 10 seconds by default.
+     */
+    timeoutMs?: number | undefined;
+    /**
+     * The time for which a request is retried. A minute by default.
+     */
+    retryForMs?: number | undefined;
+    /**
+     * Gets the errors that no call can throw: failed jobs, lost leases, gaps
+     * without `onGap`, and outages that a reader waits through. By default they go to `console.warn`.
+     */
+    onError?: ((error: unknown) => void) | undefined;
+};
+export type RequestOptions = {
+    /**
+     * Cancels the request.
+     */
+    signal?: AbortSignal | undefined;
+    /**
+     * Ends the retries, but lets an attempt finish.
+     */
+    until?: AbortSignal | undefined;
+    timeoutMs?: number | undefined;
+    retryForMs?: number | undefined;
+    /**
+     * Retries without limit, and reports the error after each `retryForMs`.
+     */
+    persistent?: boolean | undefined;
+    /**
+     * Prefers the node that may have stored the request: in a gossip topic, only it knows the id.
+     */
+    sticky?: boolean | undefined;
+    onRetry?: (() => unknown) | undefined;
+    headers?: Record<string, string> | undefined;
+};
+export type Target = {
+    server: string;
+    authorization: string;
+};
+import { UnavailableError } from "./errors.js";
+import { HarkError } from "./errors.js";

@@ -1,0 +1,62 @@
+/** An async iterator of messages. Leaving a `for await` loop closes it. */
+export class Subscription {
+    /** Returns a subscription whose position is fixed. @param {Connection} connection @param {string} topic @param {SubscribeOptions} options */
+    static open(connection: Connection, topic: string, options: SubscribeOptions): Promise<Subscription>;
+    /** @private @param {Connection} connection @param {string} topic @param {SubscribeOptions} options */
+    private constructor();
+    /** The position after the last message that was returned, or else the start. */
+    get cursor(): string;
+    /** Disconnects. A loop that waits for a message ends without an error. */
+    close(): void;
+    /** @returns {Promise<IteratorResult<SubscriptionMessage, void>>} */
+    next(): Promise<IteratorResult<SubscriptionMessage, void>>;
+    /** @returns {Promise<IteratorResult<SubscriptionMessage, void>>} */
+    return(): Promise<IteratorResult<SubscriptionMessage, void>>;
+    [Symbol.asyncIterator](): this;
+    #private;
+}
+export function startText(start: string | number | Date | undefined): string | undefined;
+export type SubscribeOptions = {
+    /**
+     * `"latest"` (the default), `"earliest"`, `"last:50"`, `"last-per-key"`, an
+     * offset, an age such as `"1h"`, or a time.
+     */
+    start?: string | number | Date | undefined;
+    /**
+     * The cursor of a message, to continue after it. It overrides `start`.
+     */
+    cursor?: string | null | undefined;
+    /**
+     * Reads only the messages with this key.
+     */
+    key?: string | undefined;
+    /**
+     * Reads only the messages whose key begins with this text.
+     */
+    keyPrefix?: string | undefined;
+    /**
+     * Throws a `TimeoutError` after waiting this long for a message.
+     */
+    timeoutMs?: number | undefined;
+    /**
+     * Gets the offsets that were deleted or damaged before they were read.
+     */
+    onGap?: ((gap: Gap) => unknown) | undefined;
+    /**
+     * Ends the subscription, which throws the signal's reason.
+     */
+    signal?: AbortSignal | undefined;
+};
+export type SubscriptionMessage = Message & {
+    cursor: string;
+};
+export type Link = {
+    server: string;
+    frames: Frames;
+    controller: AbortController;
+    isBrief: boolean;
+};
+import type { Connection } from "./connection.js";
+import type { Gap } from "./message.js";
+import { Message } from "./message.js";
+import type { Frames } from "./streams.js";

@@ -1,0 +1,26 @@
+export class Writer {
+    /** @param {Connection} connection @param {string} topic */
+    constructor(connection: Connection, topic: string);
+    /** @param {AbortSignal} [signal] @returns {Promise<Session>} */
+    register(signal?: AbortSignal): Promise<Session>;
+    /**
+     * Stores messages that fit one batch, and returns the last receipt. Calls must not overlap.
+     * @param {EncodedMessage[]} messages @param {AbortSignal} [signal]
+     */
+    write(messages: EncodedMessage[], signal?: AbortSignal): Promise<any>;
+    #private;
+}
+export type TopicInfo = {
+    id: string;
+    mode?: string;
+    partitions: number;
+    max_message_bytes: number;
+};
+export type Session = {
+    id: number;
+    epoch: number;
+    topic: TopicInfo;
+    sequences: number[];
+};
+import type { EncodedMessage } from "./batch.js";
+import type { Connection } from "./connection.js";

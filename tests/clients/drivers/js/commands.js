@@ -1,0 +1,119 @@
+// Runs the commands of tests/clients/README.md, in Node or in a page.
+
+import { Hark, HarkError } from "../../../../clients/js/src/index.js";
+
+/** @import { Message } from "../../../../clients/js/src/index.js" */
+/** @typedef {Record<string, any>} Fields */
+/** @typedef {(event: string, fields?: object) => void} Emit */
+
+/** @type {Map<number, AbortController>} */
+const running = new Map();
+
+/** @param {Fields} command @param {(event: object) => void} write */
+export async function run(command, write) {
+	if (command.op === "stop") return running.get(command.target)?.abort();
+	/** @type {Emit} */
+	const emit = (event, fields) => write({ ...fields, id: command.id, event });
+	const stop = new AbortController();
+	running.set(command.id, stop);
+	try {
+		await OPERATIONS[command.op](connect(command.client), command, emit, stop.signal);
+		emit("done");
+	} catch (error) {
+		const { name, message } = /** @type {Error} */ (error);
+		if (stop.signal.aborted && error === stop.signal.reason) emit("done");
+		else emit("error", { code: error instanceof HarkError ? error.code : null, kind: name, message });
+	} finally {
+		running.delete(command.id);
+	}
+}
+
+/** @param {Fields} client */
+function connect({ servers, token, tokens, user, password, timeout_ms, retry_for_ms }) {
+	const nextToken = async () => (tokens.length > 1 ? tokens.shift() : tokens[0]);
+	const login = { token: tokens ? nextToken : token, user, password };
+	return new Hark(servers, { ...login, timeoutMs: timeout_ms, retryForMs: retry_for_ms, onError: () => {} });
+}
+
+/** @type {Record<string, (hark: Hark, command: Fields, emit: Emit, signal: AbortSignal) => Promise<void>>} */
+const OPERATIONS = {
+	async publish(hark, { topic, messages, pause_ms }, emit) {
+		for (const it of messages) {
+			const { partition, offset, duplicate = false } = await hark.publish(topic, valueOf(it), optionsOf(it));
+			emit("receipt", { partition: partition ?? null, offset: offset ?? null, duplicate });
+			if (pause_ms) await sleep(pause_ms);
+		}
+	},
+
+	async produce(hark, { topic, messages, pause_ms }) {
+		const producer = hark.producer(topic);
+		for (const it of messages) {
+			await producer.send(valueOf(it), optionsOf(it));
+			if (pause_ms) await sleep(pause_ms);
+		}
+		await producer.flush();
+	},
+
+	async subscribe(hark, { topic, start, key, key_prefix, cursor, timeout_ms }, emit, signal) {
+		const options = { start, key, keyPrefix: key_prefix, cursor, timeoutMs: timeout_ms, signal };
+		const subscription = await hark.subscribe(topic, { ...options, onGap: (gap) => emit("gap", gap) });
+		emit("ready");
+		for await (const message of subscription) emit("message", fieldsOf(message));
+	},
+
+	async consume(hark, { topic, group, session_timeout_ms, output }, emit, signal) {
+		const options = { sessionTimeoutMs: session_timeout_ms, signal };
+		await hark.consume(topic, group, handler(hark, "commit", output, emit), options);
+	},
+
+	async work(hark, { topic, queue, concurrency, lease_ms, output }, emit, signal) {
+		await hark.work(topic, queue, handler(hark, "ack", output, emit), { concurrency, leaseMs: lease_ms, signal });
+	},
+
+	async last(hark, { topic, key }, emit) {
+		const message = await hark.last(topic, { key });
+		if (message) emit("message", fieldsOf(message));
+	},
+
+	async transaction(hark, { messages, abort }) {
+		await hark.transaction((transaction) => {
+			for (const it of messages) transaction.publish(it.topic, valueOf(it), optionsOf(it));
+			if (abort) throw new Error("planned failure");
+		});
+	},
+};
+
+/** @param {Hark} hark @param {"ack" | "commit"} finish @param {string | undefined} output @param {Emit} emit */
+const handler = (hark, finish, output, emit) => async (/** @type {Message & {attempt?: number}} */ message) => {
+	emit("message", fieldsOf(message));
+	const { sleep_ms, fail = 0 } = message.json();
+	if (sleep_ms) await sleep(sleep_ms);
+	if (fail >= (message.attempt ?? 1)) throw new Error(`${"x".repeat(600)} planned failure`);
+	if (output) {
+		await hark.transaction((transaction) => {
+			transaction.publish(output, message.text);
+			transaction[finish](message);
+		});
+	}
+	emit("handled", { partition: message.partition, offset: message.offset });
+};
+
+/** @param {Message & {cursor?: string, attempt?: number}} message */
+function fieldsOf(message) {
+	const { topic, partition, offset, key, headers, cursor, attempt } = message;
+	const hex = Array.from(message.data, (byte) => byte.toString(16).padStart(2, "0")).join("");
+	const text = message.record.message_encoding === "base64" ? null : message.text;
+	return { topic, partition, offset, key, hex, text, headers, cursor, attempt };
+}
+
+/** @param {Fields} message */
+function valueOf({ text, json, hex }) {
+	if (hex === undefined) return text ?? json;
+	return Uint8Array.from(hex.match(/../g) ?? [], (/** @type {string} */ it) => parseInt(it, 16));
+}
+
+/** @param {Fields} message */
+const optionsOf = ({ key, headers, id, delay_ms }) => ({ key, headers, id, delayMs: delay_ms });
+
+/** @param {number} ms */
+const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
