@@ -1,0 +1,160 @@
+"""Record batches and cursors, as the manual's page "Formats" specifies them."""
+
+import base64
+import struct
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import islice
+
+BATCH_HEADER_BYTES = 61
+# The most that a record adds to its fields: length, attributes, timestamp delta and offset delta.
+RECORD_OVERHEAD_BYTES = 12
+# The position at the end of a partition whose leader has not responded yet.
+UNRESOLVED_END = 2**63 - 1
+
+_ONE_TOPIC, _ONE_TOPIC_IN_RUNS, _SEVERAL_TOPICS = 1, 2, 48
+
+
+def record_fields(key: bytes | None, value: bytes | None, headers: Sequence[tuple[bytes, bytes]]) -> bytes:
+    """Encodes the part of a record that does not depend on its batch."""
+    pairs = (_sized(name) + _sized(text) for name, text in headers)
+    return b"".join([_sized(key), _sized(value), _varint(2 * len(headers)), *pairs])
+
+
+def batch(records: Sequence[bytes], timestamp: int, producer_id: int, epoch: int, sequence: int) -> bytes:
+    header = struct.pack(">hiqqqhii", 0, len(records) - 1, timestamp, timestamp, producer_id, epoch, sequence, len(records))
+    checked = header + b"".join(_sized(b"\0\0" + _varint(2 * n) + fields) for n, fields in enumerate(records))
+    return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, _crc32c(checked)) + checked
+
+
+def partition_of(key: bytes, partitions: int) -> int:
+    """Chooses a partition with murmur2, as Hark and Kafka do."""
+    if partitions == 1:
+        return 0
+    factor, mask = 0x5BD1E995, 0xFFFFFFFF
+    whole = len(key) - len(key) % 4
+    state = 0x9747B28C ^ len(key)
+    for (word,) in struct.iter_unpack("<I", key[:whole]):
+        mixed = word * factor & mask
+        state = (state * factor ^ (mixed ^ mixed >> 24) * factor) & mask
+    if whole < len(key):
+        state = (state ^ int.from_bytes(key[whole:], "little")) * factor & mask
+    state = (state ^ state >> 13) * factor & mask
+    return ((state ^ state >> 15) & 0x7FFFFFFF) % partitions
+
+
+@dataclass
+class Cursor:
+    """A decoded cursor. A poll returns one for all its records, from which the client derives one for each."""
+
+    # The bytes before the positions.
+    head: bytes
+    # The next offset of each partition, by the start of the topic's id. That is empty in a cursor of one topic.
+    topics: dict[bytes, dict[int, int]]
+
+    @staticmethod
+    def parse(text: str) -> "Cursor | None":
+        """Decodes a cursor that a node has sent. Returns None if its version is unknown."""
+        data = base64.urlsafe_b64decode(text + "==")
+        if data[0] in (_ONE_TOPIC, _ONE_TOPIC_IN_RUNS):
+            read = _read_positions if data[0] == _ONE_TOPIC else _read_runs
+            return Cursor(bytes([_ONE_TOPIC]) + data[1:17], {b"": read(iter(data[17:]))})
+        if data[0] != _SEVERAL_TOPICS:
+            return None
+        rest = iter(data[1:])
+        head = [_read_varint(rest) for _ in range(4)]
+        if head[3] >= 2:
+            head.append(_read_varint(rest))
+        topics: dict[bytes, dict[int, int]] = {}
+        for _ in range(_read_varint(rest)):
+            positions = topics[bytes(islice(rest, 8))] = {}
+            count, is_sparse = divmod(_read_varint(rest), 2)
+            for n in range(count):
+                partition = _read_varint(rest) if is_sparse else n
+                positions[partition] = _read_varint(rest)
+        return Cursor(data[:1] + b"".join(map(_varint, head)), topics)
+
+    @property
+    def awaits_topic(self) -> bool:
+        return self.head == bytes([_ONE_TOPIC]) + bytes(16)
+
+    @property
+    def is_resolved(self) -> bool:
+        return all(UNRESOLVED_END not in positions.values() for positions in self.topics.values())
+
+    def __str__(self) -> str:
+        data = bytearray(self.head)
+        if self.head[0] == _ONE_TOPIC:
+            positions = self.topics.get(b"", {})
+            data += _varint(len(positions))
+            expected = 0
+            for partition, offset in sorted(positions.items()):
+                data += _varint(partition - expected) + _varint(offset)
+                expected = partition + 1
+        else:
+            data += _varint(len(self.topics))
+            for topic, positions in self.topics.items():
+                is_sparse = sorted(positions) != list(range(len(positions)))
+                data += topic + _varint(2 * len(positions) + is_sparse)
+                for partition, offset in sorted(positions.items()):
+                    data += (_varint(partition) if is_sparse else b"") + _varint(offset)
+        return base64.urlsafe_b64encode(data + struct.pack(">I", _crc32c(data))).decode().rstrip("=")
+
+
+def _read_positions(data: Iterator[int]) -> dict[int, int]:
+    positions = {}
+    partition = -1
+    for _ in range(_read_varint(data)):
+        partition += 1 + _read_varint(data)
+        positions[partition] = _read_varint(data)
+    return positions
+
+
+def _read_runs(data: Iterator[int]) -> dict[int, int]:
+    partitions: list[int] = []
+    for _ in range(_read_varint(data)):
+        first = (partitions[-1] + 1 if partitions else 0) + _read_varint(data)
+        partitions += range(first, first + 1 + _read_varint(data))
+    offsets = [0]
+    while len(offsets) <= len(partitions):
+        zigzag = _read_varint(data)
+        offsets += [offsets[-1] + (zigzag >> 1 ^ -(zigzag & 1))] * (1 if zigzag else 1 + _read_varint(data))
+    return dict(zip(partitions, offsets[1:], strict=True))
+
+
+def _sized(data: bytes | None) -> bytes:
+    """Prefixes the length as a zigzag varint, which is -1 for None."""
+    return b"\1" if data is None else _varint(2 * len(data)) + data
+
+
+def _varint(number: int) -> bytes:
+    data = bytearray()
+    while number >= 0x80:
+        data.append(number & 0x7F | 0x80)
+        number >>= 7
+    data.append(number)
+    return bytes(data)
+
+
+def _read_varint(data: Iterator[int]) -> int:
+    number = shift = 0
+    while (byte := next(data)) >= 0x80:
+        number |= (byte & 0x7F) << shift
+        shift += 7
+    return number | byte << shift
+
+
+def _crc32c(data: bytes | bytearray) -> int:
+    table, state = _CRC_TABLE, 0xFFFFFFFF
+    for byte in data:
+        state = table[(state ^ byte) & 0xFF] ^ state >> 8
+    return state ^ 0xFFFFFFFF
+
+
+def _crc_of_byte(state: int) -> int:
+    for _ in range(8):
+        state = state >> 1 ^ (0x82F63B78 if state & 1 else 0)
+    return state
+
+
+_CRC_TABLE = [_crc_of_byte(byte) for byte in range(256)]

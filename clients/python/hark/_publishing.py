@@ -1,0 +1,296 @@
+"""Single messages, batches and transactions, each stored once however often it is retried."""
+
+import os
+import random
+import threading
+import time
+import uuid
+from collections import deque
+from typing import NamedTuple
+from urllib.parse import quote
+
+from . import _formats as formats
+from ._errors import AuthError, ConflictError, HarkError, InvalidError, NotFoundError, UnavailableError
+from ._messages import Headers, Job, Key, Message, Receipt, header_pairs, to_bytes, to_json
+from ._runtime import Task, log
+from ._transport import Json, Request, Transport, milliseconds
+
+# A producer's `send` waits while so much is unconfirmed.
+BUFFER_BYTES = 8 << 20
+# The checksum of a batch occupies an event loop, so batches are smaller than a topic allows.
+BATCH_BYTES = 256 << 10
+# The topics whose mode and producer ids a client remembers.
+TOPICS_MAX = 1000
+# After these errors a batch is not stored, and a new producer id can send it.
+OUTDATED = ("topic_changed", "topic_replaced", "out_of_order_sequence", "producer_fenced")
+
+
+class Record(NamedTuple):
+    key: bytes | None
+    fields: bytes
+
+    @staticmethod
+    def of(value: object, key: Key, headers: Headers) -> "Record":
+        data = to_bytes(key)
+        return Record(data, formats.record_fields(data, to_bytes(value), header_pairs(headers)))
+
+    @property
+    def memory(self) -> int:
+        """An estimate that includes Python's objects."""
+        return len(self.fields) + len(self.key or b"") + 150
+
+
+class Writer:
+    """A producer id, which sends numbered batches to one topic, one at a time."""
+
+    def __init__(self, transport: Transport, topic: str) -> None:
+        self._transport = transport
+        self._topic = topic
+        self._producer: Json | None = None
+        self._sequences: dict[int, int] = {}
+        self._process = 0
+        self._batch_bytes = BATCH_BYTES
+
+    async def register(self) -> Json:
+        # After a fork, two processes with one id would have their batches taken for each other's retries.
+        if self._producer is None or self._process != os.getpid():
+            self._producer = await self._transport.call(Request("/producers", b"", {"topic": self._topic}))
+            self._sequences = {}
+            self._process = os.getpid()
+        return self._producer
+
+    async def write(self, records: list[Record]) -> Json:
+        """Stores the records, those of each key in order. Returns the last receipt."""
+        while True:
+            producer = await self.register()
+            batches = deque(_batches(records, producer["topic"], self._batch_bytes))
+            try:
+                while batches:
+                    receipt = await self._send(producer, *batches[0])
+                    batches.popleft()
+                producer["topic"]["partitions"] = receipt.get("partition_count", producer["topic"]["partitions"])
+                return receipt
+            except BaseException as error:
+                # The next sequence number is unknown.
+                self._producer = None
+                code = error.code if isinstance(error, HarkError) else None
+                if code == "message_too_large" and len(batches[0][1]) > 1:
+                    # The topic's limit was lowered, or the node adds a header to each record.
+                    self._batch_bytes = min(self._batch_bytes, producer["topic"]["max_message_bytes"]) // 2
+                elif code not in OUTDATED:
+                    raise
+            records = [record for _, rest in batches for record in rest]
+            await self._transport.sleep(0.1)
+
+    async def _send(self, producer: Json, partition: int, records: list[Record]) -> Json:
+        sequence = self._sequences.get(partition, 0)
+        now = time.time_ns() // 1_000_000
+        body = formats.batch([it.fields for it in records], now, producer["producer_id"], producer["epoch"], sequence)
+        query = {"partition": partition, "topic_id": producer["topic"]["id"]}
+        path = f"/topics/{quote(self._topic, safe='')}/batches"
+        request = Request(path, body, query, {"hark-no-redirect": "true"}, is_sticky=True)
+        try:
+            receipt = await self._transport.call(request)
+        except ConflictError as error:
+            if not (error.code == "topic_changed" and request.is_uncertain and producer["topic"].get("mode") == "gossip"):
+                raise
+            # A node that has missed the change may have the batch, and recognizes it only under the same producer id.
+            request.headers = {}
+            receipt = await self._transport.call(request)
+        self._sequences[partition] = (sequence + len(records)) % 2**31
+        return receipt
+
+
+def _batches(records: list[Record], topic: Json, batch_bytes: int) -> list[tuple[int, list[Record]]]:
+    limit = min(batch_bytes, topic["max_message_bytes"]) - formats.BATCH_HEADER_BYTES
+    keyless = random.randrange(topic["partitions"])
+    batches: list[tuple[int, list[Record]]] = []
+    filling: dict[int, list[Record]] = {}
+    room: dict[int, int] = {}
+    for record in records:
+        partition = keyless if record.key is None else formats.partition_of(record.key, topic["partitions"])
+        size = len(record.fields) + formats.RECORD_OVERHEAD_BYTES
+        if room.get(partition, 0) < size:
+            filling[partition], room[partition] = [], limit
+            batches.append((partition, filling[partition]))
+        filling[partition].append(record)
+        room[partition] -= size
+    return batches
+
+
+class Publisher:
+    """Publishes single messages.
+
+    In leader mode an id makes the retries safe. In a gossip topic only one node would know that id, so the message
+    becomes a numbered batch, whose second copy readers skip.
+    """
+
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+        # The idle writers of each gossip topic, and None for the other topics.
+        self._writers: dict[str, list[Writer] | None] = {}
+
+    async def publish(
+        self, topic: str, value: object, key: Key, headers: Headers, id: str | None, delay: float | None
+    ) -> Receipt:
+        fields = to_json(topic, value, key, headers)
+        has_id = id is not None or "hark-id" in (headers or {})
+        if not has_id and delay is None and (idle := await self._idle_writers(topic)) is not None:
+            try:
+                writer = idle.pop()
+            except IndexError:
+                writer = Writer(self._transport, topic)
+            answer = await writer.write([Record.of(value, key, headers)])
+            idle.append(writer)
+        else:
+            fields |= {"id": uuid.uuid4().hex if id is None else id, "delay_ms": milliseconds(delay)}
+            answer = await self._transport.call(Request("/publish", fields, is_sticky=True))
+        if answer.get("mode") == "leader" or (answer.get("mode") == "gossip" and self._writers.get(topic) is None):
+            self._remember(topic, None if answer["mode"] == "leader" else [])
+        return Receipt._parse(answer)
+
+    async def _idle_writers(self, topic: str) -> list[Writer] | None:
+        if topic not in self._writers:
+            writer = Writer(self._transport, topic)
+            self._remember(topic, [writer] if (await writer.register())["topic"].get("mode") == "gossip" else None)
+        return self._writers.get(topic)
+
+    def _remember(self, topic: str, writers: list[Writer] | None) -> None:
+        if topic not in self._writers and len(self._writers) >= TOPICS_MAX:
+            self._writers.clear()
+        self._writers[topic] = writers
+
+
+class Buffer:
+    """The messages of a producer. A background task sends those that have gathered during its previous request."""
+
+    def __init__(self, transport: Transport, topic: str) -> None:
+        self._transport = transport
+        self._writer = Writer(transport, topic)
+        # Guards the fields below, and is never held across an await.
+        self._lock = threading.Lock()
+        self._queued: list[Record] = []
+        self._bytes = 0
+        self._accepted = 0
+        self._confirmed = 0
+        self._failure: Exception | None = None
+        self._sender: Task | None = None
+        # Set and replaced after each write.
+        self._progress = transport.runtime.event()
+
+    async def send(self, record: Record) -> None:
+        while True:
+            with self._lock:
+                self._check()
+                if self._bytes < BUFFER_BYTES:
+                    self._queued.append(record)
+                    self._bytes += record.memory
+                    self._accepted += 1
+                    self._sender = self._sender or self._transport.runtime.spawn(self._drain())
+                    return
+                progress = self._progress
+            await progress.wait(None)
+
+    async def flush(self, deadline: float | None = None) -> None:
+        target = self._accepted
+        while True:
+            with self._lock:
+                if self._confirmed >= target:
+                    return
+                self._check()
+                progress = self._progress
+            if not await progress.wait(deadline and max(0, deadline - time.monotonic())):
+                raise UnavailableError("unreachable", "the nodes did not confirm the messages in time")
+
+    async def close(self, cause: BaseException | None) -> None:
+        """Flushes. If the caller is leaving for `cause`, that stays its exception, and an interruption shortens the wait."""
+        is_interrupted = cause is not None and not isinstance(cause, Exception | SystemExit)
+        try:
+            await self.flush(time.monotonic() + self._transport.timeout if is_interrupted else None)
+        except Exception as error:
+            if cause is None:
+                raise
+            if error is not cause:
+                log.warning("%d messages are unconfirmed: %s", self._accepted - self._confirmed, error)
+        finally:
+            with self._lock:
+                self._failure = self._failure or InvalidError("producer_closed", "the producer is closed")
+                self._queued = []
+                if self._sender:
+                    self._sender.cancel()
+                self._progress.set()
+
+    def _check(self) -> None:
+        if self._failure:
+            raise self._failure
+
+    async def _drain(self) -> None:
+        while True:
+            with self._lock:
+                records, self._queued = self._queued, []
+                if not records or self._failure:
+                    self._sender = None
+                    return
+            failure = None
+            try:
+                await self._writer.write(records)
+            except Exception as error:  # noqa: BLE001 - raised by the next send or flush
+                failure = error
+            with self._lock:
+                self._failure = self._failure or failure
+                self._confirmed += 0 if failure else len(records)
+                self._bytes -= sum(it.memory for it in records)
+                self._progress.set()
+                self._progress = self._transport.runtime.event()
+
+
+class TransactionBuilder:
+    """Messages and at most one input, which take effect together when the `with` block ends without an exception."""
+
+    def __init__(self, transport: Transport, id: str | None) -> None:
+        # One for each message, after the block.
+        self.receipts: list[Receipt] = []
+        self._transport = transport
+        self._fields: Json = {"id": uuid.uuid4().hex if id is None else id, "messages": []}
+        self._input: Message | None = None
+
+    def publish(self, topic: str, value: object, *, key: Key = None, headers: Headers = None) -> None:
+        self._fields["messages"].append(to_json(topic, value, key, headers))
+
+    def ack(self, job: Job) -> None:
+        """Acknowledges the job that the handler of `work` has received."""
+        if not isinstance(job, Job):
+            raise InvalidError("invalid_request", "only a job of `work` can be acknowledged; in `consume`, use `commit`")
+        self._finish(job, ack=job._lease)
+
+    def commit(self, message: Message) -> None:
+        """Commits the message that the handler of `consume` has received."""
+        page = message._page
+        if page is None or page.committed is None:
+            raise InvalidError("invalid_request", "only a message of `consume` with a single topic can be committed")
+        self._finish(message, commit={"group": page.group, "from": page.committed, "cursor": message.cursor})
+
+    def _finish(self, message: Message, **fields: Json) -> None:
+        if self._input:
+            raise InvalidError("invalid_request", "a transaction has at most one input")
+        self._input = message
+        self._fields |= fields
+
+    async def _run(self) -> None:
+        if not (self._fields["messages"] or self._input):
+            return
+        page = self._input._page if self._input else None
+        try:
+            answer = await self._transport.call(Request("/transactions", self._fields))
+        except BaseException as error:
+            is_refusal = isinstance(error, InvalidError | AuthError | NotFoundError) or getattr(error, "code", "") == "id_reused"
+            if page and not is_refusal:
+                # The group's position is unknown, and a commit of ours could skip or repeat this input.
+                page.is_lost = True
+            raise
+        self.receipts = [Receipt._parse(it | {"duplicate": answer.get("duplicate", False)}) for it in answer["receipts"]]
+        if page and self._input:
+            page.committed = self._fields["commit"]["cursor"]
+            page.done = self._input._index + 1
+        elif isinstance(self._input, Job):
+            self._input._is_acknowledged = True

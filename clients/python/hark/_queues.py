@@ -1,0 +1,135 @@
+"""A worker of a queue."""
+
+import traceback
+from collections.abc import Callable
+from functools import partial
+
+from ._errors import HarkError, InvalidError, NotFoundError, Reject, UnavailableError
+from ._groups import consumer_name
+from ._messages import Gap, Job, Reporter
+from ._reading import Selection
+from ._runtime import Heartbeats, Task, log
+from ._transport import WAIT, Json, Request, Transport, milliseconds
+
+# A node keeps the first 512 bytes of a reason, but a traceback ends with its exception.
+REASON_BYTES = 512
+
+
+class Worker:
+    def __init__(
+        self,
+        transport: Transport,
+        topic: str,
+        queue: str,
+        handler: Callable[[Job], object],
+        *,
+        concurrency: int,
+        lease: float | None,
+        on_gap: Callable[[Gap], object] | None,
+    ) -> None:
+        if concurrency < 1:
+            raise InvalidError("invalid_request", "`concurrency` must be at least 1")
+        self._transport = transport
+        self._topic = topic
+        self._queue = queue
+        self._handler = handler
+        self._concurrency = concurrency
+        self._take = {"topic": topic, "group": queue, "consumer": consumer_name(), "lease_ms": milliseconds(lease)}
+        self._reporter = Reporter(topic, on_gap)
+        # The answer that each leased job is due. Until its handler has ended, that gives it back without using an attempt.
+        self._answers: dict[Job, Request] = {}
+        self._running: dict[Job, Task] = {}
+        self._ended: list[Job] = []
+        self._has_room = transport.runtime.event()
+
+    async def run(self) -> None:
+        await self._check_topic()
+        try:
+            while answer := await self._take_jobs():
+                jobs = [Job(self._topic, it, self._queue) for it in answer["records"]]
+                self._answers |= {job: _about(job, "/nack", {"count": False}) for job in jobs}
+                self._reporter.report(answer)
+                if self._transport.is_stopping:
+                    break
+                for job in jobs:
+                    if self._concurrency == 1:
+                        # In the caller's thread, the handler can use its connections, and Ctrl-C reaches it.
+                        await self._process(job)
+                    else:
+                        self._running[job] = self._transport.runtime.spawn(self._process_in_task(job))
+            while self._running:
+                await self._wait_for_room(1)
+        finally:
+            for task in self._running.values():
+                task.cancel()
+            for task in self._running.values():
+                await task.join()
+            for job in list(self._answers):
+                if not await self._answer(job, self._transport.timeout):
+                    break
+
+    async def _check_topic(self) -> None:
+        """Refuses a mistyped topic, to which the first take would bind the queue."""
+        topic = Selection(self._topic)
+        # The node may learn of a new topic a moment after its creator.
+        for pause in 0, 1:
+            await self._transport.sleep(pause)
+            if not topic.missing(await self._transport.call(topic.poll({"max": 1}, 0))):
+                return
+        raise NotFoundError("unknown_topic", f"the topic {self._topic!r} does not exist; create it, or publish to it first")
+
+    async def _take_jobs(self) -> Json | None:
+        await self._wait_for_room(self._concurrency)
+        fields = {"max": self._concurrency - len(self._running), "timeout_ms": milliseconds(WAIT)}
+        return await self._transport.follow(Request("/take", self._take | fields, wait=WAIT))
+
+    async def _wait_for_room(self, limit: int) -> None:
+        """Waits until fewer than `limit` jobs run."""
+        while True:
+            self._has_room = self._transport.runtime.event()
+            while self._ended:
+                await self._running.pop(self._ended.pop()).join()
+            if len(self._running) < limit:
+                return
+            await self._has_room.wait(None)
+
+    async def _process_in_task(self, job: Job) -> None:
+        try:
+            await self._process(job)
+        finally:
+            self._ended.append(job)
+            self._has_room.set()
+
+    async def _process(self, job: Job) -> None:
+        extend = _about(job, "/extend", {})
+        async with Heartbeats(self._transport.runtime, job._lease_seconds / 3, partial(self._transport.call, extend, None)):
+            try:
+                await self._transport.runtime.call(self._handler, job)
+                self._answers[job] = _about(job, "/ack", {})
+            except Reject as error:
+                self._answers[job] = _about(job, "/reject", {"reason": _end_of(str(error))})
+            except Exception:  # noqa: BLE001 - the queue retries the job
+                log.warning("attempt %d of %s/%d@%d failed", job.attempt, job.topic, job.partition, job.offset, exc_info=True)
+                self._answers[job] = _about(job, "/nack", {"reason": _end_of(traceback.format_exc().rstrip())})
+            await self._answer(job)
+
+    async def _answer(self, job: Job, retry_for: float | None = None) -> bool:
+        """Sends the job's answer, and returns whether a node responded. If this is interrupted, the answer stays due."""
+        failure = None
+        try:
+            if not job._is_acknowledged:
+                await self._transport.call(self._answers[job], retry_for)
+        except HarkError as error:
+            log.warning("%s/%d@%d may run again, because its answer failed: %s", job.topic, job.partition, job.offset, error)
+            failure = error
+        del self._answers[job]
+        return not isinstance(failure, UnavailableError)
+
+
+def _about(job: Job, path: str, fields: Json) -> Request:
+    """Returns a request that reaches another node within the lease, if the first one hangs."""
+    return Request(path, job._lease | fields, timeout=max(1, job._lease_seconds / 4))
+
+
+def _end_of(text: str) -> str:
+    return text.encode(errors="replace")[-REASON_BYTES:].decode(errors="ignore")

@@ -1,0 +1,118 @@
+"""Subscriptions, and the newest message."""
+
+import math
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from urllib.parse import quote
+
+from ._errors import TimedOutError, UnavailableError
+from ._formats import Cursor
+from ._messages import Gap, Message, Page, Reporter
+from ._runtime import log
+from ._transport import WAIT, Json, Request, Transport, milliseconds
+
+
+class Selection:
+    """Topic names and patterns."""
+
+    def __init__(self, topics: str | Sequence[str]) -> None:
+        self.text = topics if isinstance(topics, str) else ",".join(topics)
+        self._is_several = "," in self.text or "*" in self.text
+
+    def poll(self, fields: Json, wait: float) -> Request:
+        body = {"topic": self.text, "topic_ids": self._is_several or None, "timeout_ms": milliseconds(wait)}
+        return Request("/poll", body | fields, wait=wait)
+
+    def missing(self, answer: Json) -> list[str]:
+        """Returns the named topics that a poll did not find."""
+        if self._is_several:
+            return [it for it in self.text.split(",") if it not in answer["topic_ids"] and "*" not in it and it[:1] != "!"]
+        cursor = Cursor.parse(answer["cursor"])
+        return [self.text] if cursor and cursor.awaits_topic else []
+
+    def warn_of_missing(self, answer: Json) -> None:
+        for topic in self.missing(answer):
+            log.warning("the topic %r does not exist yet; waiting for it", topic)
+
+
+class Reader:
+    """A subscription. It holds no connection between polls, and an interrupted `receive` loses nothing."""
+
+    def __init__(
+        self,
+        transport: Transport,
+        topics: str | Sequence[str],
+        *,
+        start: str | int,
+        cursor: str | None,
+        filters: Json,
+        timeout: float | None,
+        on_gap: Callable[[Gap], object] | None,
+    ) -> None:
+        self._transport = transport
+        self._topics = Selection(topics)
+        self._start = {"from": str(start)} if cursor is None else {"cursor": cursor}
+        self._filters = filters
+        self._timeout = math.inf if timeout is None else timeout
+        self._reporter = Reporter(self._topics.text, on_gap)
+        self._page: Page | None = None
+        self._messages: deque[Message] = deque()
+        self._unreported: Json = {}
+
+    @property
+    def cursor(self) -> str | None:
+        return self._page.cursor_after(self._page.done) if self._page else self._start.get("cursor")
+
+    async def open(self) -> Page:
+        """Fixes the position. The end of a partition is known only while it has a leader."""
+        deadline = time.monotonic() + self._transport.retry_for
+        while self._page is None:
+            request = self._topics.poll(self._filters | self._start | {"max": 1}, 0)
+            answer = await self._transport.call(request, deadline - time.monotonic())
+            cursor = Cursor.parse(answer["cursor"])
+            if "cursor" in self._start or cursor is None or cursor.is_resolved:
+                self._topics.warn_of_missing(answer)
+                self._accept(answer, self._start.get("cursor"))
+            elif time.monotonic() < deadline:
+                self._transport.move_on()
+                await self._transport.sleep(0.25)
+            else:
+                raise UnavailableError("leader_unavailable", f"a partition of {self._topics.text} has no leader")
+        return self._page
+
+    async def receive(self) -> Message | None:
+        """Returns the next message, or None once the client is stopping."""
+        page = await self.open()
+        deadline = time.monotonic() + self._timeout
+        has_polled = False
+        while not self._transport.is_stopping:
+            if self._unreported:
+                # `on_gap` may raise, and the subscription then continues after the gap.
+                answer, self._unreported = self._unreported, {}
+                self._reporter.report(answer)
+            if self._messages:
+                page.done += 1
+                return self._messages.popleft()
+            left = max(0, deadline - time.monotonic())
+            if has_polled and not left:
+                raise TimedOutError("timeout", f"no message in {self._topics.text} for {self._timeout:g} s")
+            has_polled = True
+            request = self._topics.poll(self._filters | {"cursor": page.cursor}, min(WAIT, left))
+            try:
+                if polled := await self._transport.follow(request, left):
+                    page = self._accept(polled, page.cursor)
+            except UnavailableError as error:
+                raise TimedOutError("timeout", f"no message in {self._topics.text} for {self._timeout:g} s: {error}") from None
+        return None
+
+    def _accept(self, answer: Json, previous: str | None) -> Page:
+        page = self._page = Page(answer, previous)
+        self._messages.extend(Message(self._topics.text, it, page, n) for n, it in enumerate(answer["records"]))
+        self._unreported = answer
+        return page
+
+
+async def last(transport: Transport, topic: str, key: str | None) -> Message | None:
+    answer = await transport.call(Request(f"/topics/{quote(topic, safe='')}/last", query={"key": key}))
+    return Message(topic, answer["record"]) if answer["record"] else None
