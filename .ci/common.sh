@@ -58,6 +58,7 @@ install_tools() {
     tests/kafka/install
     tests/mqtt/install
     tests/jwt/install
+    tests/clients/install
     if docker info; then
         crates/hark/tests/e2e/deploy/make-base-image
     fi

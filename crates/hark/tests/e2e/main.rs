@@ -8,6 +8,7 @@
 #![expect(clippy::print_stderr, reason = "figures, shown with --nocapture")]
 
 mod backup;
+mod clients;
 mod cluster;
 mod combinations;
 mod connections;

@@ -1,0 +1,83 @@
+"""The driver of the client for asyncio. See ../../README.md."""
+
+import asyncio
+import json
+import os
+import sys
+from contextlib import suppress
+from functools import partial
+
+from hark import AsyncHark, Job, Message
+from protocol import Aborted, Command, fail_if_planned, write
+
+tasks: dict[int, asyncio.Task[None]] = {}
+
+
+async def main() -> None:
+    write({"event": "started"})
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        command = Command(json.loads(line))
+        if command["op"] == "stop":
+            tasks[command["target"]].cancel()
+        else:
+            tasks[command["id"]] = asyncio.create_task(run(command))
+    # The remaining commands would try to reach nodes that are gone.
+    os._exit(0)
+
+
+async def run(command: Command) -> None:
+    try:
+        async with AsyncHark(**command.client_options()) as hark:
+            with suppress(asyncio.CancelledError):
+                await perform(hark, command)
+        command.report("done")
+    except Exception as error:  # noqa: BLE001 - the scenario judges it
+        command.report_error(error)
+
+
+async def perform(hark: AsyncHark, command: Command) -> None:
+    topic, handler = command.get("topic", ""), partial(handle, hark, command)
+    match command["op"]:
+        case "publish":
+            for it in command.messages():
+                command.report_receipt(await hark.publish(topic, **it))
+                await asyncio.sleep(command.pause)
+        case "produce":
+            async with hark.producer(topic) as producer:
+                for it in command.messages():
+                    await producer.send(**it)
+                    if command.pause:
+                        await asyncio.sleep(command.pause)
+        case "subscribe":
+            options = command.options("start", "key", "key_prefix", "cursor", "timeout_ms")
+            subscription = await hark.subscribe(topic, on_gap=command.report_gap, **options)
+            command.report("ready")
+            async for message in subscription:
+                command.report_message(message)
+        case "consume":
+            await hark.consume(topic, command["group"], handler, **command.options("session_timeout_ms"))
+        case "work":
+            await hark.work(topic, command["queue"], handler, **command.options("concurrency", "lease_ms"))
+        case "last":
+            if newest := await hark.last(topic, **command.options("key")):
+                command.report_message(newest)
+        case "transaction":
+            async with hark.transaction() as transaction:
+                for it in command.messages():
+                    transaction.publish(**it)
+                if command.get("abort"):
+                    raise Aborted
+
+
+async def handle(hark: AsyncHark, command: Command, message: Message) -> None:
+    command.report_message(message)
+    await asyncio.sleep(message.json().get("sleep_ms", 0) / 1000)
+    fail_if_planned(message)
+    if "output" in command:
+        async with hark.transaction() as transaction:
+            transaction.publish(command["output"], message.text)
+            transaction.ack(message) if isinstance(message, Job) else transaction.commit(message)
+    command.report("handled", partition=message.partition, offset=message.offset)
+
+
+asyncio.run(main())

@@ -1,0 +1,81 @@
+"""The driver of the blocking client. See ../../README.md."""
+
+import json
+import sys
+import threading
+import time
+from functools import partial
+
+from hark import Hark, Job, Message
+from protocol import Aborted, Command, fail_if_planned, write
+
+clients: dict[int, Hark] = {}
+
+
+def main() -> None:
+    write({"event": "started"})
+    for line in sys.stdin:
+        command = Command(json.loads(line))
+        if command["op"] != "stop":
+            clients[command["id"]] = Hark(**command.client_options())
+            threading.Thread(target=run, args=[command], daemon=True).start()
+        elif hark := clients.get(command["target"]):
+            hark.stop()
+
+
+def run(command: Command) -> None:
+    try:
+        with clients[command["id"]] as hark:
+            perform(hark, command)
+        command.report("done")
+    except Exception as error:  # noqa: BLE001 - the scenario judges it
+        command.report_error(error)
+    del clients[command["id"]]
+
+
+def perform(hark: Hark, command: Command) -> None:
+    topic, handler = command.get("topic", ""), partial(handle, hark, command)
+    match command["op"]:
+        case "publish":
+            for it in command.messages():
+                command.report_receipt(hark.publish(topic, **it))
+                time.sleep(command.pause)
+        case "produce":
+            with hark.producer(topic) as producer:
+                for it in command.messages():
+                    producer.send(**it)
+                    if command.pause:
+                        time.sleep(command.pause)
+        case "subscribe":
+            options = command.options("start", "key", "key_prefix", "cursor", "timeout_ms")
+            subscription = hark.subscribe(topic, on_gap=command.report_gap, **options)
+            command.report("ready")
+            for message in subscription:
+                command.report_message(message)
+        case "consume":
+            hark.consume(topic, command["group"], handler, **command.options("session_timeout_ms"))
+        case "work":
+            hark.work(topic, command["queue"], handler, **command.options("concurrency", "lease_ms"))
+        case "last":
+            if newest := hark.last(topic, **command.options("key")):
+                command.report_message(newest)
+        case "transaction":
+            with hark.transaction() as transaction:
+                for it in command.messages():
+                    transaction.publish(**it)
+                if command.get("abort"):
+                    raise Aborted
+
+
+def handle(hark: Hark, command: Command, message: Message) -> None:
+    command.report_message(message)
+    time.sleep(message.json().get("sleep_ms", 0) / 1000)
+    fail_if_planned(message)
+    if "output" in command:
+        with hark.transaction() as transaction:
+            transaction.publish(command["output"], message.text)
+            transaction.ack(message) if isinstance(message, Job) else transaction.commit(message)
+    command.report("handled", partition=message.partition, offset=message.offset)
+
+
+main()

@@ -1,0 +1,91 @@
+"""Checks what only the Python client has. Takes an empty gossip topic, a node's address with TLS, and its CA file."""
+
+import asyncio
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from hark import AsyncHark, AuthError, Hark, InvalidError, Job, Reject, TimedOutError
+
+topic, address, ca = sys.argv[1:]
+
+
+@contextmanager
+def raises(kind: type[Exception], text: str) -> Iterator[None]:
+    try:
+        yield
+    except kind as error:
+        assert text in str(error), error
+    else:
+        raise AssertionError(f"no {kind.__name__}")
+
+
+def bytes_and_tombstones_survive(hark: Hark) -> None:
+    messages = hark.subscribe(topic)
+    for id in None, "id":
+        hark.publish(topic, None, key=b"\xff", headers={"a": b"\xfe"}, id=id)
+        message = next(messages)
+        assert (message.key, message.headers["a"], message.is_tombstone, message.json()) == (b"\xff", b"\xfe", True, None)
+
+
+def a_fork_is_another_producer(hark: Hark) -> None:
+    messages = hark.subscribe(topic, timeout=60)
+    if child := os.fork():
+        os.waitpid(child, 0)
+    hark.publish(topic, "parent" if child else "child")
+    if not child:
+        os._exit(0)
+    assert [next(messages).text for _ in range(2)] == ["child", "parent"]
+
+
+def mistakes_are_named(hark: Hark) -> None:
+    with raises(AuthError, "untrusted_certificate"):
+        Hark(f"https://{address}").last(topic)
+    for servers in "", "localhost:port", "ftp://localhost", "http://a:b@localhost":
+        with raises(InvalidError, "invalid_server"):
+            Hark(servers)
+    with raises(TypeError, "AsyncHark"):
+        hark.work(topic, topic, asyncio.sleep)  # type: ignore[arg-type]
+    with raises(InvalidError, "producer_closed"):
+        with hark.producer(topic) as producer:
+            pass
+        producer.send("late")
+
+
+def a_rejected_job_is_not_retried() -> None:
+    def reject(job: Job) -> None:
+        hark.stop()
+        offsets.append(job.offset)
+        raise Reject("planned")
+
+    offsets: list[int] = []
+    for _ in range(2):
+        hark = Hark(address)
+        hark.work(topic, topic, reject)
+    # Both have one key, so the second had to wait for the end of the first.
+    assert offsets == [0, 1], offsets
+
+
+async def an_abandoned_wait_loses_nothing() -> None:
+    async def token() -> str:
+        return "hark_wrong"
+
+    async with AsyncHark(address, token=token) as hark:
+        with raises(AuthError, "not_authenticated"):
+            await hark.last(topic)
+    async with AsyncHark(address, ca=ca) as hark, hark.subscribe(topic, timeout=2) as messages:
+        with raises(asyncio.TimeoutError, ""):
+            await asyncio.wait_for(anext(messages), 0.1)
+        with raises(TimedOutError, topic):
+            await anext(messages)
+        await hark.publish(topic, "kept")
+        assert (await anext(messages)).text == "kept"
+
+
+with Hark(address, ca=ca) as client:
+    bytes_and_tombstones_survive(client)
+    a_fork_is_another_producer(client)
+    mistakes_are_named(client)
+a_rejected_job_is_not_retried()
+asyncio.run(an_abandoned_wait_loses_nothing())

@@ -1,0 +1,61 @@
+"""Workers."""
+
+import json
+
+from scene import MODES, Scene, job_numbers, jobs, scenario
+from waiting import expect, until
+
+
+@scenario("queues", *MODES)
+def a_long_job_keeps_its_lease(scene: Scene) -> None:
+    topic, queue = scene.topic(), scene.name()
+    scene.fill(topic, jobs(1, sleep_ms=7000) + jobs(3, 1))
+    worker = scene.start("work", topic=topic, queue=queue, concurrency=2, lease_ms=4000)
+    worker.wait("handled", 4)
+    scene.wait_until_finished(queue)
+    expect(sorted(job_numbers(worker)), [0, 1, 2, 3], "the jobs")
+    expect(worker.events("handled")[0]["offset"], 1, "the first job to end")
+
+
+@scenario("queues", *MODES)
+def a_failing_job_is_retried_and_keeps_its_reason(scene: Scene) -> None:
+    topic = scene.topic()
+    queue = scene.queue(topic, max_attempts=2, retry_ms=100)
+    scene.fill(topic, jobs(1, fail=1) + jobs(1, 1, fail=9))
+    worker = scene.start("work", topic=topic, queue=queue)
+    expect(worker.wait("handled")[0]["offset"], 0, "the job that succeeds")
+    until("a job has failed", lambda: scene.open_jobs(queue, "failed"))
+    expect(["planned failure" in it["reason"] for it in scene.open_jobs(queue, "failed")], [True], "the cause is in the reason")
+    attempts = sorted((it["offset"], it["attempt"]) for it in worker.events("message"))
+    expect(attempts, [(0, 1), (0, 2), (1, 1), (1, 2)], "offsets and attempts")
+
+
+@scenario("queues", also=["asyncio", "chromium"])
+def a_stopped_worker_holds_no_lease(scene: Scene) -> None:
+    topic, queue = scene.topic(), scene.name()
+    scene.fill(topic, jobs(20, sleep_ms=1000))
+    worker = scene.start("work", topic=topic, queue=queue, concurrency=3, lease_ms=600_000)
+    worker.wait("message", 3)
+    worker.stop()
+    expect(scene.open_jobs(queue, "leased") + scene.open_jobs(queue, "waiting"), [], "jobs that other workers cannot take")
+    expect(len(scene.open_jobs(queue, "ready")) + len(worker.events("handled")), 20, "ready and handled jobs")
+
+
+@scenario("queues")
+def a_mistyped_topic_creates_no_queue(scene: Scene) -> None:
+    queue = scene.name()
+    scene.start("work", topic=scene.name(), queue=queue).fails("NotFoundError", "unknown_topic")
+    topic = scene.topic()
+    scene.fill(topic, jobs(1))
+    scene.start("work", topic=topic, queue=queue).wait("handled")
+
+
+@scenario("queues")
+def a_transaction_acknowledges_its_job_once(scene: Scene) -> None:
+    topic, output, queue = scene.topic(), scene.topic(), scene.name()
+    scene.fill(topic, jobs(4))
+    relay, client = scene.relay("vanish", "/transactions", 2)
+    scene.start("work", client, topic=topic, queue=queue, output=output).wait("handled", 4)
+    scene.wait_until_finished(queue)
+    expect(relay.has_struck, True, "the fault happened")
+    scene.expect_stored(output, [json.dumps(it, separators=(",", ":")) for it in jobs(4)])

@@ -1,0 +1,175 @@
+"""The list of scenarios, and the topics, commands and faults of one that runs."""
+
+import itertools
+import json
+import secrets
+import threading
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+import waiting
+from cluster import Node, request
+from driver import DRIVERS, Driver, Operation
+from relay import Fault, Relay
+from waiting import eventually, expect, until
+from world import World
+
+MODES = ("leader", "gossip")
+
+Body = Callable[["Scene"], None]
+
+
+@dataclass
+class Scenario:
+    body: Body
+    driver: str
+    mode: str
+    slow: bool
+
+
+SCENARIOS: dict[str, Scenario] = {}
+
+
+def scenario(
+    group: str, *modes: str, drivers: Sequence[str] = DRIVERS, also: Sequence[str] = (), slow: bool = False
+) -> Callable[[Body], Body]:
+    """Registers a function for each driver and mode. Without modes, its topics are in leader mode.
+
+    The drivers `asyncio` and `chromium` share most code with the other two, so they count as slow unless they are in `also`.
+    """
+
+    def register(body: Body) -> Body:
+        for mode, driver in itertools.product(modes or [""], drivers):
+            name = "/".join(filter(None, [group, body.__name__.replace("_", "-"), mode, driver]))
+            SCENARIOS[name] = Scenario(body, driver, mode or "leader", slow or driver not in ("python", "node", *also))
+        return body
+
+    return register
+
+
+class Outage:
+    """The failure of one node, half a second after all scenarios of its group have prepared for it or have ended."""
+
+    def __init__(self, names: Iterable[str], action: Callable[[], None]) -> None:
+        self._absent = set(names)
+        self.timer = threading.Timer(0.5, action)
+        self._lock = threading.Lock()
+        self.is_near = threading.Event()
+
+    def arrive(self, name: str) -> None:
+        with self._lock:
+            self._absent.discard(name)
+            if not self._absent and not self.is_near.is_set():
+                self.timer.start()
+                self.is_near.set()
+
+
+class Scene(ExitStack):
+    def __init__(self, world: World, name: str, outage: Outage, page_port: str) -> None:
+        super().__init__()
+        self.world = world
+        self.cluster = world.cluster
+        self.mode = SCENARIOS[name].mode
+        # Clients begin with the last node, which outages hit. The scenarios themselves use the first.
+        self.servers = ",".join(node.address for node in reversed(self.cluster.nodes))
+        self._name = name
+        self._outage = outage
+        driver = SCENARIOS[name].driver
+        self._driver = partial(world.once, driver, lambda: Driver(driver, world.directory, page_port))
+
+    def expect_outage(self) -> None:
+        """Returns shortly before the node fails, so that the failure hits the work that begins now."""
+        self._outage.arrive(self._name)
+        expect(self._outage.is_near.wait(waiting.DEADLINE), True, "the other scenarios are prepared")
+
+    def start(self, op: str, client: dict[str, Any] | None = None, **fields: Any) -> Operation:
+        operation = self._driver().start(op, {"client": {"servers": self.servers} | (client or {}), **fields})
+        self.callback(operation.request_stop)
+        return operation
+
+    def subscribe(self, topic: str | list[str], client: dict[str, Any] | None = None, **fields: Any) -> Operation:
+        operation = self.start("subscribe", client, topic=topic, **fields)
+        operation.wait("ready")
+        return operation
+
+    def relay(self, fault: Fault, path: str, nth: int = 1) -> tuple[Relay, dict[str, Any]]:
+        """Returns a relay to the first node, and the options of a client that begins there."""
+        relay = Relay(self.cluster.nodes[0].address, fault, path, nth)
+        self.callback(relay.close)
+        return relay, {"servers": f"{relay.address},{self.cluster.nodes[1].address}"}
+
+    def name(self, prefix: str = "n") -> str:
+        return f"{prefix}{secrets.token_hex(5)}"
+
+    def topic(self, partitions: int = 1, prefix: str = "t") -> str:
+        name = self.name(prefix)
+        settings = {"name": name, "mode": self.mode} | ({"partitions": partitions} if self.mode == "leader" else {})
+        # An attempt that fails during an election may still take effect.
+        eventually(lambda: name in self.cluster.nodes[0].topics() or self.post("/admin/topics", settings))
+        self.cluster.wait_for_topic(name)
+        return name
+
+    def post(self, target: str, body: object, node: Node | None = None) -> Any:
+        """Sends a request with all rights."""
+        node = node or self.cluster.nodes[0]
+        media_type = "application/x-ndjson" if isinstance(body, bytes) else "application/json"
+        return json.loads(request(node.address, target, body, token=node.token, media_type=media_type))
+
+    def fill(self, topic: str, messages: Iterable[object], **fields: object) -> None:
+        """Publishes without the client under test."""
+        lines = (json.dumps({"message": it, "id": self.name(), **fields}) for it in messages)
+        eventually(partial(self.post, f"/topics/{topic}/records", "\n".join(lines).encode()))
+
+    def records(self, topic: str, node: Node | None = None) -> list[Any]:
+        """Reads the whole topic without the client under test."""
+        records: list[Any] = []
+        position = {"from": "earliest"}
+        while (answer := self.post("/poll", {"topic": topic, "timeout_ms": 0, "max": 10_000} | position, node))["records"]:
+            records += answer["records"]
+            position = {"cursor": answer["cursor"]}
+        return records
+
+    def expect_stored(self, topic: str, texts: Iterable[str]) -> list[Any]:
+        """Waits until the topic has these messages, and checks that it has each once and no other."""
+        expected = sorted(texts)
+
+        def complete() -> list[Any]:
+            records = self.records(topic)
+            waiting.expect_none(set(expected) - {it["message"] for it in records}, "messages are missing")
+            return records
+
+        records = eventually(complete)
+        expect(sorted(it["message"] for it in records), expected, "the stored messages")
+        return records
+
+    def queue(self, topic: str, **config: object) -> str:
+        name = self.name("q")
+        eventually(lambda: self.post("/admin/groups", {"name": name, "kind": "queue", "topic": topic, "config": config}))
+        return name
+
+    def open_jobs(self, queue: str, state: str) -> list[Any]:
+        return list(eventually(lambda: self.cluster.nodes[0].get(f"/admin/groups/{queue}/messages?state={state}"))["messages"])
+
+    def wait_until_finished(self, group: str) -> None:
+        """Waits until the group has committed, or the queue has finished, all messages."""
+        until(f"{group} has no lag", lambda: self.cluster.group(group)["lag"] == 0)
+
+
+def numbers(count: int, first: int = 0) -> list[str]:
+    return [str(n) for n in range(first, first + count)]
+
+
+def as_messages(texts: Iterable[str]) -> list[dict[str, str]]:
+    return [{"text": it} for it in texts]
+
+
+def jobs(count: int, first: int = 0, **behaviour: int) -> list[dict[str, int]]:
+    return [{"n": n, **behaviour} for n in range(first, first + count)]
+
+
+def job_numbers(*operations: Operation) -> list[int]:
+    """Returns the number of each job that a handler has begun."""
+    return [json.loads(text)["n"] for it in operations for text in it.texts()]

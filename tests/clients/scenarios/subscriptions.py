@@ -1,0 +1,81 @@
+"""Readers without a group."""
+
+from scene import MODES, Scene, numbers, scenario
+from waiting import expect
+
+
+@scenario("subscriptions", *MODES)
+def the_position_is_fixed_before_the_first_message(scene: Scene) -> None:
+    topic = scene.topic(2)
+    scene.fill(topic, ["old"])
+    relay, client = scene.relay("vanish", "/publish")
+    reader = scene.subscribe(topic, client)
+    relay.close()
+    scene.fill(topic, numbers(4))
+    reader.wait("message", 4)
+    expect(sorted(reader.texts()), numbers(4), "the messages")
+
+
+@scenario("subscriptions")
+def each_cursor_resumes_after_its_message(scene: Scene) -> None:
+    prefix = scene.name()
+    topics = [scene.topic(2, prefix), scene.topic(1, prefix)]
+    for n, topic in enumerate(topics):
+        scene.fill(topic, numbers(6, 6 * n))
+    for selection, count in (topics[0], 6), (topics, 12), (f"{prefix}*", 12):
+        first = scene.subscribe(selection, start="earliest").wait("message", count)
+        expect({it["topic"] for it in first}, set(topics[: count // 6]), "the topics")
+        rest = scene.subscribe(selection, cursor=first[2]["cursor"])
+        expected = {it["text"] for it in first[3:]}
+        rest.wait("message", len(expected))
+        expect(set(rest.texts()), expected, "the messages after the cursor")
+
+
+@scenario("subscriptions")
+def a_topic_is_read_from_its_creation(scene: Scene) -> None:
+    topic = scene.name()
+    reader = scene.subscribe(topic)
+    scene.fill(topic, ["first"])
+    expect(reader.wait("message")[0]["text"], "first", "the message")
+
+
+@scenario("subscriptions")
+def a_quiet_topic_times_out(scene: Scene) -> None:
+    scene.subscribe(scene.topic(), timeout_ms=300).fails(None, "timeout")
+
+
+@scenario("subscriptions")
+def deleted_messages_are_reported(scene: Scene) -> None:
+    topic = scene.topic()
+    scene.fill(topic, numbers(5))
+    cursor = scene.post("/poll", {"topic": topic, "from": "earliest", "max": 1})["cursor"]
+    scene.post(f"/admin/topics/{topic}/empty", {})
+    scene.fill(topic, ["kept"])
+    reader = scene.subscribe(topic, cursor=cursor)
+    expect(reader.wait("message")[0]["text"], "kept", "the message")
+    expect([(it["from"], it["to"], it["reason"]) for it in reader.events("gap")], [(1, 5, "deleted")], "gaps")
+
+
+@scenario("subscriptions", *MODES)
+def keys_select_messages(scene: Scene) -> None:
+    topic = scene.topic(2)
+    for key in "room.1", "room.10", "hall":
+        scene.fill(topic, [f"{key} {n}" for n in range(3)], key=key)
+    scene.expect_stored(topic, [f"{key} {n}" for key in ("room.1", "room.10", "hall") for n in range(3)])
+    client = {"servers": scene.cluster.nodes[0].address}
+    room = scene.subscribe(topic, client, key="room.1", start="last:2")
+    rooms = scene.subscribe(topic, client, key_prefix="room.")
+    for key in "hall", "room.10", "room.1":
+        scene.fill(topic, [f"{key} new"], key=key)
+    expect([it["text"] for it in room.wait("message", 3)], ["room.1 1", "room.1 2", "room.1 new"], "one key")
+    expect(sorted(it["text"] for it in rooms.wait("message", 2)), ["room.1 new", "room.10 new"], "a prefix")
+
+
+@scenario("subscriptions", slow=True)
+def a_silent_node_is_left(scene: Scene) -> None:
+    topic = scene.topic()
+    relay, client = scene.relay("hang", "/publish")
+    reader = scene.subscribe(topic, client | {"timeout_ms": 2000})
+    relay.strike()
+    scene.fill(topic, numbers(3))
+    expect([it["text"] for it in reader.wait("message", 3)], numbers(3), "the messages")
