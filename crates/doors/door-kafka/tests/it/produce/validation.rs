@@ -187,3 +187,23 @@ async fn a_batch_that_lands_in_another_partition_has_no_valid_offset() {
     assert_eq!((row.error_code, row.base_offset), (0, -3));
     assert_eq!(values(&server).await, ["a", "b", "c"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_stamps_removes_a_claimed_publisher() {
+    let server = Server::start().await;
+    let topic = NewTopic {
+        stamps_publisher: true,
+        ..NewTopic::named("news".parse().unwrap())
+    };
+    server.broker.create_topic(topic).await.unwrap();
+    let mut record = Record::default();
+    record.headers.push(model::Header {
+        name: "hark-publisher".into(),
+        value: Some("root".into()),
+    });
+    let mut forged = builder(&[]);
+    forged.push(&record).unwrap();
+    let forged = forged.build().unwrap().bytes().clone();
+    assert_eq!(produce(&mut server.connect(), forged).await, Ok(0));
+    assert_eq!(stored(&server).await.pop().unwrap().record.headers, []);
+}
