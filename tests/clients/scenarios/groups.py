@@ -2,11 +2,12 @@
 
 import json
 
-from scene import MODES, Scene, job_numbers, jobs, scenario
+from scene import Scene, job_numbers, jobs, scenario
 from waiting import expect
 
 
-@scenario("groups", *MODES)
+@scenario("groups", "leader")
+@scenario("groups", "gossip", slow=True)
 def a_stopped_member_commits_and_leaves(scene: Scene) -> None:
     topic, group = scene.topic(2), scene.name()
     scene.fill(topic, jobs(10))

@@ -11,7 +11,8 @@ from world import PASSWORD, USER
 WRITES = "/publish|/topics/[^/]*/(records|batches)"
 
 
-@scenario("publishing", *MODES)
+@scenario("publishing", "leader")
+@scenario("publishing", "gossip", slow=True)
 def values_arrive_unchanged(scene: Scene) -> None:
     topic = scene.topic()
     messages = [{"text": "größe 😀\n", "key": "ü/?&", "headers": {"a": "ä", "b": ""}}, {"json": {"a": [1, None]}}]
@@ -60,7 +61,8 @@ def a_retry_on_another_node_stores_nothing_twice(scene: Scene) -> None:
         write_through(scene, op, "vanish")
 
 
-@scenario("publishing", *MODES)
+@scenario("publishing", "leader")
+@scenario("publishing", "gossip", slow=True)
 def a_silent_node_is_left(scene: Scene) -> None:
     write_through(scene, "publish", "hang")
 

@@ -2,11 +2,12 @@
 
 import json
 
-from scene import MODES, Scene, job_numbers, jobs, scenario
+from scene import Scene, job_numbers, jobs, scenario
 from waiting import expect, until
 
 
-@scenario("queues", *MODES)
+@scenario("queues", "leader")
+@scenario("queues", "gossip", slow=True)
 def a_long_job_keeps_its_lease(scene: Scene) -> None:
     topic, queue = scene.topic(), scene.name()
     scene.fill(topic, jobs(1, sleep_ms=7000) + jobs(3, 1))
@@ -17,7 +18,8 @@ def a_long_job_keeps_its_lease(scene: Scene) -> None:
     expect(worker.events("handled")[0]["offset"], 1, "the first job to end")
 
 
-@scenario("queues", *MODES)
+@scenario("queues", "leader")
+@scenario("queues", "gossip", slow=True)
 def a_failing_job_is_retried_and_keeps_its_reason(scene: Scene) -> None:
     topic = scene.topic()
     queue = scene.queue(topic, max_attempts=2, retry_ms=100)

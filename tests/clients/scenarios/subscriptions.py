@@ -1,10 +1,11 @@
 """Readers without a group."""
 
-from scene import MODES, Scene, numbers, scenario
+from scene import Scene, numbers, scenario
 from waiting import expect
 
 
-@scenario("subscriptions", *MODES)
+@scenario("subscriptions", "leader")
+@scenario("subscriptions", "gossip", slow=True)
 def the_position_is_fixed_before_the_first_message(scene: Scene) -> None:
     topic = scene.topic(2)
     scene.fill(topic, ["old"])
@@ -56,7 +57,8 @@ def deleted_messages_are_reported(scene: Scene) -> None:
     expect([(it["from"], it["to"], it["reason"]) for it in reader.events("gap")], [(1, 5, "deleted")], "gaps")
 
 
-@scenario("subscriptions", *MODES)
+@scenario("subscriptions", "leader")
+@scenario("subscriptions", "gossip", slow=True)
 def keys_select_messages(scene: Scene) -> None:
     topic = scene.topic(2)
     for key in "room.1", "room.10", "hall":
