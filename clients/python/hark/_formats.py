@@ -4,6 +4,7 @@ import base64
 import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache
 from itertools import islice
 
 BATCH_HEADER_BYTES = 61
@@ -15,7 +16,7 @@ UNRESOLVED_END = 2**63 - 1
 _ONE_TOPIC, _ONE_TOPIC_IN_RUNS, _SEVERAL_TOPICS = 1, 2, 48
 
 
-def record_fields(key: bytes | None, value: bytes | None, headers: Sequence[tuple[bytes, bytes]]) -> bytes:
+def record_fields(key: bytes | None, value: bytes | None, headers: Sequence[tuple[bytes, bytes | None]]) -> bytes:
     """Encodes the part of a record that does not depend on its batch."""
     pairs = (_sized(name) + _sized(text) for name, text in headers)
     return b"".join([_sized(key), _sized(value), _varint(2 * len(headers)), *pairs])
@@ -145,16 +146,26 @@ def _read_varint(data: Iterator[int]) -> int:
 
 
 def _crc32c(data: bytes | bytearray) -> int:
-    table, state = _CRC_TABLE, 0xFFFFFFFF
-    for byte in data:
-        state = table[(state ^ byte) & 0xFF] ^ state >> 8
+    """Computes CRC-32C by folding, on one large integer. A loop over the bytes would take most of a producer's time."""
+    state, bits = int.from_bytes(data, "little") ^ 0xFFFFFFFF, 8 * len(data)
+    while bits > 64:
+        # The leading bits move by `distance`, multiplied by x^distance modulo the polynomial, which keeps the remainder.
+        distance = 1 << (bits - 1).bit_length() - 1
+        count = min(bits - distance, distance - 32)
+        leading, state, bits = state & (1 << count) - 1, state >> count, bits - count
+        for exponent in _power_of_x(distance):
+            state ^= leading << distance - count - exponent
+    for _ in range(bits):
+        state = state >> 1 ^ (0x82F63B78 if state & 1 else 0)
     return state ^ 0xFFFFFFFF
 
 
-def _crc_of_byte(state: int) -> int:
-    for _ in range(8):
-        state = state >> 1 ^ (0x82F63B78 if state & 1 else 0)
-    return state
-
-
-_CRC_TABLE = [_crc_of_byte(byte) for byte in range(256)]
+@cache
+def _power_of_x(power_of_two: int) -> list[int]:
+    """Returns the exponents in that power of x, modulo the polynomial of CRC-32C."""
+    if power_of_two == 1:
+        return [1]
+    square = sum(1 << 2 * exponent for exponent in _power_of_x(power_of_two // 2))
+    while square >> 32:
+        square ^= 0x11EDC6F41 << square.bit_length() - 33
+    return [exponent for exponent in range(32) if square >> exponent & 1]
