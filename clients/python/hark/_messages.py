@@ -2,7 +2,7 @@
 
 import base64
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -11,7 +11,7 @@ from ._runtime import log
 from ._transport import Json, present
 
 Key = str | bytes | None
-Headers = Mapping[str, str | bytes] | None
+Headers = Mapping[str, str | bytes | None | Sequence[str | bytes | None]] | None
 
 
 @dataclass(frozen=True)
@@ -148,16 +148,23 @@ def to_bytes(value: object) -> bytes | None:
     return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
 
 
-def header_pairs(headers: Headers) -> list[tuple[bytes, bytes]]:
-    for name, value in (headers or {}).items():
-        if not (isinstance(name, str) and isinstance(value, str | bytes)):
-            raise TypeError(f"the header {name!r} must have a str as its name, and a str or bytes as its value")
-    return [(name.encode(), to_bytes(value) or b"") for name, value in (headers or {}).items()]
+def header_pairs(headers: Headers) -> list[tuple[bytes, bytes | None]]:
+    """Accepts all that `Message.headers` holds, but drops the id, with which a copy would count as a retry."""
+    pairs = []
+    for name, values in (headers or {}).items():
+        for value in values if isinstance(values, list | tuple) else [values]:
+            if not (isinstance(name, str) and isinstance(value, str | bytes | None)):
+                raise TypeError(f"the header {name!r} must have a str as its name, and a str or bytes as its value")
+            if name != "hark-id":
+                pairs.append((name.encode(), to_bytes(value)))
+    return pairs
 
 
 def to_json(topic: str, value: object, key: Key, headers: Headers) -> Json:
     """Returns the fields of a message for `/publish` and `/transactions`."""
-    fields: Json = {"topic": topic, "headers": {name.decode(): _text(it) for name, it in header_pairs(headers)} or None}
+    fields: Json = {"topic": topic, "headers": {}}
+    for header, data in header_pairs(headers):
+        fields["headers"].setdefault(header.decode(), []).append(None if data is None else _text(data))
     for name, data in ("key", to_bytes(key)), ("message", to_bytes(value)):
         text = None if data is None else _text(data)
         fields |= {name: text["base64"], f"{name}_encoding": "base64"} if isinstance(text, dict) else {name: text}

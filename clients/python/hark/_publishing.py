@@ -134,8 +134,7 @@ class Publisher:
         self, topic: str, value: object, key: Key, headers: Headers, id: str | None, delay: float | None
     ) -> Receipt:
         fields = to_json(topic, value, key, headers)
-        has_id = id is not None or "hark-id" in (headers or {})
-        if not has_id and delay is None and (idle := await self._idle_writers(topic)) is not None:
+        if id is None and delay is None and (idle := await self._idle_writers(topic)) is not None:
             try:
                 writer = idle.pop()
             except IndexError:

@@ -64,9 +64,9 @@ hark.Hark().publish({scene.topic()!r}, "installed")"""
 
 @scenario("programs", drivers=ONCE)
 def the_first_example_of_each_page_works(scene: Scene) -> None:
-    for page in ROOT / "docs/python.md", SOURCES / "README.md":
-        source = re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)[0]
-        expect(Program(scene, source).succeeds().lines()[-1], "{'hello': 'world'}", f"the output of {page.name}")
+    pages = ROOT / "docs/python.md", SOURCES / "README.md"
+    source = "".join(re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)[0] for page in pages)
+    expect(Program(scene, source).succeeds().lines()[-2:], ["{'hello': 'world'}"] * 2, "the output")
 
 
 @scenario("programs", drivers=ONCE)

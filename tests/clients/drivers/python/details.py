@@ -29,6 +29,16 @@ def bytes_and_tombstones_survive(hark: Hark) -> None:
         assert (message.key, message.headers["a"], message.is_tombstone, message.json()) == (b"\xff", b"\xfe", True, None)
 
 
+def a_copy_with_all_headers_is_a_new_message(hark: Hark) -> None:
+    messages = hark.subscribe(topic, timeout=60)
+    headers = {"none": None, "twice": ["a", "b"]}
+    hark.publish(topic, "original", headers=headers, id="original")
+    received = next(messages).headers
+    assert received == headers | {"hark-id": "original"}, received
+    hark.publish(topic, "copy", headers=received)
+    assert next(messages).headers == headers
+
+
 def a_fork_is_another_producer(hark: Hark) -> None:
     messages = hark.subscribe(topic, timeout=60)
     if child := os.fork():
@@ -85,6 +95,7 @@ async def an_abandoned_wait_loses_nothing() -> None:
 
 with Hark(address, ca=ca) as client:
     bytes_and_tombstones_survive(client)
+    a_copy_with_all_headers_is_a_new_message(client)
     a_fork_is_another_producer(client)
     mistakes_are_named(client)
 a_rejected_job_is_not_retried()
