@@ -43,7 +43,7 @@ class Member:
         self._member = {"group": group, "consumer": consumer_name()}
         self._settings = {"from": str(start), "session_timeout_ms": milliseconds(session_timeout), "max": POLL_RECORDS}
         self._interval = session_timeout / 4
-        self._reporter = Reporter(self._topics.text, on_gap)
+        self._reporter = Reporter(transport.runtime, self._topics.text, on_gap)
         self._page: Page | None = None
 
     async def run(self) -> None:
@@ -52,7 +52,7 @@ class Member:
         try:
             while answer := await self._poll():
                 self._page = Page(answer, None, self._member["group"])
-                self._reporter.report(answer)
+                await self._reporter.report(answer)
                 if answer["records"]:
                     async with Heartbeats(self._transport.runtime, self._interval, partial(self._beat, self._page)):
                         await self._process(self._page, answer["records"])

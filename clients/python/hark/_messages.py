@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ._formats import Cursor
-from ._runtime import log
+from ._runtime import Runtime, log
 from ._transport import Json, present
 
 Key = str | bytes | None
@@ -119,11 +119,12 @@ class Page:
 
 @dataclass
 class Reporter:
+    runtime: Runtime
     topic: str
     on_gap: Callable[[Gap], object] | None
     _unavailable: list[Json] = field(default_factory=list)
 
-    def report(self, answer: Json) -> None:
+    async def report(self, answer: Json) -> None:
         """Reports the gaps in the response to a poll or take, and logs partitions that have become unavailable."""
         unavailable = answer.get("unavailable", [])
         if unavailable and not self._unavailable:
@@ -132,7 +133,7 @@ class Reporter:
         for it in answer.get("gaps", []):
             gap = Gap(it.get("topic", self.topic), it["partition"], it["from"], it["to"], it["reason"])
             if self.on_gap:
-                self.on_gap(gap)
+                await self.runtime.call(self.on_gap, gap)
             else:
                 log.warning("messages were %s before they were read: %s", gap.reason, gap)
 

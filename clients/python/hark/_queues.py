@@ -35,7 +35,7 @@ class Worker:
         self._handler = handler
         self._concurrency = concurrency
         self._take = {"topic": topic, "group": queue, "consumer": consumer_name(), "lease_ms": milliseconds(lease)}
-        self._reporter = Reporter(topic, on_gap)
+        self._reporter = Reporter(transport.runtime, topic, on_gap)
         # The answer that each leased job is due. Until its handler has ended, that gives it back without using an attempt.
         self._answers: dict[Job, Request] = {}
         self._running: dict[Job, Task] = {}
@@ -48,7 +48,7 @@ class Worker:
             while answer := await self._take_jobs():
                 jobs = [Job(self._topic, it, self._queue) for it in answer["records"]]
                 self._answers |= {job: _about(job, "/nack", {"count": False}) for job in jobs}
-                self._reporter.report(answer)
+                await self._reporter.report(answer)
                 if self._transport.is_stopping:
                     break
                 for job in jobs:

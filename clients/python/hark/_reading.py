@@ -55,7 +55,7 @@ class Reader:
         self._start = {"from": str(start)} if cursor is None else {"cursor": cursor}
         self._filters = filters
         self._timeout = math.inf if timeout is None else timeout
-        self._reporter = Reporter(self._topics.text, on_gap)
+        self._reporter = Reporter(transport.runtime, self._topics.text, on_gap)
         self._page: Page | None = None
         self._messages: deque[Message] = deque()
         self._unreported: Json = {}
@@ -90,7 +90,7 @@ class Reader:
             if self._unreported:
                 # `on_gap` may raise, and the subscription then continues after the gap.
                 answer, self._unreported = self._unreported, {}
-                self._reporter.report(answer)
+                await self._reporter.report(answer)
             if self._messages:
                 page.done += 1
                 return self._messages.popleft()

@@ -1,12 +1,14 @@
 """Checks what only the Python client has. Takes an empty gossip topic, a node's address with TLS, and its CA file."""
 
 import asyncio
+import base64
 import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
 from hark import AsyncHark, AuthError, Hark, InvalidError, Job, Reject, TimedOutError
+from hark._formats import Cursor
 
 topic, address, ca = sys.argv[1:]
 
@@ -37,6 +39,15 @@ def a_copy_with_all_headers_is_a_new_message(hark: Hark) -> None:
     assert received == headers | {"hark-id": "original"}, received
     hark.publish(topic, "copy", headers=received)
     assert next(messages).headers == headers
+
+
+def rare_cursors_are_decoded() -> None:
+    """Nodes write runs only for thousands of partitions, and sparse positions only for some members of a group."""
+    runs = bytes([2, *[7] * 16, 2, 0, 2, 2, 0, 10, 0, 0, 1, 0, 0])
+    sparse = bytes([48, 1, 1, 1, 3, 9, 1, *[7] * 8, 5, 1, 4, 3, 0xAC, 2])
+    for data, positions in (runs, {0: 5, 1: 5, 2: 4, 5: 4}), (sparse, {1: 4, 3: 300}):
+        cursor = Cursor.parse(base64.urlsafe_b64encode(data + bytes(4)).decode().rstrip("="))
+        assert cursor and list(cursor.topics.values()) == [positions] and Cursor.parse(str(cursor)) == cursor, cursor
 
 
 def a_fork_is_another_producer(hark: Hark) -> None:
@@ -98,5 +109,6 @@ with Hark(address, ca=ca) as client:
     a_copy_with_all_headers_is_a_new_message(client)
     a_fork_is_another_producer(client)
     mistakes_are_named(client)
+rare_cursors_are_decoded()
 a_rejected_job_is_not_retried()
 asyncio.run(an_abandoned_wait_loses_nothing())
