@@ -17,7 +17,9 @@ export async function run(command, write) {
 	const stop = new AbortController();
 	running.set(command.id, stop);
 	try {
-		await OPERATIONS[command.op](connect(command.client), command, emit, stop.signal);
+		const operation = OPERATIONS[command.op];
+		if (!operation) throw new Error(`unknown operation ${command.op}`);
+		await operation(connect(command.client), command, emit, stop.signal);
 		emit("done");
 	} catch (error) {
 		const { name, message } = /** @type {Error} */ (error);
