@@ -1,8 +1,8 @@
 // Requests with timeouts, retries and failover.
 
-import { AuthError, HarkError, UnavailableError, errorOfResponse, hasCode } from "./errors.js";
+import { AuthError, HarkError, InvalidError, UnavailableError, errorOfResponse, hasCode } from "./errors.js";
 import { Login } from "./login.js";
-import { onAbort, sleep, unlessAborted } from "./signals.js";
+import { TIMER_MAX_MS, onAbort, sleep, unlessAborted } from "./signals.js";
 
 /**
  * @typedef {object} ConnectionOptions
@@ -47,8 +47,10 @@ export class Connection {
 		const addresses = [servers].flat().flatMap((it) => it.split(","));
 		this.servers = addresses.filter((it) => it.trim()).map(parseServer);
 		if (this.servers.length === 0) throw new TypeError("the list of servers is empty");
-		this.timeoutMs = options.timeoutMs ?? 10_000;
+		this.timeoutMs = Math.min(options.timeoutMs ?? 10_000, TIMER_MAX_MS / 2) | 0;
 		this.retryForMs = options.retryForMs ?? 60_000;
+		if (!(this.timeoutMs > 0 && this.retryForMs >= 0))
+			throw new TypeError("timeoutMs and retryForMs must be durations");
 		this.onError = options.onError ?? ((/** @type {unknown} */ error) => console.warn("hark:", error));
 		this.#login = new Login(options);
 	}
@@ -66,7 +68,12 @@ export class Connection {
 			const timer = setTimeout(() => attempt.abort(noResponse(target.server, timeoutMs)), timeoutMs);
 			try {
 				const response = await this.fetch(target, path, content, attempt.signal, options.headers);
-				return await response.json().catch((cause) => Promise.reject(unreachable(target.server, cause)));
+				return await response.json().catch((cause) => {
+					if (!(cause instanceof SyntaxError)) throw unreachable(target.server, cause);
+					throw new InvalidError("invalid_response", `${target.server} is not Hark: its response is no JSON`, {
+						cause,
+					});
+				});
 			} finally {
 				clearTimeout(timer);
 				unlisten();

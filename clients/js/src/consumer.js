@@ -1,6 +1,6 @@
 // A member of a consumer group. Hark commits whole responses, so the member sizes them to about a second of work.
 
-import { ConflictError, hasCode } from "./errors.js";
+import { ConflictError, UnavailableError, hasCode } from "./errors.js";
 import { Message, randomId } from "./message.js";
 import { longPoll, reportGap } from "./polling.js";
 import { repeat } from "./signals.js";
@@ -37,6 +37,7 @@ export class Consumer {
 	#handled = new Map();
 	/** A transaction commits a whole response, so from then on each has one message. */
 	#usesTransactions = false;
+	/** True if the rest of the response must be read again, from the group's commits. */
 	#isLost = false;
 	#heartbeat = Promise.resolve();
 
@@ -91,10 +92,9 @@ export class Consumer {
 			for (const record of page.records) {
 				if (signal?.aborted || this.#isLost) return;
 				const message = new Message(this.#topic, record);
-				const { from } = page;
-				const onCommitted = () => void (isCommitted = true);
-				if (from) inputs.set(message, { prepareCommit: () => this.#prepareCommit({ ...page, from }), onCommitted });
-				await handler(message);
+				const outcome = await this.#handleMessage(page, message, handler);
+				if (outcome === "failed") return;
+				isCommitted = outcome === "committed";
 				this.#handled.set(`${message.topic}/${message.partition}`, message);
 			}
 		} finally {
@@ -105,6 +105,37 @@ export class Consumer {
 		if (page.records.length === 0 || this.#usesTransactions) return;
 		const fitting = Math.ceil((page.records.length * BATCH_MS) / (performance.now() - began + 1));
 		this.#max = Math.min(fitting, 4 * this.#max, BATCH_RECORDS_MAX);
+	}
+
+	/**
+	 * Returns the outcome of the handler's transaction, if any. After a failed one the message is read again, whether or
+	 * not the handler has caught the error.
+	 * @param {Page} page @param {Message} message @param {(message: Message) => unknown} handler
+	 */
+	async #handleMessage({ records, from, cursor }, message, handler) {
+		let outcome = /** @type {"committed" | "failed" | undefined} */ (undefined);
+		if (from) {
+			inputs.set(message, {
+				prepareCommit: async () => {
+					this.#usesTransactions = true;
+					this.#max = 1;
+					await this.#heartbeat;
+					if (records.length > 1) throw new ConflictError("commit_conflict", "the message is delivered again, alone");
+					return { group: this.#member.group, from, cursor };
+				},
+				onCommitted: () => (outcome = "committed"),
+				onFailed: (error) => {
+					if (isOutdated(error) || error instanceof UnavailableError) outcome = "failed";
+				},
+			});
+		}
+		try {
+			await handler(message);
+		} catch (error) {
+			if (outcome !== "failed") throw error;
+			if (!isOutdated(error)) this.#connection.onError(error);
+		}
+		return outcome;
 	}
 
 	/**
@@ -125,15 +156,6 @@ export class Consumer {
 			// The next poll reports a cause that lasts.
 			this.#isLost ||= isOutdated(error);
 		}
-	}
-
-	/** @param {Page & {from: string}} page */
-	async #prepareCommit({ records, from, cursor }) {
-		this.#usesTransactions = true;
-		this.#max = 1;
-		await this.#heartbeat;
-		if (records.length > 1) throw new ConflictError("commit_conflict", "the message is delivered again, alone");
-		return { group: this.#member.group, from, cursor };
 	}
 
 	/** Commits the handled part of an unfinished response. Reading a message again, alone, yields the cursor after it. */

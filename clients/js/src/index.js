@@ -2,7 +2,7 @@
 
 import { Connection, topicPath } from "./connection.js";
 import { Consumer } from "./consumer.js";
-import { Message } from "./message.js";
+import { Message, checkOptions } from "./message.js";
 import { Producer } from "./producer.js";
 import { Publisher } from "./publisher.js";
 import { Subscription } from "./subscription.js";
@@ -59,6 +59,7 @@ export class Hark {
 				"the servers come first, as a string or a list: new Hark(undefined, options) keeps the default",
 			);
 		}
+		checkOptions(options, "token user password timeoutMs retryForMs onError");
 		const environment = Reflect.get(globalThis, "process")?.env ?? {};
 		const hasLogin = options.token !== undefined || options.user !== undefined;
 		const { HARK_SERVER, HARK_TOKEN, HARK_USER, HARK_PASSWORD } = environment;
@@ -78,6 +79,7 @@ export class Hark {
 	 * @returns {Promise<Receipt>}
 	 */
 	async publish(topic, value, options = {}) {
+		checkOptions(options, "key headers id delayMs signal");
 		return this.#publisher.publish(topic, value, options);
 	}
 
@@ -91,6 +93,7 @@ export class Hark {
 	 * @param {string | string[]} topics @param {SubscribeOptions} [options] @returns {Promise<Subscription>}
 	 */
 	async subscribe(topics, options = {}) {
+		checkOptions(options, "start cursor key keyPrefix timeoutMs onGap signal");
 		return Subscription.open(this.#connection, [topics].flat().join(), options);
 	}
 
@@ -101,6 +104,7 @@ export class Hark {
 	 */
 	async consume(topics, group, handler, options = {}) {
 		checkHandler(handler);
+		checkOptions(options, "start sessionTimeoutMs onGap signal");
 		await new Consumer(this.#connection, [topics].flat().join(), group, options).run(handler);
 	}
 
@@ -110,6 +114,7 @@ export class Hark {
 	 */
 	async work(topic, queue, handler, options = {}) {
 		checkHandler(handler);
+		checkOptions(options, "concurrency leaseMs onGap signal");
 		await work(this.#connection, topic, queue, handler, options);
 	}
 
@@ -117,7 +122,9 @@ export class Hark {
 	 * Returns the newest message of a topic or of a key, or `null`.
 	 * @param {string} topic @param {{key?: string, signal?: AbortSignal}} [options] @returns {Promise<Message | null>}
 	 */
-	async last(topic, { key, signal } = {}) {
+	async last(topic, options = {}) {
+		checkOptions(options, "key signal");
+		const { key, signal } = options;
 		const { record } = await this.#connection.request(topicPath(topic, "last", { key }), undefined, { signal });
 		return record && new Message(topic, record);
 	}

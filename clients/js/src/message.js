@@ -71,6 +71,15 @@ function headerText(header) {
 	return typeof last === "string" ? last : textOf(last.base64, "base64");
 }
 
+/** Refuses a mistyped option, which would otherwise have no effect. @param {object} options @param {string} known */
+export function checkOptions(options, known) {
+	const names = known.split(" ");
+	if (typeof options !== "object")
+		throw new TypeError(`the options must be an object with some of ${names.join(", ")}`);
+	const unknown = Object.entries(options).find(([name, value]) => value !== undefined && !names.includes(name));
+	if (unknown) throw new TypeError(`unknown option '${unknown[0]}': expected ${names.join(", ")}`);
+}
+
 /** Returns the fields of a message for `/publish` or `/transactions`. @param {string} topic @param {unknown} value @param {MessageOptions} options */
 export function toWire(topic, value, options) {
 	const headers = headersOf(options).map(([name, it]) => [

@@ -1,4 +1,5 @@
 import { BATCH_HEADER_BYTES, RECORD_OVERHEAD_BYTES, encodeMessage } from "./batch.js";
+import { checkOptions } from "./message.js";
 
 /** @import { EncodedMessage } from "./batch.js" */
 /** @import { Writer } from "./writer.js" */
@@ -35,6 +36,7 @@ export class Producer {
 	 * @param {import("./message.js").MessageOptions} [options]
 	 */
 	async send(value, options = {}) {
+		checkOptions(options, "key headers");
 		if (this.#isFailureReported) this.#failure = undefined;
 		this.#isFailureReported = false;
 		if (this.#failure) throw this.#failure.error;

@@ -1,10 +1,22 @@
 // Timers and cancellation. `AbortSignal.any` is avoided: in Node 20, it leaks memory on a long-lived signal.
 
-/** Calls `listener` once `signal` is aborted. Returns a function that removes it. @param {AbortSignal | undefined} signal @param {() => void} listener */
+/** The longest delay of `setTimeout`, which treats a longer one as zero. */
+export const TIMER_MAX_MS = 2 ** 31 - 1;
+
+/** Each signal gets one event listener, because Node warns of more than ten. @type {WeakMap<AbortSignal, Set<() => void>>} */
+const listenersOf = new WeakMap();
+
+/**
+ * Calls `listener` once `signal` is aborted. Returns a function that removes it.
+ * @param {AbortSignal | undefined} signal @param {() => void} listener @returns {() => void}
+ */
 export function onAbort(signal, listener) {
 	if (signal?.aborted) listener();
-	else signal?.addEventListener("abort", listener, { once: true });
-	return () => signal?.removeEventListener("abort", listener);
+	if (!signal || signal.aborted) return () => {};
+	const listeners = listenersOf.get(signal) ?? new Set();
+	if (!listenersOf.has(signal)) signal.addEventListener("abort", () => listeners.forEach((it) => it()));
+	listenersOf.set(signal, listeners.add(listener));
+	return () => listeners.delete(listener);
 }
 
 /** Waits for `ms`, or until `signal` is aborted. @param {number} ms @param {AbortSignal} [signal] @returns {Promise<void>} */

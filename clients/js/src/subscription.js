@@ -4,7 +4,7 @@ import { IN_BROWSER, noResponse, topicPath, unreachable } from "./connection.js"
 import { TimeoutError, UnavailableError, hasCode } from "./errors.js";
 import { Message } from "./message.js";
 import { PAUSE_MS, reportGap, reserveSlot } from "./polling.js";
-import { onAbort, repeat, sleep } from "./signals.js";
+import { TIMER_MAX_MS, onAbort, repeat, sleep } from "./signals.js";
 import { openSocket, readEvents } from "./streams.js";
 
 /** @import { Connection, Target } from "./connection.js" */
@@ -82,9 +82,9 @@ export class Subscription {
 
 	/** @returns {Promise<IteratorResult<SubscriptionMessage, void>>} */
 	async next() {
-		const { timeoutMs } = this.#options;
+		const { timeoutMs = Infinity } = this.#options;
 		const expire = () => this.#ended.abort(new TimeoutError("timeout", `no message arrived within ${timeoutMs} ms`));
-		const timer = timeoutMs === undefined ? undefined : setTimeout(expire, timeoutMs);
+		const timer = timeoutMs > TIMER_MAX_MS ? undefined : setTimeout(expire, timeoutMs);
 		try {
 			return await this.#messages.next();
 		} catch (error) {

@@ -1,4 +1,4 @@
-import { randomId, toWire } from "./message.js";
+import { checkOptions, randomId, toWire } from "./message.js";
 
 /** @import { Connection } from "./connection.js" */
 /** @import { Message, MessageOptions } from "./message.js" */
@@ -7,7 +7,8 @@ import { randomId, toWire } from "./message.js";
  * @typedef {object} Input
  * @property {{group: string, lease: string}} [ack]
  * @property {() => Promise<{group: string, from: string, cursor: string}>} [prepareCommit]
- * @property {() => void} [onCommitted]
+ * @property {() => void} onCommitted
+ * @property {(error: unknown) => void} [onFailed]
  */
 
 /** The messages that handlers have received. @type {WeakMap<Message, Input>} */
@@ -37,16 +38,22 @@ export class Transaction {
 		if (finished.length === 0 && transaction.#messages.length === 0) return [];
 		const leases = finished.flatMap((it) => it.ack?.lease ?? []);
 		const ack = finished[0]?.ack && { group: finished[0].ack.group, leases };
-		const commit = await finished[0]?.prepareCommit?.();
-		const request = { id, messages: transaction.#messages, ack, commit };
-		const { receipts } = await connection.request("/transactions", request, { signal });
-		for (const input of finished) input.onCommitted?.();
-		return receipts;
+		try {
+			const commit = await finished[0]?.prepareCommit?.();
+			const request = { id, messages: transaction.#messages, ack, commit };
+			const { receipts } = await connection.request("/transactions", request, { signal });
+			for (const input of finished) input.onCommitted();
+			return receipts;
+		} catch (error) {
+			finished[0]?.onFailed?.(error);
+			throw error;
+		}
 	}
 
 	/** @param {string} topic @param {unknown} value @param {MessageOptions} [options] */
 	publish(topic, value, options = {}) {
 		this.#checkOpen();
+		checkOptions(options, "key headers");
 		this.#messages.push(toWire(topic, value, options));
 	}
 

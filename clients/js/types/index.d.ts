@@ -59,7 +59,7 @@ export class Hark {
      * Returns the newest message of a topic or of a key, or `null`.
      * @param {string} topic @param {{key?: string, signal?: AbortSignal}} [options] @returns {Promise<Message | null>}
      */
-    last(topic: string, { key, signal }?: {
+    last(topic: string, options?: {
         key?: string;
         signal?: AbortSignal;
     }): Promise<Message | null>;

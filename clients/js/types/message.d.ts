@@ -1,3 +1,5 @@
+/** Refuses a mistyped option, which would otherwise have no effect. @param {object} options @param {string} known */
+export function checkOptions(options: object, known: string): void;
 /** Returns the fields of a message for `/publish` or `/transactions`. @param {string} topic @param {unknown} value @param {MessageOptions} options */
 export function toWire(topic: string, value: unknown, options: MessageOptions): {
     headers: any;

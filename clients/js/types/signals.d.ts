@@ -1,5 +1,8 @@
-/** Calls `listener` once `signal` is aborted. Returns a function that removes it. @param {AbortSignal | undefined} signal @param {() => void} listener */
-export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void | undefined;
+/**
+ * Calls `listener` once `signal` is aborted. Returns a function that removes it.
+ * @param {AbortSignal | undefined} signal @param {() => void} listener @returns {() => void}
+ */
+export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void;
 /** Waits for `ms`, or until `signal` is aborted. @param {number} ms @param {AbortSignal} [signal] @returns {Promise<void>} */
 export function sleep(ms: number, signal?: AbortSignal): Promise<void>;
 /** Awaits `promise`, or throws the reason of `signal`. @template T @param {Promise<T>} promise @param {AbortSignal} [signal] @returns {Promise<T>} */
@@ -9,3 +12,5 @@ export function unlessAborted<T>(promise: Promise<T>, signal?: AbortSignal): Pro
  * @param {number} intervalMs @param {(cancelled: AbortSignal) => Promise<void>} task must not throw
  */
 export function repeat(intervalMs: number, task: (cancelled: AbortSignal) => Promise<void>): () => Promise<void>;
+/** The longest delay of `setTimeout`, which treats a longer one as zero. */
+export const TIMER_MAX_MS: number;

@@ -5,7 +5,8 @@
  * @typedef {object} Input
  * @property {{group: string, lease: string}} [ack]
  * @property {() => Promise<{group: string, from: string, cursor: string}>} [prepareCommit]
- * @property {() => void} [onCommitted]
+ * @property {() => void} onCommitted
+ * @property {(error: unknown) => void} [onFailed]
  */
 /** The messages that handlers have received. @type {WeakMap<Message, Input>} */
 export const inputs: WeakMap<Message, Input>;
@@ -41,7 +42,8 @@ export type Input = {
         from: string;
         cursor: string;
     }>) | undefined;
-    onCommitted?: (() => void) | undefined;
+    onCommitted: () => void;
+    onFailed?: ((error: unknown) => void) | undefined;
 };
 import type { Message } from "./message.js";
 import type { MessageOptions } from "./message.js";
