@@ -20,9 +20,8 @@
  */
 
 /**
- * The server's codes, and those of the client: no node responds; the response is not Hark's; the node's certificate is
- * not trusted; no message arrived in time; records were deleted or damaged before they were read.
- * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "timeout" | "gap"} ErrorCode
+ * A code of the server, or one of the client itself.
+ * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "gap"} ErrorCode
  */
 
 /** A failure of Hark, or of the way to it. Compare `code`; the message is for people. */

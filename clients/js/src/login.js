@@ -47,7 +47,7 @@ export class Login {
 			// A first failure is probably a mistake, and a later one an outage of the identity provider.
 			if (!this.#authorization) throw cause;
 			if (this.#renewAt === 0)
-				throw new UnavailableError("unreachable", `the token function failed: ${cause}`, { cause });
+				throw new UnavailableError("token_unavailable", `the token function failed: ${cause}`, { cause });
 			this.#renewAt = Date.now() + RENEWAL_PAUSE_MS;
 		}
 	}

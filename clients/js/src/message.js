@@ -41,7 +41,7 @@ export class Message {
 		this.key = record.key === null ? null : textOf(record.key, record.key_encoding);
 		this.text = textOf(record.message ?? "", record.message_encoding);
 		/** True if the message deletes its key. Its data is then empty. */
-		this.deleted = record.message === null;
+		this.isTombstone = record.message === null;
 		/** The last value of each header. @type {Record<string, string>} */
 		this.headers = Object.fromEntries(Object.entries(record.headers).map(([name, it]) => [name, headerText(it)]));
 	}
@@ -58,7 +58,7 @@ export class Message {
 
 	/** Parses the text. A deletion is `null`. @returns {any} */
 	json() {
-		return this.deleted ? null : JSON.parse(this.text.replace(/^\uFEFF/, ""));
+		return this.isTombstone ? null : JSON.parse(this.text.replace(/^\uFEFF/, ""));
 	}
 }
 

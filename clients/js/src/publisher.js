@@ -17,7 +17,7 @@ const WRITERS_MAX = 16;
 
 export class Publisher {
 	#connection;
-	/** The writers of each gossip topic, and nothing for other topics. @type {Map<string, Promise<WriterPool | undefined>>} */
+	/** The writers of each gossip topic, and nothing for other topics. @type {Map<string, Promise<WriterPool | undefined | "cancelled">>} */
 	#pools = new Map();
 
 	/** @param {Connection} connection */
@@ -32,7 +32,7 @@ export class Publisher {
 		// Both forms are made before the first await, after which the caller may change the value.
 		const body = { ...toWire(topic, value, options), id: id ?? randomId(), delay_ms: delayMs };
 		const message = id === undefined && delayMs === undefined && encodeMessage(value, options);
-		const pool = message && (await unlessAborted(this.#pools.get(topic) ?? this.#findMode(topic), signal));
+		const pool = message && (await this.#poolOf(topic, signal));
 		const receipt = await (pool
 			? pool.use((writer) => writer.write([message], signal))
 			: this.#connection.request("/publish", body, { signal, sticky: true }));
@@ -40,14 +40,23 @@ export class Publisher {
 		return receipt;
 	}
 
-	/** @param {string} topic */
-	#findMode(topic) {
+	/** Concurrent publishes share one request for the mode. @param {string} topic @param {AbortSignal} [signal] */
+	async #poolOf(topic, signal) {
+		for (;;) {
+			const pool = await unlessAborted(this.#pools.get(topic) ?? this.#findMode(topic, signal), signal);
+			if (pool !== "cancelled") return pool;
+		}
+	}
+
+	/** @param {string} topic @param {AbortSignal} [signal] */
+	#findMode(topic, signal) {
 		const create = () => new Writer(this.#connection, topic);
 		const first = create();
-		const pool = first.register().then(
+		const pool = first.register(signal).then(
 			(session) => (session.topic.mode === "gossip" ? new WriterPool(first, create) : undefined),
 			(error) => {
 				this.#pools.delete(topic);
+				if (signal?.aborted) return /** @type {const} */ ("cancelled");
 				// After a refusal, the publish reports its own.
 				if (error instanceof UnavailableError) throw error;
 				return undefined;

@@ -12,7 +12,7 @@ import { openSocket, readEvents } from "./streams.js";
 /** @import { Frame, Frames } from "./streams.js" */
 /**
  * @typedef {object} SubscribeOptions
- * @property {string | number | Date} [start] `"latest"` (the default), `"earliest"`, `"last:50"`, `"last-per-key"`, an
+ * @property {string | number | Date} [start] `"latest"` (the default), `"earliest"`, `"last:50"`, an
  *   offset, an age such as `"1h"`, or a time.
  * @property {string | null} [cursor] The cursor of a message, to continue after it. It overrides `start`.
  * @property {string} [key] Reads only the messages with this key.

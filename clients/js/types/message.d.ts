@@ -22,7 +22,7 @@ export class Message {
     key: string | null;
     text: string;
     /** True if the message deletes its key. Its data is then empty. */
-    deleted: boolean;
+    isTombstone: boolean;
     /** The last value of each header. @type {Record<string, string>} */
     headers: Record<string, string>;
     /** The exact bytes of the message. @returns {Uint8Array} */
