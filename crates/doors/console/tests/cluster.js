@@ -231,6 +231,7 @@ scenario(
 		await fault("kill 2");
 		await sees(page, "Node oslo is unreachable.");
 		await sees(page, /partitions are under-replicated/);
+		await sees(page.locator(".caption"), "oslo (unreachable)");
 		await seesMarked(page, "unreachable", ["oslo"]);
 		await audit(page);
 		await page.goto("/ui/#/topics/payments/replicas");

@@ -317,3 +317,29 @@ scenario(
 	},
 	{ provoked: /404 .*preview$/ },
 );
+
+scenario("failed messages are narrowed by reason and text, and lists begin on a phone's first screen", async (page) => {
+	await publishMany("mails", 3, (n) => ({ message: `mail ${n}` }));
+	for (const error of ["KeyError", "OSError", "OSError"]) {
+		const { records } = await api("POST /take", { topic: "mails", group: "mailers" });
+		const reason = `Traceback (most recent call last):\n  File "a.py", line 1\n${error}`;
+		await api("POST /reject", { group: "mailers", leases: [records[0].lease], reason });
+	}
+	await page.goto("/ui/#/groups/mailers/failed");
+	await seesColumn(page, "Messages", "Reason", ["… KeyError", "… OSError", "… OSError"]);
+	await fill(page, { Reason: "2 × … OSError" });
+	await seesColumn(page, "Messages", "Message", ["mail 1", "mail 2"]);
+	await fill(page, { "Search this page": "MAIL 2" });
+	await seesColumn(page, "Messages", "Message", ["mail 2"]);
+	await audit(page);
+
+	await page.setViewportSize({ width: 375, height: 667 });
+	const firstRowTop = async () => (await page.locator(".messages tbody tr").first().boundingBox())?.y ?? NaN;
+	assert((await firstRowTop()) < 480);
+	await page.goto("/ui/#/topics/mails");
+	await seesColumn(page, "Messages", "Offset", ["2", "1", "0"]);
+	assert((await firstRowTop()) < 480);
+	await press(page, "Filters");
+	await fill(page, { Order: "Oldest first" });
+	await seesColumn(page, "Messages", "Offset", ["0", "1", "2"]);
+});

@@ -6,12 +6,14 @@ import { test } from "node:test";
 import { publish } from "../web/api/calls/messages.js";
 import { layOut } from "../web/cube/layout.js";
 import { bytesOf, parseHex, toBase64, toHex } from "../web/text/bytes.js";
+import { mergeHistory, tickSteps } from "../web/text/charts.js";
 import { visibleName } from "../web/text/escapes.js";
 import { EventParser } from "../web/text/events.js";
 import { indentJson } from "../web/text/json.js";
+import { byHeadline, headline } from "../web/text/reasons.js";
 import { curlLine, quote } from "../web/text/shell.js";
 import { parsePosition } from "../web/text/time.js";
-import { DURATIONS, InputError, SIZES, exact, parseDuration, parseSize } from "../web/text/units.js";
+import { DURATIONS, InputError, SIZES, exact, parseDuration, parseSize, rounded } from "../web/text/units.js";
 import { draftOf, requestOf } from "../web/views/messages/draft.js";
 
 const CASES = 300;
@@ -137,4 +139,41 @@ test("an edge node that is away advises no recovery of its hubs", async () => {
 
 test("names that differ only in spaces look different", () => {
 	assert.deepEqual(["a b", " a", "a /b", "a  b", " "].map(visibleName), ["a b", "␣a", "a␣/b", "a␣␣b", "␣"]);
+});
+
+test("the labels of an axis are exact, and those of counts are whole", () => {
+	for (const step of tickSteps(1).filter((it) => it < 100)) {
+		for (const tick of [step, 3 * step]) assert(Math.abs(Number(rounded(tick)) - tick) < 1e-9, `${tick}`);
+	}
+	assert.deepEqual(tickSteps(10).slice(0, 5), [1, 2, 5, 10, 20]);
+});
+
+test("a history without a node's share does not replace a complete one", () => {
+	/** @param {number} time @param {number} rate */
+	const sample = (time, rate) => ({
+		time,
+		rates: { records_published: 0, bytes_published: 0, records_delivered: rate, bytes_delivered: rate },
+	});
+	const kept = [sample(0, 8), sample(5000, 8), sample(10_000, 5)];
+	const fresh = [sample(5000, 3), sample(10_000, 8), sample(900_000, 3)];
+	assert.deepEqual(mergeHistory(kept, fresh), [sample(5000, 8), sample(10_000, 8), sample(900_000, 3)]);
+});
+
+test("a reason is summarised by the line that names the error", () => {
+	const frames = '  File "worker.py", line 3, in send\n    job["to"]';
+	const python = `Traceback (most recent call last):\n${frames}\nKeyError: 'to'\n`;
+	for (const [reason, expected] of Object.entries({
+		"status 500": "status 500",
+		[python]: "… KeyError: 'to'",
+		[`exit code 1: st):\n${frames}\nKeyError: 'to'`]: "… KeyError: 'to'",
+		"exit code 1: /w.js:3\n  throw e;\n  ^\n\nTypeError: no address\n    at send (/w.js:3:9)":
+			"TypeError: no address …",
+		"first\r\nsecond": "first …",
+	})) {
+		assert.equal(headline(reason), expected);
+	}
+	assert.deepEqual(byHeadline(["a", python, python]), [
+		["… KeyError: 'to'", 2],
+		["a", 1],
+	]);
 });

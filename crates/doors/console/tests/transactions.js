@@ -18,9 +18,14 @@ scenario("an open transaction is named by its topic, group and queue, and is abo
 	for (const group of ["waiters", "idlers"]) {
 		await page.goto(`/ui/#/groups/${group}`);
 		await sees(page.getByRole("heading"), group);
-		await sees(page, `The transaction '${MARKUP}' began`);
-		await sees(page.locator("code"), "hark transaction abort");
+		await sees(page, `The transaction ${MARKUP} holds back the readers of partitions 0 and 2 of held.`);
+		await sees(page, "has a timeout of 10 min");
+		await page.getByRole("button", { name: `Abort ${MARKUP}` }).waitFor();
 	}
+	// A user who may not list the transaction still gets the node's finding.
+	await page.route("**/admin/transactions", (route) => route.fulfill({ json: { transactions: [] } }));
+	await sees(page.locator("code"), "hark transaction abort");
+	await page.unrouteAll();
 
 	await page.goto("/ui/#/topics/held");
 	await sees(page, `The transaction ${MARKUP} holds back the readers of partitions 0 and 2.`);
@@ -33,6 +38,7 @@ scenario("an open transaction is named by its topic, group and queue, and is abo
 	assert.equal((await api("GET /admin/transactions")).transactions.length, 1);
 	await press(page, "Abort transaction");
 	await page.getByText("holds back the readers").waitFor({ state: "detached" });
+	await page.locator(".tabs:focus").waitFor();
 	await seesColumn(page, "Messages", "Message", ["later", "earlier"]);
 });
 

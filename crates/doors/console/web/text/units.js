@@ -52,11 +52,11 @@ export const listed = (names) =>
 	list.format(names.length > 5 ? [...names.slice(0, 4), `${count(names.length - 4)} more`] : names);
 
 /** @param {number | null | undefined} bytes */
-export function size(bytes) {
+export function size(bytes, decimals = 1) {
 	if (bytes == null) return "–";
 	const [name, scale] = BINARY.find((unit) => bytes >= unit[1]) ?? ["B", 1];
 	const value = bytes / scale;
-	return `${Number(value.toFixed(value < 100 && scale > 1 ? 1 : 0))} ${name}`;
+	return `${Number(value.toFixed(value < 100 && scale > 1 ? decimals : 0))} ${name}`;
 }
 
 /** Rounds down to the largest unit. @param {number} ms */

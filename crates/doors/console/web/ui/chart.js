@@ -3,7 +3,9 @@
 
 import { useStore } from "../api/store.js";
 import { theme } from "../app/theme.js";
+import { HISTORY_MS, tickSteps } from "../text/charts.js";
 import { clockTime } from "../text/time.js";
+import { size } from "../text/units.js";
 import { useEffect, useRef, useState } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
 import { box, span } from "./elements.js";
@@ -12,7 +14,6 @@ import { box, span } from "./elements.js";
 export const HISTORY_STEP_MS = 5000;
 /** A view that takes its own samples needs the history again only for the time in which its tab was hidden. */
 export const HISTORY_REFRESH_MS = 60_000;
-const HISTORY_MS = 15 * 60_000;
 const WINDOW_MIN_MS = 30_000;
 
 /**
@@ -21,7 +22,7 @@ const WINDOW_MIN_MS = 30_000;
  * @property {{label: string, values: (number | null)[]}[]} series
  * @property {(value: number) => string} format
  * @property {number} [top] The vertical axis reaches at least this value.
- * @property {boolean} [isBinary] Puts the ticks at powers of two.
+ * @property {boolean} [isBinary] The values are bytes, with ticks at powers of two.
  */
 
 /** Collects the samples of the last 15 minutes. @template {{time: number}} T @param {T | undefined} sample */
@@ -95,7 +96,6 @@ function optionsOf({ series, format, top = 10, isBinary }, element, onPoint) {
 	/** @param {number} at */
 	const colour = (at) => getComputedStyle(element.parentElement?.querySelector(`.series-${at}`) ?? element).color;
 	const axis = { stroke: () => style.color, font: `11px ${style.fontFamily}`, ticks: { show: false } };
-	const incrs = isBinary ? Array.from({ length: 50 }, (_, power) => 2 ** power) : undefined;
 	return {
 		width: element.clientWidth,
 		height: element.clientHeight,
@@ -125,9 +125,9 @@ function optionsOf({ series, format, top = 10, isBinary }, element, onPoint) {
 				...axis,
 				size: isBinary ? 68 : 48,
 				space: 30,
-				incrs,
+				incrs: tickSteps(top, isBinary),
 				grid: { stroke: () => style.outlineColor, width: 1 },
-				values: (_, ticks) => ticks.map(format),
+				values: (_, ticks) => ticks.map((tick) => (isBinary ? size(tick, 3) : format(tick))),
 			},
 		],
 		series: [

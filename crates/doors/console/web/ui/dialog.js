@@ -40,9 +40,30 @@ export function useModal(onEscape) {
 	const ref = useRef(/** @type {HTMLDialogElement | null} */ (null));
 	useLayoutEffect(() => {
 		const dialog = ref.current;
+		const opener = document.activeElement;
 		dialog?.showModal();
 		/** @type {HTMLElement | null | undefined} */ (dialog?.querySelector(".field input"))?.focus();
-		return () => dialog?.close();
+		return () => {
+			dialog?.close();
+			if (opener) keepFocusNear(opener);
+		};
 	}, []);
 	return { ref, onClose: () => (onEscape ? ref.current?.isConnected && onEscape() : ref.current?.showModal()) };
+}
+
+/** A dialog's action may remove its button soon after. The focus then moves to the nearest content. @param {Element} opener */
+function keepFocusNear(opener) {
+	/** @type {(Element | null)[]} */
+	const places = [];
+	for (let it = opener.parentElement; it?.matches("main *"); it = it.parentElement)
+		places.push(it, it.nextElementSibling);
+	const observer = new MutationObserver(() => {
+		if (document.activeElement === opener) return;
+		observer.disconnect();
+		const place = places.find((it) => it?.checkVisibility());
+		if (opener.isConnected || document.activeElement !== document.body || !(place instanceof HTMLElement)) return;
+		if (place.tabIndex < 0) place.tabIndex = -1;
+		place.focus({ preventScroll: true });
+	});
+	if (places.length > 0) observer.observe(document.body, { childList: true, subtree: true });
 }

@@ -6,7 +6,7 @@ import { useId } from "../vendor/hooks.js";
 import { Fragment, h } from "../vendor/preact.js";
 import { Filter, Input } from "./fields.js";
 
-/** @param {import("./fields.js").Field & {isFilter?: boolean}} props */
+/** @param {import("./fields.js").Field & {isFilter?: boolean, placeholder?: string}} props */
 export function TopicInput({ isFilter, ...field }) {
 	const list = useId();
 	const names = useQuery(suggestTopics(field.value.trim().slice(0, 249))).data?.topics ?? [];

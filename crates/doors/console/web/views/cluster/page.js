@@ -36,6 +36,7 @@ export function ClusterPage() {
 	const majority = status.has_majority === false ? "no majority" : "majority reachable";
 	const picker = h(TopicInput, {
 		label: "Show where a topic lives",
+		placeholder: "Locate a topic",
 		isFilter: true,
 		value: topic,
 		onValue: (value) => replaceQuery({ topic: value.trim() }),

@@ -12,6 +12,7 @@ import { NotFound, Page, loaded } from "../../ui/page.js";
 import { table } from "../../ui/table.js";
 import { Fragment, h } from "../../vendor/preact.js";
 import { QUEUE_TABS, QueueDetails, queueCalls, queueSummary } from "../queues/page.js";
+import { OpenTransactions } from "../topics/transactions.js";
 import { groupActions } from "./actions.js";
 import { lagChart, useProgress } from "./charts.js";
 import { queueBadge, stateBadge } from "./list.js";
@@ -47,7 +48,7 @@ export function GroupPage({ name, tab = "overview" }) {
 					),
 				)
 			: loaded(query, (data) => [
-					findings(data),
+					findings(data, tab),
 					queue
 						? h(QueueDetails, { group: data, queue, tab, samples })
 						: details(data, lagChart(samples, "Uncommitted messages")),
@@ -55,12 +56,20 @@ export function GroupPage({ name, tab = "overview" }) {
 	);
 }
 
-/** @param {Api.Group} group */
-const findings = ({ diagnosis = [] }) =>
-	box(
+/** @param {Api.Group} group @param {string} tab */
+function findings(group, tab) {
+	const { diagnosis = [], uncommitted = [], queue } = group;
+	const lagging = [...group.commits, ...uncommitted].filter((it) => it.lag !== 0);
+	const topics = queue?.topic ? [queue.topic] : [...new Set(lagging.map((it) => it.topic))];
+	return box(
 		"stack tight",
-		diagnosis.map((it) => notice("warn", sentence(it.message), sentence(it.advice))),
+		diagnosis.map(({ reason, message, advice }) => {
+			if (reason === "failed_messages" && tab === "failed") return null;
+			const finding = notice("warn", sentence(message), sentence(advice));
+			return reason === "open_transaction" ? h(OpenTransactions, { key: reason, topics, fallback: finding }) : finding;
+		}),
 	);
+}
 
 /** @param {Api.Group} group @param {Child} chart */
 const details = (group, chart) =>

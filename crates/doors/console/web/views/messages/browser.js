@@ -59,7 +59,7 @@ function Messages({ topic }) {
 		null,
 		box(
 			"card",
-			toolbar(topic, follow),
+			h(Toolbar, { topic, follow }),
 			box("stack tight", warnings(feed), loaded({ data: feed, error: feed.error }, rows)),
 			pager(filter, feed),
 		),
@@ -77,11 +77,14 @@ export const liveControls = (isPaused, isWaiting, setPaused) => [
 	),
 ];
 
-/** @param {Api.Topic} topic @param {Child} follow */
-function toolbar(topic, follow) {
+/** Phones show the filters on request, or if the address has one. @param {{topic: Api.Topic, follow: Child}} props */
+function Toolbar({ topic, follow }) {
+	const { query } = useStore(route);
+	const [isUnfolded, setUnfolded] = useState(Boolean(query.in || query.partition || query.order));
+	const fold = { class: "button fold", "aria-expanded": isUnfolded, onClick: () => setUnfolded(!isUnfolded) };
 	/** @param {string} name */
 	const bind = (name) => ({
-		value: route.value.query[name] ?? "",
+		value: query[name] ?? "",
 		onValue: (/** @type {string} */ value) => replaceQuery({ [name]: value, cursor: null }),
 		isBare: true,
 	});
@@ -90,10 +93,14 @@ function toolbar(topic, follow) {
 	return box(
 		"toolbar",
 		h(Filter, { label: "Search messages", ...bind("search") }),
-		h(Select, { label: "Search in", options: parts, ...bind("in") }),
-		h(Select, { label: "Partition", options: { "": "All partitions", ...partitions }, ...bind("partition") }),
-		h(Select, { label: "Order", options: { "": "Newest first", oldest: "Oldest first" }, ...bind("order") }),
-		h(Button, { onClick: () => openDialog("Jump to a time or offset", h(Jump, { topic })) }, "Jump to…"),
+		h("button", fold, "Filters"),
+		box(
+			isUnfolded ? "filters" : "filters minor",
+			h(Select, { label: "Search in", options: parts, ...bind("in") }),
+			h(Select, { label: "Partition", options: { "": "All partitions", ...partitions }, ...bind("partition") }),
+			h(Select, { label: "Order", options: { "": "Newest first", oldest: "Oldest first" }, ...bind("order") }),
+			h(Button, { onClick: () => openDialog("Jump to a time or offset", h(Jump, { topic })) }, "Jump to…"),
+		),
 		box("buttons end", follow),
 	);
 }

@@ -17,7 +17,7 @@ import { Fragment, h } from "../../vendor/preact.js";
 import { groupTable } from "../groups/list.js";
 import { FirstMessage } from "./first-message.js";
 import { problemsOf } from "./problems.js";
-import { trafficCards } from "./traffic.js";
+import { trafficCards, useKeptHistory } from "./traffic.js";
 
 const DISKS_MAX = 4;
 
@@ -31,7 +31,7 @@ export function OverviewPage() {
 	const groups = useQuery(laggards, 2 * REFRESH_MS).data?.groups ?? [];
 	const failing = listGroups({ failed: true, max: 5 });
 	const queues = useQuery(failing, 5 * REFRESH_MS).data?.groups ?? [];
-	const history = useQuery(isRestricted ? null : getHistory(), HISTORY_REFRESH_MS).data?.samples ?? [];
+	const history = useKeptHistory(useQuery(isRestricted ? null : getHistory(), HISTORY_REFRESH_MS).data);
 	// The first message creates a topic, and must not make its own form disappear.
 	const wasEmpty = useRef(false);
 	wasEmpty.current ||= status?.topics === 0 && identity.can_create_topics === true;

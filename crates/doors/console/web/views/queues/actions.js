@@ -77,7 +77,7 @@ export function chosenActions(name, chosen, clear) {
 	);
 	const notRedrivable = isRedrivable ? undefined : "Only failed and waiting messages can be redriven.";
 	return box(
-		"toolbar",
+		chosen.length > 0 ? "toolbar selection active" : "toolbar selection",
 		h(Button, { symbol: "redo", denied: denied ?? notRedrivable, onClick: askToRedrive }, "Redrive selected"),
 		h(Button, { kind: "danger", denied, onClick: askToDiscard }, "Discard selected"),
 		muted(`${count(chosen.length)} selected`),

@@ -6,17 +6,19 @@ import { useQuery } from "../../api/query.js";
 import { useStore } from "../../api/store.js";
 import { REFRESH_MS, denial } from "../../app/context.js";
 import { route } from "../../app/router.js";
+import { visible } from "../../text/escapes.js";
+import { byHeadline, headline } from "../../text/reasons.js";
 import { TIME_ZONE, localTime } from "../../text/time.js";
 import { count, counted, duration } from "../../text/units.js";
-import { empty, lines, muted, notice, plain, sentence } from "../../ui/elements.js";
-import { Checkbox } from "../../ui/fields.js";
+import { box, empty, lines, muted, notice, plain, sentence } from "../../ui/elements.js";
+import { Checkbox, Filter, Select } from "../../ui/fields.js";
 import { loaded } from "../../ui/page.js";
 import { Pager, table } from "../../ui/table.js";
 import { useState } from "../../vendor/hooks.js";
 import { Fragment, h } from "../../vendor/preact.js";
 import { ContentsDrawer } from "../messages/contents.js";
 import { PREVIEW_BYTES } from "../messages/feed.js";
-import { contentColumns, positionOf } from "../messages/table.js";
+import { contentColumns, positionOf, timeOf } from "../messages/table.js";
 import { chosenActions } from "./actions.js";
 
 export const STATES = { ready: "Ready", blocked: "Blocked", leased: "Leased", waiting: "Waiting" };
@@ -40,7 +42,8 @@ export function QueueMessages({ name, queue, state, maySelect }) {
 	const mayList = !denied && Boolean(topic.data ?? topic.error);
 	const query = useQuery(mayList ? listQueueMessages(name, { state, after }, PREVIEW_BYTES) : null, REFRESH_MS);
 	const [opened, open] = useState(/** @type {Api.QueueMessage | null} */ (null));
-	const selection = useSelection(query.data?.messages ?? []);
+	const { rows, controls } = useSearch(query.data?.messages ?? []);
+	const selection = useSelection(rows);
 	if (queue.topic === null) return muted("There are no messages that you may see.");
 	if (denied) return empty("key", "You may not read these messages", denied);
 	const kind = state ?? "open";
@@ -49,12 +52,16 @@ export function QueueMessages({ name, queue, state, maySelect }) {
 		Fragment,
 		null,
 		loaded(query, ({ messages, next }) => [
+			state === "failed" && controls,
 			maySelect && messages.length > 0 && chosenActions(name, selection.chosen, selection.clear),
 			table({
 				label: "Messages",
 				classes: "messages",
-				rows: messages,
-				empty: empty("check", `No ${kind} messages${after || next ? " on this page" : ""}`, EXPLANATIONS[kind]),
+				rows,
+				empty:
+					messages.length > 0
+						? muted("No message on this page matches.")
+						: empty("check", `No ${kind} messages${after || next ? " on this page" : ""}`, EXPLANATIONS[kind]),
 				// A message may have failed, and been copied, more than once.
 				keyOf: (it) => `${positionOf(it)} ${messages.indexOf(it)}`,
 				columns: [...(maySelect ? [selection.column] : []), ...columnsOf(state, open)],
@@ -69,6 +76,33 @@ export function QueueMessages({ name, queue, state, maySelect }) {
 		opened &&
 			h(MessageDrawer, { opened, wholePage: listQueueMessages(name, { state, after }), onClose: () => open(null) }),
 	);
+}
+
+/** Narrows the page to one reason, or to a text. @param {Api.QueueMessage[]} messages */
+function useSearch(messages) {
+	const [search, setSearch] = useState("");
+	const [wanted, setWanted] = useState("");
+	const groups = byHeadline(messages.map((it) => it.reason ?? "–"));
+	// The prefix keeps the options in order, even if a reason is a number.
+	const options = Object.fromEntries(groups.map(([text, n]) => [`:${text}`, `${count(n)} × ${visible(text)}`]));
+	const reason = Object.hasOwn(options, wanted) ? wanted : "";
+	const rows = messages.filter((it) => {
+		const texts = [it.reason, it.consumer, it.record?.key, it.record?.message];
+		const isFound = !search || texts.some((text) => text?.toLowerCase().includes(search.toLowerCase()));
+		return isFound && (!reason || reason === `:${headline(it.reason ?? "–")}`);
+	});
+	const controls = box(
+		"toolbar halves",
+		h(Filter, { label: "Search this page", value: search, onValue: setSearch }),
+		h(Select, {
+			label: "Reason",
+			isBare: true,
+			options: { "": "All reasons", ...options },
+			value: reason,
+			onValue: setWanted,
+		}),
+	);
+	return { rows, controls: messages.length > 0 && controls };
 }
 
 /** Lets the user select among the messages on the page. One that is leased or leaves the page does not count. @param {Api.QueueMessage[]} messages */
@@ -119,6 +153,7 @@ function MessageDrawer({ opened, wholePage, onClose }) {
 
 /** @param {string | undefined} state @param {(message: Api.QueueMessage) => void} open */
 function columnsOf(state, open) {
+	const hasReason = state === "failed" || state === "waiting";
 	const hasTimer = !state || state === "leased" || state === "waiting";
 	/** @type {(import("../../ui/table.js").Column<Api.QueueMessage> | false)[]} */
 	const columns = [
@@ -127,14 +162,12 @@ function columnsOf(state, open) {
 		["Worker", (it) => plain(it.consumer ?? "–"), state === "leased" ? "key" : "key minor"],
 		hasTimer && ["Time left", (it) => (it.remaining_ms === undefined ? "–" : duration(it.remaining_ms)), "number"],
 		["Attempts", (it) => count(it.attempts), "number minor"],
-		(state === "failed" || state === "waiting") && ["Reason", (it) => plain(firstLine(it.reason ?? "–")), "key"],
+		state === "failed" && ["Published", (it) => it.record && timeOf(it.record.timestamp), "minor"],
+		hasReason && ["Reason", (it) => plain(headline(it.reason ?? "–")), "wide reason"],
 		...contentColumns((/** @type {Api.QueueMessage} */ it) => it.record),
 	];
 	return columns.filter((column) => column !== false);
 }
-
-/** @param {string} text */
-const firstLine = (text) => text.trim().replace(/\r?\n.*/s, " …");
 
 /** @param {Api.QueueMessage} message @returns {import("../messages/contents.js").Facts} */
 const factsOf = ({ partition, offset, state, attempts, consumer, reason, in_failed_topic: isCopied, record }) => [

@@ -62,7 +62,7 @@ export function QueueDetails({ group, queue, tab, samples }) {
 			card({ title: "Leases" }, messages),
 		],
 		tab === "messages" && card({ title: "Open messages", aside: filter }, messages),
-		tab === "failed" && card({ title: "Failed messages", aside: failedActions(group, queue) }, messages),
+		tab === "failed" && card({ title: `${count(queue.failed)} failed`, aside: failedActions(group, queue) }, messages),
 		tab === "settings" && box("columns top", card({ title: "Settings" }, h(QueueSettings, { group, queue }))),
 	);
 }

@@ -72,7 +72,7 @@ export function TopicPage({ name, tab = "messages" }) {
 			summary: topic ? summaryOf(topic) : "\u00a0",
 			calls: current.calls(name),
 		},
-		topic && h(OpenTransactions, { topic: name }),
+		topic && h(OpenTransactions, { topics: [name] }),
 		tabs(["topics", name], LABELS, tab),
 		loaded(query, (data) => h(current.view, { topic: data })),
 	);

@@ -15,14 +15,21 @@ import { h } from "../../vendor/preact.js";
 const AGE_MIN_MS = 2000;
 const SHOWN_MAX = 3;
 
-/** @param {{topic: string}} props */
-export function OpenTransactions({ topic }) {
+/**
+ * @param {{topics: string[], fallback?: Child}} props
+ *   `fallback` is shown if the user may see no such transaction. With it, the warnings name their topic.
+ */
+export function OpenTransactions({ topics, fallback }) {
 	const all = useQuery(listTransactions(), REFRESH_MS).data?.transactions ?? [];
-	const holding = all.filter((it) => it.age_ms >= AGE_MIN_MS && partitionsIn(it, topic).length > 0);
+	const holding = all.flatMap((transaction) => {
+		const topic = topics.find((name) => partitionsIn(transaction, name).length > 0);
+		return transaction.age_ms >= AGE_MIN_MS && topic !== undefined ? [{ transaction, topic }] : [];
+	});
 	const others = holding.length - SHOWN_MAX;
 	return box(
 		"stack tight",
-		holding.slice(0, SHOWN_MAX).map((it) => warning(it, topic)),
+		holding.length === 0 && fallback,
+		holding.slice(0, SHOWN_MAX).map((it) => warning(it.transaction, it.topic, Boolean(fallback))),
 		others > 0 &&
 			notice(
 				"warn",
@@ -36,11 +43,11 @@ export function OpenTransactions({ topic }) {
 const partitionsIn = ({ partitions }, topic) =>
 	partitions.flatMap((it) => (it.topic === topic ? [it.partition] : [])).sort((a, b) => a - b);
 
-/** @param {Api.Transaction} transaction @param {string} topic */
-function warning(transaction, topic) {
+/** @param {Api.Transaction} transaction @param {string} topic @param {boolean} namesTopic */
+function warning(transaction, topic, namesTopic) {
 	const { id, state, age_ms, timeout_ms } = transaction;
 	const indexes = partitionsIn(transaction, topic).map(String);
-	const where = `partition${indexes.length === 1 ? "" : "s"} ${listed(indexes)}`;
+	const where = `partition${indexes.length === 1 ? "" : "s"} ${listed(indexes)}${namesTopic ? ` of ${topic}` : ""}`;
 	const onClick = () => openDialog(["Abort ", plain(id)], abortion(transaction));
 	// The transaction of an HTTP or gRPC request has no transactional id by which to abort it.
 	const canAbort = state === "open" && !id.startsWith("request ");
