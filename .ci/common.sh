@@ -53,7 +53,7 @@ install_tools() {
     command -v go || micromamba create --quiet --yes --prefix "$PWD/target/go" -c conda-forge go
     python3 -m venv target/python
     target/python/bin/pip install --quiet --no-compile cryptography grpcio grpcio-health-checking grpcio-reflection grpcio-tools \
-        kubernetes-validate mypy ruff
+        kubernetes-validate mypy ruff standardwebhooks
     npm --prefix crates/doors/console ci --ignore-scripts --no-audit --no-fund
     tests/kafka/install
     tests/mqtt/install

@@ -28,6 +28,7 @@ mod login;
 mod memory;
 mod mqtt;
 mod proxy;
+mod webhooks;
 
 use std::time::{Duration, Instant};
 
