@@ -150,12 +150,11 @@ impl Breaker {
         if now < self.paused_until || sending.count() >= self.window {
             return false;
         }
+        // Suspects of earlier outages make bad probes. They get their turn while the endpoint is up.
+        let is_down = self.is_down;
+        let rank = |it: &&mut Job| (it.faults, is_down && it.suspect_since.is_some());
         let is_ready = |it: &&mut Job| it.state == JobState::Waiting && it.not_before <= now;
-        let next = self
-            .jobs
-            .iter_mut()
-            .filter(is_ready)
-            .min_by_key(|it| it.faults);
+        let next = self.jobs.iter_mut().filter(is_ready).min_by_key(rank);
         let Some(job) = next.filter(|it| it.ticket == ticket) else {
             return false;
         };

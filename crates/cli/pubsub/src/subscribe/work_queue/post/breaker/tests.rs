@@ -106,6 +106,7 @@ fn a_job_that_always_fails_uses_its_attempts_and_others_pass() {
     }
     let history = run(200, false, |_, job| (job < 20).then_some(Failed));
     assert_eq!(history.delivered.len(), 180);
+    assert!(history.charged.iter().all(|job| *job < 20));
 }
 
 #[test]
