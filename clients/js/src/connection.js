@@ -150,7 +150,7 @@ export class Connection {
 		return this.#server();
 	}
 
-	/** Returns whether a node responds at all. @param {string} server @param {number} timeoutMs @param {RequestMode} [mode] */
+	/** Returns whether a node responds at all. @param {string} server @param {number} timeoutMs @param {"cors" | "no-cors"} [mode] */
 	async responds(server, timeoutMs, mode = "cors") {
 		try {
 			await (await fetch(`${server}/healthz`, { mode, signal: AbortSignal.timeout(timeoutMs) })).arrayBuffer();
@@ -172,7 +172,7 @@ export class Connection {
 
 	/** Browsers report a refused origin like a node that is down. Only a request without CORS tells them apart. @param {string} server */
 	async #checkOrigin(server) {
-		const probe = (/** @type {RequestMode} */ mode) => this.responds(server, STICKY_PROBE_MS, mode);
+		const probe = (/** @type {"cors" | "no-cors"} */ mode) => this.responds(server, STICKY_PROBE_MS, mode);
 		if ((await probe("no-cors")) && !(await probe("cors")) && (await probe("no-cors"))) {
 			throw new AuthError(
 				"cross_origin",

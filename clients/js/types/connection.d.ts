@@ -50,8 +50,8 @@ export class Connection {
     fetch({ server, authorization }: Target, path: string, body: string | Uint8Array | undefined, signal: AbortSignal, extraHeaders?: Record<string, string>): Promise<Response>;
     /** Moves later requests away from a failed node. Returns the node to use instead. @param {string} server */
     avoid(server: string): string;
-    /** Returns whether a node responds at all. @param {string} server @param {number} timeoutMs @param {RequestMode} [mode] */
-    responds(server: string, timeoutMs: number, mode?: RequestMode): Promise<boolean>;
+    /** Returns whether a node responds at all. @param {string} server @param {number} timeoutMs @param {"cors" | "no-cors"} [mode] */
+    responds(server: string, timeoutMs: number, mode?: "cors" | "no-cors"): Promise<boolean>;
     #private;
 }
 export type ConnectionOptions = {

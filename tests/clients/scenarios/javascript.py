@@ -12,6 +12,7 @@ from waiting import eventually, expect
 from world import PASSWORD, USER
 
 SOURCES = ROOT / "clients/js"
+TOOLS = ROOT / "crates/doors/console/node_modules"
 TYPED = """import { Hark, HarkError, type Job } from "hark-client";
 const hark = new Hark();
 for await (const message of await hark.subscribe("t")) message.cursor.length + message.data.length;
@@ -55,11 +56,12 @@ def the_client_installs_from_a_package_and_from_git(scene: Scene) -> None:
         run([*npm, "--prefix", project, "install", source])
         run_example(scene, project, SOURCES / "README.md")
         (project / "typed.ts").write_text(TYPED)
-        options = ["--strict", "--noEmit", "--module", "nodenext", "--target", "es2022", "--typeRoots", f"{project}/none"]
-        run([ROOT / "crates/doors/console/node_modules/.bin/tsc", *options, project / "typed.ts"])
+        # The declarations must work without the types of browsers.
+        options = "--strict --noEmit --module nodenext --target es2022 --lib es2022 --types node".split()
+        run([TOOLS / ".bin/tsc", *options, "--typeRoots", TOOLS / "@types", project / "typed.ts"])
 
 
-@scenario("javascript", drivers=["chromium"])
+@scenario("javascript", drivers=["chromium"], also=["chromium"])
 def many_readers_do_not_block_a_publish(scene: Scene) -> None:
     topic = scene.topic(prefix="private.")
     # The browser counts the connections to the relay apart from those of other scenarios.
