@@ -1,4 +1,4 @@
-import { BATCH_HEADER_BYTES, RECORD_OVERHEAD_BYTES, encodeMessage } from "./batch.js";
+import { encodeMessage } from "./batch.js";
 import { checkOptions } from "./message.js";
 
 /** @import { EncodedMessage } from "./batch.js" */
@@ -8,7 +8,6 @@ import { checkOptions } from "./message.js";
 const BUFFER_BYTES_MAX = 8 << 20;
 /** The memory that a buffered message takes beyond its bytes. */
 const MESSAGE_MEMORY_BYTES = 256;
-const ROUND_BYTES_MAX = 512 << 10;
 
 /** Publishes many messages to one topic. Messages with the same key, or in the same partition, keep their order. */
 export class Producer {
@@ -80,12 +79,9 @@ export class Producer {
 			});
 	}
 
-	/** Sends the oldest messages that fit one batch, and at least one. They leave the queue when all are stored. */
+	/** Sends the oldest messages. They leave the queue when all are stored. */
 	async #sendRound() {
-		const { topic } = await this.#writer.register(this.#signal);
-		let room = Math.min(ROUND_BYTES_MAX, topic.max_message_bytes) - BATCH_HEADER_BYTES;
-		const end = this.#queue.findIndex(({ body }) => (room -= body.length + RECORD_OVERHEAD_BYTES) < 0);
-		const round = this.#queue.slice(0, end < 0 ? undefined : Math.max(end, 1));
+		const round = await this.#writer.fitting(this.#queue, this.#signal);
 		await this.#writer.write(round, this.#signal);
 		this.#queue.splice(0, round.length);
 		for (const message of round) this.#bytes -= memoryOf(message);

@@ -1,6 +1,6 @@
 // A producer id and its numbered batches, which Hark stores once however often they are sent.
 
-import { encodeBatch, partitionOf } from "./batch.js";
+import { BATCH_HEADER_BYTES, RECORD_OVERHEAD_BYTES, encodeBatch, partitionOf } from "./batch.js";
 import { topicPath } from "./connection.js";
 import { hasCode } from "./errors.js";
 import { sleep } from "./signals.js";
@@ -12,6 +12,7 @@ import { sleep } from "./signals.js";
 
 /** The batches in flight. A browser would queue more, and their timeouts would run meanwhile. */
 const REQUESTS_MAX = 4;
+const BATCH_BYTES_MAX = 512 << 10;
 const RESTART_PAUSE_MS = 100;
 
 /** Returns whether a batch is not stored, and a new producer id can send it. @param {unknown} error */
@@ -23,6 +24,7 @@ export class Writer {
 	#topic;
 	/** @type {Session | undefined} */
 	#session;
+	#messagesMax = Infinity;
 
 	/** @param {Connection} connection @param {string} topic */
 	constructor(connection, topic) {
@@ -38,35 +40,55 @@ export class Writer {
 		return (this.#session = { id: producer_id, epoch, topic, sequences: [] });
 	}
 
+	/** Returns the first messages that fit one batch, and at least one. @param {EncodedMessage[]} messages @param {AbortSignal} [signal] */
+	async fitting(messages, signal) {
+		const { topic } = await this.register(signal);
+		let room = Math.min(BATCH_BYTES_MAX, topic.max_message_bytes) - BATCH_HEADER_BYTES;
+		const end = messages.findIndex(({ body }) => (room -= body.length + RECORD_OVERHEAD_BYTES) < 0);
+		return messages.slice(0, Math.min(this.#messagesMax, end < 0 ? Infinity : Math.max(end, 1)));
+	}
+
 	/**
-	 * Stores messages that fit one batch, and returns the last receipt. Calls must not overlap.
+	 * Stores the messages, and returns the last receipt. Calls must not overlap.
 	 * @param {EncodedMessage[]} messages @param {AbortSignal} [signal]
 	 */
 	async write(messages, signal) {
 		const deadline = performance.now() + this.#connection.retryForMs;
 		for (let unsent = messages; ;) {
-			const session = await this.register(signal);
-			const batches = byPartition(unsent, session.topic.partitions);
-			const remaining = batches.entries();
-			/** @type {unknown[]} */
-			const errors = [];
-			let receipt;
-			const sendRemaining = async () => {
-				for (const [partition, batch] of remaining) {
-					if (errors.length > 0) return;
-					receipt = await this.#send(session, partition, batch, signal);
-					batches.delete(partition);
-				}
-			};
-			await Promise.all(Array.from({ length: REQUESTS_MAX }, () => sendRemaining().catch((it) => errors.push(it))));
-			if (errors.length === 0) return /** @type {any} */ (receipt);
+			const round = await this.fitting(unsent, signal);
+			const { receipt, refused, errors } = await this.#sendRound(round, signal);
+			unsent = [...refused, ...unsent.slice(round.length)];
+			if (unsent.length === 0) return receipt;
+			if (errors.length === 0) continue;
 			// The next sequence numbers are unknown.
 			this.#session = undefined;
-			if (!errors.every(isOutdated) || performance.now() > deadline)
-				throw errors.find((it) => !isOutdated(it)) ?? errors[0];
-			unsent = [...batches.values()].flat();
+			for (const error of errors) {
+				// The topic's limit was lowered, or the node adds a header to each record.
+				if (hasCode(error, "message_too_large") && round.length > 1) this.#messagesMax = Math.floor(round.length / 2);
+				else if (!isOutdated(error) || performance.now() > deadline) throw error;
+			}
 			await sleep(RESTART_PAUSE_MS, signal);
 		}
+	}
+
+	/** Sends one batch to each partition, until the first error. @param {EncodedMessage[]} messages @param {AbortSignal} [signal] */
+	async #sendRound(messages, signal) {
+		const session = await this.register(signal);
+		const batches = byPartition(messages, session.topic.partitions);
+		const remaining = batches.entries();
+		/** @type {unknown[]} */
+		const errors = [];
+		/** @type {any} */
+		let receipt;
+		const sendRemaining = async () => {
+			for (const [partition, batch] of remaining) {
+				if (errors.length > 0) return;
+				receipt = await this.#send(session, partition, batch, signal);
+				batches.delete(partition);
+			}
+		};
+		await Promise.all(Array.from({ length: REQUESTS_MAX }, () => sendRemaining().catch((it) => errors.push(it))));
+		return { receipt, refused: [...batches.values()].flat(), errors };
 	}
 
 	/** @param {Session} session @param {number} partition @param {EncodedMessage[]} messages @param {AbortSignal} [signal] */

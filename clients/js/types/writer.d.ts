@@ -3,8 +3,10 @@ export class Writer {
     constructor(connection: Connection, topic: string);
     /** @param {AbortSignal} [signal] @returns {Promise<Session>} */
     register(signal?: AbortSignal): Promise<Session>;
+    /** Returns the first messages that fit one batch, and at least one. @param {EncodedMessage[]} messages @param {AbortSignal} [signal] */
+    fitting(messages: EncodedMessage[], signal?: AbortSignal): Promise<EncodedMessage[]>;
     /**
-     * Stores messages that fit one batch, and returns the last receipt. Calls must not overlap.
+     * Stores the messages, and returns the last receipt. Calls must not overlap.
      * @param {EncodedMessage[]} messages @param {AbortSignal} [signal]
      */
     write(messages: EncodedMessage[], signal?: AbortSignal): Promise<any>;
