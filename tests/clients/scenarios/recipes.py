@@ -1,0 +1,125 @@
+"""The programs in examples/, with the commands of docs/applications.md. Each language has a node of its own."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import processes
+import waiting
+from cluster import Node, request
+from driver import PYTHON
+from processes import ROOT, Command, free_address
+from scene import Scene, scenario
+from waiting import NotYet, eventually, expect, until
+from world import in_background
+
+
+class Recipes:
+    def __init__(self, scene: Scene, language: str) -> None:
+        self._scene = scene
+        self._directory = scene.world.directory / f"recipes-{language}"
+        self._is_python = language == "python"
+        shutil.copytree(ROOT / "examples" / language, self._directory)
+        modules = self._directory / "node_modules"
+        modules.mkdir()
+        (modules / "hark-client").symlink_to(ROOT / "clients/js")
+        (modules / "standardwebhooks").symlink_to(ROOT / "crates/doors/console/node_modules/standardwebhooks")
+        self.node = Node(scene.world.program, self._directory / "node")
+        self.node.start()
+        scene.callback(processes.kill, self.node.process)
+        eventually(lambda: self.node.get("/readyz"))
+
+    def hark(self, arguments: str) -> str:
+        return processes.run(self._here(self.node.program, *arguments.split()))
+
+    def start(self, name: str, *arguments: str) -> "Running":
+        program = [*PYTHON, f"{name}.py"] if self._is_python else ["node", f"{name}.mjs"]
+        process = processes.start(self._here(*program, *arguments), self._directory / f"{name}.log", piped=True)
+        self._scene.callback(processes.kill, process)
+        return Running(process)
+
+    def _here(self, *command: str | Path) -> Command:
+        return ["env", f"--chdir={self._directory}", f"HARK_SERVER={self.node.address}", *command]
+
+
+class Running:
+    def __init__(self, process: "subprocess.Popen[str]") -> None:
+        self._process = process
+
+    def send(self, line: str) -> None:
+        print(line, file=self._process.stdin, flush=True)
+
+    def prints(self, line: str) -> None:
+        output = self._process.stdout
+        printed = in_background(lambda: output and output.readline())
+        expect(printed.result(waiting.DEADLINE), f"{line}\n", "the output")
+
+    def ends_with_its_input(self) -> None:
+        self._process.communicate(timeout=waiting.DEADLINE)
+        expect(self._process.returncode, 0, "the status")
+
+
+@scenario("recipes", drivers=["python"])
+def all_four_work_in_python(scene: Scene) -> None:
+    run_all(Recipes(scene, "python"))
+
+
+@scenario("recipes", drivers=["node"])
+def all_four_work_in_javascript(scene: Scene) -> None:
+    run_all(Recipes(scene, "js"))
+
+
+def run_all(recipes: Recipes) -> None:
+    for recipe in worker, chat, request_and_reply, webhook:
+        recipe(recipes)
+
+
+def chat(recipes: Recipes) -> None:
+    ann = recipes.start("chat", "lobby", "ann")
+    ann.send("hello")
+    ann.prints("ann: hello")
+    request(recipes.node.address, "/publish", {"topic": "chat", "key": "kitchen", "message": {"name": "eve", "text": "psst"}})
+    bob = recipes.start("chat", "lobby", "bob")
+    bob.prints("ann: hello")
+    bob.send("hi")
+    for it in ann, bob:
+        it.prints("bob: hi")
+        it.ends_with_its_input()
+
+
+def worker(recipes: Recipes) -> None:
+    recipes.hark("pub mail {}")
+    recipes.hark('pub mail {"to":"Ann"}')
+    recipes.start("worker").prints("sent to ann")
+
+    def offsets_to_retry() -> list[int]:
+        return [it["offset"] for it in recipes.node.get("/admin/groups/senders/messages?state=waiting")["messages"]]
+
+    until("the job without a recipient awaits its retry", lambda: offsets_to_retry() == [0])
+
+
+def request_and_reply(recipes: Recipes) -> None:
+    for topic in "requests", "replies":
+        recipes.hark(f"topic create {topic} --retention 1h")
+    recipes.start("reply")
+    for text, caller in [(it, recipes.start("ask", it)) for it in ("one", "two")]:
+        caller.prints(text.upper())
+        caller.ends_with_its_input()
+
+
+def webhook(recipes: Recipes) -> None:
+    address = free_address()
+    recipes.hark("key webhook")
+    receiver = recipes.start("webhook", address.rpartition(":")[2])
+
+    def refuses_unsigned() -> bool:
+        try:
+            request(address, "/", {"id": 0})
+        except NotYet as error:
+            return ": 401 " in str(error)
+        return False
+
+    until("the receiver refuses an unsigned request", refuses_unsigned)
+    recipes.hark('pub orders {"id":1}')
+    recipes.hark(f"sub orders --queue shop --post http://{address} --webhook-secret-file webhook.secret --count 1")
+    receiver.prints("order 1")
