@@ -38,7 +38,7 @@ impl QueueService {
             match is_own {
                 Some(true) => return Ok(host),
                 Some(false) if self.was_mistyped(&host, take) => {
-                    Box::pin(self.delete(&host)).await?
+                    Box::pin(self.delete(&host)).await?;
                 }
                 Some(false) => return Err(QueueError::WrongTopic.into()),
                 None => {}
