@@ -5,7 +5,7 @@ import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import { Webhook, WebhookVerificationError } from "standardwebhooks";
 
-const webhook = new Webhook(readFileSync("webhook.secret", "utf8").split(/\s/)[0]);
+const webhook = new Webhook(readFileSync("webhook.secret", "utf8").split(/\s/)[0] ?? "");
 
 createServer(async (request, response) => {
 	try {
