@@ -26,14 +26,14 @@ fn main() -> Result<()> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let mut script = Script::default();
     script.join(&fs::canonicalize("web/main.js")?)?;
-    fs::write(out.join("main.js"), script.text)?;
+    fs::write(out.join("main.js"), compacted(&script.text))?;
 
     let mut style = String::new();
     for line in read(Path::new("web/style.css"))?.lines() {
         let sheet = line.split('"').nth(1).ok_or("expected only @import")?;
         style += &read(&Path::new("web").join(sheet))?;
     }
-    Ok(fs::write(out.join("style.css"), style)?)
+    Ok(fs::write(out.join("style.css"), compacted(&style))?)
 }
 
 impl Script {
@@ -105,4 +105,16 @@ fn read(path: &Path) -> Result<String> {
         }
     }
     Ok(kept)
+}
+
+/// Removes the line breaks after opening brackets and separators. A line that may end in a comment keeps its own.
+fn compacted(text: &str) -> String {
+    let mut compact = String::new();
+    for line in text.lines() {
+        compact += line;
+        if !line.ends_with([',', ';', '{', '(', '[']) || line.contains("//") {
+            compact.push('\n');
+        }
+    }
+    compact
 }
