@@ -8,9 +8,9 @@ const hark = new Hark();
 const messages = await hark.subscribe("chat", { key: room, start: "last:50" });
 
 async function send() {
-	for await (const text of createInterface(process.stdin)) await hark.publish("chat", { name, text }, { key: room });
+	for await (const text of createInterface(process.stdin)) await hark.publish("chat", `${name}: ${text}`, { key: room });
 	messages.close();
 }
 
 void send();
-for await (const message of messages) console.log(`${message.json().name}: ${message.json().text}`);
+for await (const message of messages) console.log(message.text);

@@ -11,9 +11,9 @@ hark = Hark()
 
 def show() -> None:
     for message in hark.subscribe("chat", key=room, start="last:50"):
-        print("{name}: {text}".format(**message.json()), flush=True)
+        print(message.data.decode(errors="replace"), flush=True)
 
 
 Thread(target=show, daemon=True).start()
 for line in sys.stdin:
-    hark.publish("chat", {"name": name, "text": line.rstrip()}, key=room)
+    hark.publish("chat", f"{name}: {line.rstrip()}", key=room)

@@ -78,7 +78,7 @@ def chat(recipes: Recipes) -> None:
     ann = recipes.start("chat", "lobby", "ann")
     ann.send("hello")
     ann.prints("ann: hello")
-    request(recipes.node.address, "/publish", {"topic": "chat", "key": "kitchen", "message": {"name": "eve", "text": "psst"}})
+    request(recipes.node.address, "/publish", {"topic": "chat", "key": "kitchen", "message": "for another room"})
     bob = recipes.start("chat", "lobby", "bob")
     bob.prints("ann: hello")
     bob.send("hi")

@@ -56,7 +56,8 @@ impl Stamp {
     /// Replaces any publisher that a record claims. Returns false if there was neither one to remove nor one to add.
     pub fn apply(&self, record: &mut Record) -> bool {
         let count = record.headers.len();
-        record.headers.retain(|it| it.name != PUBLISHER_HEADER);
+        // A reader may ignore the case of names, as HTTP does.
+        (record.headers).retain(|it| !it.name.eq_ignore_ascii_case(PUBLISHER_HEADER));
         record.headers.extend(self.0.clone().map(|user| Header {
             name: Bytes::from_static(PUBLISHER_HEADER),
             value: Some(user),

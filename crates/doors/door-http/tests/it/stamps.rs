@@ -22,7 +22,7 @@ async fn stamping(mode: &str) -> Node {
 }
 
 fn forged() -> Value {
-    json!({"topic": "s", "message": "m", "headers": {"hark-publisher": ["root", "bob"]}})
+    json!({"topic": "s", "message": "m", "headers": {"hark-publisher": ["root", "bob"], "Hark-Publisher": "root"}})
 }
 
 async fn post(node: &Node, path: &str, body: Value) -> (u16, Value) {
@@ -40,6 +40,7 @@ async fn publishers(node: &Node, count: usize) -> Vec<Value> {
     let polled = test_broker::until(read, is_complete).await;
     let records = polled["records"].as_array().unwrap().iter();
     records
+        .inspect(|it| assert_eq!(it["headers"]["Hark-Publisher"], Value::Null))
         .map(|it| it["headers"]["hark-publisher"].clone())
         .collect()
 }
