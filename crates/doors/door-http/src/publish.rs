@@ -134,7 +134,7 @@ pub struct RecordsQuery {
     deliver_at: Option<DeliverAt>,
     /// The request headers to keep as record headers, separated by commas, besides `content-type`, `traceparent` and
     /// `tracestate`. Credentials are refused. Not allowed with NDJSON.
-    headers: Option<String>,
+    keep_headers: Option<String>,
     /// The request header that holds the message id. A repeat of the id succeeds, even with other contents, and is not
     /// stored. Not allowed with NDJSON.
     id_header: Option<String>,
@@ -153,7 +153,7 @@ pub(crate) async fn records(
     let is_many = media_type(&parts.headers).is_some_and(|media| NDJSON.contains(&media.as_str()));
     let headers = match is_many {
         true => Vec::new(),
-        false => kept_headers(&parts.headers, query.headers.as_deref())?,
+        false => kept_headers(&parts.headers, query.keep_headers.as_deref())?,
     };
     let id_header = query.id_header.as_deref().filter(|_| !is_many);
     let named_id = id_header.map(|it| id_in(&parts.headers, it)).transpose()?;
@@ -165,9 +165,8 @@ pub(crate) async fn records(
             let message = "NDJSON lines carry their own keys: leave out 'key'";
             return Err(HttpError::invalid_query(message));
         }
-        if query.headers.is_some() || query.id_header.is_some() {
-            let message =
-                "NDJSON lines carry their own headers and ids: leave out 'headers' and 'id_header'";
+        if query.keep_headers.is_some() || query.id_header.is_some() {
+            let message = "NDJSON lines carry their own headers and ids: leave out 'keep_headers' and 'id_header'";
             return Err(HttpError::invalid_query(message));
         }
         let id = id.into_prefix()?;

@@ -76,8 +76,7 @@ fn keepable(text: &str) -> Result<HeaderName, HttpError> {
         .ok()
         .filter(|_| !text.contains('*'));
     let Some(name) = name else {
-        let why =
-            "'headers' and 'id_header' take whole names of HTTP headers, such as x-github-event";
+        let why = "'keep_headers' and 'id_header' take whole names of HTTP headers, such as x-github-event";
         return Err(HttpError::invalid_query(why));
     };
     let text = name.as_str();

@@ -22,7 +22,12 @@ async fn every_described_default_is_accepted() {
     let mut checked = 0;
     for (path, operations) in document["paths"].as_object().unwrap() {
         let inputs: &[&str] = match path.as_str() {
-            "/poll" => &["topic=t", "topic=t*", "topic=t&group=g&consumer=c"],
+            "/poll" => &[
+                "topic=t&from=earliest",
+                "topic=t*&from=earliest",
+                "topic=t&group=g&consumer=c",
+            ],
+            "/topics/{topic}/batches" => &["from=earliest"],
             "/admin/acls" => &["principal=ann&operation=read&resource=topic&pattern=t"],
             _ => &[""],
         };

@@ -27,7 +27,7 @@ async fn a_raw_publish_keeps_its_type_its_trace_and_chosen_headers() {
             json!({}),
         ),
         (
-            "headers=content-type",
+            "keep_headers=content-type",
             vec![form],
             json!({"content-type": form.1}),
         ),
@@ -37,7 +37,7 @@ async fn a_raw_publish_keeps_its_type_its_trace_and_chosen_headers() {
             json!({"content-type": json.1, "traceparent": "00-1"}),
         ),
         (
-            "headers=X-Event,x-absent,x-event",
+            "keep_headers=X-Event,x-absent,x-event",
             events,
             json!({"x-event": ["a", "b"]}),
         ),
@@ -59,7 +59,8 @@ async fn a_retry_with_a_new_signature_or_trace_is_stored_once() {
     let node = node().await;
     for attempt in ["1", "2"] {
         let signed = [("x-id", "a"), ("x-signature", attempt)];
-        let (status, receipt) = send(&node, "id_header=x-id&headers=x-signature", &signed).await;
+        let (status, receipt) =
+            send(&node, "id_header=x-id&keep_headers=x-signature", &signed).await;
         assert_eq!(status, 200, "{receipt}");
         let traced = [("idempotency-key", "b"), ("traceparent", attempt)];
         assert_eq!(send(&node, "", &traced).await.1["offset"], 1);
@@ -72,17 +73,20 @@ async fn credentials_and_reserved_headers_are_never_kept() {
     let node = node().await;
     let names = "Authorization proxy-authorization cookie x-gitlab-token x-api-key hark-publisher mqtt-qos x-* a%20b";
     for name in names.split(' ') {
-        for query in [format!("headers=x-a,{name}"), format!("id_header={name}")] {
+        for query in [
+            format!("keep_headers=x-a,{name}"),
+            format!("id_header={name}"),
+        ] {
             assert_error(&send(&node, &query, &[]).await, 400, "invalid_query");
         }
     }
-    let lines = send(&node, "headers=x-a", &[("content-type", NDJSON)]).await;
+    let lines = send(&node, "keep_headers=x-a", &[("content-type", NDJSON)]).await;
     assert_error(&lines, 400, "invalid_query");
     assert_error(
         &send(&node, "id_header=x-id", &[]).await,
         400,
         "invalid_request",
     );
-    let large = send(&node, "headers=x-a", &[("x-a", &"a".repeat(9000))]).await;
+    let large = send(&node, "keep_headers=x-a", &[("x-a", &"a".repeat(9000))]).await;
     assert_error(&large, 400, "invalid_request");
 }
