@@ -33,9 +33,7 @@ async fn a_stream_starts_with_the_last_records_of_a_prefix_and_follows_it() {
         Vec::from_iter(first.records.iter().chain(&rest).map(number)),
         [2, 4, 8]
     );
-    let refused = hark
-        .try_subscribe(filtered(member("t", "c")))
-        .await
-        .unwrap_err();
+    let mut in_group = hark.subscribe(filtered(member("t", "c"))).await;
+    let refused = in_group.message().await.unwrap_err();
     assert!(refused.message().contains("cannot filter"), "{refused}");
 }
