@@ -56,7 +56,7 @@ impl Example {
         names.into_iter().find(is_mentioned).unwrap()
     }
 
-    /// Starts the example, changing only the port and adding a delay per message.
+    /// Starts the example with a name of its own, changing only the port and adding a delay per message.
     fn start(&self, python: &Path, node: &Node, output: PathBuf) -> Consumer {
         let code = self
             .code
@@ -64,6 +64,7 @@ impl Example {
         let code = code.replace("    print(record", "    time.sleep(0.01); print(record");
         let child = Command::new(python)
             .args(["-B", "-c", &code])
+            .arg(output.file_name().unwrap())
             .current_dir(root().join("proto"))
             .stdout(File::create(&output).unwrap())
             .spawn()
