@@ -11,7 +11,7 @@ from ._reading import Selection
 from ._runtime import Heartbeats, Task, log
 from ._transport import WAIT, Json, Request, Transport, milliseconds
 
-# A node keeps the first 512 bytes of a reason, but a traceback ends with its exception.
+# The longest reason that a node keeps whole. A traceback ends with its exception.
 REASON_BYTES = 512
 
 

@@ -197,6 +197,13 @@ impl Reply {
         let _ = timeout(BODY_TIMEOUT, read).await;
         let text = joined(String::from_utf8_lossy(&start).split_whitespace(), " ");
         let delay = retry_after(response.headers()).filter(|it| !it.is_zero());
+        let mut reason = match status {
+            300..=399 => format!("status {status}: redirects are not followed"),
+            _ if is_confidential || text.is_empty() => format!("status {status}"),
+            _ => format!("status {status}: {text}"),
+        };
+        // A node would cut out the middle instead.
+        reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
         Self {
             kind: match status {
                 200..=299 => ReplyKind::Accepted,
@@ -206,11 +213,7 @@ impl Reply {
                 _ => ReplyKind::Refused,
             },
             retry_after: delay.map(|it| it.min(RETRY_AFTER_MAX)),
-            reason: match status {
-                300..=399 => format!("status {status}: redirects are not followed"),
-                _ if is_confidential || text.is_empty() => format!("status {status}"),
-                _ => format!("status {status}: {text}"),
-            },
+            reason,
         }
     }
 
