@@ -54,12 +54,13 @@ impl Mqtt {
                 let (owner, digest) = (self.owner(), digest(open.iter().map(|it| it.id.number)));
                 let request = Request::Heartbeat { owner, digest };
                 let reply = self.call_once(index, request).await;
-                if reply.is_ok() {
-                    let silence = std::mem::replace(&mut heard_at, Instant::now()).elapsed();
-                    let doubted = open
-                        .iter()
-                        .filter(|it| it.is_local() && silence >= SILENCE_MAX);
-                    doubted.for_each(|it| self.doubt_state(&it.client));
+                if reply.is_ok()
+                    && std::mem::replace(&mut heard_at, Instant::now()).elapsed() >= SILENCE_MAX
+                {
+                    // Clients may have connected since the heartbeat was sent.
+                    let (open, _) = self.connections.known_to(index);
+                    let local = open.iter().filter(|it| it.is_local());
+                    local.for_each(|it| self.doubt_state(&it.client));
                 }
                 match reply {
                     Ok(Reply::Verdict(true)) => (is_known_idle, mismatches) = (open.is_empty(), 0),
