@@ -109,7 +109,8 @@ struct MembershipInputs {
     revision: u64,
     topics: usize,
     subscriptions: u64,
-    up: Vec<NodeId>,
+    /// With an edge node's count of connections to each. A topic may have been registered during a gap between two checks.
+    up: Vec<(NodeId, u64)>,
     lost: Arc<SortedSet<NodeId>>,
     sick: Arc<SortedSet<NodeId>>,
 }
@@ -266,12 +267,13 @@ impl Gossip {
         }
     }
 
-    fn nodes_up(&self) -> Vec<NodeId> {
+    fn nodes_up(&self) -> Vec<(NodeId, u64)> {
         let catalog = self.node.catalog();
         let up = catalog
             .hubs()
             .filter(|node| !node.awaits_disk && self.node.is_up(node.id));
-        up.map(|node| node.id).collect()
+        up.map(|node| (node.id, self.node.cluster.connection_count(node.id)))
+            .collect()
     }
 
     /// Returns the live hubs that store a topic.
