@@ -57,7 +57,7 @@ def the_client_installs_from_a_package_and_from_git(scene: Scene) -> None:
         run_example(scene, project, SOURCES / "README.md")
         (project / "typed.ts").write_text(TYPED)
         # The declarations must work without the types of browsers.
-        options = "--strict --noEmit --module nodenext --target es2022 --lib es2022 --types node".split()
+        options = ["--strict", "--noEmit", "--module", "nodenext", "--target", "es2022", "--lib", "es2022", "--types", "node"]
         run([TOOLS / ".bin/tsc", *options, "--typeRoots", TOOLS / "@types", project / "typed.ts"])
 
 
