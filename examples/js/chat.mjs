@@ -8,7 +8,8 @@ const hark = new Hark();
 const messages = await hark.subscribe("chat", { key: room, start: "last:50" });
 
 async function send() {
-	for await (const text of createInterface(process.stdin)) await hark.publish("chat", `${name}: ${text}`, { key: room });
+	for await (const text of createInterface(process.stdin))
+		await hark.publish("chat", `${name}: ${text}`, { key: room });
 	messages.close();
 }
 
