@@ -183,7 +183,7 @@ def refusals_use_attempts_and_keep_the_id() -> None:
 
 def an_outage_uses_no_attempts_and_keeps_the_order() -> None:
     create("outage", [{"message": str(n), "key": str(n % 2)} for n in range(8)], max_attempts=1)
-    script: list[Response] = [(503, {}, b""), None]
+    script: list[Response] = [(522, {}, b""), None]
     receiver = Receiver(lambda _: script.pop(0) if script else OK)
     with worker("outage", receiver) as says:
         says("cannot connect")

@@ -29,7 +29,6 @@ use crate::subscribe::exec::{Phase, during};
 use crate::webhook_secrets::WebhookSecrets;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(15);
-const MAX_BLOCK_DEFAULT: Duration = Duration::from_secs(600);
 
 /// The webhook options of `hark sub`.
 #[derive(Debug, Args)]
@@ -57,7 +56,7 @@ pub(in crate::subscribe) struct PostArgs {
     )]
     post_timeout: Option<Span>,
     /// Time for which the only failing message may block later ones of its key, before its failures
-    /// count as attempts [default: 10m].
+    /// count as attempts. An outage that lasts longer can then fail a message [default: no limit].
     #[arg(
         long,
         env = "HARK_SUB_POST_MAX_BLOCK",
@@ -108,7 +107,7 @@ impl Poster {
             endpoint: Endpoint::new(url, secrets, timeout)?,
             breaker: Mutex::new(Breaker::new(jobs_max, Instant::now())),
             changes: Notify::new(),
-            max_block: args.post_max_block.map_or(MAX_BLOCK_DEFAULT, |span| span.0),
+            max_block: args.post_max_block.map_or(Duration::MAX, |span| span.0),
             client: client.clone(),
             describe: describe.clone(),
         }))

@@ -45,7 +45,8 @@ pub(super) struct Ticket(u64);
 pub(super) struct Fault {
     pub(super) kind: FaultKind,
     pub(super) retry_after: Option<Duration>,
-    /// Replaces the evidence of other jobs, which cannot be tried while they wait behind this one's key.
+    /// Replaces the evidence of other jobs, which cannot be tried while they wait behind this one's key. Such a job looks
+    /// like an outage, so only the user can set a limit.
     pub(super) has_blocked_too_long: bool,
 }
 
@@ -55,7 +56,7 @@ pub(super) enum FaultKind {
     Unreachable,
     /// Status 429, which never uses an attempt.
     RateLimited,
-    /// A timeout, a broken connection, or status 502 to 504. Either the job or the endpoint is the cause.
+    /// A timeout, a broken connection, or a status that reports one of them. Either the job or the endpoint is the cause.
     Failed,
 }
 

@@ -209,7 +209,8 @@ impl Reply {
                 200..=299 => ReplyKind::Accepted,
                 410 => ReplyKind::Gone,
                 429 => ReplyKind::Fault(FaultKind::RateLimited),
-                502..=504 => ReplyKind::Fault(FaultKind::Failed),
+                // Cloudflare reports an unreachable origin with 520 to 530.
+                408 | 502..=504 | 520..=530 => ReplyKind::Fault(FaultKind::Failed),
                 _ => ReplyKind::Refused,
             },
             retry_after: delay.map(|it| it.min(RETRY_AFTER_MAX)),

@@ -125,7 +125,7 @@ fn a_job_that_crashes_the_endpoint_is_the_only_one_charged() {
 }
 
 #[test]
-fn with_one_key_only_the_first_job_is_given_up() {
+fn with_one_key_and_a_limit_only_the_first_job_is_given_up() {
     let poisoned = run(5, true, |_, job| (job == 0).then_some(Failed));
     let down = run(5, true, |second, _| (second < 3000).then_some(Failed));
     for history in [poisoned, down] {
