@@ -1,9 +1,10 @@
-//! Reading a topic page by page, without a consumer.
+//! Reading a topic without a consumer: page by page, or its newest message.
 
+use http_api::LastAnswer;
 use model::TopicName;
 
 use crate::error::topic_name;
-use crate::{BrowsePage, Client, Error, Request};
+use crate::{BrowsePage, Client, Error, ReceivedMessage, Request};
 
 /// The options of [`Client::browse`]. The default selects the newest 50 messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,6 +33,17 @@ impl Client {
         options: &BrowseOptions,
     ) -> Result<BrowsePage<'static>, Error> {
         Ok(self.call(&options.request(&topic_name(topic)?)).await?)
+    }
+
+    /// Returns the newest message of a topic, or of one of its keys. It is a tombstone if that key was deleted.
+    pub async fn last(
+        &self,
+        topic: &str,
+        key: Option<&str>,
+    ) -> Result<Option<ReceivedMessage>, Error> {
+        let request = Request::get(&["topics", topic_name(topic)?.as_str(), "last"]);
+        let last: LastAnswer<'_> = self.administer(request.query_opt("key", key)).await?;
+        Ok(last.record.map(ReceivedMessage::from_json).transpose()?)
     }
 }
 

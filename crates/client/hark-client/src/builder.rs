@@ -1,9 +1,11 @@
 //! Connecting to a cluster, with a login and TLS.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use http_api::SecretText;
 
+use crate::credentials::{TokenFunction, TokenFuture};
 use crate::url::UrlText;
 use crate::{Access, Backoff, Client, Error, Identity, Login, Request};
 
@@ -13,6 +15,7 @@ use crate::{Access, Backoff, Client, Error, Identity, Login, Request};
 pub struct ClientBuilder {
     servers: UrlText,
     access: Access,
+    token_function: Option<TokenFunction>,
 }
 
 impl Client {
@@ -27,6 +30,7 @@ impl Client {
         ClientBuilder {
             servers: servers.into(),
             access: Access::default(),
+            token_function: None,
         }
     }
 }
@@ -41,6 +45,20 @@ impl ClientBuilder {
     /// Logs in with a token. The client sends it only over TLS or to its own machine.
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.access.login = Some(Login::Token(SecretText(token.into())));
+        self
+    }
+
+    /// Logs in with the token that `function` returns, instead of any other login. The function is called again when a node
+    /// refuses the token, for example because it has expired.
+    pub fn token_with<F, E>(mut self, function: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<String, E>> + Send + 'static,
+        E: ToString,
+    {
+        self.token_function = Some(TokenFunction(Arc::new(move || -> TokenFuture {
+            let token = function();
+            Box::pin(async move { token.await.map_err(|error| error.to_string()) })
+        })));
         self
     }
 
@@ -65,8 +83,14 @@ impl ClientBuilder {
     }
 
     /// Connects to the first server that responds, checks the login, and discovers the other nodes.
-    pub async fn connect(self) -> Result<Client, Error> {
+    pub async fn connect(mut self) -> Result<Client, Error> {
+        if let Some(function) = &self.token_function {
+            self.access.login = Some(function.login().await?);
+        }
         let client = Client::with_access(&self.servers, self.access)?;
+        if let Some(function) = self.token_function {
+            client.credentials.renew_with(function);
+        }
         let whoami = Request::get(&["whoami"]);
         client.call_bytes_with(&whoami, Backoff::brief()).await?;
         client.discover_servers().await;

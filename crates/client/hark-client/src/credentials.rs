@@ -1,13 +1,19 @@
 //! The login and the certificates that a client currently uses.
 //!
 //! Their files are reloaded only after a server rejects them, because a replacement may be half written or not valid
-//! yet.
+//! yet. A token function is called again at the same point.
 
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use futures_util::future::BoxFuture;
+use http_api::SecretText;
 use parking_lot::Mutex;
-use reqwest::Response;
+use reqwest::{Response, StatusCode};
 use tls::Fingerprint;
 
 use crate::client::CONNECT_TIMEOUT;
+use crate::request::RESPONSE_TIMEOUT;
 use crate::url::ServerUrl;
 use crate::{Access, CallError, Client, ErrorCode, InvalidServer, Login, Request};
 
@@ -17,7 +23,15 @@ pub(crate) struct Credentials {
     access: Access,
     uses_tls: bool,
     current: Mutex<Current>,
+    /// Locked during a call, so that requests which were refused together share one new token.
+    token_function: OnceLock<tokio::sync::Mutex<TokenFunction>>,
 }
+
+/// A function of the application that returns a current token, or the text of its error.
+#[derive(Clone)]
+pub(crate) struct TokenFunction(pub(crate) Arc<dyn Fn() -> TokenFuture + Send + Sync>);
+
+pub(crate) type TokenFuture = BoxFuture<'static, Result<String, String>>;
 
 #[derive(Debug)]
 struct Current {
@@ -44,7 +58,12 @@ impl Credentials {
             access,
             uses_tls,
             current,
+            token_function: OnceLock::new(),
         })
+    }
+
+    pub(crate) fn renew_with(&self, function: TokenFunction) {
+        let _ = self.token_function.set(function.into());
     }
 
     pub(crate) fn http(&self) -> reqwest::Client {
@@ -62,6 +81,24 @@ impl Credentials {
     #[cfg(test)]
     pub(crate) fn set_http(&self, http: reqwest::Client) {
         self.current.lock().http = http;
+    }
+
+    /// Calls the token function, unless another request has replaced the `refused` generation.
+    async fn renew_token(&self, refused: Generation) -> Result<(), CallError> {
+        let Some(function) = self.token_function.get() else {
+            return Ok(());
+        };
+        let function = function.lock().await;
+        if self.current.lock().generation != refused {
+            return Ok(());
+        }
+        let login = Some(function.login().await?);
+        let mut current = self.current.lock();
+        if login != current.login {
+            current.login = login;
+            current.generation.0 += 1;
+        }
+        Ok(())
     }
 
     /// Reloads the files, and returns whether the credentials are newer than the `refused` generation.
@@ -102,8 +139,29 @@ impl Credentials {
     }
 }
 
+impl TokenFunction {
+    /// Calls the function. Its failure counts as an outage, so that readers outlast one of the token's issuer.
+    pub(crate) async fn login(&self) -> Result<Login, CallError> {
+        let token = tokio::time::timeout(RESPONSE_TIMEOUT, (self.0)()).await;
+        match token.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
+            Ok(token) => Ok(Login::Token(SecretText(token.trim().to_owned()))),
+            Err(why) => Err(CallError::Refused {
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                code: "token_unavailable".to_owned(),
+                message: format!("the token function has failed: {why}"),
+            }),
+        }
+    }
+}
+
+impl fmt::Debug for TokenFunction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TokenFunction")
+    }
+}
+
 impl Client {
-    /// Sends a request to one server. If the server rejects the credentials and their files have changed, retries once.
+    /// Sends a request to one server. If the server rejects the credentials and there are newer ones, retries once.
     pub(crate) async fn send(
         &self,
         server: &ServerUrl,
@@ -112,14 +170,19 @@ impl Client {
         let mut may_renew = true;
         loop {
             let generation = self.credentials.current.lock().generation;
-            match self.send_once(server, request).await {
+            let error = match self.send_once(server, request).await {
                 Ok(mut response) => {
                     response.extensions_mut().insert(generation);
                     return Ok(response);
                 }
                 Err(error) if !is_about_credentials(&error) => return Err(error),
-                Err(_) if may_renew && self.credentials.renew(generation) => may_renew = false,
-                Err(error) => return Err(self.credentials.explain(error)),
+                Err(error) => error,
+            };
+            if may_renew && error.is_about_login() {
+                Box::pin(self.credentials.renew_token(generation)).await?;
+            }
+            if !(std::mem::take(&mut may_renew) && self.credentials.renew(generation)) {
+                return Err(self.credentials.explain(error));
             }
         }
     }
@@ -145,4 +208,37 @@ fn http(access: &Access, uses_tls: bool) -> Result<reqwest::Client, InvalidServe
         .redirect(reqwest::redirect::Policy::none())
         .build()
         .map_err(|error| InvalidServer(format!("cannot start the HTTP client: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+    use super::*;
+    use crate::testing::serve;
+
+    #[tokio::test]
+    async fn refused_requests_share_a_new_token_and_outlast_a_failure_of_its_function() {
+        static CALLS: AtomicU32 = AtomicU32::new(0);
+        let server = serve(|it| {
+            let has = |text: &str| it.head.iter().any(|line| line.contains(text));
+            let refusal = r#"{"error":{"code":"not_authenticated","message":"expired"}}"#;
+            match has("/late ") && !has("Bearer 3") {
+                true => it.respond(401, "", refusal),
+                false => it.respond(200, "", "7"),
+            }
+        });
+        let builder = Client::builder(&server.to_string()).token_with(|| async {
+            match CALLS.fetch_add(1, Relaxed) + 1 {
+                2 => Err("the issuer is down"),
+                calls => Ok(calls.to_string()),
+            }
+        });
+        let client = builder.connect().await.unwrap();
+        let request = Request::get(&["late"]);
+        let error = client.ask::<u8>(&request).await.unwrap_err();
+        assert!(error.is_transient() && !error.may_have_executed());
+        let both = tokio::join!(client.ask::<u8>(&request), client.ask::<u8>(&request));
+        assert_eq!((both, CALLS.load(Relaxed)), ((Ok(7), Ok(7)), 3));
+    }
 }

@@ -1,5 +1,7 @@
 //! The worker of a queue: takes single messages, and answers for their leases.
 
+mod handler;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use parking_lot::Mutex;
 use reqwest::StatusCode;
 use tokio::time::{Instant, sleep};
 
+pub use self::handler::{JobError, Reject};
 use crate::client::Call;
 use crate::consumer::{POLL_WAIT, record_gaps};
 use crate::request::RESPONSE_TIMEOUT;
@@ -31,6 +34,7 @@ pub struct Worker {
     client: Client,
     take: Arc<TakeRequest>,
     retry_for: Duration,
+    concurrency: usize,
     gaps: Arc<Mutex<Vec<Gap>>>,
 }
 
@@ -87,6 +91,7 @@ impl Client {
             client: self.clone(),
             take: Arc::new(take),
             retry_for: Duration::MAX,
+            concurrency: 1,
             gaps: Arc::default(),
         }
     }

@@ -127,7 +127,11 @@ async fn keys_headers_and_tombstones_arrive_unchanged() {
             (message.timestamp_ms == 7).then_some(&[0xfd][..])
         );
         assert_eq!(soon(member.recv()).await.unwrap(), message);
+        if let Ok(key) = str::from_utf8(key) {
+            assert_eq!(client.last("t", Some(key)).await.unwrap(), Some(message));
+        }
     }
+    assert_eq!(client.last("t", Some("absent")).await.unwrap(), None);
 }
 
 #[tokio::test]

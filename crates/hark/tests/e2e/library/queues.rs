@@ -1,10 +1,13 @@
 //! Workers of queues, and their administration.
 
 use std::slice;
+use std::sync::Arc;
 use std::time::Duration;
 
-use hark_client::{Client, ErrorCode, QueueSettings, Start, Verdict};
+use hark_client::{Client, ErrorCode, QueueSettings, Reject, Start, Verdict};
 use sorted::SortedSet;
+use tokio::sync::Notify;
+use tokio::time::sleep;
 
 use super::{create, number, publish, soon, start};
 use crate::fixtures;
@@ -63,6 +66,44 @@ async fn a_worker_can_ack_nack_release_reject_and_extend() {
         (1, 2, true)
     );
     client.delete_group("..").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_handler_decides_the_answers_and_may_outlast_its_lease() {
+    let (_dir, _node, client) = start().await;
+    publish(&create(&client, 1).await, 0..4).await;
+    let settings = QueueSettings {
+        max_attempts: Some(Some(2)),
+        retry_ms: Some(Some(1)),
+        ..QueueSettings::default()
+    };
+    let queue = client.create_queue("q", "t", Start::Earliest, &settings);
+    queue.await.unwrap();
+    let lease = Duration::from_secs(3);
+    let worker = client.worker("t", "q").lease(lease).concurrency(4);
+    let is_done = Arc::new(Notify::new());
+    let mut attempts = [0; 4];
+    let run = worker.run_until(is_done.notified(), |job| {
+        attempts[number(&job.message) as usize] += 1;
+        let is_done = Arc::clone(&is_done);
+        async move {
+            match number(&job.message) {
+                0 => {
+                    sleep(lease + lease / 6).await;
+                    is_done.notify_one();
+                }
+                1 => return Err(Reject("invalid".to_owned()).into()),
+                2 => return Err("busy".into()),
+                _ => assert_eq!(job.attempt, 2, "a panic is a failed attempt"),
+            }
+            Ok(())
+        }
+    });
+    soon(run).await.unwrap();
+    let page = client.queue_messages("q", None, None, 10).await.unwrap();
+    let reasons = Vec::from_iter(page.messages.iter().map(|it| it.reason.as_deref()));
+    assert_eq!(reasons, [Some("invalid"), Some("busy")]);
+    assert_eq!(attempts, [1, 1, 2, 2]);
 }
 
 #[tokio::test]

@@ -1,0 +1,154 @@
+//! A worker that is a function: its result decides each job's answer.
+
+use std::future::pending;
+use std::pin::pin;
+use std::slice;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use model::limits::TAKE_RECORDS_MAX;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::{Lease, LeasedMessage, Verdict, Worker};
+use crate::Error;
+
+/// The duration of a take. A worker that stops awaits its take, because messages in a dropped response use an attempt.
+const TAKE_WAIT: Duration = Duration::from_secs(2);
+/// The limit of that wait, which is reached during an outage.
+const LAST_TAKE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The error of a handler of [`Worker::run`]. `?` converts any error to it.
+pub type JobError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The error with which a handler fails its job without further attempts.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Reject(pub String);
+
+type Job = BoxFuture<'static, Result<(), JobError>>;
+type Jobs = JoinSet<Result<(), Error>>;
+
+impl Worker {
+    /// Sets the number of jobs that [`run`](Self::run) handles at once. The default and minimum is 1.
+    pub fn concurrency(mut self, jobs: usize) -> Self {
+        self.concurrency = jobs.max(1);
+        self
+    }
+
+    /// Handles jobs, each in its own task, and renews their leases meanwhile. A job is done if the handler returns `Ok`. It
+    /// is retried after an error or a panic, and fails at once with [`Reject`].
+    ///
+    /// Dropping the future cancels the handlers, and their leases expire.
+    pub async fn run<F>(&self, handler: impl FnMut(LeasedMessage) -> F + Send) -> Result<(), Error>
+    where
+        F: Future<Output = Result<(), JobError>> + Send + 'static,
+    {
+        self.run_until(pending::<()>(), handler).await
+    }
+
+    /// Works like [`run`](Self::run) until `stop` completes, and then waits for the running handlers.
+    pub async fn run_until<F>(
+        &self,
+        stop: impl Future + Send,
+        mut handler: impl FnMut(LeasedMessage) -> F + Send,
+    ) -> Result<(), Error>
+    where
+        F: Future<Output = Result<(), JobError>> + Send + 'static,
+    {
+        let stop = Box::pin(async move {
+            stop.await;
+        });
+        let mut handler = move |job: LeasedMessage| -> Job { Box::pin(handler(job)) };
+        self.run_boxed(stop, &mut handler).await
+    }
+
+    /// Has no type parameters, so that only this crate compiles the loop.
+    fn run_boxed<'a>(
+        &'a self,
+        stop: BoxFuture<'a, ()>,
+        handler: &'a mut (dyn FnMut(LeasedMessage) -> Job + Send),
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let mut jobs = Jobs::new();
+            let mut outcome = self.start_jobs(&mut jobs, stop, handler).await;
+            while let Some(ended) = jobs.join_next().await {
+                outcome = outcome.and(ended.unwrap_or(Err(Error::Stopped)));
+            }
+            outcome
+        })
+    }
+
+    async fn start_jobs(
+        &self,
+        jobs: &mut Jobs,
+        mut stop: BoxFuture<'_, ()>,
+        handler: &mut (dyn FnMut(LeasedMessage) -> Job + Send),
+    ) -> Result<(), Error> {
+        loop {
+            // Finished jobs go first, so that the take asks for all free slots.
+            let room = self.concurrency.saturating_sub(jobs.len());
+            tokio::select! {
+                biased;
+                () = &mut stop => return Ok(()),
+                Some(ended) = jobs.join_next() => {
+                    ended.map_err(|_| Error::Stopped)??;
+                    continue;
+                }
+                () = std::future::ready(()), if room > 0 => {}
+            }
+            let mut take = pin!(self.take_within(room.min(TAKE_RECORDS_MAX), TAKE_WAIT));
+            let taken = tokio::select! {
+                taken = &mut take => taken?,
+                () = &mut stop => {
+                    let _ = timeout(LAST_TAKE_TIMEOUT, self.give_back(take)).await;
+                    return Ok(());
+                }
+            };
+            for job in taken {
+                let lease = job.lease.clone();
+                jobs.spawn(self.clone().supervise(lease, handler(job)));
+            }
+        }
+    }
+
+    async fn give_back(
+        &self,
+        take: impl Future<Output = Result<Vec<LeasedMessage>, Error>>,
+    ) -> Result<(), Error> {
+        let leases = Vec::from_iter(take.await?.into_iter().map(|it| it.lease));
+        self.answer(&leases, &Verdict::Release).await?;
+        Ok(())
+    }
+
+    /// Runs a job and answers for it. The job has a task of its own, which contains a panic and cannot delay the renewals.
+    async fn supervise(self, lease: Lease, job: Job) -> Result<(), Error> {
+        let leases = slice::from_ref(&lease);
+        let mut task = JoinSet::new();
+        task.spawn(job);
+        let ended = tokio::select! {
+            ended = task.join_next() => ended,
+            // A late ack counts until the message is delivered again.
+            _lost = self.keep_alive(leases) => task.join_next().await,
+        };
+        let ended = ended.ok_or(Error::Stopped)?;
+        let verdict = match ended.unwrap_or_else(|panic| Err(panic.to_string().into())) {
+            Ok(()) => Verdict::Ack,
+            Err(error) if error.is::<Reject>() => Verdict::Reject(error.to_string()),
+            Err(error) => Verdict::Nack {
+                delay: None,
+                reason: reason_of(&*error),
+            },
+        };
+        self.answer(leases, &verdict).await?;
+        Ok(())
+    }
+}
+
+/// Joins the messages of an error and its causes.
+fn reason_of(error: &dyn std::error::Error) -> String {
+    match error.source() {
+        Some(cause) => format!("{error}: {}", reason_of(cause)),
+        None => error.to_string(),
+    }
+}
