@@ -291,6 +291,9 @@ pub struct PollAnswer<'a> {
     pub unavailable: Vec<UnavailableAnswer>,
     /// The position after this response. Pass it to the next poll. In a group, that also commits these records.
     pub cursor: String,
+    /// After `from=last-per-key`: true until the reader has a value of each key. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub snapshot: bool,
     /// In a group that reads one topic: the position before these records, for the `commit` of a transaction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,

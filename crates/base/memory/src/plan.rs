@@ -17,6 +17,7 @@ const PRODUCER_BYTES_MAX: usize = 384 * MIB;
 const TRANSACTION_BYTES_MAX: usize = 512 * MIB;
 const DUPLICATE_BYTES_MAX: usize = 128 * MIB;
 const SESSION_BYTES_MAX: usize = 512 * MIB;
+const KEY_BYTES_MAX: usize = 512 * MIB;
 const DELIVERY_BYTES_MAX: usize = 256 * MIB;
 /// The budget for topics at [`ALL`]. It grows further, because a hub of the largest cluster needs more.
 const TOPIC_BYTES: usize = 896 * MIB;
@@ -60,6 +61,8 @@ pub struct MemoryPlan {
     pub duplicates: usize,
     /// MQTT sessions, their subscriptions, and the index of retained messages.
     pub sessions: usize,
+    /// The indexes for lookups by key.
+    pub keys: usize,
     /// Messages that wait for MQTT subscribers.
     pub deliveries: usize,
     /// Topics, partitions and the ids of deleted topics.
@@ -101,6 +104,7 @@ impl MemoryPlan {
             transactions: part(TRANSACTION_BYTES_MAX, 80 * MIB),
             duplicates: part(DUPLICATE_BYTES_MAX, 16 * MIB),
             sessions: part(SESSION_BYTES_MAX, 64 * MIB),
+            keys: part(KEY_BYTES_MAX, 64 * MIB),
             deliveries: part(DELIVERY_BYTES_MAX, 32 * MIB),
             topics: scaled(TOPIC_BYTES).clamp(112 * MIB, TOPIC_BYTES_MAX),
             disk_reads: part(limits::DISK_READS_MAX, 2),

@@ -16,11 +16,15 @@
 //!
 //! A cursor that would exceed [`CURSOR_IN_HEAD_BYTES_MAX`] uses version 2, in which [`dense`] positions replace the
 //! count and positions. Shorter cursors stay in version 1, so that earlier releases can read them.
+//!
+//! A cursor with a [`Snapshot`] uses version 3. After its dense positions it has one byte, 1 if the snapshot skips and else 0,
+//! and then the topic id and the dense positions of the snapshot's end.
 
 mod browse;
 mod dense;
 mod multi;
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -42,6 +46,7 @@ use crate::varint;
 
 const VERSION: u8 = 1;
 const VERSION_DENSE: u8 = 2;
+const VERSION_SNAPSHOT: u8 = 3;
 const CHECKSUM_BYTES: usize = 4;
 /// The size of the version, topic id and count.
 const BYTES_MIN: usize = 1 + 16 + 1;
@@ -56,6 +61,16 @@ pub struct Cursor {
     topic: TopicId,
     /// Sorted by partition, without duplicates.
     positions: Vec<(PartitionIndex, Offset)>,
+    snapshot: Option<Box<Snapshot>>,
+}
+
+/// The state of a reader that began at the newest record of each key, until it has all of them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Snapshot {
+    /// Has no snapshot of its own.
+    pub end: Cursor,
+    /// True if superseded records below `end` are left out.
+    pub skips: bool,
 }
 
 impl Cursor {
@@ -69,7 +84,11 @@ impl Cursor {
         positions.reverse();
         positions.order_by_key(|(partition, _)| *partition);
         positions.dedup_by_key(|(partition, _)| *partition);
-        Self { topic, positions }
+        Self {
+            topic,
+            positions,
+            snapshot: None,
+        }
     }
 
     /// Returns the cursor for the start of a topic that does not exist yet.
@@ -77,6 +96,7 @@ impl Cursor {
         Self {
             topic: NO_TOPIC,
             positions: Vec::new(),
+            snapshot: None,
         }
     }
 
@@ -102,6 +122,22 @@ impl Cursor {
             .ok()
             .and_then(|at| self.positions.get(at))
             .map(|(_, offset)| *offset)
+    }
+
+    /// Returns true if the cursor is in the same topic as `other`, and in no partition before it.
+    pub fn has_reached(&self, other: &Self) -> bool {
+        let mut positions = other.positions.iter();
+        self.topic == other.topic
+            && positions.all(|(index, at)| self.position(*index).unwrap_or_default() >= *at)
+    }
+
+    pub fn snapshot(&self) -> Option<&Snapshot> {
+        self.snapshot.as_deref()
+    }
+
+    pub fn with_snapshot(mut self, snapshot: Option<Snapshot>) -> Self {
+        self.snapshot = snapshot.map(Box::new);
+        self
     }
 
     /// Returns the cursor moved back to the lowest of these offsets in each partition.
@@ -130,6 +166,9 @@ impl Cursor {
     }
 
     pub fn encode(&self) -> String {
+        if self.snapshot.is_some() {
+            return self.encode_as(VERSION_SNAPSHOT);
+        }
         let text = self.encode_as(VERSION);
         if text.len() <= CURSOR_IN_HEAD_BYTES_MAX {
             return text;
@@ -142,8 +181,13 @@ impl Cursor {
         bytes.push(version);
         bytes.extend_from_slice(self.topic.as_bytes());
         match version {
-            VERSION_DENSE => dense::put(&mut bytes, &self.positions),
-            _ => put_positions(&mut bytes, &self.positions),
+            VERSION => put_positions(&mut bytes, &self.positions),
+            _ => dense::put(&mut bytes, &self.positions),
+        }
+        if let Some(Snapshot { end, skips }) = self.snapshot() {
+            bytes.push((*skips).into());
+            bytes.extend_from_slice(end.topic.as_bytes());
+            dense::put(&mut bytes, &end.positions);
         }
         checksummed_text(bytes)
     }
@@ -164,7 +208,7 @@ impl FromStr for Cursor {
         }
         let content = checked_content(text)?;
         match content.first() {
-            Some(&VERSION | &VERSION_DENSE) => {
+            Some(&VERSION | &VERSION_DENSE | &VERSION_SNAPSHOT) => {
                 read_content(&content).map_err(|_| CursorError::Damaged)
             }
             Some(&version) => Err(CursorError::Version(version)),
@@ -210,15 +254,33 @@ fn put_positions(bytes: &mut Vec<u8>, positions: &[(PartitionIndex, Offset)]) {
 fn read_content(content: &[u8]) -> Result<Cursor, ReadFault> {
     let mut reader = Reader::new(content, 0);
     let version = reader.u8()?;
-    let topic = TopicId::from_bytes(reader.array()?);
-    let positions = match version {
-        VERSION_DENSE => dense::read(&mut reader)?,
-        _ => read_positions(&mut reader)?,
-    };
+    let mut cursor = read_place(&mut reader, version)?;
+    if version == VERSION_SNAPSHOT {
+        let skips = match reader.u8()? {
+            flag @ (0 | 1) => flag == 1,
+            _ => return Err(ReadFault::Varint),
+        };
+        let end = read_place(&mut reader, version)?;
+        cursor = cursor.with_snapshot(Some(Snapshot { end, skips }));
+    }
     if reader.remaining() > 0 {
         return Err(ReadFault::Length);
     }
-    Ok(Cursor { topic, positions })
+    Ok(cursor)
+}
+
+/// Reads a topic id and its positions.
+fn read_place(reader: &mut Reader<'_>, version: u8) -> Result<Cursor, ReadFault> {
+    let topic = TopicId::from_bytes(reader.array()?);
+    let positions = match version {
+        VERSION => read_positions(reader)?,
+        _ => dense::read(reader)?,
+    };
+    Ok(Cursor {
+        topic,
+        positions,
+        snapshot: None,
+    })
 }
 
 fn read_positions(reader: &mut Reader<'_>) -> Result<Vec<(PartitionIndex, Offset)>, ReadFault> {
@@ -252,6 +314,6 @@ pub enum CursorError {
     Damaged,
     #[error("a cursor has at most {CURSOR_TEXT_BYTES_MAX} characters")]
     TooLong,
-    #[error("the cursor has version {0}, only those up to {VERSION_DENSE} are supported")]
+    #[error("the cursor has version {0}, only those up to {VERSION_SNAPSHOT} are supported")]
     Version(u8),
 }

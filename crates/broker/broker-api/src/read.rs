@@ -289,6 +289,20 @@ impl BatchesResponse {
     }
 }
 
+/// Keeps the first `max` records of a response, and moves its cursor back before the others.
+pub fn truncate_records(
+    records: &mut Vec<Delivered>,
+    gaps: &mut Vec<Gap>,
+    cursor: &mut Cursor,
+    max: usize,
+) {
+    if records.len() > max {
+        let surplus = records.drain(max..).map(|it| (it.partition, it.offset));
+        *cursor = cursor.clone().before(surplus);
+        gaps.retain(|gap| cursor.position(gap.partition) >= Some(gap.to));
+    }
+}
+
 /// A placeholder for the end of a partition, until its leader has reported the offset. No record has this offset.
 pub const UNRESOLVED_END: Offset = Offset::MAX;
 /// A placeholder for the first retained offset, like [`UNRESOLVED_END`].

@@ -303,7 +303,8 @@ impl Mqtt {
             return polled;
         };
         let start = self
-            .resolve(topic, ReadStart::Time(at), ReadMode::Subscribing)
+            .read
+            .resolve_all(topic, ReadStart::Time(at), ReadMode::Subscribing)
             .await?;
         poll(&start).await
     }

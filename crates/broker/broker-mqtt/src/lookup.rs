@@ -10,10 +10,9 @@ use broker_api::{
 };
 use broker_coordinator::Failover;
 use broker_partitions::topic::Topic;
-use broker_read::{SharedResponse, UnorderedCursor};
+use broker_read::SharedResponse;
 use futures_util::future::BoxFuture;
 use model::{Record, TopicName};
-use mqtt::fanout::has_reached;
 use mqtt::{MessageId, Position, Refusal, SharedMessage};
 use quota::Tenant;
 use sorted::{Order as _, SortedMap};
@@ -24,7 +23,7 @@ use crate::route::FAILOVER_TIMEOUT;
 use crate::{Mqtt, refusal};
 
 const KNOWN_END_TIMEOUT: Duration = Duration::from_secs(1);
-pub(crate) const READ_RECORDS_MAX: usize = 1_000;
+const READ_RECORDS_MAX: usize = 1_000;
 const READ_BYTES: usize = 1 << 20;
 /// The assumed size of a record, which turns a range of offsets into the size of a read of batches.
 const RECORD_BYTES_GUESS: usize = 1 << 10;
@@ -66,7 +65,9 @@ impl Mqtt {
     ) -> BoxFuture<'a, Result<Arc<Cursor>, Refusal>> {
         self.through_failover(move || {
             Box::pin(async move {
-                let end = self.resolve(topic, ReadStart::Latest, ReadMode::Subscribing);
+                let end = self
+                    .read
+                    .resolve_all(topic, ReadStart::Latest, ReadMode::Subscribing);
                 end.await.map(Arc::new)
             })
         })
@@ -77,27 +78,13 @@ impl Mqtt {
         let Some(topic) = self.topics.by_name(name) else {
             return Arc::new(Cursor::awaiting());
         };
-        let end = self.resolve(name, ReadStart::Latest, ReadMode::Passive);
+        let end = self
+            .read
+            .resolve_all(name, ReadStart::Latest, ReadMode::Passive);
         match timeout(KNOWN_END_TIMEOUT, end).await {
             Ok(Ok(end)) => Arc::new(end),
             _ => Arc::new(local_end(&topic)),
         }
-    }
-
-    /// Fails unless the position is known in all partitions.
-    pub(crate) fn resolve<'a>(
-        &'a self,
-        topic: &'a TopicName,
-        start: ReadStart,
-        mode: ReadMode,
-    ) -> BoxFuture<'a, Result<Cursor, FetchError>> {
-        Box::pin(async move {
-            let cursor = self.read.resolve(topic, start, mode, None).await?;
-            match cursor.positions().iter().any(|(_, at)| is_unresolved(*at)) {
-                true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
-                false => Ok(cursor),
-            }
-        })
     }
 
     /// Reads without waiting for new records. An empty result means that there are none, not that a leader is missing.
@@ -108,21 +95,6 @@ impl Mqtt {
         self.through_failover(move || {
             let request = request.clone();
             Box::pin(async move { unless_unavailable(self.read.poll(request).await?) })
-        })
-    }
-
-    /// Like [`Self::read_stored`], in any order. Also returns the position after the records.
-    pub(crate) fn read_unordered<'a>(
-        &'a self,
-        topic: &'a TopicName,
-        from: &'a UnorderedCursor,
-    ) -> BoxFuture<'a, Result<(PollResponse, UnorderedCursor), Refusal>> {
-        self.through_failover(move || {
-            Box::pin(async move {
-                let request = request(topic, &Cursor::awaiting(), Duration::ZERO);
-                let (polled, cursor) = self.read.poll_unordered(request, from.clone()).await?;
-                Ok((unless_unavailable(polled)?, cursor))
-            })
         })
     }
 
@@ -270,7 +242,7 @@ impl Mqtt {
             });
             let polled = polled.await?;
             let wants_more = polled.records.into_iter().all(|it| visit(it.record));
-            if !wants_more || polled.cursor == cursor || has_reached(&polled.cursor, &end) {
+            if !wants_more || polled.cursor == cursor || polled.cursor.has_reached(&end) {
                 return Ok(());
             }
             cursor = polled.cursor;
@@ -308,7 +280,7 @@ impl Mqtt {
         })
     }
 
-    fn through_failover<'a, T: Send + 'a>(
+    pub(crate) fn through_failover<'a, T: Send + 'a>(
         &'a self,
         read: impl Fn() -> BoxFuture<'a, Result<T, FetchError>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T, Refusal>> {

@@ -1,4 +1,4 @@
-//! Keeps an index of each companion topic, and brings it to the topic's end whenever a client needs it.
+//! Keeps a [key index](KeyIndex) of each companion topic, whose table has the names in order.
 //!
 //! A publish writes the companion first, and a subscription joins the feed first. So a value may arrive twice, but none is missed.
 
@@ -6,17 +6,17 @@ mod cache;
 mod replay;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
-use broker_api::{PollResponse, ReadMode, ReadStart};
+use broker_api::{ReadMode, ReadStart};
 use broker_partitions::node::Node;
 use broker_partitions::node::tenants::budget_of;
 use broker_partitions::topic::Topic;
-use broker_read::UnorderedCursor;
+pub(crate) use broker_read::Freshness;
+use broker_read::{IndexState, IndexedRead, KeyIndex, KeyTable};
 use memory::PoolShare;
-use model::{Timestamp, TopicId, TopicName};
-use mqtt::fanout::has_reached;
+use model::{Timestamp, TopicName};
 use mqtt::{Refusal, RetainedIndex, RetainedSource, RetainedView};
 use parking_lot::Mutex;
 use quota::Quota;
@@ -27,7 +27,7 @@ use wire::Cursor;
 
 pub(crate) use self::cache::RetainedCache;
 use crate::Mqtt;
-use crate::lookup::{READ_RECORDS_MAX, without_unresolved};
+use crate::lookup::without_unresolved;
 use crate::rights::Rights;
 use crate::system::is_reserved;
 
@@ -40,32 +40,19 @@ const ROOM_BYTES_MIN: usize = 2 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct RetainedIndexes(Mutex<SortedMap<TopicName, Arc<SharedIndex>>>);
 
-/// The records that an index must have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Freshness {
-    /// All that were stored before the call, which may need a call to another node.
-    Current,
-    /// The records that were stored before the latest `Current` lookup.
-    Known,
-}
+type LockedIndex = OwnedMutexGuard<IndexState<RetainedTable>>;
 
 #[derive(Debug)]
 struct SharedIndex {
-    state: Arc<tokio::sync::Mutex<IndexState>>,
-    /// The number of callers so far. One read serves all that came before it began.
-    requests: AtomicU64,
+    index: KeyIndex<RetainedTable>,
     /// The size of the index after its last update, for metrics, which must not wait for the lock.
     messages: AtomicUsize,
 }
 
 #[derive(Debug)]
-pub(crate) struct IndexState {
+pub(crate) struct RetainedTable {
     pub(crate) index: RetainedIndex,
     pub(crate) memory: PoolShare,
-    /// The companion that the index describes. Another one may take its name.
-    topic: TopicId,
-    cursor: UnorderedCursor,
-    served: u64,
     /// The start of the companion, and the time at which it was looked up.
     start: Option<(Cursor, Instant)>,
     expired_at: Option<Instant>,
@@ -80,22 +67,25 @@ impl RetainedIndexes {
     }
 }
 
-impl IndexState {
-    /// Adds records to the index. Returns the number of those that it has no room for.
-    fn apply(
-        &mut self,
-        node: &Node,
-        polled: &PollResponse,
-        cursor: &UnorderedCursor,
-        may_reorder: bool,
-    ) -> usize {
+impl KeyTable for RetainedTable {
+    fn prepare(&mut self, node: &Node) -> bool {
+        self.make_room(node.time());
+        !(1..=self.memory.room()).contains(&self.lacking_bytes)
+    }
+
+    fn clear(&mut self) {
+        self.lacking_bytes = 0;
+        self.index = RetainedIndex::default();
+    }
+
+    fn apply(&mut self, node: &Node, read: &IndexedRead<'_>) {
         let source = RetainedSource {
-            link: polled.cursor.topic(),
-            generation_of: &|link| cursor.generation_of(link),
-            may_reorder,
+            link: read.polled.cursor.topic(),
+            generation_of: &|link| read.cursor.generation_of(link),
+            may_reorder: read.may_reorder,
         };
         let mut skipped = 0;
-        for record in &polled.records {
+        for record in &read.polled.records {
             let (tenant, open) = (node.tenants.of_record(&record.record), self.memory.room());
             let room =
                 tenant.byte_room(Quota::RetainedNames, budget_of(&node.budget.sessions, open));
@@ -106,9 +96,17 @@ impl IndexState {
             }
             self.memory.set(self.index.bytes());
         }
-        skipped
+        if skipped > 0 {
+            let topic = &read.topic.name;
+            tracing::warn!(%topic, skipped, "no memory is left to index retained MQTT messages; give the node more memory");
+        }
+        // These records may have expired long ago.
+        self.expired_at.take_if(|_| read.is_backlog);
+        self.make_room(node.time());
     }
+}
 
+impl RetainedTable {
     /// Scans the index for expired messages, unless it has just done so.
     fn expire(&mut self, time: Timestamp) {
         let is_due = |last: Instant| last.elapsed() >= TRIM_INTERVAL;
@@ -132,7 +130,7 @@ impl Mqtt {
     pub(crate) async fn retained_index(
         &self,
         companion: &Arc<Topic>,
-    ) -> Result<OwnedMutexGuard<IndexState>, Refusal> {
+    ) -> Result<LockedIndex, Refusal> {
         self.lock_index(companion, Freshness::Current).await
     }
 
@@ -179,20 +177,17 @@ impl Mqtt {
         &self,
         companion: &Arc<Topic>,
         freshness: Freshness,
-    ) -> Result<OwnedMutexGuard<IndexState>, Refusal> {
+    ) -> Result<LockedIndex, Refusal> {
         let shared = self.shared_index(companion);
-        let ticket = match freshness {
-            Freshness::Current => shared.requests.fetch_add(1, SeqCst) + 1,
-            Freshness::Known => shared.requests.load(SeqCst).max(1),
-        };
-        let mut state = Arc::clone(&shared.state).lock_owned().await;
-        if state.served < ticket {
-            let requests = shared.requests.load(SeqCst);
-            self.update_index(companion, &mut state).await?;
+        let index = &shared.index;
+        let locked = self.through_failover(move || {
+            Box::pin(index.lock(&self.read, companion, ReadMode::Subscribing, freshness))
+        });
+        let mut state = locked.await?;
+        if freshness == Freshness::Current || state.start.is_none() {
             self.trim_index(companion, &mut state).await;
-            state.served = requests;
-            shared.messages.store(state.index.messages(), SeqCst);
         }
+        shared.messages.store(state.index.messages(), SeqCst);
         Ok(state)
     }
 
@@ -202,26 +197,22 @@ impl Mqtt {
             all.retain(|name, _| self.topics.by_name(name).is_some());
         }
         let shared = all.entry(companion.name.clone()).or_insert_with(|| {
-            let state = IndexState {
+            let table = RetainedTable {
                 index: RetainedIndex::default(),
                 memory: self.node.budget.sessions.share(),
-                topic: companion.id,
-                cursor: UnorderedCursor::default(),
-                served: 0,
                 start: None,
                 expired_at: None,
                 lacking_bytes: 0,
             };
             Arc::new(SharedIndex {
-                state: Arc::new(state.into()),
-                requests: AtomicU64::new(0),
+                index: KeyIndex::new(companion.id, table),
                 messages: AtomicUsize::new(0),
             })
         });
         Arc::clone(shared)
     }
 
-    async fn trim_index(&self, companion: &Topic, state: &mut IndexState) {
+    async fn trim_index(&self, companion: &Topic, state: &mut RetainedTable) {
         if (state.start.as_ref()).is_some_and(|(_, at)| at.elapsed() < TRIM_INTERVAL) {
             return;
         }
@@ -241,51 +232,5 @@ impl Mqtt {
             state.memory.set(state.index.bytes());
         }
         state.start = Some((start, Instant::now()));
-    }
-
-    async fn update_index(
-        &self,
-        companion: &Arc<Topic>,
-        state: &mut IndexState,
-    ) -> Result<(), Refusal> {
-        state.make_room(self.node.time());
-        let catalog = self.node.catalog();
-        let may_complete = (1..=state.memory.room()).contains(&state.lacking_bytes);
-        if may_complete || catalog.newest(state.topic) != catalog.newest(companion.id) {
-            state.lacking_bytes = 0;
-            state.topic = companion.id;
-            state.index = RetainedIndex::default();
-            state.cursor = UnorderedCursor::default();
-        }
-        let mut end = None::<Arc<Cursor>>;
-        loop {
-            let (polled, cursor) = self.read_unordered(&companion.name, &state.cursor).await?;
-            if cursor == state.cursor {
-                return Ok(());
-            }
-            let skipped = state.apply(
-                &self.node,
-                &polled,
-                &cursor,
-                self.read.may_reorder_keys(companion),
-            );
-            if skipped > 0 {
-                let topic = &companion.name;
-                tracing::warn!(%topic, skipped, "no memory is left to index retained MQTT messages; give the node more memory");
-            }
-            // These records may have expired long ago.
-            state
-                .expired_at
-                .take_if(|_| polled.records.len() >= READ_RECORDS_MAX);
-            state.make_room(self.node.time());
-            state.cursor = cursor;
-            let end = match &end {
-                Some(end) => end,
-                None => end.insert(self.end_of(&companion.name).await?),
-            };
-            if has_reached(&polled.cursor, end) {
-                return Ok(());
-            }
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the newest record of a topic, or of one key.
+//! Finds the newest record of a topic, or of one key. A compacted topic has an index for keys, and others are searched backwards.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,12 +14,15 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use links::prelude::*;
 use model::{Offset, PartitionIndex, TopicName};
 use tasks::Concurrently as _;
+use tokio::time::Instant;
 use wire::{RecordVersion, partition_for_key};
 
 use super::ReadService;
+use crate::keys::{Freshness, INDEXING_TIME, KeyLookup};
 use crate::rpc;
 
 const SEARCHED_AT_ONCE: usize = 4;
+const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset::MAX;
 
 impl ReadService {
     /// Returns the newest record of the topic, or the newest with `key`. Needs all leaders, because any partition may
@@ -32,6 +35,12 @@ impl ReadService {
     ) -> BoxFuture<'a, Result<Option<Delivered>, FetchError>> {
         Box::pin(async move {
             let current = self.topic_to_read(name, mode).await?;
+            if let Some(key) = key
+                && self.node.catalog().is_compacted(current.id)
+                && let Some(indexed) = self.last_by_index(&current, key, mode).await
+            {
+                return Ok(indexed.found);
+            }
             // The record may predate a change of mode.
             let predecessors = self.topics.predecessors_of(&current);
             let needs_all = current.needs_leaders();
@@ -50,6 +59,38 @@ impl ReadService {
             }
             Ok(None)
         })
+    }
+
+    /// Returns `None` if the index cannot tell. The search then also decides what an unavailable partition means.
+    async fn last_by_index(
+        &self,
+        topic: &Arc<Topic>,
+        key: &Bytes,
+        mode: ReadMode,
+    ) -> Option<SearchResult> {
+        let until = Instant::now() + INDEXING_TIME;
+        let mut removed = None;
+        loop {
+            let index = self.lock_keys(topic, mode, Freshness::Current, until);
+            let place = index.await.ok()??.look_up(key);
+            let (link, partition, offset) = match place {
+                KeyLookup::Unknown => return None,
+                KeyLookup::At(link, partition, offset) if removed != Some(place) => {
+                    (link, partition, offset)
+                }
+                _ => return Some(SearchResult::default()),
+            };
+            let link = self.with_subscription(self.topics.by_id(link)?, mode).await;
+            let found = self.seek(&link, partition, key, offset..offset.saturating_add(1));
+            if let Some(found) = found.await.ok()?.filter(|it| it.offset == offset) {
+                return Some(SearchResult {
+                    found: Some(found),
+                    before: None,
+                });
+            }
+            // Retention has removed the record, or compaction has just replaced it with a newer one.
+            removed = Some(place);
+        }
     }
 
     async fn last_in(&self, topic: &Arc<Topic>) -> Result<Option<Delivered>, FetchError> {
@@ -93,13 +134,13 @@ impl ReadService {
             let keyed = partition_for_key(key, topic.partition_count());
             // The other partitions count too: a publisher may place the key with its own partitioner.
             partitions.retain(|index| *index != keyed);
-            if let Some(found) = self.seek(topic, keyed, key, Offset::ZERO).await? {
+            if let Some(found) = self.seek(topic, keyed, key, ALL_OFFSETS).await? {
                 return Ok(Some(self.seek_newer(topic, &partitions, key, found).await));
             }
         }
         let searches = partitions.into_iter();
         let searches =
-            stream::iter(searches.map(|index| self.seek(topic, index, key, Offset::ZERO)));
+            stream::iter(searches.map(|index| self.seek(topic, index, key, ALL_OFFSETS)));
         let found = searches.run_unordered(SEARCHED_AT_ONCE);
         let found: Vec<Option<Delivered>> = found.try_collect().await?;
         Ok(newest(found.into_iter().flatten()))
@@ -129,8 +170,9 @@ impl ReadService {
             .into_iter()
             .flatten()
             .filter_map(|(index, at)| Some((index, at.ok()?)));
-        let searches =
-            Vec::from_iter(starts.map(|(index, from)| self.seek(topic, index, key, from)));
+        let searches = Vec::from_iter(
+            starts.map(|(index, from)| self.seek(topic, index, key, from..Offset::MAX)),
+        );
         let found: Vec<_> = stream::iter(searches)
             .run_unordered(SEARCHED_AT_ONCE)
             .collect()
@@ -139,15 +181,18 @@ impl ReadService {
         newest(newer.filter(|it| it.record.timestamp >= Some(after))).unwrap_or(known)
     }
 
-    /// Searches one partition backwards for a key, in bounded rounds, at least as far as `from`.
+    /// Searches one partition backwards for a key, in bounded rounds. May look below `offsets` too.
     async fn seek(
         &self,
         topic: &Arc<Topic>,
         index: PartitionIndex,
         key: &Bytes,
-        from: Offset,
+        offsets: Range<Offset>,
     ) -> Result<Option<Delivered>, FetchError> {
-        let mut before = Offset::MAX;
+        let Range {
+            start: from,
+            end: mut before,
+        } = offsets;
         loop {
             let sought = match topic.is_local(index) {
                 true => self.seek_local(topic, index, key, from..before).await?,

@@ -16,6 +16,7 @@ mod confirm;
 mod decode;
 mod extents;
 mod fetches;
+mod keys;
 mod last;
 mod locate;
 pub mod multi_topic;
@@ -40,7 +41,9 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use broker_api::error::{FetchError, TopicRef};
-use broker_api::{BatchesResponse, PollResponse, ReadMode, ReadPositions, ReadRequest, deadline};
+use broker_api::{
+    BatchesResponse, PollResponse, ReadMode, ReadPositions, ReadRequest, ReadStart, deadline,
+};
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
 use broker_partitions::node::budget::ResponseMemory;
@@ -58,6 +61,7 @@ use self::ahead::AheadReader;
 pub use self::ahead::ReadAhead;
 pub use self::decode::{Decoder, detached};
 pub use self::fetches::FetchSize;
+pub use self::keys::{Freshness, IndexState, IndexedRead, KeyIndex, KeyIndexes, KeyTable};
 pub use self::output::ScanOutput;
 pub use self::position::{ChainBounds, TopicExtents};
 pub use self::progress::ActiveRead;
@@ -83,6 +87,7 @@ pub struct ReadService {
     pub remote: RpcClient,
     pub calls: Arc<SharedCalls>,
     pub ahead: Arc<ReadAhead>,
+    pub keys: KeyIndexes,
     pub topics: Arc<Topics>,
     pub replication: Arc<Replication>,
     pub gossip: Arc<Gossip>,
@@ -137,6 +142,15 @@ impl ReadService {
         mut request: ReadRequest,
     ) -> BoxFuture<'_, Result<PollResponse, FetchError>> {
         Box::pin(async move {
+            if let ReadPositions::Start {
+                start: ReadStart::Cursor(cursor),
+                partitions: None,
+            } = &request.positions
+                && cursor.snapshot().is_some()
+            {
+                let cursor = cursor.clone();
+                return Box::pin(self.poll_snapshot(request, cursor)).await;
+            }
             let until = deadline(request.wait);
             // Forward only reads that may subscribe: the other node would subscribe to a gossip topic to serve it.
             if let Some(node) = request

@@ -3,9 +3,12 @@
 use std::future::pending;
 use std::sync::Arc;
 
-use broker_api::error::FetchError;
-use broker_api::{ReadMode, ReadPositions, ReadRequest, ReadStart, UNRESOLVED_START};
+use broker_api::error::{FetchError, Outage};
+use broker_api::{
+    ReadMode, ReadPositions, ReadRequest, ReadStart, UNRESOLVED_START, is_unresolved,
+};
 use broker_partitions::topic::{Topic, partition_in};
+use futures_util::future::BoxFuture;
 use links::prelude::*;
 use model::{NodeId, Offset, PartitionIndex, TopicName};
 use sorted::Order as _;
@@ -93,7 +96,27 @@ impl ReadService {
             }
             located => located?,
         };
-        Ok(Cursor::new(topic.id, positions))
+        let snapshot = match &start {
+            ReadStart::Cursor(cursor) => cursor.snapshot().cloned(),
+            _ => None,
+        };
+        Ok(Cursor::new(topic.id, positions).with_snapshot(snapshot))
+    }
+
+    /// Like [`Self::resolve`], but fails unless the position is known in all partitions.
+    pub fn resolve_all<'a>(
+        &'a self,
+        name: &'a TopicName,
+        start: ReadStart,
+        mode: ReadMode,
+    ) -> BoxFuture<'a, Result<Cursor, FetchError>> {
+        Box::pin(async move {
+            let cursor = self.resolve(name, start, mode, None).await?;
+            match cursor.positions().iter().any(|(_, at)| is_unresolved(*at)) {
+                true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
+                false => Ok(cursor),
+            }
+        })
     }
 
     /// Returns the topic with this name, and waits for it if a publish would create it. A reader that arrives before

@@ -26,6 +26,10 @@ impl UnorderedCursor {
         self.0.iter().take_while(|it| it.topic() != link).count()
     }
 
+    pub(crate) fn link_of(&self, generation: usize) -> Option<TopicId> {
+        self.0.get(generation).map(Cursor::topic)
+    }
+
     fn in_link(&mut self, link: TopicId) -> Option<&mut Cursor> {
         let generation = self.generation_of(link);
         if generation == self.0.len() {
@@ -37,13 +41,13 @@ impl UnorderedCursor {
 
 impl ReadService {
     /// Returns true if the records of a key can reach a reader out of order.
-    pub fn may_reorder_keys(&self, topic: &Arc<Topic>) -> bool {
+    pub(crate) fn may_reorder_keys(&self, topic: &Arc<Topic>) -> bool {
         let is_one_log = |it: &Arc<Topic>| it.needs_leaders() && it.partition_count() == 1;
         !self.topics.chain(topic).links().iter().all(is_one_log)
     }
 
     /// Returns the next records and the position after them. Ignores the positions of `request`.
-    pub fn poll_unordered(
+    pub(crate) fn poll_unordered(
         &self,
         mut request: ReadRequest,
         mut cursor: UnorderedCursor,

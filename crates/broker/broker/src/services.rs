@@ -21,7 +21,7 @@ use broker_partitions::tasks::Tasks;
 use broker_publish::PublishService;
 use broker_publish::adoption::TopicAdopter;
 use broker_publish::switching::TopicSwitcher;
-use broker_read::{ReadService, SharedCalls};
+use broker_read::{KeyIndexes, ReadService, SharedCalls};
 use broker_remote::RpcClient;
 use broker_replication::Replication;
 use broker_schedule::Scheduler;
@@ -127,6 +127,7 @@ impl Services {
             remote: remote.clone(),
             calls: SharedCalls::new(remote.clone()),
             ahead: Arc::default(),
+            keys: KeyIndexes::default(),
             topics: topics.clone(),
             replication: replication.clone(),
             gossip: gossip.clone(),

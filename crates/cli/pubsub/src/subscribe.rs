@@ -133,7 +133,11 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
             None => per_topic::run(&subscription).await,
         };
     };
-    let until = subscription.ends(topic).await?;
+    // The node says when it has sent a value of each key.
+    let until = subscription
+        .ends(topic)
+        .await?
+        .filter(|_| !subscription.args.starts_per_key());
     let reader = subscription.reader(Selection::One(topic.clone()), TopicSource::Alone, until)?;
     subscription.read(reader, subscription.stop_events()?).await
 }
@@ -194,7 +198,7 @@ impl Subscription {
             stdout: self.stdout.clone(),
             until,
             is_at_end: false,
-            ends_after_retained: false,
+            ends_after_snapshot: args.until.is_some() && args.starts_per_key(),
             held_back: Default::default(),
             overrun: None,
             retry,
@@ -218,7 +222,7 @@ impl Subscription {
             (Some(command), _) => exec::run(reader, args, command, &self.slots, stop_events).await,
             (None, Some(group)) => member::run(reader, group, args, stop_events).await,
             (None, None) => match reader.topic.clone() {
-                Selection::One(topic) if reader.filter.is_none() => {
+                Selection::One(topic) if reader.filter.is_none() && !args.starts_per_key() => {
                     follow::run(reader, &topic, stop_events).await
                 }
                 _ => combined::print(reader, stop_events).await,

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 pub use self::fetch::{Fetch, FetchRequest, FetchedBatches, Position};
 pub use self::filtered::KeyFilter;
+use self::filtered::LastMessages;
 pub use self::group::GroupConsumer;
 pub use self::member::{GroupMember, PollCursors};
 pub use self::membership::Membership;
@@ -60,7 +61,7 @@ pub struct ConsumerBuilder {
     topic: String,
     start: Option<Start>,
     /// Overrides `start`.
-    last: Option<u32>,
+    last: Option<LastMessages>,
     filter: Option<KeyFilter>,
     retry_for: Duration,
     member_name: Option<String>,
@@ -115,7 +116,8 @@ impl ConsumerBuilder {
     /// Returns the parameter `from`.
     fn start_query(&self, default: &Start) -> String {
         match self.last {
-            Some(count) => format!("last:{count}"),
+            Some(LastMessages::Count(count)) => format!("last:{count}"),
+            Some(LastMessages::PerKey) => "last-per-key".to_owned(),
             None => self.start.as_ref().unwrap_or(default).to_query(),
         }
     }

@@ -4,7 +4,7 @@
 //! The response is one line of JSON, [`BatchesAnswer`], followed by the batches as they are stored.
 
 use axum::http::{HeaderValue, StatusCode, header};
-use broker::{BatchesResponse, PartitionBatches, PollRequest};
+use broker::{BatchesResponse, PartitionBatches, PollRequest, ReadStart};
 use door::{ReadOptions, ReaderTopics};
 use http_api::{BatchesAnswer, BatchesPart, Partitions, list_text_or_null, owned_text_or_null};
 use model::TopicName;
@@ -12,6 +12,7 @@ use serde::Deserialize;
 
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
+use crate::error::HttpError;
 use crate::input::{Params, Reader, Topic};
 use crate::keyed::KeyedRead;
 use crate::paced::{Item, PacedResponse};
@@ -72,6 +73,11 @@ pub(crate) async fn batches(
     if let Some(keyed) = keyed {
         poll.start =
             Box::pin(keyed.start(&door, &name, poll.partitions.as_deref(), poll.start)).await?;
+    }
+    if matches!(&poll.start, ReadStart::Cursor(it) if it.snapshot().is_some()) {
+        let why =
+            "stored batches cannot leave out records: read last-per-key with a poll or a stream";
+        return Err(HttpError::invalid_query(why));
     }
     let request = ReadOptions::default().request(&door, poll);
     let read = door.client().read(vec![request]);

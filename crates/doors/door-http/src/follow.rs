@@ -18,7 +18,7 @@ pub struct FollowQuery {
     pub(crate) cursor: Option<String>,
     /// The start position: `earliest`, `latest`, an offset, an age (`30m`, `1h`, `7d`), a date (midnight UTC), an RFC
     /// 3339 time or `@milliseconds` since 1970. A bare number is an offset. `last:N` starts before the newest N
-    /// records that match.
+    /// records that match, and `last-per-key` with the newest record of each key.
     #[serde(default, deserialize_with = "owned_text_or_null")]
     pub(crate) from: Option<String>,
     /// The partitions to read, separated by commas. Defaults to all.

@@ -40,7 +40,7 @@ pub struct PollQuery {
     cursor: Option<String>,
     /// The start position: `earliest`, `latest`, an offset, an age (`30m`, `1h`, `7d`), a date (midnight UTC), an RFC
     /// 3339 time or `@milliseconds` since 1970. A bare number is an offset. Without a group, `last:N` starts before
-    /// the newest N records that match.
+    /// the newest N records that match, and `last-per-key` with the newest record of each key.
     #[serde(default, deserialize_with = "owned_text_or_null")]
     from: Option<String>,
     /// The partitions to read, separated by commas. Defaults to all.
@@ -331,6 +331,7 @@ fn respond(
         gaps: polled.gaps.iter().map(gap_answer).collect(),
         unavailable: unavailable(&polled.unavailable),
         cursor: polled.cursor.encode(),
+        snapshot: polled.cursor.snapshot().is_some(),
         from,
         topic_ids: None,
         generation: given.map(|given| given.generation),

@@ -8,7 +8,7 @@ use model::{ErrorCode, STARTS, Timestamp};
 use wire::cursor::{BrowseCursor, BrowseKind, Cursor, CursorError};
 
 use crate::Refusal;
-use crate::last_records::LAST_PREFIX;
+use crate::last_records::{LAST_PER_KEY, LAST_PREFIX};
 
 /// Parses the cursor of one topic.
 pub fn parse_cursor(text: &str) -> Result<Cursor, Refusal> {
@@ -39,11 +39,13 @@ pub fn parse_read_cursor(text: &str) -> Result<Cursor, Refusal> {
 /// Parses the start position of a read, in one of the forms of [`STARTS`]. The error names the request's `field`.
 pub fn parse_start(field: &str, text: &str, now: Timestamp) -> Result<ReadStart, Refusal> {
     let invalid = || {
-        let why = match text.starts_with(LAST_PREFIX) {
+        let why = match text.starts_with(LAST_PREFIX) || text == LAST_PER_KEY {
             true => format!(
-                "'{field}' cannot be last:N in a group or queue, which starts each partition by itself"
+                "'{field}' cannot be last:N or last-per-key in a group or queue, which starts each partition by itself"
             ),
-            false => format!("'{field}' is {STARTS}; without a group or queue also last:N"),
+            false => format!(
+                "'{field}' is {STARTS}; without a group or queue also last:N or last-per-key"
+            ),
         };
         Refusal::new(ErrorCode::InvalidFrom, why)
     };

@@ -9,15 +9,15 @@ mod recent;
 use std::time::Duration;
 
 use broker::{
-    Delivered, FetchError, Gap, GroupError, KeyFilter, MultiPollRequest, MultiPollResponse,
-    MultiReadStart, PollRequest, PollResponse, ReadStart, deadline, truncated_copy,
+    Delivered, FetchError, GroupError, KeyFilter, MultiPollRequest, MultiPollResponse,
+    MultiReadStart, PollRequest, PollResponse, ReadStart, deadline, truncate_records,
+    truncated_copy,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use listener::PIECE_BYTES;
 use model::ErrorCode;
 use tokio::time::Instant;
-use wire::cursor::Cursor;
 
 pub(crate) use self::feed::KeyFeeds;
 use self::feed::KeySubscriber;
@@ -108,7 +108,7 @@ impl Door {
                 }
                 poll.start = ReadStart::Cursor(polled.cursor);
             };
-            cut(
+            truncate_records(
                 &mut polled.records,
                 &mut polled.gaps,
                 &mut polled.cursor,
@@ -138,7 +138,7 @@ impl Door {
                 for topic in &mut polled.topics {
                     scan.select(filter, &mut topic.records);
                     if let Some(mut cursor) = polled.cursor.of_topic(topic.id) {
-                        cut(&mut topic.records, &mut topic.gaps, &mut cursor, room);
+                        truncate_records(&mut topic.records, &mut topic.gaps, &mut cursor, room);
                         polled.cursor.insert(&cursor);
                     }
                     room = room.saturating_sub(topic.records.len());
@@ -198,16 +198,11 @@ fn is_final(poll: &PollRequest, polled: &PollResponse) -> bool {
     };
     // Chosen partitions may mean nothing in a successor, and the caller must see the change.
     let has_left_topic = !before.awaits_topic() && before.topic() != polled.cursor.topic();
-    has_items || *before == polled.cursor || has_left_topic && poll.partitions.is_some()
-}
-
-/// Keeps the first `max` records, and moves the cursor back before the others.
-fn cut(records: &mut Vec<Delivered>, gaps: &mut Vec<Gap>, cursor: &mut Cursor, max: usize) {
-    if records.len() > max {
-        let surplus = records.drain(max..).map(|it| (it.partition, it.offset));
-        *cursor = cursor.clone().before(surplus);
-        gaps.retain(|gap| cursor.position(gap.partition) >= Some(gap.to));
-    }
+    let has_ended_snapshot = before.snapshot().is_some() && polled.cursor.snapshot().is_none();
+    has_items
+        || has_ended_snapshot
+        || *before == polled.cursor
+        || has_left_topic && poll.partitions.is_some()
 }
 
 /// Copies a small record, so that it does not pin the records that were read with it.

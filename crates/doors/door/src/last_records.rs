@@ -1,4 +1,4 @@
-//! The start `last:N`, which becomes a cursor before the read begins.
+//! The starts `last:N` and `last-per-key`, which become a cursor before the read begins.
 
 use broker::{KeyFilter, MultiReadStart, ReadStart, TopicSet};
 use futures_util::future::BoxFuture;
@@ -8,20 +8,24 @@ use tasks::join_all;
 use crate::{Door, ReadOptions, Refusal};
 
 pub(crate) const LAST_PREFIX: &str = "last:";
+pub(crate) const LAST_PER_KEY: &str = "last-per-key";
 const LAST_RECORDS_MAX: usize = 10_000;
 /// Each topic needs a search of its own.
 const LAST_TOPICS_MAX: usize = 100;
 
 /// A start before the newest records that match the reader's filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LastRecords(usize);
+pub enum LastRecords {
+    Count(usize),
+    PerKey,
+}
 
 impl LastRecords {
     /// Returns `None` for any other kind of start. The error names the request's `field`.
     pub fn parse(field: &str, text: &str) -> Result<Option<Self>, Refusal> {
         match text.strip_prefix(LAST_PREFIX).map(str::parse::<usize>) {
-            None => Ok(None),
-            Some(Ok(count @ ..=LAST_RECORDS_MAX)) => Ok(Some(Self(count))),
+            None => Ok((text == LAST_PER_KEY).then_some(Self::PerKey)),
+            Some(Ok(count @ ..=LAST_RECORDS_MAX)) => Ok(Some(Self::Count(count))),
             Some(_) => {
                 let why = format!("in '{field}', last:N takes a number up to {LAST_RECORDS_MAX}");
                 Err(Refusal::new(ErrorCode::InvalidFrom, why))
@@ -38,10 +42,12 @@ impl LastRecords {
         filter: Option<KeyFilter>,
     ) -> BoxFuture<'a, Result<ReadStart, Refusal>> {
         Box::pin(async move {
-            if self.0 == 0 {
-                return Ok(ReadStart::Latest);
-            }
-            let found = door.client().before_last(topic, partitions, self.0, filter);
+            let found = match self {
+                Self::Count(0) => return Ok(ReadStart::Latest),
+                Self::Count(count) => door.client().before_last(topic, partitions, count, filter),
+                Self::PerKey if partitions.is_some() => return Err(needs_one_whole_topic()),
+                Self::PerKey => door.client().begin_snapshot(topic),
+            };
             Ok(ReadStart::Cursor(door.unless_closing(found).await??))
         })
     }
@@ -55,9 +61,11 @@ impl LastRecords {
     ) -> BoxFuture<'a, Result<MultiReadStart, Refusal>> {
         Box::pin(async move {
             let latest = MultiReadStart::At(ReadStart::Latest);
-            if self.0 == 0 {
-                return Ok(latest);
-            }
+            let count = match self {
+                Self::Count(0) => return Ok(latest),
+                Self::Count(count) => count,
+                Self::PerKey => return Err(needs_one_whole_topic()),
+            };
             let listing = ReadOptions::default().multi_poll(door, topics.clone(), latest);
             let listed = door.client().poll_topics(listing).await?;
             if let Some((topic, outage)) = listed.unavailable.first() {
@@ -75,7 +83,7 @@ impl LastRecords {
             for topic in listed.ids.keys() {
                 searches.push(
                     door.client()
-                        .before_last(topic, None, self.0, filter.clone()),
+                        .before_last(topic, None, count, filter.clone()),
                 );
             }
             let starts = door.unless_closing(join_all(searches)).await?;
@@ -91,4 +99,9 @@ impl LastRecords {
             Ok(MultiReadStart::After(cursor))
         })
     }
+}
+
+fn needs_one_whole_topic() -> Refusal {
+    let why = "last-per-key reads all partitions of one topic: leave out other topics, patterns and partitions";
+    Refusal::new(ErrorCode::InvalidFrom, why)
 }

@@ -434,7 +434,7 @@ impl Subscription {
         {
             // The topic was created, recreated, or switched its mode: read the new topic from its start.
             let is_new = !self.door.client().has_topic(old) || new.awaits_topic();
-            *old = Cursor::new(new.topic(), []);
+            *old = Cursor::new(new.topic(), []).with_snapshot(new.snapshot().cloned());
             poll.partitions = poll.partitions.take().filter(|_| is_new);
         }
         match page.start {

@@ -21,7 +21,6 @@ use sorted::SortedSet;
 use wire::Cursor;
 
 pub use self::audit::{AUDIT_INTERVAL, Conflict};
-pub use self::subscriber::has_reached;
 pub(crate) use self::subscriber::is_before;
 use self::subscriber::{Subscriber, advance};
 use self::tree::FilterTree;
@@ -265,8 +264,7 @@ impl Fanout {
             if let Some(Some(subscriber)) = self.subscribers.get_mut(id.0)
                 && subscriber.has_begun()
                 && subscriber.lag.as_ref().is_some_and(|it| {
-                    has_reached(it, chunk.from)
-                        && (it == chunk.from || !has_reached(it, &chunk.end))
+                    it.has_reached(chunk.from) && (it == chunk.from || !it.has_reached(&chunk.end))
                 })
             {
                 subscriber.last_read = self.sequence;
@@ -317,7 +315,7 @@ impl Fanout {
             return false;
         };
         subscriber.has_begun()
-            && subscriber.lag.take_if(|it| has_reached(it, live)).is_some()
+            && subscriber.lag.take_if(|it| it.has_reached(live)).is_some()
             && self.lagging.remove(&id)
     }
 }

@@ -6,6 +6,7 @@ use expect_test::expect;
 use model::limits::{CURSOR_IN_HEAD_BYTES_MAX, CURSOR_TEXT_BYTES_MAX, PARTITIONS_PER_TOPIC_MAX};
 use model::{Offset, PartitionIndex, TopicId};
 use proptest::prelude::*;
+use wire::cursor::Snapshot;
 use wire::{Cursor, CursorError};
 
 const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
@@ -34,6 +35,28 @@ fn of_all_partitions(records: u64, spread: u64) -> Cursor {
     let offset = |index| records + u64::from(index) * 7919 % (spread + 1);
     let positions = (0..PARTITIONS_PER_TOPIC_MAX).map(|index| (index, offset(index)));
     cursor(&positions.collect::<Vec<_>>())
+}
+
+#[test]
+fn a_snapshot_survives_the_text_and_a_move() {
+    let all = || of_all_partitions(1 << 50, 1 << 40);
+    let places = || [cursor(&[]), cursor(&[(0, 5), (3, 9)]), all()];
+    for (start, end) in places()
+        .into_iter()
+        .zip(places().into_iter().rev())
+        .chain([(all(), all())])
+    {
+        for skips in [false, true] {
+            let snapshot = Snapshot {
+                end: end.clone(),
+                skips,
+            };
+            let mut cursor = start.clone().with_snapshot(Some(snapshot.clone()));
+            cursor.set(PartitionIndex(1), Offset::ZERO);
+            assert_eq!(cursor.snapshot(), Some(&snapshot));
+            assert_eq!(cursor.encode().parse(), Ok(cursor));
+        }
+    }
 }
 
 /// Earlier releases must be able to read every cursor that fits into a request head.
@@ -115,7 +138,8 @@ fn invalid_cursors_are_rejected() {
         ("A".repeat(80), CursorError::Damaged),
         (good[..36].to_owned(), CursorError::Damaged),
         (text_of(&[1; 5]), CursorError::NotACursor),
-        (text_of(&[3; 40]), CursorError::Version(3)),
+        (text_of(&[3; 40]), CursorError::Damaged),
+        (text_of(&[4; 40]), CursorError::Version(4)),
         // A missing run, a run past the partition limit, too few offsets, too many offsets, and a negative offset.
         (dense_with(&[2, 0, 0]), CursorError::Damaged),
         (dense_with(&[1, 0x90, 0x4e, 0, 2]), CursorError::Damaged),

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use model::{Instant, TopicName};
-use mqtt::fanout::has_reached;
 use mqtt::session::Input;
 use mqtt::{Filter, Refusal, StartCursors};
 use wire::Cursor;
@@ -147,7 +146,7 @@ impl MqttConnection {
         let read = &self.service().read;
         let topics = &self.service().topics;
         cursor.is_none_or(|it| match it.topic() == end.topic() {
-            true => has_reached(&it, end),
+            true => it.has_reached(end),
             // The session has yet to begin in a topic that is newer than its cursor.
             false if topics.has_no_topic(&it) => topics.has_no_topic(end),
             false => !read.ids_ahead_of(it.topic()).contains(&end.topic()),

@@ -41,6 +41,8 @@ pub struct NodeBudget {
     pub queues: Arc<FairPool>,
     pub groups: Arc<FairPool>,
     pub sessions: Arc<FairPool>,
+    /// A cache, so clients get no error when it is full.
+    pub keys: Arc<FairPool>,
 }
 
 /// A byte budget shared by all peers, with a lower limit per peer.
@@ -89,6 +91,7 @@ impl NodeBudget {
             queues: FairPool::new(plan.queues),
             groups: FairPool::new(plan.groups),
             sessions: FairPool::new(plan.sessions),
+            keys: FairPool::new(plan.keys),
             remote: PeerBudget::new(plan.peer_appends, PEER_APPEND_BYTES_PER_NODE_MAX),
             answers: PeerBudget::new(plan.peer_answers, PEER_ANSWER_BYTES_PER_NODE_MAX),
             reader_queues: PerNode::new(1),
@@ -130,7 +133,7 @@ impl NodeBudget {
     }
 
     /// Returns the pools for state, with their names in the metrics.
-    pub fn state_pools(&self) -> [(&'static str, &FairPool); 6] {
+    pub fn state_pools(&self) -> [(&'static str, &FairPool); 7] {
         [
             ("producers", &self.producers),
             ("duplicates", &self.duplicates),
@@ -138,6 +141,7 @@ impl NodeBudget {
             ("groups", &self.groups),
             ("transactions", &self.transactions),
             ("sessions", &self.sessions),
+            ("keys", &self.keys),
         ]
     }
 

@@ -108,6 +108,13 @@ impl<'a> Client {
         })
     }
 
+    /// Returns the cursor from which polls get the newest record of each key, and then all later records.
+    pub fn begin_snapshot(&'a self, topic: &'a TopicName) -> ReadCall<'a, Cursor> {
+        call_boxed(self.authorize(Read, Topic(topic)), |services| {
+            services.read.begin_snapshot(topic, self.caller().read_mode)
+        })
+    }
+
     /// Returns the newest of the partitions' last records, by timestamp and then by offset.
     pub fn last(&'a self, topic: &'a TopicName) -> ReadCall<'a, Option<Delivered>> {
         let granted = self.authorize(Read, Topic(topic));

@@ -37,6 +37,7 @@ mod ids;
 mod importing;
 mod interest;
 mod issuers;
+mod keys;
 mod listeners;
 mod lists;
 mod load;

@@ -17,6 +17,8 @@ use wire::TopicSelector;
 use super::work_queue::PostArgs;
 use crate::open_args::OpenArgs;
 
+const LAST_PER_KEY: &str = "last-per-key";
+
 /// Options of `hark sub`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("shared").args(["group", "queue"])))]
@@ -38,7 +40,8 @@ pub struct SubscribeArgs {
     /// an RFC 3339 time or @MILLISECONDS [default: latest; in a group its last commit, or earliest
     /// if there is none; earliest for a new queue]. With MQTT filters only `latest`, which leaves out
     /// the retained messages. Without a group or queue, last:N starts with the newest N messages
-    /// of each topic, counting only those that match --key or --key-prefix.
+    /// of each topic, counting only those that match --key or --key-prefix; last-per-key starts with
+    /// the newest message of each key.
     #[arg(long, short, env = "HARK_SUB_FROM", value_name = "POSITION", value_parser = checked_from)]
     pub(super) from: Option<String>,
     /// Stop position: `end` means everything published before the command started; with --queue,
@@ -224,6 +227,10 @@ impl SubscribeArgs {
         })
     }
 
+    pub(super) fn starts_per_key(&self) -> bool {
+        self.from.as_deref() == Some(LAST_PER_KEY)
+    }
+
     pub(super) fn has_patterns(&self) -> bool {
         self.topics.iter().any(|it| it.name().is_none())
     }
@@ -285,6 +292,11 @@ impl SubscribeArgs {
             (_, Some(failed)) if self.names(failed) => {
                 "--failed-topic: name another topic than the one that is read"
             }
+            _ if self.starts_per_key()
+                && (self.only_topic().is_none() || !self.partition.is_empty()) =>
+            {
+                "--from last-per-key: name one topic, without a pattern or --partition"
+            }
             _ if !self.partition.is_empty() && self.only_topic().is_none() => {
                 "--partition: name one topic, without a pattern"
             }
@@ -299,7 +311,7 @@ impl SubscribeArgs {
         } else if self.filter().is_some() {
             "--key, --key-prefix: the members of a group or queue share one position, and would skip each other's messages"
         } else if self.from.as_deref().is_some_and(is_last) {
-            "--from last:N: a group or queue starts each partition by itself; give a time instead"
+            "--from last:N, last-per-key: a group or queue starts each partition by itself; give a time instead"
         } else {
             return Ok(());
         };
@@ -310,13 +322,15 @@ impl SubscribeArgs {
 fn checked_from(text: &str) -> Result<String, String> {
     match is_last(text) {
         true => Ok(text.to_owned()),
-        false => checked_start(text).map_err(|why| format!("{why}, or last:N")),
+        false => checked_start(text).map_err(|why| format!("{why}, last:N or last-per-key")),
     }
 }
 
 fn is_last(text: &str) -> bool {
-    text.strip_prefix("last:")
-        .is_some_and(|it| it.parse::<u32>().is_ok())
+    text == LAST_PER_KEY
+        || text
+            .strip_prefix("last:")
+            .is_some_and(|it| it.parse::<u32>().is_ok())
 }
 
 pub(crate) fn checked_start(text: &str) -> Result<String, String> {

@@ -179,7 +179,7 @@ fn show(reader: &mut TopicReader, event: &Event) -> Outcome {
         }
         "live" => {
             reader.retry.succeeded();
-            reader.is_at_end = reader.ends_after_retained;
+            reader.is_at_end = reader.ends_after_snapshot;
             Ok(())
         }
         // Newer servers may send other event types.

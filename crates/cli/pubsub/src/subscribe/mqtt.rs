@@ -52,7 +52,7 @@ pub(super) async fn run(subscription: &Subscription, request: &MqttStreamRequest
     };
     let mut reader =
         subscription.reader(Selection::One(topic.clone()), TopicSource::Alone, None)?;
-    reader.ends_after_retained = subscription.args.until.is_some();
+    reader.ends_after_snapshot = subscription.args.until.is_some();
     let mut stop_events = subscription.stop_events()?;
     let end = stop_events.of(follow(&mut reader, request)).await;
     reader.finish(end?, &mut stop_events).await

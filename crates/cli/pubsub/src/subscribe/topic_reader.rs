@@ -54,8 +54,8 @@ pub(super) struct TopicReader {
     pub stdout: StdoutWriter,
     pub until: Option<EndsByTopic>,
     pub is_at_end: bool,
-    /// Whether MQTT filters are read with `--until end`.
-    pub ends_after_retained: bool,
+    /// Whether `--until end` means the end of the retained messages, or of the newest values of all keys.
+    pub ends_after_snapshot: bool,
     pub held_back: HeldBack,
     /// The time at which a member with several topics received a record beyond the end, until it has reacted.
     pub overrun: Option<Instant>,
@@ -185,6 +185,7 @@ impl TopicReader {
                 self.overrun.get_or_insert_with(Instant::now);
             }
         }
+        self.is_at_end |= self.ends_after_snapshot && !answer.snapshot;
         match &self.survey {
             Some(survey) => {
                 survey.note_readable(answer.records.iter().filter_map(|it| it.topic.as_deref()));

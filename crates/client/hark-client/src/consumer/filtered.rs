@@ -19,6 +19,13 @@ pub struct KeyFilter {
     bytes: Bytes,
 }
 
+/// A start that the server resolves by looking back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LastMessages {
+    Count(u32),
+    PerKey,
+}
+
 /// Returns the messages of a filtered poll one by one.
 #[derive(Debug)]
 pub(super) struct FilteredConsumer {
@@ -70,7 +77,14 @@ impl ConsumerBuilder {
     /// Starts with the newest `count` messages of each topic that match the filter, up to 10,000. Replaces
     /// [`start`](Self::start). Not allowed in a group.
     pub const fn last(mut self, count: u32) -> Self {
-        self.last = Some(count);
+        self.last = Some(LastMessages::Count(count));
+        self
+    }
+
+    /// Starts with the newest message of each key that matches the filter, and continues with all later messages. Replaces
+    /// [`start`](Self::start). Needs one topic, and is not allowed in a group.
+    pub const fn last_per_key(mut self) -> Self {
+        self.last = Some(LastMessages::PerKey);
         self
     }
 
@@ -82,7 +96,7 @@ impl ConsumerBuilder {
         Err(CallError::Refused {
             status: StatusCode::BAD_REQUEST,
             code: ErrorCode::InvalidQuery.as_str().to_owned(),
-            message: "the members of a group share one position, so they cannot use `key`, `key_prefix` or `last`".to_owned(),
+            message: "the members of a group share one position, so they cannot use `key`, `key_prefix`, `last` or `last_per_key`".to_owned(),
         })
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::Offset;
 use wire::cursor::Cursor;
 
-use super::filtered::FilteredConsumer;
+use super::filtered::{FilteredConsumer, LastMessages};
 use super::{
     ConsumerBuilder, Fetch, FetchRequest, FetchedBatches, MultiTopicConsumer, POLL_WAIT, Position,
     Start, record_gaps,
@@ -39,7 +39,7 @@ impl ConsumerBuilder {
     ///
     /// [`Start::Latest`] and [`Start::TimestampMs`] wait until every partition has a leader.
     pub async fn subscribe(self) -> Result<Consumer, Error> {
-        if self.filter.is_some() {
+        if self.filter.is_some() || self.last == Some(LastMessages::PerKey) {
             topic_name(&self.topic)?;
             return Consumer::filtered(Box::pin(self.subscribe_many()).await?).await;
         }
@@ -49,7 +49,10 @@ impl ConsumerBuilder {
 
     /// Starts a consumer without a group at a position that [`Consumer::cursor`] has returned.
     pub async fn resume(self, cursor: &str) -> Result<Consumer, Error> {
-        if self.filter.is_some() {
+        let is_in_snapshot = cursor
+            .parse()
+            .is_ok_and(|it: Cursor| it.snapshot().is_some());
+        if self.filter.is_some() || is_in_snapshot {
             topic_name(&self.topic)?;
             return Consumer::filtered(Box::pin(self.resume_many(cursor)).await?).await;
         }

@@ -160,6 +160,7 @@ fn group_poll(
 fn respond(door: &Door, polled: MultiPollResponse, has_ids: bool) -> Reply {
     let given = polled.assignment.as_ref();
     let mut answer = PollAnswer {
+        snapshot: false,
         from: None,
         records: Vec::new(),
         gaps: polled.topics.iter().flat_map(gaps).collect(),

@@ -1,4 +1,4 @@
-//! Filters by key, and the start `last:N`.
+//! Filters by key, and the starts `last:N` and `last-per-key`.
 
 use std::time::Duration;
 
@@ -246,6 +246,62 @@ async fn the_last_messages_are_followed_by_new_ones_and_markers_do_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_newest_value_of_each_key_is_followed_by_all_later_ones() {
+    let node = node().await;
+    assert!(drain(&node, "topic=t", "last-per-key").await.0.is_empty());
+    publish(&node, "t", &["a-1", "ab-2", "b-3", "a-4"]).await;
+    switch(&node, Mode::Gossip).await;
+    publish(&node, "t", &["b-5", "c-6", "c-7"]).await;
+    let newest = ["ab-2", "a-4", "b-5", "c-7"];
+    let cases: [(&str, &[&str]); 3] = [
+        ("topic=t&max=1", &["a-4", "ab-2", "b-5", "c-7"]),
+        ("topic=t&key_prefix=a&max=1", &["a-4", "ab-2"]),
+        ("topic=t&key=c", &["c-7"]),
+    ];
+    for (query, expected) in cases {
+        let (found, last) = drain(&node, query, "last-per-key").await;
+        assert_eq!(found, expected, "{query}");
+        assert_eq!(last["snapshot"], Value::Null);
+    }
+    let first = node.get_ok("/poll?topic=t&from=last-per-key").await;
+    assert_eq!(first["snapshot"], true);
+
+    let path = "/topics/t/stream?from=last-per-key";
+    let all = events(&node, path, None, |it| texts(it).len() == 4).await;
+    assert_eq!(texts(&all), newest);
+    for (seen, event) in all
+        .iter()
+        .filter(|it| it.data.is_some())
+        .enumerate()
+        .take(3)
+    {
+        let rest = events(&node, path, event.id.as_deref(), |it| {
+            texts(it).len() == 3 - seen
+        });
+        assert_eq!(texts(&rest.await), newest[seen + 1..]);
+    }
+    let stream = events(&node, path, None, |it| texts(it).len() == 6);
+    let publishing = async {
+        sleep(Duration::from_secs(1)).await;
+        publish(&node, "t", &["a-8", "a-9"]).await;
+    };
+    assert_eq!(
+        texts(&join(stream, publishing).await.0)[4..],
+        ["a-8", "a-9"]
+    );
+    assert_error(
+        &node.get("/poll?topic=t*&from=last-per-key").await,
+        400,
+        "invalid_from",
+    );
+    assert_error(
+        &node.get("/topics/t/batches?from=last-per-key").await,
+        400,
+        "invalid_query",
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn unusable_filters_and_starts_are_refused_with_the_reason() {
     let node = node().await;
     let long = format!("key={}", "k".repeat(1025));
@@ -256,8 +312,9 @@ async fn unusable_filters_and_starts_are_refused_with_the_reason() {
         ("key=a&group=g&consumer=c", "skip each other's messages"),
         (
             "from=last:1&group=g&consumer=c",
-            "cannot be last:N in a group",
+            "cannot be last:N or last-per-key in a group",
         ),
+        ("from=last-per-key&partition=0", "partition"),
         ("from=last:10001", "up to 10000"),
         ("from=last:", "up to 10000"),
         ("from=last:1&cursor=x", "not both"),

@@ -373,7 +373,9 @@ pub(crate) fn is_passed(earlier: &Cursor, cursor: &Cursor) -> bool {
 }
 
 pub(crate) fn is_shareable(cursor: &Cursor) -> bool {
-    !cursor.awaits_topic() && !cursor.positions().iter().any(|(_, at)| is_unresolved(*at))
+    !cursor.awaits_topic()
+        && cursor.snapshot().is_none()
+        && !cursor.positions().iter().any(|(_, at)| is_unresolved(*at))
 }
 
 fn pool(door: &Door) -> &Pool {

@@ -27,6 +27,16 @@ async fn consumers_filter_by_key_and_start_at_the_last_messages() {
         .await
         .unwrap();
     assert_eq!(number(&soon(last.recv()).await.unwrap()), 7);
+    let mut table = soon(client.consumer("t").last_per_key().subscribe())
+        .await
+        .unwrap();
+    for expected in [6, 7, 8] {
+        let mut resumed = soon(client.consumer("t").resume(&table.cursor().unwrap()))
+            .await
+            .unwrap();
+        assert_eq!(number(&soon(resumed.recv()).await.unwrap()), expected);
+        assert_eq!(number(&soon(table.recv()).await.unwrap()), expected);
+    }
     let refused = soon(binary().join("g")).await.unwrap_err();
     assert_eq!(refused.code(), Some(ErrorCode::InvalidQuery));
 
@@ -34,6 +44,11 @@ async fn consumers_filter_by_key_and_start_at_the_last_messages() {
         ("sub t --key a --from earliest --until end", "0\n3\n6\n"),
         ("sub t* --key-prefix b --from last:2 --until end", "4\n7\n"),
         ("sub t --from last:1 --until end", "8\n"),
+        ("sub t --from last-per-key --until end", "6\n7\n8\n"),
+        (
+            "sub t --from last-per-key --until end --key b --exec cat",
+            "7\n",
+        ),
     ] {
         assert_eq!(
             run(&node.url(), words).ok().trim(),

@@ -169,13 +169,6 @@ impl Subscriber {
     }
 }
 
-/// Returns true if `cursor` is in the same topic as `other`, and not behind it in any partition.
-pub fn has_reached(cursor: &Cursor, other: &Cursor) -> bool {
-    let mut positions = other.positions().iter();
-    cursor.topic() == other.topic()
-        && positions.all(|(index, at)| cursor.position(*index).unwrap_or_default() >= *at)
-}
-
 /// Moves a cursor forward to `to`, which is in its topic or in a later one.
 pub(super) fn advance(cursor: &mut Cursor, to: &Cursor) {
     if cursor.topic() != to.topic() {

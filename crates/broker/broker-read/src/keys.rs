@@ -1,0 +1,83 @@
+//! Reading by key: an [`index`] keeps a table of a topic's keys up to date.
+//!
+//! The table of [`hashed`] keys serves lookups and [`snapshot`]s. MQTT's retained messages have a table of names instead.
+
+mod hashed;
+mod index;
+mod snapshot;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_api::ReadMode;
+use broker_api::error::FetchError;
+use broker_partitions::node::Node;
+use broker_partitions::node::tenants::current_tenant;
+use broker_partitions::topic::Topic;
+use model::TopicName;
+use parking_lot::Mutex;
+use sorted::SortedMap;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::{Instant, timeout_at};
+
+use self::hashed::HashedKeys;
+pub(crate) use self::hashed::KeyLookup;
+pub use self::index::{Freshness, IndexState, IndexedRead, KeyIndex, KeyTable};
+use crate::ReadService;
+
+/// The time that a request spends on an index at least, before it does without. The next request continues the work.
+pub(crate) const INDEXING_TIME: Duration = Duration::from_secs(3);
+/// An index that was not used for this long gives way when memory is short.
+const IDLE_AFTER: Duration = Duration::from_secs(60);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The indexes that clients of this node have caused, by topic.
+#[derive(Debug, Default)]
+pub struct KeyIndexes(Mutex<Registry>);
+
+#[derive(Debug, Default)]
+struct Registry {
+    /// Each with the time of its last use.
+    indexes: SortedMap<TopicName, (Arc<KeyIndex<HashedKeys>>, Instant)>,
+    swept_at: Option<Instant>,
+}
+
+impl ReadService {
+    /// Locks the index of a topic. Returns `None` if it is still being built at `until`.
+    pub(crate) async fn lock_keys(
+        &self,
+        topic: &Arc<Topic>,
+        mode: ReadMode,
+        freshness: Freshness,
+        until: Instant,
+    ) -> Result<Option<OwnedMutexGuard<IndexState<HashedKeys>>>, FetchError> {
+        let index = self.key_index(topic);
+        let locked = timeout_at(until, index.lock(self, topic, mode, freshness));
+        locked.await.ok().transpose()
+    }
+
+    fn key_index(&self, topic: &Topic) -> Arc<KeyIndex<HashedKeys>> {
+        let (mut registry, now) = (self.keys.0.lock(), Instant::now());
+        let entry = registry.indexes.entry(topic.name.clone());
+        let (index, used_at) = entry.or_insert_with(|| (new_index(&self.node, topic), now));
+        *used_at = now;
+        let index = Arc::clone(index);
+        if (registry.swept_at).is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL) {
+            registry.swept_at = Some(now);
+            let pool = &self.node.budget.keys;
+            registry.indexes.retain(|name, (_, used_at)| {
+                let is_short = pool.used() > pool.capacity() / 4;
+                self.topics.by_name(name).is_some()
+                    && !(is_short && used_at.elapsed() >= IDLE_AFTER)
+            });
+        }
+        index
+    }
+}
+
+/// The index counts towards the user who needs it first.
+fn new_index(node: &Node, topic: &Topic) -> Arc<KeyIndex<HashedKeys>> {
+    let tenant = current_tenant();
+    let holder = node.budget.keys.holder(tenant.name().unwrap_or_default());
+    Arc::new(KeyIndex::new(topic.id, HashedKeys::new(holder.share())))
+}

@@ -1,0 +1,215 @@
+//! Keeps a table of a topic's keys, and brings it to the topic's end whenever a client needs it.
+//!
+//! The client's node reads the topic like any reader, so leaders need to know nothing of the index. An idle index costs no work.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+
+use broker_api::error::{FetchError, Outage};
+use broker_api::{PollResponse, ReadAllowance, ReadMode, ReadRequest, ReadStart};
+use broker_partitions::node::Node;
+use broker_partitions::topic::Topic;
+use futures_util::future::BoxFuture;
+use links::prelude::*;
+use model::TopicId;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+use crate::{ReadService, UnorderedCursor};
+
+const READ_RECORDS_MAX: usize = 1_000;
+const READ_BYTES: usize = 1 << 20;
+
+/// The newest record of each key. Records arrive in any order; see [`wire::RecordVersion`].
+pub trait KeyTable: Send {
+    /// Prepares an update. Returns false if the table must be built again.
+    fn prepare(&mut self, node: &Node) -> bool;
+
+    fn clear(&mut self);
+
+    fn apply(&mut self, node: &Node, read: &IndexedRead<'_>);
+}
+
+/// The records of one read, for a [`KeyTable`].
+#[derive(Debug)]
+pub struct IndexedRead<'a> {
+    pub topic: &'a Topic,
+    pub polled: &'a PollResponse,
+    /// The position after the records.
+    pub cursor: &'a UnorderedCursor,
+    /// True if an older record of the same key may still arrive.
+    pub may_reorder: bool,
+    /// True if the records were as many as one read takes.
+    pub is_backlog: bool,
+}
+
+/// The records that an index must have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Freshness {
+    /// All that were stored before the call, which may need a call to another node.
+    Current,
+    /// The records that were stored before the latest `Current` lookup.
+    Known,
+}
+
+#[derive(Debug)]
+pub struct KeyIndex<T> {
+    state: Arc<Mutex<IndexState<T>>>,
+    /// The number of callers so far. One read serves all that came before it began.
+    requests: AtomicU64,
+}
+
+/// A table, and the position up to which it describes its topic.
+#[derive(Debug)]
+pub struct IndexState<T> {
+    table: T,
+    pub(super) progress: Progress,
+    served: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Progress {
+    /// Another topic may take the name.
+    topic: TopicId,
+    pub(super) cursor: UnorderedCursor,
+    /// True if the last update had to stop in a predecessor, whose last records are out of reach.
+    pub(super) is_in_predecessor: bool,
+}
+
+impl<T: KeyTable> KeyIndex<T> {
+    pub fn new(topic: TopicId, table: T) -> Self {
+        let state = IndexState {
+            table,
+            progress: Progress::new(topic),
+            served: 0,
+        };
+        Self {
+            state: Arc::new(Mutex::new(state)),
+            requests: AtomicU64::new(0),
+        }
+    }
+
+    /// Updates the table as far as `freshness` requires, and locks it. A call that fails or is cancelled keeps what it has read.
+    pub async fn lock(
+        &self,
+        read: &ReadService,
+        topic: &Arc<Topic>,
+        mode: ReadMode,
+        freshness: Freshness,
+    ) -> Result<OwnedMutexGuard<IndexState<T>>, FetchError> {
+        let ticket = match freshness {
+            Freshness::Current => self.requests.fetch_add(1, SeqCst) + 1,
+            Freshness::Known => self.requests.load(SeqCst).max(1),
+        };
+        let mut guard = Arc::clone(&self.state).lock_owned().await;
+        if guard.served < ticket {
+            let (requests, state) = (self.requests.load(SeqCst), &mut *guard);
+            read.update_table(topic, mode, &mut state.table, &mut state.progress)
+                .await?;
+            state.served = requests;
+        }
+        Ok(guard)
+    }
+}
+
+impl<T> Deref for IndexState<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.table
+    }
+}
+
+impl<T> DerefMut for IndexState<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.table
+    }
+}
+
+impl Progress {
+    fn new(topic: TopicId) -> Self {
+        Self {
+            topic,
+            cursor: UnorderedCursor::default(),
+            is_in_predecessor: false,
+        }
+    }
+}
+
+impl ReadService {
+    fn update_table<'a>(
+        &'a self,
+        topic: &'a Arc<Topic>,
+        mode: ReadMode,
+        table: &'a mut dyn KeyTable,
+        progress: &'a mut Progress,
+    ) -> BoxFuture<'a, Result<(), FetchError>> {
+        Box::pin(async move {
+            let catalog = self.node.catalog();
+            let is_same_topic = catalog.newest(progress.topic) == catalog.newest(topic.id);
+            if !(table.prepare(&self.node) && is_same_topic) {
+                table.clear();
+                *progress = Progress::new(topic.id);
+            }
+            let updated = self.read_into(topic, mode, table, progress).await;
+            // The log has lost records that the table has.
+            if let Err(FetchError::OutOfRange { .. } | FetchError::ForeignCursor) = updated {
+                table.clear();
+                *progress = Progress::new(topic.id);
+            }
+            updated
+        })
+    }
+
+    async fn read_into(
+        &self,
+        topic: &Arc<Topic>,
+        mode: ReadMode,
+        table: &mut dyn KeyTable,
+        progress: &mut Progress,
+    ) -> Result<(), FetchError> {
+        let request = ReadRequest {
+            max_records: READ_RECORDS_MAX,
+            max_bytes: ReadAllowance::new(READ_BYTES),
+            is_repeated: true,
+            mode,
+            ..ReadRequest::new(
+                topic.name.clone(),
+                ReadStart::Earliest.into(),
+                Duration::ZERO,
+            )
+        };
+        let mut end = None;
+        loop {
+            let polled = self.poll_unordered(request.clone(), progress.cursor.clone());
+            let (polled, cursor) = polled.await?;
+            if polled.records.is_empty() && !polled.unavailable.is_empty() {
+                return Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout));
+            }
+            progress.is_in_predecessor = polled.cursor.topic() != topic.id;
+            if cursor == progress.cursor {
+                return Ok(());
+            }
+            let read = IndexedRead {
+                topic,
+                polled: &polled,
+                cursor: &cursor,
+                may_reorder: self.may_reorder_keys(topic),
+                is_backlog: polled.records.len() >= READ_RECORDS_MAX,
+            };
+            table.apply(&self.node, &read);
+            progress.cursor = cursor;
+            let end = match &end {
+                Some(end) => end,
+                None => end.insert(
+                    self.resolve_all(&topic.name, ReadStart::Latest, mode)
+                        .await?,
+                ),
+            };
+            if polled.cursor.has_reached(end) {
+                return Ok(());
+            }
+        }
+    }
+}
