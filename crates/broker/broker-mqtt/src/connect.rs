@@ -10,14 +10,15 @@ use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request};
 use mqtt::presence::{Disconnect, Endpoint, Protocol};
 use mqtt::session::Options;
 use mqtt::{
-    ClientId, Refusal, RefusalReason, SessionExpiry, SessionProgress, StartCursors, StoredSession,
-    Will,
+    ClientId, PacketIdState, Refusal, RefusalReason, SessionExpiry, SessionProgress, StartCursors,
+    StoredSession, Will,
 };
 use quota::{Quota, TenantRegistry as _};
 use tasks::Backoff;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::lookup::local_end;
+use crate::mirror::Download;
 use crate::registry::{Eviction, Handle, Registration, canonical};
 use crate::route::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
 use crate::{Mqtt, MqttCaller, MqttConnection, lacking, memory_exhausted, unavailable};
@@ -69,9 +70,11 @@ impl Mqtt {
             let handle = &*registration.handle;
             self.prepare(handle.home).await.map_err(unavailable)?;
             let began = Instant::now();
-            let replaced = match handle.is_local() {
-                true => Box::pin(self.download(handle, caller.user(), request.is_clean)).await?,
-                false => None,
+            let download = match handle.is_local() {
+                true => {
+                    Box::pin(self.download(&handle.client, caller.user(), request.is_clean)).await?
+                }
+                false => Download::default(),
             };
             let connect = ConnectRequest {
                 client: handle.client.clone(),
@@ -85,12 +88,14 @@ impl Mqtt {
             let mut stored = self.take_session(handle, connect).await?;
             handle.is_established.store(true, SeqCst);
             if handle.is_local() {
-                Box::pin(self.announce(&handle.client, &stored.header, replaced, began)).await;
+                self.verify_packet_ids(&download, &mut stored.progress);
+                Box::pin(self.announce(&handle.client, &stored.header, download.replaced, began))
+                    .await;
             }
             let ends = timeout(ENDS_TIMEOUT, self.ends_of_session(&stored))
                 .await
                 .unwrap_or_default();
-            Box::pin(self.adopt(handle, &mut stored.progress)).await;
+            Box::pin(self.adopt(&mut stored.progress)).await;
             let mut connection = MqttConnection::new(
                 registration,
                 (caller, rights),
@@ -149,16 +154,12 @@ impl Mqtt {
     }
 
     /// Limits the open publishes of a session to those that this node can resend. After a hand-over, the others arrive shortly.
-    async fn adopt(&self, handle: &Handle, progress: &mut SessionProgress) {
-        // The client may have continued elsewhere since the hand-over.
-        if handle.began_alone && progress.is_inherited() {
-            progress.last_packet_id = SessionProgress::UNKNOWN_PACKET_ID;
-        }
+    async fn adopt(&self, progress: &mut SessionProgress) {
         let began = Instant::now();
         let cursors = progress.cursors.iter();
         let read = cursors.filter_map(|(_, it)| self.topics.by_id(it.topic()));
         for topic in Vec::from_iter(read.filter(|it| it.mode() == Mode::Gossip)) {
-            while progress.is_inherited()
+            while progress.packet_ids == PacketIdState::Inherited
                 && progress.has_open_beyond(&local_end(&topic))
                 && began.elapsed() < OPEN_MESSAGES_TIMEOUT
             {

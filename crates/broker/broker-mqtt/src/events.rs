@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use broker_access::Permit;
 use broker_api::error::TopicError;
-use broker_api::{Acks, NewTopic, Publish, PublishOutcome, TopicSettings};
+use broker_api::{NewTopic, Publish, TopicSettings};
 use broker_coordinator::LOCAL_PARTITION;
 use broker_partitions::node::{Node, until_catalog_change};
 use login::MQTT_EVENTS_FILTER;
@@ -19,11 +19,11 @@ use mqtt::RefusalReason;
 use mqtt::presence::{Event, RefusalEvent};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use self::repeats::Unconfirmed;
 use crate::coordinator::Coordinator;
-use crate::route::RETRY_INTERVAL;
+use crate::store::remove_stored;
 use crate::topics::{RETENTION, new_topic};
 use crate::{Mqtt, refusal};
 
@@ -34,8 +34,6 @@ const SEGMENT_BYTES: u64 = 8 << 20;
 const WAITING_REFUSALS_MAX: usize = 256;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// The time for which the last events may delay a shutdown.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(crate) struct Events {
@@ -90,20 +88,10 @@ impl Mqtt {
         }
     }
 
-    /// Waits briefly for the events of the connections that a shutdown has closed.
-    pub(crate) async fn flush_events(&self) {
-        let is_busy = || {
-            let all = self.coordinators.all();
-            all.iter()
-                .any(|it| it.track(|it| it.queue.unpublished() > 0))
-        };
-        let published = async {
-            while is_busy() {
-                sleep(RETRY_INTERVAL / 10).await;
-            }
-        };
-        let _ = timeout(FLUSH_TIMEOUT, published).await;
-        self.activity.log_omissions();
+    pub(crate) fn has_unpublished_events(&self) -> bool {
+        let all = self.coordinators.all();
+        all.iter()
+            .any(|it| it.track(|it| it.queue.unpublished() > 0))
     }
 
     /// Returns the memory that the waiting events of one coordinator may take.
@@ -129,16 +117,11 @@ impl Mqtt {
             if let Err(why) = self.access.check_confinement(&topic) {
                 return self.drop_events(records.len(), &why.to_string());
             }
-            let publish = Publish::new(&topic, records.clone());
-            let published = (self.publish).publish_each(publish, Acks::Usual, Permit::Node);
-            let error = match published.await {
-                Ok(PublishOutcome { receipts, refusal }) => {
-                    let Some(error) = refusal else { return };
-                    let mut receipts = receipts.into_iter();
-                    records.retain(|_| receipts.next().flatten().is_none());
-                    error
-                }
-                Err(error) => error,
+            let published = self
+                .publish_round(Publish::new(&topic, records.clone()), false)
+                .await;
+            let Err(error) = remove_stored(published, &mut records, |_, _| {}) else {
+                return;
             };
             let refused = refusal(error.code(), error);
             if refused.reason != RefusalReason::Unavailable {

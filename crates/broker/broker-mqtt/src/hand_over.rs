@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use model::NodeId;
 use mqtt::coordinator::{Disconnection, Request, SessionTable};
 use mqtt::{ClientId, SessionExpiry};
+use tasks::Backoff;
 use tokio::time::{sleep, timeout};
 
 use crate::registry::Eviction;
@@ -17,10 +18,15 @@ use crate::{Mqtt, rpc};
 /// The time for which wills that are due may delay a move, and a shutdown.
 const MOVE_WILL_TIMEOUT: Duration = Duration::from_secs(1);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
-const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+/// The time for which the events of the closed connections may delay a shutdown.
+const EVENTS_TIMEOUT: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(2);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(20);
+/// A copy that the cluster returns for a merge needs a second upload.
+const UPLOADS_MAX: usize = 3;
 
 impl Mqtt {
-    /// Asks the node that last served a client to upload its session, and to drop its own copy. Returns false after a failure.
+    /// Asks a node that has served a client to upload its session, and to drop its own copy. Returns false after a failure.
     pub(crate) async fn request_hand_over(
         &self,
         node: NodeId,
@@ -50,20 +56,20 @@ impl Mqtt {
                 let _ = self.call_once(LOCAL_PARTITION, end).await;
             }
         }
-        let published = async {
-            while self.has_due_will(&client) {
-                sleep(CHECK_INTERVAL).await;
-            }
-        };
-        if timeout(MOVE_WILL_TIMEOUT, published).await.is_err() {
+        if !wait_until(MOVE_WILL_TIMEOUT, &|| !self.has_due_will(&client)).await {
             return Box::pin(self.upload(&client, None)).await;
         }
-        self.upload_if_marked(&client).await?;
-        // The upload for a later mark would take the deletion for the end of the session.
-        if let Some(connection) = connection.filter(|_| !self.mirror.is_marked(&client)) {
-            let _ = self.delete_locally(&client, connection).await;
+        // A later mark means that the cluster lacks the final state. Its upload would also take a deletion for the session's end.
+        for _ in 0..UPLOADS_MAX {
+            self.upload_if_marked(&client).await?;
+            if !self.mirror.is_marked(&client) {
+                if let Some(connection) = connection {
+                    let _ = self.delete_locally(&client, connection).await;
+                }
+                return Ok(());
+            }
         }
-        Ok(())
+        Err(Outage::NoLeader)
     }
 
     /// Publishes the wills that are due, and uploads the local sessions with those that are not. Call it after the doors have closed.
@@ -73,18 +79,9 @@ impl Mqtt {
                 let mut sessions = table.sessions(None);
                 sessions.any(|(_, it)| it.header.is_will_due(self.node.time()))
             };
-            let has_due_wills = || {
-                self.coordinators
-                    .all()
-                    .iter()
-                    .any(|it| it.query(has_due_will))
-            };
-            let published = async {
-                while has_due_wills() {
-                    sleep(10 * CHECK_INTERVAL).await;
-                }
-            };
-            let _ = timeout(SHUTDOWN_TIMEOUT, published).await;
+            let is_published =
+                || (self.coordinators.all().iter()).all(|it| !it.query(has_due_will));
+            wait_until(SHUTDOWN_TIMEOUT, &is_published).await;
             if let Some(local) = self.coordinators.get(LOCAL_PARTITION) {
                 self.mirror.is_final.store(true, SeqCst);
                 local.query(|table| {
@@ -95,7 +92,19 @@ impl Mqtt {
                 });
                 let _ = timeout(SHUTDOWN_TIMEOUT, self.upload_marked()).await;
             }
-            self.flush_events().await;
+            wait_until(EVENTS_TIMEOUT, &|| !self.has_unpublished_events()).await;
+            self.activity.log_omissions();
         })
     }
+}
+
+/// Returns false if the condition does not hold within `limit`.
+async fn wait_until(limit: Duration, condition: &(dyn Fn() -> bool + Sync)) -> bool {
+    let mut backoff = Backoff::new(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX);
+    let met = async {
+        while !condition() {
+            sleep(backoff.next_delay()).await;
+        }
+    };
+    timeout(limit, met).await.is_ok()
 }

@@ -3,22 +3,25 @@
 //! The cluster keeps a will until this node has published it, and publishes it if this node is lost or late. The local log records
 //! that the cluster has it. So a copy without that will shows, even after a restart, that the cluster has published it.
 
+mod download;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_coordinator::LOCAL_PARTITION;
-use model::{PartitionIndex, Timestamp};
+use model::Timestamp;
 use mqtt::coordinator::{Disconnection, Reply, Request};
-use mqtt::{ClientId, ConnectionId, Refusal, SessionHeader, SessionProgress, StoredSession};
+use mqtt::{ClientId, ConnectionId, PacketIdState, SessionHeader, StoredSession};
 use parking_lot::Mutex;
-use sorted::{SortedMap, SortedSet};
+use sorted::SortedMap;
 use tasks::join_all;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::connect::other_user;
+pub(crate) use self::download::Download;
+use crate::coordinator::Coordinator;
 use crate::registry::{Eviction, Handle};
 use crate::route::{RETRY_INTERVAL, deletion, partition_of};
 use crate::{Mqtt, SESSIONS};
@@ -29,7 +32,6 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of subscriptions up to which a change of them waits for the cluster. Each upload has them all.
 const AWAITED_SUBSCRIPTIONS_MAX: usize = 100;
-const DIVERGED_MAX: usize = 16_384;
 /// The time in which a node publishes a delayed will, and withdraws the cluster's copy of it.
 const WILL_GRACE_SECONDS: u32 = 5;
 
@@ -38,8 +40,6 @@ pub(crate) struct Mirror {
     /// The sessions that have changed. Each has its last closed connection, if the cluster may count that one as open.
     marked: Mutex<SortedMap<ClientId, Mark>>,
     wake: Notify,
-    /// The hashes of the clients whose copies were discarded here with open publishes. They may still hold packet ids of this node.
-    diverged: Mutex<SortedSet<PartitionIndex>>,
     /// Set at shutdown, when the cluster takes over the wills that are not published yet.
     pub(crate) is_final: AtomicBool,
 }
@@ -73,14 +73,6 @@ impl Mirror {
         if let Some(mark) = self.marked.lock().get_mut(client) {
             mark.closed = None;
         }
-    }
-
-    fn note_diverged(&self, client: &str) {
-        let mut diverged = self.diverged.lock();
-        if diverged.len() >= DIVERGED_MAX {
-            diverged.pop_first();
-        }
-        diverged.insert(hash(client));
     }
 }
 
@@ -133,65 +125,6 @@ impl Mqtt {
             self.mirror.mark(client, None);
         }
         is_uploaded
-    }
-
-    /// Brings the cluster's copy of a session into the local log before a connect, and closes its connection elsewhere. For a
-    /// clean start, returns the connection of that copy instead.
-    pub(crate) async fn download(
-        &self,
-        new: &Handle,
-        user: Option<&str>,
-        is_clean: bool,
-    ) -> Result<Option<ConnectionId>, Refusal> {
-        let client = &new.client;
-        let export = || self.ask_cluster(client, Request::Export(client.clone()));
-        let Some(Reply::Session(mut copy)) = export().await else {
-            return Ok(None);
-        };
-        if copy.header.is_closed_to(user, self.node.time()) {
-            return Err(other_user());
-        }
-        let connection = copy.header.connection;
-        let local = self.local_header(client);
-        if !is_clean
-            && connection.owner.node == self.node.id()
-            && local.as_ref().is_some_and(|it| {
-                it.connection == connection && it.revision >= copy.header.revision
-            })
-        {
-            return Ok(None);
-        }
-        let (is_online, previous) = (copy.header.is_online(), connection.owner.node);
-        if is_online {
-            self.evict(connection, Eviction::TakenOver).await;
-        }
-        let mut is_final =
-            previous == self.node.id() || self.request_hand_over(previous, client, is_clean).await;
-        if is_online || previous != self.node.id() {
-            match export().await {
-                Some(Reply::Session(newer)) => copy = newer,
-                Some(_) => return Ok(None),
-                None => is_final = false,
-            }
-        }
-        let has_diverged = self.mirror.diverged.lock().remove(&hash(client))
-            || (local.as_ref()).is_some_and(|it| it.connection.owner.node == self.node.id());
-        if !is_final || has_diverged {
-            copy.progress.last_packet_id = SessionProgress::UNKNOWN_PACKET_ID;
-        }
-        // The client id has passed to another user since this node last served it.
-        if let Some(stale) = local
-            .filter(|it| it.user != copy.header.user && it.connected_at < copy.header.connected_at)
-        {
-            let _ = self.delete_locally(client, stale.connection).await;
-        }
-        if is_clean {
-            return Ok(Some(copy.header.connection));
-        }
-        if copy.header.expiry.is_persistent() {
-            let _ = self.import_locally(client, *copy).await;
-        }
-        Ok(None)
     }
 
     /// Uploads the session of a connect that `began` at this time. The connect waits if the session or its will must outlive this
@@ -295,8 +228,7 @@ impl Mqtt {
         let time = self.node.time();
         let is_will_copied = local.is_will_copied(client);
         let is_closed = !session.header.is_online();
-        let has_open = !session.progress.outgoing.is_empty();
-        label_packet_ids(&mut session.progress, is_closed);
+        label_packet_ids(&mut session.progress.packet_ids, is_closed);
         if is_closed && !self.mirror.is_final.load(SeqCst) {
             defer_will(&mut session.header, is_will_copied, time);
         }
@@ -312,27 +244,16 @@ impl Mqtt {
             Reply::Full => return Err(Outage::NoLeader),
             Reply::Lost if is_closed => self.drop_will(client, id).await?,
             Reply::Lost => self.evict_own(id, Eviction::Outdated).await,
-            reply @ (Reply::Fenced | Reply::Merged(_)) => {
-                self.evict_own(id, Eviction::Superseded).await;
-                if let Reply::Merged(later) = reply {
-                    self.evict(later, Eviction::Outdated).await;
-                }
-                if has_open {
-                    self.mirror.note_diverged(client);
-                }
-                self.delete_locally(client, id).await?;
-                self.doubt_state(client);
-            }
+            Reply::Fenced => self.discard_copy(client, id, None).await?,
+            Reply::Merged(later) => self.discard_copy(client, id, Some(later)).await?,
             Reply::Session(earlier) => {
                 self.evict_own(id, Eviction::Outdated).await;
                 self.import_locally(client, *earlier).await?;
                 self.mirror.mark(client, None);
             }
             reply => {
-                if has_will && local.note_will_copied(client, id) {
-                    // A reply waits for all earlier writes.
-                    let export = Request::Export(client.clone());
-                    self.call_once(LOCAL_PARTITION, export).await?;
+                if has_will {
+                    self.record_will_copied(&local, client, id).await?;
                 }
                 if let Some(handle) = handle {
                     on_uploaded(&handle, has_will);
@@ -341,6 +262,37 @@ impl Mqtt {
                     self.evict(replaced, Eviction::TakenOver).await;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Deletes a copy that has lost against a later connection. That one must reconnect if the cluster has `merged` the copy into it.
+    async fn discard_copy(
+        &self,
+        client: &ClientId,
+        id: ConnectionId,
+        merged: Option<ConnectionId>,
+    ) -> Result<(), Outage> {
+        self.evict_own(id, Eviction::Superseded).await;
+        if let Some(later) = merged {
+            self.evict(later, Eviction::Outdated).await;
+        }
+        self.delete_locally(client, id).await?;
+        self.doubt_state(client);
+        Ok(())
+    }
+
+    /// Returns once the local log shows that the cluster has a connection's will.
+    async fn record_will_copied(
+        &self,
+        local: &Coordinator,
+        client: &ClientId,
+        id: ConnectionId,
+    ) -> Result<(), Outage> {
+        if local.note_will_copied(client, id) {
+            // A reply waits for all earlier writes.
+            let export = Request::Export(client.clone());
+            self.call_once(LOCAL_PARTITION, export).await?;
         }
         Ok(())
     }
@@ -394,11 +346,10 @@ fn on_uploaded(handle: &Handle, has_will: bool) {
 }
 
 /// Lets the next node keep the ids of a copy's open publishes, if its connection can change them no more.
-const fn label_packet_ids(progress: &mut SessionProgress, is_closed: bool) {
-    let is_known = progress.last_packet_id != SessionProgress::UNKNOWN_PACKET_ID;
-    progress.last_packet_id = match is_closed && is_known {
-        true => SessionProgress::INHERITED_PACKET_ID,
-        false => SessionProgress::UNKNOWN_PACKET_ID,
+fn label_packet_ids(state: &mut PacketIdState, is_closed: bool) {
+    *state = match is_closed && *state != PacketIdState::Unknown {
+        true => PacketIdState::Inherited,
+        false => PacketIdState::Unknown,
     };
 }
 
@@ -414,8 +365,4 @@ fn defer_will(header: &mut SessionHeader, is_copied: bool, time: Timestamp) {
             }
         }
     }
-}
-
-fn hash(client: &str) -> PartitionIndex {
-    wire::partition_for_key(client.as_bytes(), u32::MAX)
 }

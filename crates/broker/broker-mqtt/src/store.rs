@@ -214,19 +214,10 @@ impl Mqtt {
             let may_linger = part
                 .iter()
                 .all(|it| it.publication.message.qos == Qos::AtMostOnce);
-            let error = match self.publish_round(publish, may_linger).await {
-                Ok(PublishOutcome { receipts, refusal }) => {
-                    let mut receipts = receipts.into_iter();
-                    part.retain(|message| {
-                        let receipt = receipts.next().flatten();
-                        let is_left = receipt.is_none();
-                        stored.extend(receipt.map(|it| (message.index, it)));
-                        is_left
-                    });
-                    let Some(error) = refusal else { continue };
-                    error
-                }
-                Err(error) => error,
+            let published = self.publish_round(publish, may_linger).await;
+            let note = |message: &Pending<'_>, receipt| stored.push((message.index, receipt));
+            let Err(error) = remove_stored(published, &mut part, note) else {
+                continue;
             };
             // An earlier attempt has stored these, with another time of expiry or another copy.
             if error == PublishError::IdReused {
@@ -263,6 +254,24 @@ impl Mqtt {
             self.publish.note_publisher(topic, &source, count as u64);
         }
     }
+}
+
+/// Removes the messages that a publish has stored. Fails with the reason why the others were not stored.
+pub(crate) fn remove_stored<T>(
+    published: Result<PublishOutcome, PublishError>,
+    messages: &mut Vec<T>,
+    mut on_stored: impl FnMut(&T, Receipt),
+) -> Result<(), PublishError> {
+    let PublishOutcome { receipts, refusal } = published?;
+    let mut receipts = receipts.into_iter();
+    messages.retain(|message| match receipts.next().flatten() {
+        Some(receipt) => {
+            on_stored(message, receipt);
+            false
+        }
+        None => true,
+    });
+    refusal.map_or(Ok(()), Err)
 }
 
 /// Keeps the messages that may be appended again after a temporary failure. Returns false if one can neither be repeated nor

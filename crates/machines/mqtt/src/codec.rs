@@ -23,12 +23,14 @@ use crate::coordinator::{
 use crate::presence::{Annotation, ConnectionInfo, Disconnect, Endpoint, Protocol, Reason};
 use crate::{
     ClientId, ConnectionId, DeliveryOptions, Filter, InFlightPublish, Message, MessageId, NodeRun,
-    PacketId, Position, Properties, PublishIntent, PublishStage, Qos, RetainedReplay,
-    SessionExpiry, SessionHeader, SessionProgress, SessionUpdate, StoredSession, Subscription,
-    SubscriptionChange, SubscriptionOptions, Will,
+    PacketId, PacketIdState, Position, Properties, PublishIntent, PublishStage, Qos,
+    RetainedReplay, SessionExpiry, SessionHeader, SessionProgress, SessionUpdate, StoredSession,
+    Subscription, SubscriptionChange, SubscriptionOptions, Will,
 };
 
 const VERSION: u8 = 1;
+const INHERITED_IDS: u16 = u16::MAX - 1;
+const UNKNOWN_IDS: u16 = u16::MAX;
 
 #[derive(Debug)]
 struct SessionFormat;
@@ -92,7 +94,7 @@ wire::coded! { SessionFormat:
     struct SubscriptionOptions { qos, no_local, retain_as_published, id }
     struct SessionUpdate { revision, edits, progress }
     enum SubscriptionChange { 0 => Subscribe(subscription), 1 => Unsubscribe(filter) }
-    struct SessionProgress { cursors, outgoing, last_packet_id, received, intents, replays }
+    struct SessionProgress { cursors, outgoing, packet_ids, received, intents, replays }
     struct InFlightPublish { id, stage }
     enum PublishStage { 0 => Published(position, grant), 1 => Released }
     struct Position { link, partition, offset }
@@ -163,6 +165,25 @@ impl Coded<SessionFormat> for PacketId {
 
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Self::new(from.get()?).ok_or_else(|| from.invalid("packet id"))
+    }
+}
+
+impl Coded<SessionFormat> for PacketIdState {
+    fn write(&self, to: &mut Writer) {
+        to.put(&match self {
+            Self::Unsaved => 0,
+            Self::Known(last) => last.get(),
+            Self::Inherited => INHERITED_IDS,
+            Self::Unknown => UNKNOWN_IDS,
+        });
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(match from.get::<u16>()? {
+            INHERITED_IDS => Self::Inherited,
+            UNKNOWN_IDS => Self::Unknown,
+            last => PacketId::new(last).map_or(Self::Unsaved, Self::Known),
+        })
     }
 }
 

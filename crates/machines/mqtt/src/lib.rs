@@ -46,8 +46,8 @@ pub use self::retained::{
 };
 pub use self::routes::{Routes, companion_of};
 pub use self::stored::{
-    ConnectionId, InFlightPublish, NodeRun, PublishIntent, PublishStage, RetainedReplay,
-    SessionExpiry, SessionHeader, SessionProgress, SessionUpdate, StoredSession,
+    ConnectionId, InFlightPublish, NodeRun, PacketIdState, PublishIntent, PublishStage,
+    RetainedReplay, SessionExpiry, SessionHeader, SessionProgress, SessionUpdate, StoredSession,
     SubscriptionChange, Will,
 };
 pub use self::subscription::{

@@ -3,6 +3,7 @@
 //! The host feeds it packets and deliveries, performs its [`Output`]s, and sends its [packets](Session::poll_packet). A packet
 //! that must not be repeated or forgotten after a crash is held until the state that it depends on is [saved](Input::Saved).
 
+mod held_ids;
 mod incoming;
 mod outgoing;
 mod packet_ids;
@@ -22,6 +23,7 @@ use wire::Cursor;
 use self::incoming::Receiver;
 use self::outgoing::Window;
 pub use self::packet_ids::Home;
+pub(crate) use self::packet_ids::issuer_of;
 pub use self::protocol::{
     InboundPacket, Input, LeaseId, OutboundPacket, OutboundPublish, Output, Publication,
     RetainHandling, SubscriptionRequest,
@@ -65,7 +67,7 @@ impl Session {
         let seed = header.connection.seed();
         let mut window = Window::new(
             progress.outgoing,
-            progress.last_packet_id,
+            progress.packet_ids,
             (&header, home),
             options.window,
             &mut saver,
@@ -74,7 +76,7 @@ impl Session {
             window.prepare_for(subscription.options.qos);
         }
         let mut receiver = Receiver::new(progress.received, progress.intents, seed, options);
-        if home != Home::Cluster || !home.knows_held_ids(progress.last_packet_id) {
+        if home != Home::Cluster || !home.knows_held_ids(progress.packet_ids) {
             receiver.distrust_stored_ids();
         }
         Self {
@@ -133,6 +135,7 @@ impl Session {
                 self.receiver.lingers_until = None;
             }
             Input::Tick => {
+                self.window.on_tick(&mut self.saver);
                 let is_busy = self.has_replays() || self.room() == 0;
                 self.replayed.expire(now, is_busy);
             }
@@ -157,6 +160,7 @@ impl Session {
     pub fn deadline(&self) -> Option<Instant> {
         let deadlines = [
             self.saver.deadline(),
+            self.window.deadline(),
             self.receiver.lingers_until,
             self.replayed.expires,
         ];
@@ -291,7 +295,7 @@ impl Session {
         let (revision, edits) = self.saver.begin_save();
         let mut progress = SessionProgress::default();
         if self.is_persistent() {
-            (progress.outgoing, progress.last_packet_id) = self.window.snapshot();
+            (progress.outgoing, progress.packet_ids) = self.window.snapshot();
             (progress.received, progress.intents) = self.receiver.snapshot();
             progress.cursors.clone_from(&self.cursors);
             progress.replays.extend(self.replays.iter().cloned());

@@ -5,10 +5,11 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytestring::ByteString;
-use model::{NodeId, Timestamp, TopicName};
+use model::{NodeId, Slot, Timestamp, TopicName};
 use sorted::SortedMap;
 use wire::Cursor;
 
+use crate::session::issuer_of;
 use crate::{DeliveryOptions, Filter, Message, MessageId, PacketId, Position, Qos, Subscription};
 
 /// Identifies one run of a node's process, which owns the connections that it accepted.
@@ -70,11 +71,25 @@ pub struct SessionProgress {
     pub cursors: Vec<(TopicName, Cursor)>,
     /// In the order of sending.
     pub outgoing: Vec<InFlightPublish>,
-    pub last_packet_id: u16,
+    pub packet_ids: PacketIdState,
     /// The client's QoS 2 messages that are stored, and wait for PUBREL.
     pub received: Vec<PacketId>,
     pub intents: Vec<PublishIntent>,
     pub replays: Vec<RetainedReplay>,
+}
+
+/// The relation of a session's open publishes to the QoS 2 packet ids that its client holds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum PacketIdState {
+    /// No connection has saved the session. It may have replaced one that its client still has.
+    #[default]
+    Unsaved,
+    /// The client holds no other id of this coordinator. The next id for QoS 1 follows this one, which is below 65,534.
+    Known(PacketId),
+    /// The ids that nodes have issued are right, as after a hand-over. An earlier failure may have left others with the client.
+    Inherited,
+    /// The client may hold any id, and may hold those of the open publishes for other messages.
+    Unknown,
 }
 
 /// A publish to the client that is not fully acknowledged.
@@ -201,15 +216,12 @@ impl StoredSession {
 }
 
 impl SessionProgress {
-    /// The `last_packet_id` of a session whose client may hold other QoS 2 ids than those in `outgoing`, or hold those for other
-    /// messages.
-    pub const UNKNOWN_PACKET_ID: u16 = u16::MAX;
-    /// The `last_packet_id` of a session that another node has handed over in its final state. The ids in `outgoing` are right,
-    /// but an earlier failure may have left others with the client.
-    pub const INHERITED_PACKET_ID: u16 = u16::MAX - 1;
-
-    pub const fn is_inherited(&self) -> bool {
-        self.last_packet_id == Self::INHERITED_PACKET_ID
+    /// Returns the node that has issued the id of each unreceived QoS 2 message.
+    pub fn issuers(&self) -> impl Iterator<Item = Slot> {
+        self.outgoing.iter().filter_map(|it| match &it.stage {
+            PublishStage::Published(_, grant) if grant.qos == Qos::ExactlyOnce => issuer_of(it.id),
+            _ => None,
+        })
     }
 
     /// Returns true if an open publish lies beyond `end`.

@@ -8,7 +8,7 @@ use model::TopicName;
 use super::copies::size;
 use super::{Coordinator, Reply, StateRecord};
 use crate::limits::LIST_BYTES_MAX;
-use crate::{ClientId, SessionProgress, StoredSession};
+use crate::{ClientId, PacketIdState, StoredSession};
 
 impl Coordinator {
     /// Returns a page of the sessions that outlive their connections.
@@ -36,7 +36,7 @@ impl Coordinator {
         let present = self.table.get(&client);
         let Some(present) = present.filter(|it| it.header.lineage == saved.header.lineage) else {
             saved.header.offline_since = Some(self.time);
-            saved.progress.last_packet_id = SessionProgress::UNKNOWN_PACKET_ID;
+            saved.progress.packet_ids = PacketIdState::Unknown;
             return self.import(client, saved, false);
         };
         // The session has outlived its topics. A connected client has had their messages.

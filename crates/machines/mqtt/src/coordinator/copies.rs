@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use super::table::header_size;
 use super::{Coordinator, Disconnection, Reply, StateRecord};
 use crate::fanout::earliest;
-use crate::{ClientId, ConnectionId, SessionHeader, SessionProgress, StoredSession};
+use crate::{ClientId, ConnectionId, PacketIdState, SessionHeader, StoredSession};
 
 impl Coordinator {
     pub(super) fn export(&self, client: &str) -> Reply {
@@ -71,8 +71,8 @@ impl Coordinator {
             Some(_) => {}
         }
         // The copy may lack exchanges that this coordinator has begun.
-        if !copy.progress.is_inherited() {
-            copy.progress.last_packet_id = SessionProgress::UNKNOWN_PACKET_ID;
+        if copy.progress.packet_ids != PacketIdState::Inherited {
+            copy.progress.packet_ids = PacketIdState::Unknown;
         }
         self.write(StateRecord::Session(client, Box::new(copy)));
         reply

@@ -3,8 +3,8 @@
 //! With QoS 2, the packet id and position are saved before PUBLISH, and the receipt before PUBREL. So no crash sends the message
 //! under another id, or after its release.
 //!
-//! A session from another coordinator releases all ids before it uses one. If it was handed over, its open QoS 2 messages keep
-//! their ids. Otherwise its client may have continued with a different copy, so they are sent as new ones, and may arrive twice.
+//! The open QoS 2 messages of a session that was handed over keep their ids. After a failure its client may have continued with a
+//! different copy, so they are sent as new ones, and may arrive twice.
 //!
 //! An acknowledgement of the wrong type ends the connection, and leaves its message open. One for an id that this connection
 //! has not used is no error, because it may answer a packet of an earlier connection.
@@ -13,12 +13,16 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use model::Instant;
+use sorted::SortedSet;
+
+use super::held_ids::HeldIds;
 use super::packet_ids::{Home, PacketIds};
 use super::saving::{Saver, Urgency};
 use super::{LeaseId, OutboundPacket, OutboundPublish};
 use crate::{
-    Delivery, InFlightPublish, PacketId, Position, PublishStage, Qos, Refusal, RefusalReason,
-    SessionHeader, SessionProgress, SharedMessage,
+    Delivery, InFlightPublish, PacketId, PacketIdState, Position, PublishStage, Qos, Refusal,
+    RefusalReason, SessionHeader, SharedMessage,
 };
 
 #[derive(Debug)]
@@ -30,19 +34,8 @@ pub(super) struct Window {
     size: usize,
     ids: PacketIds,
     held: HeldIds,
-    /// False if the client may hold the id of a stored QoS 2 message for another message.
-    knows_open_ids: bool,
     /// True once a PUBREL was repeated, or sent without an exchange. Its PUBCOMP may arrive after the id is used again.
     has_extra_releases: bool,
-}
-
-/// The session's knowledge of the QoS 2 ids that its client holds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum HeldIds {
-    Known,
-    Unknown,
-    /// All ids are released, and the next PUBREC confirms that. Some clients send no PUBCOMP for an id that they do not hold.
-    Releasing,
 }
 
 #[derive(Debug)]
@@ -52,13 +45,15 @@ struct Slot {
     /// Set for a shared message. It is not saved: another member gets it after a disconnect.
     lease: Option<LeaseId>,
     is_sent: bool,
+    /// True while a QoS 2 message keeps its place under an id for QoS 1, which the client never sees.
+    is_provisional: bool,
 }
 
 impl Window {
     /// Resumes the stored exchanges, and repeats their PUBRELs.
     pub(super) fn new(
         stored: Vec<InFlightPublish>,
-        last_id: u16,
+        state: PacketIdState,
         (header, home): (&SessionHeader, Home),
         size: u16,
         saver: &mut Saver,
@@ -70,6 +65,7 @@ impl Window {
                 is_sent: stage == PublishStage::Released,
                 stage,
                 lease: None,
+                is_provisional: false,
             });
         let slots = VecDeque::from_iter(slots);
         for slot in slots.iter().filter(|it| it.is_sent) {
@@ -81,16 +77,13 @@ impl Window {
             has_extra_releases: slots.iter().any(|it| it.is_sent),
             slots,
             size: size.into(),
-            ids: PacketIds::new(is_lasting.then_some(home), last_id, header.connection),
+            ids: PacketIds::new(is_lasting.then_some(home), state, header.connection),
             held: HeldIds::Known,
-            knows_open_ids: !header.is_resumed || home.knows_open_ids(last_id),
         };
-        if header.is_resumed && !home.knows_held_ids(last_id) {
+        if header.is_resumed && !home.knows_held_ids(state) {
             window.held = HeldIds::Unknown;
             window.has_extra_releases = true;
-        }
-        if !window.knows_open_ids {
-            window.give_up_ids(saver);
+            window.give_up_ids(|id| !home.keeps_id(state, id), saver);
         }
         window
     }
@@ -103,7 +96,22 @@ impl Window {
     }
 
     pub(super) fn room(&self) -> usize {
-        self.size.saturating_sub(self.slots.len() - self.unsent)
+        match self.held {
+            HeldIds::Releasing(_) => 0,
+            _ => self.size.saturating_sub(self.slots.len() - self.unsent),
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match &self.held {
+            HeldIds::Releasing(release) => Some(release.deadline),
+            _ => None,
+        }
+    }
+
+    pub(super) fn on_tick(&mut self, saver: &mut Saver) {
+        let waiting = self.held.on_tick(saver.now());
+        self.transmit_all(waiting, saver);
     }
 
     pub(super) const fn has_unsent(&self) -> bool {
@@ -118,7 +126,7 @@ impl Window {
         saver: &mut Saver,
     ) -> Option<LeaseId> {
         let qos = delivery.grant.qos;
-        let id = (qos > Qos::AtMostOnce).then(|| self.next_id(qos, saver));
+        let id = (qos > Qos::AtMostOnce).then(|| self.next_common());
         if let Some(id) = id {
             let stage = PublishStage::Published(delivery.entry.position, delivery.grant.clone());
             self.slots.push_back(Slot {
@@ -126,18 +134,15 @@ impl Window {
                 stage,
                 lease,
                 is_sent: true,
+                is_provisional: qos == Qos::ExactlyOnce,
             });
         }
-        let packet = OutboundPacket::Publish(OutboundPublish {
+        let publish = OutboundPublish {
             delivery,
             id,
             is_duplicate: false,
-        });
-        if qos == Qos::ExactlyOnce {
-            saver.send_after_save(packet);
-        } else {
-            saver.send(packet);
-        }
+        };
+        self.transmit(publish, saver);
         if id.is_some() && lease.is_none() {
             saver.note(Urgency::Soon);
         }
@@ -160,13 +165,14 @@ impl Window {
         for (id, entry) in entries {
             // The client may have acknowledged the message while it was read.
             let slot = self.slots.iter().find(|it| it.id == id && !it.is_sent);
+            let has_id = slot.is_some_and(|it| !it.is_provisional);
             let Some(PublishStage::Published(_, grant)) = slot.map(|it| it.stage.clone()) else {
                 continue;
             };
             match entry {
                 Some(entry) => self.send_again(id, Delivery { entry, grant }, saver),
                 // The client may hold the id, and only a PUBREL frees it.
-                None if grant.qos == Qos::ExactlyOnce && self.knows_open_ids => {
+                None if grant.qos == Qos::ExactlyOnce && has_id => {
                     self.on_receipt(id, true, saver);
                 }
                 None => drop(self.discard(id, saver)),
@@ -193,20 +199,14 @@ impl Window {
         match self
             .slots
             .iter_mut()
-            .find(|it| it.id == id && awaits_receipt(&it.stage))
+            .find(|it| it.id == id && !it.is_provisional && awaits_receipt(&it.stage))
         {
             Some(slot) => {
                 self.unsent -= usize::from(!slot.is_sent);
                 self.has_extra_releases |= !slot.is_sent || slot.stage == PublishStage::Released;
                 (slot.stage, slot.is_sent) = (PublishStage::Released, true);
                 saver.send_after_save(release(id));
-                if self.held == HeldIds::Releasing
-                    && self.ids.is_exact(id)
-                    && !self.slots.iter().any(Slot::awaits_exact_resend)
-                {
-                    self.held = HeldIds::Known;
-                    self.knows_open_ids = true;
-                }
+                self.held.on_receipt(id);
             }
             None => {
                 self.has_extra_releases = true;
@@ -224,57 +224,87 @@ impl Window {
             self.refuse_unless(is_expected, "PUBCOMP", id, saver);
         }
         self.remove(id, saver, is_expected);
+        if let Some(waiting) = self.held.on_completion(id) {
+            saver.note(Urgency::Soon);
+            self.transmit_all(waiting, saver);
+        }
     }
 
     pub(super) fn discard(&mut self, id: PacketId, saver: &mut Saver) -> Option<LeaseId> {
         self.remove(id, saver, |_| true)
     }
 
-    pub(super) fn snapshot(&self) -> (Vec<InFlightPublish>, u16) {
+    pub(super) fn snapshot(&self) -> (Vec<InFlightPublish>, PacketIdState) {
         let own = self.slots.iter().filter(|it| it.lease.is_none());
         let stored = own.map(|it| InFlightPublish {
             id: it.id,
             stage: it.stage.clone(),
         });
-        let last_id = match self.held {
-            HeldIds::Known => self.ids.last(),
-            _ if self.knows_open_ids => SessionProgress::INHERITED_PACKET_ID,
-            _ => SessionProgress::UNKNOWN_PACKET_ID,
+        let state = match self.held {
+            HeldIds::Known if self.slots.iter().all(|it| !it.is_provisional) => self.ids.known(),
+            HeldIds::InDoubt(_) => PacketIdState::Unknown,
+            _ => PacketIdState::Inherited,
         };
-        (stored.collect(), last_id)
+        (stored.collect(), state)
     }
 
-    fn send_again(&mut self, stored_id: PacketId, delivery: Delivery, saver: &mut Saver) {
-        let qos = delivery.grant.qos;
-        let is_duplicate = qos < Qos::ExactlyOnce || self.knows_open_ids;
-        let id = match is_duplicate {
-            true => stored_id,
-            false => self.next_id(qos, saver),
+    fn send_again(&mut self, id: PacketId, delivery: Delivery, saver: &mut Saver) {
+        let Some(slot) = self.slots.iter_mut().find(|it| it.id == id) else {
+            return;
         };
-        if let Some(slot) = self.slots.iter_mut().find(|it| it.id == stored_id) {
-            (slot.id, slot.is_sent) = (id, true);
-            self.unsent -= 1;
-        }
-        let packet = OutboundPacket::Publish(OutboundPublish {
+        slot.is_sent = true;
+        self.unsent -= 1;
+        let publish = OutboundPublish {
             delivery,
             id: Some(id),
-            is_duplicate,
-        });
-        match is_duplicate {
-            true => saver.send(packet),
-            false => saver.send_after_save(packet),
+            is_duplicate: !slot.is_provisional,
+        };
+        self.transmit(publish, saver);
+    }
+
+    /// Sends a publish, unless it must wait for a release. A new one with QoS 2 gets its final id here.
+    fn transmit(&mut self, mut publish: OutboundPublish, saver: &mut Saver) {
+        let needs_id = publish.delivery.grant.qos == Qos::ExactlyOnce && !publish.is_duplicate;
+        if needs_id && matches!(self.held, HeldIds::Unknown) {
+            let free =
+                SortedSet::from_iter(self.ids.exact().filter(|it| is_free(&self.slots, *it)));
+            free.iter().for_each(|id| saver.send(release(*id)));
+            self.held = HeldIds::releasing(saver.now(), free);
+        }
+        if let HeldIds::Releasing(release) = &mut self.held {
+            return release.waiting.push(publish);
+        }
+        if !needs_id {
+            return saver.send(OutboundPacket::Publish(publish));
+        }
+        let id = self.ids.next_exact(|it| is_free(&self.slots, it));
+        if let Some(slot) = self.slots.iter_mut().rfind(|it| Some(it.id) == publish.id) {
+            (slot.id, slot.is_provisional) = (id, false);
+        }
+        publish.id = Some(id);
+        saver.send_after_save(OutboundPacket::Publish(publish));
+    }
+
+    /// Sends the publishes that have waited, apart from resends that the client has acknowledged meanwhile.
+    fn transmit_all(&mut self, waiting: Vec<OutboundPublish>, saver: &mut Saver) {
+        for publish in waiting {
+            let is_open =
+                |it: &Slot| Some(it.id) == publish.id && it.stage != PublishStage::Released;
+            if publish.id.is_none() || self.slots.iter().any(is_open) {
+                self.transmit(publish, saver);
+            }
         }
     }
 
-    /// Releases the ids of the open QoS 2 messages. These keep their places under provisional ids until they are sent again.
-    fn give_up_ids(&mut self, saver: &mut Saver) {
-        let open = self.slots.iter().filter(|it| it.awaits_exact_resend());
-        for old in Vec::from_iter(open.map(|it| it.id)) {
+    /// Releases the ids of stored QoS 2 messages, so that these are sent as new ones.
+    fn give_up_ids(&mut self, is_doubtful: impl Fn(PacketId) -> bool, saver: &mut Saver) {
+        let open = (self.slots.iter()).filter(|it| has_qos(&it.stage, Qos::ExactlyOnce));
+        for old in Vec::from_iter(open.map(|it| it.id).filter(|id| is_doubtful(*id))) {
             self.prepare_for(Qos::ExactlyOnce);
             saver.send(release(old));
-            let new = self.next_id(Qos::AtLeastOnce, saver);
+            let new = self.next_common();
             if let Some(slot) = self.slots.iter_mut().find(|it| it.id == old) {
-                slot.id = new;
+                (slot.id, slot.is_provisional) = (new, true);
             }
         }
     }
@@ -288,7 +318,7 @@ impl Window {
         saver: &mut Saver,
     ) -> bool {
         let slot = self.slots.iter().find(|it| it.id == id && it.is_sent);
-        let Some(slot) = slot.filter(|it| !is_expected(&it.stage)) else {
+        let Some(slot) = slot.filter(|it| !it.is_provisional && !is_expected(&it.stage)) else {
             return false;
         };
         let awaited = match &slot.stage {
@@ -324,26 +354,13 @@ impl Window {
         slot.lease
     }
 
-    fn next_id(&mut self, qos: Qos, saver: &mut Saver) -> PacketId {
-        let is_free = |id| self.slots.iter().all(|it| it.id != id);
-        if qos < Qos::ExactlyOnce {
-            return self.ids.next_common(is_free);
-        }
-        if self.held == HeldIds::Unknown {
-            self.held = HeldIds::Releasing;
-            for id in self.ids.exact().filter(|it| is_free(*it)) {
-                saver.send(release(id));
-            }
-        }
-        self.ids.next_exact(is_free)
+    fn next_common(&mut self) -> PacketId {
+        self.ids.next_common(|id| is_free(&self.slots, id))
     }
 }
 
-impl Slot {
-    /// Returns true for a QoS 2 message that waits to be sent again.
-    fn awaits_exact_resend(&self) -> bool {
-        !self.is_sent && has_qos(&self.stage, Qos::ExactlyOnce)
-    }
+fn is_free(slots: &VecDeque<Slot>, id: PacketId) -> bool {
+    slots.iter().all(|it| it.id != id)
 }
 
 fn has_qos(stage: &PublishStage, qos: Qos) -> bool {

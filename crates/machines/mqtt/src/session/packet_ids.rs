@@ -8,7 +8,7 @@ use core::ops::RangeInclusive;
 use model::Slot;
 
 use crate::limits::{LOCAL_WINDOW_MAX, WINDOW_MAX};
-use crate::{ConnectionId, PacketId, SessionProgress};
+use crate::{ConnectionId, PacketId, PacketIdState};
 
 const CLUSTER_IDS: RangeInclusive<u16> = 1..=WINDOW_MAX;
 /// For QoS 1, and for sessions that cannot be resumed.
@@ -33,20 +33,20 @@ pub(super) struct PacketIds {
 }
 
 impl Home {
-    /// Returns true if a stored session with this last packet id lists all ids of this home that its client may hold.
-    pub(super) fn knows_held_ids(self, last_id: u16) -> bool {
-        match self {
-            _ if last_id >= SessionProgress::INHERITED_PACKET_ID => false,
-            Self::Cluster => true,
-            // A session that was never saved may have replaced one that its client still has.
-            Self::Node(slot) => last_id != 0 && slot.0 < LAST_SLOT.into(),
+    /// Returns true if a stored session in this state lists all ids of this home that its client may hold.
+    pub(super) fn knows_held_ids(self, state: PacketIdState) -> bool {
+        match (self, state) {
+            (_, PacketIdState::Inherited | PacketIdState::Unknown) => false,
+            (Self::Cluster, _) => true,
+            (Self::Node(_), PacketIdState::Unsaved) => false,
+            (Self::Node(slot), PacketIdState::Known(_)) => slot.0 < LAST_SLOT.into(),
         }
     }
 
-    /// Returns true if the open publishes of a stored session with this last packet id have the ids that its client knows.
-    pub(super) fn knows_open_ids(self, last_id: u16) -> bool {
-        self.knows_held_ids(last_id)
-            || self != Self::Cluster && matches!(last_id, 0 | SessionProgress::INHERITED_PACKET_ID)
+    /// Returns true if an open QoS 2 message of a stored session in this state is resent under its id.
+    pub(super) fn keeps_id(self, state: PacketIdState, id: PacketId) -> bool {
+        self.knows_held_ids(state)
+            || self != Self::Cluster && state != PacketIdState::Unknown && issuer_of(id).is_some()
     }
 
     fn ids(self) -> RangeInclusive<u16> {
@@ -60,12 +60,13 @@ impl Home {
 }
 
 impl PacketIds {
-    /// Continues after `last_id`. A session without a home ends with its connection.
-    pub(super) fn new(home: Option<Home>, last_id: u16, connection: ConnectionId) -> Self {
+    /// A session without a home ends with its connection.
+    pub(super) fn new(home: Option<Home>, state: PacketIdState, connection: ConnectionId) -> Self {
         // A late acknowledgement from the previous connection should not match a new publish.
-        let last_id = match last_id {
-            SessionProgress::INHERITED_PACKET_ID.. => connection.seed() as u16 % FIRST_NODE_ID,
-            known => known,
+        let last_id = match state {
+            PacketIdState::Unsaved => 0,
+            PacketIdState::Known(last) => last.get(),
+            _ => connection.seed() as u16 % FIRST_NODE_ID,
         };
         Self {
             exact: home.map_or(COMMON_IDS, Home::ids),
@@ -74,18 +75,14 @@ impl PacketIds {
         }
     }
 
-    /// Returns the id to store. It is neither 0 nor a mark of unknown or inherited ids.
-    pub(super) const fn last(&self) -> u16 {
-        self.last_common
+    /// Returns the state to store while the client's ids are known.
+    pub(super) fn known(&self) -> PacketIdState {
+        PacketId::new(self.last_common).map_or(PacketIdState::Unsaved, PacketIdState::Known)
     }
 
     /// Returns all ids for QoS 2.
     pub(super) fn exact(&self) -> impl Iterator<Item = PacketId> + use<> {
         self.exact.clone().filter_map(PacketId::new)
-    }
-
-    pub(super) fn is_exact(&self, id: PacketId) -> bool {
-        self.exact.contains(&id.get())
     }
 
     pub(super) fn exact_count(&self) -> usize {
@@ -102,6 +99,12 @@ impl PacketIds {
         #[expect(clippy::expect_used, reason = "there are more ids than any window")]
         next_in(&COMMON_IDS, &mut self.last_common, &is_free).expect("a free packet id")
     }
+}
+
+/// Returns the only node that gives this id to QoS 2 messages.
+pub(crate) fn issuer_of(id: PacketId) -> Option<Slot> {
+    let slot = id.get().checked_sub(FIRST_NODE_ID)? / LOCAL_WINDOW_MAX;
+    (slot < LAST_SLOT).then_some(Slot(slot.into()))
 }
 
 /// Returns the first free id after `last`, and wraps around.

@@ -75,6 +75,10 @@ impl Saver {
         self.is_persistent
     }
 
+    pub(super) const fn now(&self) -> Instant {
+        self.now
+    }
+
     pub(super) const fn set_time(&mut self, now: Instant) {
         self.now = now;
     }

@@ -7,9 +7,9 @@ use model::{NodeId, Offset, PartitionIndex, Rng, Timestamp};
 use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request, SessionTable, StateRecord};
 use mqtt::{
     ByteString, ConnectionId, DeliveryOptions, Filter, InFlightPublish, Message, MessageId,
-    NodeRun, PacketId, Position, Properties, PublishIntent, PublishStage, Qos, RetainedReplay,
-    SessionExpiry, SessionHeader, SessionProgress, SessionUpdate, StoredSession, Subscription,
-    SubscriptionChange, SubscriptionOptions, Will,
+    NodeRun, PacketId, PacketIdState, Position, Properties, PublishIntent, PublishStage, Qos,
+    RetainedReplay, SessionExpiry, SessionHeader, SessionProgress, SessionUpdate, StoredSession,
+    Subscription, SubscriptionChange, SubscriptionOptions, Will,
 };
 use wire::Cursor;
 use wire::codec::DecodeError;
@@ -259,7 +259,12 @@ impl Generator {
                 id: it.packet(),
                 stage: it.stage(),
             }),
-            last_packet_id: self.number() as u16,
+            packet_ids: match self.number() as u16 {
+                0 => PacketIdState::Unsaved,
+                1 | 65_534 => PacketIdState::Inherited,
+                2 | 65_535 => PacketIdState::Unknown,
+                last => PacketIdState::Known(PacketId::new(last).unwrap()),
+            },
             received: self.list(Self::packet),
             intents: self.list(|it| PublishIntent {
                 packet: it.packet(),

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use model::{Instant, Record, Slot};
 use mqtt::coordinator::Request;
 use mqtt::session::{Home, InboundPacket, Input, Options, OutboundPacket, Output, Session};
 use mqtt::{
-    ConnectionId, Delivery, DeliveryOptions, MemoryMeter, PacketId, Position, Qos, SessionProgress,
+    ConnectionId, Delivery, DeliveryOptions, MemoryMeter, PacketId, PacketIdState, Position, Qos,
     SessionUpdate, SharedMessage, SubscriptionChange,
 };
 
@@ -21,8 +22,10 @@ struct Site {
     connections: u64,
 }
 
-/// Passes a message on when it arrives, and like paho with manual acknowledgements ignores a PUBREL for an unknown id.
+/// Passes a message on when it arrives.
 struct Client {
+    /// True if it sends no PUBCOMP for an unknown id, like paho with manual acknowledgements.
+    is_terse: bool,
     log: Log,
     held: BTreeSet<PacketId>,
     received: Vec<u64>,
@@ -35,7 +38,11 @@ enum Loss {
     None,
     ToClient,
     FromClient,
+    /// The client's answers to publishes.
+    Receipts,
 }
+
+const LOSSES: [Loss; 4] = [Loss::None, Loss::ToClient, Loss::FromClient, Loss::Receipts];
 
 const HOMES: [Home; 4] = [
     Home::Cluster,
@@ -56,7 +63,7 @@ impl Site {
             edits: vec![SubscriptionChange::Subscribe(subscription)],
             ..SessionUpdate::default()
         };
-        update.progress.last_packet_id = 1;
+        update.progress.packet_ids = PacketIdState::Known(PacketId::MIN);
         host.disconnect(id, Some(update), true);
         Self {
             host,
@@ -66,25 +73,37 @@ impl Site {
     }
 
     fn import(&mut self, other: &Self) {
-        self.import_as(other, SessionProgress::UNKNOWN_PACKET_ID);
+        self.import_as(other, PacketIdState::Unknown);
     }
 
-    fn import_as(&mut self, other: &Self, last_packet_id: u16) {
+    fn import_as(&mut self, other: &Self, state: PacketIdState) {
         let mut session = Box::new(other.host.session().unwrap().clone());
         session.header.connection = connection(2, self.connections);
         session.header.connected_at = time(10);
-        session.progress.last_packet_id = last_packet_id;
+        session.progress.packet_ids = state;
         self.host.call(Request::Import {
             client: CLIENT.into(),
             session,
             is_known: false,
         });
     }
+
+    /// Returns the site that has got this one's session in its final state.
+    fn hand_over(&self, to: Home) -> Self {
+        let state = match self.host.session().unwrap().progress.packet_ids {
+            PacketIdState::Unknown => PacketIdState::Unknown,
+            _ => PacketIdState::Inherited,
+        };
+        let mut next = Self::new(to);
+        next.import_as(self, state);
+        next
+    }
 }
 
 impl Client {
     fn new() -> Self {
         Self {
+            is_terse: true,
             log: Log::new(1),
             held: BTreeSet::new(),
             received: Vec::new(),
@@ -112,10 +131,15 @@ impl Client {
     }
 
     fn exchange(&mut self, site: &mut Site, id: ConnectionId, session: &mut Session, loss: Loss) {
+        let mut now = Instant::ZERO;
         loop {
             let input = if let Some(packet) = session.poll_packet() {
                 let answer = (loss != Loss::ToClient).then(|| self.answer(packet));
-                let answer = answer.flatten().filter(|_| loss == Loss::None);
+                let arrives = |it: &InboundPacket| match loss {
+                    Loss::Receipts => matches!(it, InboundPacket::PubComp(_)),
+                    _ => loss == Loss::None,
+                };
+                let answer = answer.flatten().filter(arrives);
                 answer.map_or(Input::Tick, Input::Packet)
             } else {
                 match session.poll() {
@@ -131,10 +155,14 @@ impl Client {
                         let entries = open.into_iter().map(|(id, at)| (id, self.entry(at)));
                         Input::Reread(entries.collect())
                     }
+                    _ if self.is_terse && now == Instant::ZERO => {
+                        now = now.after(Duration::from_secs(1));
+                        Input::Tick
+                    }
                     _ => return,
                 }
             };
-            session.handle(Instant::ZERO, input);
+            session.handle(now, input);
         }
     }
 
@@ -149,7 +177,7 @@ impl Client {
             }
             OutboundPacket::PubRel { id, .. } => {
                 self.releases += 1;
-                self.held.remove(&id).then_some(InboundPacket::PubComp(id))
+                (self.held.remove(&id) || !self.is_terse).then_some(InboundPacket::PubComp(id))
             }
             _ => None,
         }
@@ -174,8 +202,12 @@ impl Client {
         SharedMessage::of(at.link, self.log.get(at), &MemoryMeter::new(usize::MAX))
     }
 
+    fn published(&self) -> u64 {
+        self.log.end().positions()[0].1.get()
+    }
+
     fn expect_all(&self, case: (Home, Home)) {
-        let published = self.log.end().positions()[0].1.get();
+        let published = self.published();
         let missing = Vec::from_iter((0..published).filter(|it| !self.received.contains(it)));
         assert_eq!(missing, [0; 0], "{case:?}");
     }
@@ -237,18 +269,32 @@ fn an_imported_session_delivers_exactly_once_after_its_first_receipt() {
 
 #[test]
 fn a_session_that_is_handed_over_delivers_exactly_once() {
-    let losses = [Loss::None, Loss::ToClient, Loss::FromClient];
-    for (first, second) in losses.into_iter().flat_map(|a| losses.map(|b| (a, b))) {
-        let mut client = Client::new();
-        let mut site = Site::new(HOMES[1]);
+    for (first, second) in LOSSES.into_iter().flat_map(|a| LOSSES.map(|b| (a, b))) {
+        let (mut client, mut site) = (Client::new(), Site::new(HOMES[1]));
+        client.is_terse = false;
         for (slot, loss) in [(1, first), (0, second), (2, first), (1, Loss::None)] {
             client.visit(&mut site, 3, loss);
-            let last_id = site.host.session().unwrap().progress.last_packet_id;
-            assert_ne!(last_id, SessionProgress::UNKNOWN_PACKET_ID);
-            let mut next = Site::new(Home::Node(Slot(slot)));
-            next.import_as(&site, SessionProgress::INHERITED_PACKET_ID);
-            site = next;
+            site = site.hand_over(Home::Node(Slot(slot)));
         }
-        assert_eq!(client.received, Vec::from_iter(0..12));
+        // No message is published during a connection whose resends wait for a release.
+        let published = client.published();
+        assert!(published >= 9, "{published}");
+        assert_eq!(client.received, Vec::from_iter(0..published));
+    }
+}
+
+#[test]
+fn an_id_that_a_discarded_copy_has_left_hides_no_message_after_a_hand_over() {
+    let rows = LOSSES.into_iter().flat_map(|it| [(it, false), (it, true)]);
+    for ((loss, is_terse), last) in rows.flat_map(|it| [(it, None), (it, Some(HOMES[2]))]) {
+        let (mut client, mut other) = (Client::new(), Site::new(HOMES[2]));
+        client.is_terse = is_terse;
+        client.visit(&mut Site::new(HOMES[1]), 15, Loss::Receipts);
+        client.visit(&mut other, 0, Loss::None);
+        let mut site = other.hand_over(HOMES[1]);
+        client.visit(&mut site, 3, loss);
+        let mut site = last.map(|it| site.hand_over(it)).unwrap_or(site);
+        client.visit(&mut site, 3, Loss::None);
+        client.expect_all((HOMES[1], site.home));
     }
 }

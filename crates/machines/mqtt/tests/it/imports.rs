@@ -2,8 +2,9 @@
 
 use mqtt::coordinator::{ConnectRequest, Input, Reply, Request};
 use mqtt::{
-    ConnectionId, DeliveryOptions, InFlightPublish, PacketId, Position, PublishStage,
-    RestoredTopicIds, SessionProgress, SessionUpdate, StoredSession, SubscriptionChange,
+    ConnectionId, DeliveryOptions, InFlightPublish, PacketId, PacketIdState, Position,
+    PublishStage, RestoredTopicIds, SessionProgress, SessionUpdate, StoredSession,
+    SubscriptionChange,
 };
 
 use crate::fixtures::{CLIENT, Host, connect, connection, subscription, time, topic};
@@ -244,6 +245,6 @@ fn an_older_revision_changes_nothing_and_a_new_session_needs_room() {
     (copy.header.revision, copy.progress) = (0, SessionProgress::default());
     assert_eq!(import(&mut hub, &copy, true), Reply::Done);
     let mut expected = edge.session().unwrap().clone();
-    expected.progress.last_packet_id = SessionProgress::UNKNOWN_PACKET_ID;
+    expected.progress.packet_ids = PacketIdState::Unknown;
     assert_eq!(hub.session(), Some(&expected));
 }

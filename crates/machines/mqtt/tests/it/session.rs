@@ -7,8 +7,8 @@ use mqtt::session::{
     SubscriptionRequest,
 };
 use mqtt::{
-    DeliveryOptions, InFlightPublish, Message, PacketId, Position, PublishStage, Qos, Refusal,
-    RefusalReason, SessionProgress, SubscriptionOptions,
+    DeliveryOptions, InFlightPublish, Message, PacketId, PacketIdState, Position, PublishStage,
+    Qos, Refusal, RefusalReason, SessionProgress, SubscriptionOptions,
 };
 
 use crate::fixtures::{CLIENT, Host, connect, connection, message};
@@ -92,18 +92,19 @@ fn each_open_exchange_counts_once_against_the_receive_maximum() {
 
 #[test]
 fn an_id_whose_release_went_to_another_coordinator_does_not_hide_a_new_message() {
-    let (node, imported) = (Home::Node(Slot(1)), SessionProgress::UNKNOWN_PACKET_ID);
-    // The home, the last packet id, the DUP flag, and whether the message is new.
+    let (node, imported) = (Home::Node(Slot(1)), PacketIdState::Unknown);
+    let known = PacketIdState::Known(id(1));
+    // The home, the state of the ids, the DUP flag, and whether the message is new.
     let rows = [
-        (node, 1, false, true),
-        (node, 1, true, false),
+        (node, known, false, true),
+        (node, known, true, false),
         (Home::Cluster, imported, false, true),
-        (Home::Cluster, 1, false, false),
+        (Home::Cluster, known, false, false),
     ];
-    for (home, last_packet_id, is_resend, is_new) in rows {
+    for (home, packet_ids, is_resend, is_new) in rows {
         let progress = SessionProgress {
             received: vec![id(1)],
-            last_packet_id,
+            packet_ids,
             ..SessionProgress::default()
         };
         let mut session = resume_at(home, progress);

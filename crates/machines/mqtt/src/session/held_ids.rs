@@ -1,0 +1,86 @@
+//! Frees the QoS 2 packet ids that a failure may have left with a client, before the session uses one of them.
+//!
+//! The session releases them all, and its publishes wait for the PUBCOMPs. If a PUBREL and the next PUBLISH with its id were lost
+//! together, the client would take the resend for a repeat.
+//!
+//! Some clients send no PUBCOMP for an id that they do not hold, so the wait has a timeout. The ids that follow are in doubt until
+//! the first PUBREC, and a later connection sends their messages as new ones.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use model::Instant;
+use sorted::SortedSet;
+
+use super::OutboundPublish;
+use crate::PacketId;
+
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The session's knowledge of its coordinator's ids that the client holds.
+#[derive(Debug)]
+pub(super) enum HeldIds {
+    Known,
+    Unknown,
+    Releasing(Box<Release>),
+    /// The wait has timed out without PUBCOMPs for these ids.
+    InDoubt(SortedSet<PacketId>),
+}
+
+#[derive(Debug)]
+pub(super) struct Release {
+    unconfirmed: SortedSet<PacketId>,
+    pub(super) deadline: Instant,
+    /// In the order of sending.
+    pub(super) waiting: Vec<OutboundPublish>,
+}
+
+impl HeldIds {
+    pub(super) fn releasing(now: Instant, ids: SortedSet<PacketId>) -> Self {
+        if ids.is_empty() {
+            return Self::Known;
+        }
+        Self::Releasing(Box::new(Release {
+            unconfirmed: ids,
+            deadline: now.after(RELEASE_TIMEOUT),
+            waiting: Vec::new(),
+        }))
+    }
+
+    /// Returns the publishes that may be sent now, if this PUBCOMP was the last one missing.
+    pub(super) fn on_completion(&mut self, id: PacketId) -> Option<Vec<OutboundPublish>> {
+        let unconfirmed = match self {
+            Self::Releasing(release) => &mut release.unconfirmed,
+            Self::InDoubt(unconfirmed) => unconfirmed,
+            Self::Known | Self::Unknown => return None,
+        };
+        unconfirmed.remove(&id);
+        if !unconfirmed.is_empty() {
+            return None;
+        }
+        match core::mem::replace(self, Self::Known) {
+            Self::Releasing(release) => Some(release.waiting),
+            _ => Some(Vec::new()),
+        }
+    }
+
+    /// Notes the PUBREC of an open message. If its id was released, the client has handled all PUBRELs, which were sent before it.
+    pub(super) fn on_receipt(&mut self, id: PacketId) {
+        if matches!(self, Self::InDoubt(released) if released.contains(&id)) {
+            *self = Self::Known;
+        }
+    }
+
+    /// Returns the publishes whose wait has timed out.
+    pub(super) fn on_tick(&mut self, now: Instant) -> Vec<OutboundPublish> {
+        match self {
+            Self::Releasing(release) if release.deadline <= now => {
+                let waiting = core::mem::take(&mut release.waiting);
+                *self = Self::InDoubt(core::mem::take(&mut release.unconfirmed));
+                waiting
+            }
+            _ => Vec::new(),
+        }
+    }
+}
