@@ -193,6 +193,16 @@ impl Properties {
 }
 
 impl MessageId {
+    /// Returns the id of a connection's QoS 2 message. Its `number`, from 1, is joined with a checksum of its name and payload.
+    pub(crate) fn of(seed: u64, number: u32, message: &Message) -> Self {
+        Self(seed, (checksum(message) << 32) | u64::from(number))
+    }
+
+    /// Returns false if this id is that of a different message. The ids of release 0.3.0 have no checksum.
+    pub(crate) fn may_be_of(self, message: &Message) -> bool {
+        self.1 >> 32 == 0 || self.1 >> 32 == checksum(message)
+    }
+
     /// Returns true for the [id of a will](crate::ConnectionId::will_id).
     pub const fn is_of_will(self) -> bool {
         self.1 == 0
@@ -335,6 +345,13 @@ fn text(bytes: &[u8]) -> Option<ByteString> {
         false => text.into(),
     };
     Some(text).filter(|it| it.len() <= FIELD_BYTES_MAX)
+}
+
+fn checksum(message: &Message) -> u64 {
+    let name = wire::murmur2(message.name.as_bytes()).rotate_left(1);
+    (name ^ wire::murmur2(&message.payload))
+        .cast_unsigned()
+        .into()
 }
 
 #[cfg(test)]

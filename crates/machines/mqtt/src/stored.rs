@@ -107,8 +107,7 @@ pub enum PublishStage {
     Released,
 }
 
-/// A client's QoS 2 publish whose outcome is not known. If the message was stored, it has this id and lies after
-/// `from`.
+/// A client's open QoS 2 publish. If the message was stored, it has this id and lies after `from`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublishIntent {
     pub packet: PacketId,

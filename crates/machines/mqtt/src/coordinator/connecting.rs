@@ -9,8 +9,8 @@ use super::table::header_size;
 use super::{ConnectRequest, Coordinator, Disconnection, Output, Reply, StateRecord, after};
 use crate::limits::RECEIVE_MAX;
 use crate::{
-    ClientId, ConnectionId, Filter, SessionExpiry, SessionHeader, SessionProgress, SessionUpdate,
-    SharedSubscription, StoredSession, SubscriptionChange,
+    ClientId, ConnectionId, Filter, PublishIntent, SessionExpiry, SessionHeader, SessionProgress,
+    SessionUpdate, SharedSubscription, StoredSession, SubscriptionChange,
 };
 
 const CLOSED_PER_GENERATION: usize = 4096;
@@ -211,7 +211,11 @@ fn added_by(update: &SessionUpdate, session: &StoredSession) -> SortedMap<Filter
 /// Returns the growth of a session whose client opens more QoS 2 publishes than the Receive Maximum, as MQTT 3 allows. Refusing
 /// that is safe, because their messages are stored only after the save.
 fn growth_beyond_window(before: &SessionProgress, after: &SessionProgress) -> Option<usize> {
-    let open = |it: &SessionProgress| it.received.len() + it.intents.len();
+    let open = |it: &SessionProgress| {
+        let is_unstored =
+            |intent: &&PublishIntent| it.received.binary_search(&intent.packet).is_err();
+        it.received.len() + it.intents.iter().filter(is_unstored).count()
+    };
     let has_grown = open(after) > open(before).max(RECEIVE_MAX.into());
     has_grown.then(|| after.size().saturating_sub(before.size()))
 }

@@ -8,6 +8,9 @@
 //! ```
 //!
 //! If the client repeats a PUBLISH whose intent is open, the host first searches the topic for that id.
+//!
+//! In gossip mode a PUBREL may go to another coordinator, and the client may then use the packet id for a new message. So the intent
+//! stays until PUBREL, and the checksum in its id tells a new message from a repeat.
 
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -20,6 +23,7 @@ use wire::Cursor;
 
 use super::saving::{Revision, Saver, Urgency};
 use super::{InboundPacket, Options, OutboundPacket, Output, Publication, SubscriptionRequest};
+use crate::limits::RECEIVE_MAX;
 use crate::{Filter, Message, MessageId, PacketId, PublishIntent, Qos, Refusal, RefusalReason};
 
 #[derive(Debug)]
@@ -37,8 +41,10 @@ pub(super) struct Receiver {
     intents: SortedMap<PacketId, PublishIntent>,
     /// The open ids from earlier connections whose exchanges the client may have completed at another coordinator.
     unverified: SortedSet<PacketId>,
+    keeps_intents: bool,
     options: Options,
-    last_message: MessageId,
+    seed: u64,
+    last_number: u32,
 }
 
 /// The request that is being handled.
@@ -87,13 +93,16 @@ impl Receiver {
             received: received.into_iter().collect(),
             intents: intents.into_iter().map(|it| (it.packet, it)).collect(),
             unverified: SortedSet::new(),
+            keeps_intents: false,
             options,
-            last_message: MessageId(seed, 0),
+            seed,
+            last_number: 0,
         }
     }
 
-    /// Makes a publish with one of the stored ids count as a repeat only if it has the DUP flag.
+    /// Makes a publish with one of the stored ids count as a repeat only if it has the DUP flag and the same checksum.
     pub(super) fn distrust_stored_ids(&mut self) {
+        self.keeps_intents = true;
         self.unverified = self
             .received
             .iter()
@@ -125,7 +134,10 @@ impl Receiver {
                 return self.release(*id, saver);
             }
             InboundPacket::Publish(Some(id), message) if message.qos == Qos::ExactlyOnce => {
-                if self.unverified.remove(id) && !is_resend {
+                let matches = |it: &PublishIntent| it.message.may_be_of(message);
+                if self.unverified.remove(id)
+                    && !(is_resend && self.intents.get(id).is_none_or(matches))
+                {
                     self.received.remove(id);
                     self.intents.remove(id);
                 }
@@ -198,8 +210,9 @@ impl Receiver {
             return;
         };
         for ((packet, publication), from) in lacking_intents(&mut round).zip(ends) {
-            self.last_message.1 += 1;
-            let message = *publication.id.insert(self.last_message);
+            self.last_number = self.last_number.wrapping_add(1).max(1);
+            let message = MessageId::of(self.seed, self.last_number, &publication.message);
+            publication.id = Some(message);
             self.intents.insert(
                 packet,
                 PublishIntent {
@@ -311,7 +324,9 @@ impl Receiver {
     }
 
     fn on_answered(&mut self, id: PacketId, is_stored: bool) {
-        self.intents.remove(&id);
+        if !is_stored || !self.keeps_intents || self.intents.len() > usize::from(RECEIVE_MAX) {
+            self.intents.remove(&id);
+        }
         self.received.extend(is_stored.then_some(id));
         if let Some(count) = self.unanswered.remove(&id).filter(|it| *it > 1) {
             self.unanswered.insert(id, count - 1);

@@ -123,6 +123,37 @@ fn an_id_whose_release_went_to_another_coordinator_does_not_hide_a_new_message()
 }
 
 #[test]
+fn a_resend_with_a_stored_id_is_a_repeat_only_if_it_is_the_same_message() {
+    let home = Home::Node(Slot(1));
+    let exact = |name: &str, payload: &'static str| Message {
+        qos: Qos::ExactlyOnce,
+        payload: payload.into(),
+        ..message(name)
+    };
+    let mut session = resume_at(home, SessionProgress::default());
+    let publish = InboundPacket::Publish(Some(id(1)), exact("a", "on"));
+    session.handle(Instant::ZERO, Input::Packet(publish));
+    while let Some(output) = session.poll() {
+        let input = match output {
+            Output::FindEnds(_) => Input::EndsFound(vec![cursor(0, [0]).into()]),
+            Output::Save(_) => Input::Saved,
+            _ => Input::Stored(vec![Ok(())]),
+        };
+        session.handle(Instant::ZERO, input);
+    }
+    let saved = session.last_update().unwrap().progress;
+    assert_eq!(saved.received, [id(1)]);
+
+    for (name, payload, is_new) in [("a", "on", false), ("a", "off", true), ("b", "on", true)] {
+        let mut session = resume_at(home, saved.clone());
+        let resend = InboundPacket::Resend(id(1), exact(name, payload));
+        session.handle(Instant::ZERO, Input::Packet(resend));
+        let begins_to_store = matches!(session.poll(), Some(Output::FindEnds(_)));
+        assert_eq!(begins_to_store, is_new, "{name} {payload}");
+    }
+}
+
+#[test]
 fn each_queued_publish_counts_the_client_id_that_its_record_repeats() {
     let mut session = resume(SessionProgress::default());
     for count in 1..=3 {
