@@ -112,7 +112,9 @@ impl Mqtt {
             }
         }
         // A node does not report whether it still had the session, so look for a client that has resumed it.
-        if outcome == Outcome::Deleted && self.works_alone() {
+        let is_on_node =
+            self.works_alone() || copies.iter().any(|it| it.session.header.is_online());
+        if outcome == Outcome::Deleted && is_on_node {
             let resumes = |new: &SessionCopy| {
                 let new = &new.session.header;
                 let mut deleted = copies.iter().map(|it| &it.session.header);
