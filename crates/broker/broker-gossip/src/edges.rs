@@ -28,9 +28,11 @@ use crate::rpc::EdgeTopicAttachment;
 #[derive(Debug, Default)]
 pub(crate) struct Edges {
     pub(crate) feeds: Mutex<EdgeFeeds>,
-    /// Used on an edge node.
+    /// Used on an edge node. A feed is stopped under this lock, or a late stop could end the feed of the next attachment.
     parents: Mutex<Parents>,
     parents_changed: Notify,
+    /// Held while a topic's candidates are found and set, so that outdated ones cannot replace newer ones.
+    choosing: Mutex<()>,
     /// True once a client of this edge node has used a group or a queue.
     has_groups: AtomicBool,
     /// Used on a hub.

@@ -54,6 +54,7 @@ impl Gossip {
 
     /// Updates what this edge node sends and receives of a topic, and the hubs that can serve it.
     pub(crate) fn choose_parent(&self, topic: &GossipTopic) {
+        let _turn = self.edges.choosing.lock();
         let is_needless = topic.id == PROGRESS_ID && !self.edges.has_groups.load(Ordering::Relaxed);
         let downloads = self.is_stored_here(topic) && !is_needless;
         let own_log = self.own_replica(topic);
@@ -63,8 +64,8 @@ impl Gossip {
         if own_log.is_some_and(|log| log.synced_end() > Offset::ZERO) {
             parents.note_upload(topic.id);
         }
-        drop(parents);
         former.inspect(|hub| self.stop_feed(topic.id, *hub));
+        drop(parents);
         self.edges.parents_changed.notify_one();
     }
 
@@ -81,8 +82,8 @@ impl Gossip {
 
     /// Looks for another parent after a failure. Does nothing unless `hub` is this edge node's parent for the topic.
     pub(crate) fn leave_parent(&self, topic: TopicId, hub: NodeId) {
-        let has_left = self.edges.parents.lock().leave(self.node.now(), topic, hub);
-        if has_left {
+        let mut parents = self.edges.parents.lock();
+        if parents.leave(self.node.now(), topic, hub) {
             self.stop_feed(topic, hub);
         }
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{Acks, BrokerOptions, NodeChange, ReadStart, TopicHealth};
+use futures_util::FutureExt as _;
 use model::{Mode, NodeId, TopicName};
 use test_broker::{eventually, options};
 use tokio::time::{sleep, timeout};
@@ -136,6 +137,55 @@ async fn an_idle_link_carries_almost_nothing() {
     sleep(Duration::from_secs(200)).await;
     let (sent, received) = it.hub.take_traffic(EDGE);
     assert!(sent + received < 1000, "{sent} and {received} bytes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_is_registered_during_an_unnoticed_gap_of_the_link_is_still_sent() {
+    let mut it = Sites::new().await;
+    it.publish(EDGE, 1).await;
+    it.until_read(EDGE, 1).await;
+    sleep(SETTLE).await;
+    // The subscription outlasts a restart, so the next read registers the topic and changes nothing else.
+    let stopped = it.hub.crash(it.nodes.remove(3));
+    it.nodes.insert(3, it.hub.restart(stopped, options()).await);
+    sleep(SETTLE).await;
+
+    // No other task runs during the gap.
+    it.set_away(EDGE, true);
+    drop(
+        it.node(EDGE)
+            .peek(&it.name, ReadStart::Earliest)
+            .now_or_never(),
+    );
+    it.set_away(EDGE, false);
+    it.publish(EDGE, 1).await;
+    timeout(Duration::from_secs(2), it.until_read(NodeId(0), 2))
+        .await
+        .unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn probe_gap_without_a_counted_connection_stalls() {
+    let mut it = Sites::new().await;
+    it.publish(EDGE, 1).await;
+    it.until_read(EDGE, 1).await;
+    sleep(SETTLE).await;
+    // The subscription outlasts a restart, so the next read registers the topic and changes nothing else.
+    let stopped = it.hub.crash(it.nodes.remove(3));
+    it.nodes.insert(3, it.hub.restart(stopped, options()).await);
+    sleep(SETTLE).await;
+
+    // No other task runs during the gap.
+    it.hub.part([EDGE]);
+    drop(
+        it.node(EDGE)
+            .peek(&it.name, ReadStart::Earliest)
+            .now_or_never(),
+    );
+    it.hub.part([]);
+    it.publish(EDGE, 1).await;
+    sleep(Duration::from_secs(180)).await;
+    assert_eq!(it.nodes[0].read_all(&it.name).await.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
