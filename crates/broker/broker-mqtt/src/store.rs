@@ -134,11 +134,8 @@ impl Mqtt {
         outcomes: &mut [Outcome],
     ) -> Result<usize, Refusal> {
         let topic = self.topic_to_use(name, &publisher.rights).await?;
-        if let Some(stamp) = self.publish.stamp(&topic, publisher.user.as_deref()) {
-            for message in &mut messages {
-                stamp.apply(&mut message.record);
-            }
-        }
+        let records = messages.iter_mut().map(|it| &mut it.record);
+        (self.publish).stamp(&topic, publisher.user.as_deref(), records);
         let needs_search = |it: &Pending<'_>| it.publication.search_from.is_some();
         if messages.iter().any(needs_search) {
             Box::pin(self.drop_stored(name, &mut messages)).await?;

@@ -35,6 +35,8 @@ pub struct Topic {
     pub created: Timestamp,
     /// The time at which this node opened the topic.
     pub opened: tokio::time::Instant,
+    /// False if this topic never changes the headers of its records, so that a publish need not consult the catalog.
+    pub may_stamp: bool,
     pub partitions: Partitions,
     kind: ModeState,
     me: NodeId,
@@ -93,6 +95,7 @@ impl Topic {
             name,
             created: agreed.created,
             opened: tokio::time::Instant::now(),
+            may_stamp: true,
             partitions: partitions.collect(),
             kind,
             me,

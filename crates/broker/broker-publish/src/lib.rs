@@ -23,7 +23,7 @@ mod retried;
 mod retries;
 pub mod rpc;
 pub mod sources;
-pub mod stamp;
+mod stamp;
 mod successor;
 pub mod switching;
 pub mod transaction;

@@ -54,10 +54,8 @@ impl PublishService {
                 has_ids |= check_id(record).inspect_err(|_| self.count_refusal())?;
             }
             let topic = self.topics.topic_to_publish(&publish.topic, permit).await?;
-            if let Some(stamp) = self.stamp_of(&topic, permit) {
-                for record in &mut publish.records {
-                    stamp.apply(record);
-                }
+            if let Some(principal) = permit.principal() {
+                self.stamp(&topic, principal.user(), &mut publish.records);
             }
             let max = topic.max_message_bytes();
             match has_ids {

@@ -5,42 +5,43 @@ use broker_api::error::PublishError;
 use broker_partitions::topic::Topic;
 use bytes::Bytes;
 use model::limits::BATCH_BYTES_MAX;
-use model::{Header, Record};
+use model::{Header, PUBLISHER_HEADER, Record};
 use wire::batch::TimestampType;
 use wire::{Batch, BatchBuilder, Compression};
 
 use super::PublishService;
 use super::batches::unfit;
 
-const PUBLISHER_HEADER: &[u8] = b"hark-publisher";
-
 /// The verified publisher of records: a user's name, or none for a client that is no user.
 #[derive(Debug)]
-pub struct Stamp(Option<Bytes>);
+struct Stamp(Option<Bytes>);
 
 impl PublishService {
-    /// Returns the stamp for a user's records, or `None` if the topic stores headers as they are.
-    pub fn stamp(&self, topic: &Topic, user: Option<&str>) -> Option<Stamp> {
-        if self.topics.stamps_publisher(topic) {
-            return Some(Stamp(user.map(|it| Bytes::copy_from_slice(it.as_bytes()))));
+    /// Stamps a user's records, unless the topic stores headers as they are.
+    pub fn stamp<'a>(
+        &self,
+        topic: &Topic,
+        user: Option<&str>,
+        records: impl IntoIterator<Item = &'a mut Record>,
+    ) {
+        if let Some(stamp) = self.stamp_of(topic, user) {
+            for record in records {
+                stamp.apply(record);
+            }
         }
-        // Its records may be merged into a topic that stamps, which this node does not know yet.
-        self.topics.is_provisional(topic.id).then_some(Stamp(None))
     }
 
-    /// Like [`Self::stamp`], for the holder of a permit. The node's own publishes keep the stamps that they have.
-    pub fn stamp_of(&self, topic: &Topic, permit: Permit<'_>) -> Option<Stamp> {
-        self.stamp(topic, permit.principal()?.user())
-    }
-
-    /// Stamps the records of a client's batch. Waits only if the batch is compressed.
+    /// Stamps the records of a client's batch. Waits only if the batch is compressed. The node's own batches keep their stamps.
     pub async fn stamp_batch(
         &self,
         topic: &Topic,
         permit: Permit<'_>,
         batch: Batch,
     ) -> Result<Batch, PublishError> {
-        let Some(stamp) = self.stamp_of(topic, permit) else {
+        let stamp = permit
+            .principal()
+            .and_then(|it| self.stamp_of(topic, it.user()));
+        let Some(stamp) = stamp else {
             return Ok(batch);
         };
         let bytes_max = topic.max_message_bytes();
@@ -50,11 +51,22 @@ impl PublishService {
         let rebuilt = Box::pin(self.node.on_disk(move |_| stamp.rebuild(batch, bytes_max)));
         rebuilt.await.map_err(|_| PublishError::stopping())?
     }
+
+    fn stamp_of(&self, topic: &Topic, user: Option<&str>) -> Option<Stamp> {
+        if !topic.may_stamp {
+            return None;
+        }
+        if self.topics.stamps_publisher(topic) {
+            return Some(Stamp(user.map(|it| Bytes::copy_from_slice(it.as_bytes()))));
+        }
+        // Its records may be merged into a topic that stamps, which this node does not know yet.
+        self.topics.is_provisional(topic.id).then_some(Stamp(None))
+    }
 }
 
 impl Stamp {
     /// Replaces any publisher that a record claims. Returns false if there was neither one to remove nor one to add.
-    pub fn apply(&self, record: &mut Record) -> bool {
+    fn apply(&self, record: &mut Record) -> bool {
         let count = record.headers.len();
         // A reader may ignore the case of names, as HTTP does.
         (record.headers).retain(|it| !it.name.eq_ignore_ascii_case(PUBLISHER_HEADER));

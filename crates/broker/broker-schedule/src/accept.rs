@@ -39,10 +39,9 @@ impl Scheduler {
             return Err(PublishError::Empty.into());
         }
         let topic = self.topics.topic_to_publish(name, permit).await?;
-        if let Some(stamp) = self.publish.stamp_of(&topic, permit) {
-            for message in &mut messages {
-                stamp.apply(&mut message.record);
-            }
+        if let Some(principal) = permit.principal() {
+            let records = messages.iter_mut().map(|it| &mut it.record);
+            self.publish.stamp(&topic, principal.user(), records);
         }
         let is_local = match (topic.needs_leaders(), acks) {
             (true, Acks::Copies(_)) => {

@@ -277,9 +277,20 @@ impl Topics {
         described
     }
 
+    /// Returns false if a topic that is being opened will never stamp its records or be provisional.
+    pub fn may_stamp(&self, topic: &Topic) -> bool {
+        // The topic that a companion belongs to may be created later.
+        topic.name.as_str().ends_with(wire::mqtt::RETAINED_SUFFIX)
+            || self.node.provisional.contains(topic.id)
+            || self.stamps_publisher(topic)
+    }
+
     /// Returns true if a topic stamps its records with their publisher. The topic for its retained MQTT messages does so too,
     /// because a late will can make the node publish one of them again.
     pub fn stamps_publisher(&self, topic: &Topic) -> bool {
+        if !topic.may_stamp {
+            return false;
+        }
         let catalog = self.node.catalog();
         let has_stamp = |id| catalog.properties_of(id).contains_key(broker_api::STAMP);
         let main = topic

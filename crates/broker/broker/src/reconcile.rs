@@ -346,14 +346,16 @@ impl Reconciler {
         let is_signed = self.node.catalog().is_signed(agreed.id);
         let memory = self.node.budget.duplicates.share();
         let gossip = || GossipState::new(is_signed, duplicates.unwrap_or_default().within(memory));
-        Arc::new(Topic::new(
+        let mut topic = Topic::new(
             Arc::clone(agreed),
             name,
             ModeState::new(agreed.mode, gossip),
             self.node.id(),
             defaults_of(&agreed.name, &self.node.options),
             self.topics.shared.waiters(),
-        ))
+        );
+        topic.may_stamp = self.topics.may_stamp(&topic);
+        Arc::new(topic)
     }
 
     fn unopened_logs(

@@ -52,19 +52,12 @@ impl Client {
                 Ok::<_, TransactError>(topics)
             };
             let topics = topics.await;
+            let user = self.caller().principal.user();
             for topic in topics.iter().flatten() {
-                if let Some(stamp) = services
+                let own = (request.messages.iter_mut()).filter(|it| it.topic == topic.name);
+                services
                     .publish
-                    .stamp(topic, self.caller().principal.user())
-                {
-                    for message in request
-                        .messages
-                        .iter_mut()
-                        .filter(|it| it.topic == topic.name)
-                    {
-                        stamp.apply(&mut message.record);
-                    }
-                }
+                    .stamp(topic, user, own.map(|it| &mut it.record));
             }
             let counts = by_topic.into_iter();
             let counts = Vec::from_iter(counts.map(|(name, it)| (name, it.len() as u64)));
