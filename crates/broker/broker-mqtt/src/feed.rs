@@ -254,6 +254,8 @@ impl Mqtt {
                 return None;
             }
         };
+        let link = self.topics.by_id(polled.cursor.topic());
+        self.drop_unverified_publishers(link, polled.records.iter_mut().map(|it| &mut it.record));
         polled.cursor = without_unresolved(&polled.cursor);
         if polled.cursor == *from && !polled.unavailable.is_empty() {
             sleep(RETRY_INTERVAL).await;

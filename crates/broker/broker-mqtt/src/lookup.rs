@@ -12,7 +12,7 @@ use broker_coordinator::Failover;
 use broker_partitions::topic::Topic;
 use broker_read::SharedResponse;
 use futures_util::future::BoxFuture;
-use model::{Record, TopicName};
+use model::{PUBLISHER_HEADER, Record, TopicName};
 use mqtt::{MessageId, Position, Refusal, SharedMessage};
 use quota::Tenant;
 use sorted::{Order as _, SortedMap};
@@ -149,7 +149,9 @@ impl Mqtt {
                 .get(sorted.partition_point(|it| it < first)..)
                 .unwrap_or_default();
             let run = following.chunk_by(is_near).next().unwrap_or_default();
-            let records = self.read_run(*first, run.last().unwrap_or(first)).await?;
+            let mut records = self.read_run(*first, run.last().unwrap_or(first)).await?;
+            let topic = self.topics.by_id(first.link);
+            self.drop_unverified_publishers(topic, records.iter_mut().map(|it| &mut it.record));
             found.insert(*first, None);
             for record in &records {
                 let at = Position::of(first.link, record);
@@ -261,6 +263,20 @@ impl Mqtt {
             Ok(polled) if polled.cursor.topic() == first.link => Ok(polled.records),
             Err(refusal) if refusal.reason == mqtt::RefusalReason::Unavailable => Err(refusal),
             _ => Ok(Vec::new()),
+        }
+    }
+
+    /// Removes the publisher's name from records for subscribers, unless their topic stamps it. A subscriber cannot see which
+    /// topic a message comes from.
+    pub(crate) fn drop_unverified_publishers<'a>(
+        &self,
+        topic: Option<Arc<Topic>>,
+        records: impl IntoIterator<Item = &'a mut Record>,
+    ) {
+        if !topic.is_some_and(|it| self.topics.stamps_publisher(&it)) {
+            for record in records {
+                record.headers.retain(|it| it.name != PUBLISHER_HEADER);
+            }
         }
     }
 

@@ -12,6 +12,7 @@
 //! | `mqtt-expires` | milliseconds since the Unix epoch, in decimal |
 //! | `mqtt-content-type`, `mqtt-response-topic`, `mqtt-correlation-data` | the property |
 //! | `mqtt-payload-format` | `utf-8` |
+//! | `hark-publisher` | a user property that only a topic's stamp can set. The host removes it from the records of other topics |
 //! | any other | a user property. One that begins with `mqtt-` or `hark-` gets the prefix `mqtt-user-` |
 
 use alloc::boxed::Box;
@@ -22,7 +23,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use model::{Header, Offset, PartitionIndex, Record, Timestamp};
+use model::{Header, Offset, PUBLISHER_HEADER, PartitionIndex, Record, Timestamp};
 use wire::mqtt::{EXPIRES_HEADER, expiry_of, has_disallowed, is_disallowed, name_of};
 
 use crate::ConnectionId;
@@ -269,10 +270,8 @@ impl ParsedRecord {
                     properties.is_utf8 = str::from_utf8(&message.payload).is_ok();
                 }
                 (name, _) => {
-                    let name = name
-                        .strip_prefix(ESCAPE)
-                        .or_else(|| (!is_reserved(name)).then_some(name));
-                    properties.user.extend(name.and_then(text).zip(text(value)));
+                    let name = user_property_name(name).and_then(text);
+                    properties.user.extend(name.zip(text(value)));
                 }
             }
         }
@@ -331,6 +330,16 @@ fn user_header((name, value): &(ByteString, ByteString)) -> Header {
         },
         value: Some(value.as_bytes().clone()),
     }
+}
+
+/// Returns `None` for a header that subscribers do not get. No header can pose as the stamp.
+fn user_property_name(header: &[u8]) -> Option<&[u8]> {
+    if header == PUBLISHER_HEADER {
+        return Some(header);
+    }
+    let name = header.strip_prefix(ESCAPE);
+    let name = name.or_else(|| (!is_reserved(header)).then_some(header));
+    name.filter(|it| !it.eq_ignore_ascii_case(PUBLISHER_HEADER))
 }
 
 fn is_reserved(header: &[u8]) -> bool {

@@ -244,6 +244,7 @@ impl Member {
     fn take(&self, service: &Arc<Mqtt>, client: &str, tenant: Tenant, max_records: usize) -> Take {
         let (service, queue) = (Arc::clone(service), Arc::clone(&self.queue));
         let (consumer, _) = client.split_at(client.floor_char_boundary(128));
+        let topic = self.topic.clone();
         let mut take = LeaseRequest {
             group: queue.to_string(),
             consumer: consumer.replace(char::is_control, "?"),
@@ -266,7 +267,9 @@ impl Member {
             }
             match on_behalf_of(tenant, service.queues.take(take)).await {
                 Ok(taken) if taken.records.is_empty() => {}
-                Ok(taken) if meter.is_overdraft() || !meter.is_full() => {
+                Ok(mut taken) if meter.is_overdraft() || !meter.is_full() => {
+                    let records = taken.records.iter_mut().map(|it| &mut it.delivered.record);
+                    service.drop_unverified_publishers(service.topics.by_name(&topic), records);
                     return (taken.records, meter);
                 }
                 // The memory has run out during the wait. One message may answer the takes of a thousand queues.

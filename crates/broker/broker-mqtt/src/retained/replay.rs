@@ -186,7 +186,8 @@ impl Mqtt {
         };
         for position in wanted {
             records.skip_to(position.offset);
-            if let Some(Ok((offset, record))) = records.next() {
+            if let Some(Ok((offset, mut record))) = records.next() {
+                self.drop_unverified_publishers(self.topics.by_id(position.link), [&mut record]);
                 let partition = position.partition;
                 let delivered = Delivered {
                     partition,
