@@ -63,11 +63,17 @@ pub(super) fn original(mut copy: Delivered) -> Delivered {
     copy
 }
 
+/// Returns the original, with the header `hark-failed-at`: the copy's own timestamp, which it got right after the failure.
 pub(super) fn describe(copy: Delivered) -> QueueMessage {
     let attempts = failure_fact(&copy.record, "attempts").unwrap_or_default();
     let consumer = failure_fact(&copy.record, "consumer");
     let reason = failure_fact(&copy.record, "reason");
-    let original = original(copy);
+    let failed_at = copy.record.timestamp.map(|it| Header {
+        name: format!("{FAILURE_PREFIX}at").into(),
+        value: Some(it.to_string().into()),
+    });
+    let mut original = original(copy);
+    original.record.headers.extend(failed_at);
     QueueMessage {
         partition: original.partition,
         offset: original.offset,
