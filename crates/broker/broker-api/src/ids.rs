@@ -10,6 +10,8 @@ use crate::error::{ID_BYTES_MAX, PublishError};
 
 /// The record header that holds the message id.
 pub const ID_HEADER: &str = "hark-id";
+/// The record header that names the HTTP header from which the id was taken.
+pub const ID_SOURCE_HEADER: &str = "hark-id-header";
 /// The minimum time for which a partition remembers an id.
 pub const ID_WINDOW: Duration = Duration::from_secs(5 * 60);
 /// The start of the ids that a node gives to delayed messages. 32 hexadecimal digits follow.
@@ -60,6 +62,11 @@ pub fn is_id(header: &Header) -> bool {
 /// Returns true for the headers of W3C Trace Context. A retry has its own, so they are no part of a message's content.
 pub fn is_trace_context(header: &Header) -> bool {
     matches!(&*header.name, b"traceparent" | b"tracestate")
+}
+
+/// Returns true if the id alone identifies a message. A webhook's sender signs each attempt anew, and may change its body.
+pub fn has_foreign_id(record: &Record) -> bool {
+    record.headers.iter().any(|it| it.name == ID_SOURCE_HEADER)
 }
 
 pub fn is_generated_id(id: &[u8]) -> bool {

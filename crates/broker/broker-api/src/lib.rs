@@ -54,8 +54,8 @@ pub use self::failed_copies::{CopySource, FAILURE_PREFIX, FailedCopies, failure_
 pub use self::groups::*;
 pub use self::health::{EdgeReport, NodeHealth, RepairStats, StoreCondition, headroom_of};
 pub use self::ids::{
-    GENERATED_ID_PREFIX, ID_HEADER, ID_WINDOW, check_id, has_id, id_of, is_generated_id, is_id,
-    is_trace_context, set_id,
+    GENERATED_ID_PREFIX, ID_HEADER, ID_SOURCE_HEADER, ID_WINDOW, check_id, has_foreign_id, has_id,
+    id_of, is_generated_id, is_id, is_trace_context, set_id,
 };
 pub use self::key_filter::KeyFilter;
 pub use self::lists::*;

@@ -409,6 +409,9 @@ impl Fingerprint {
 
 /// A retry may have another timestamp, and another order of headers.
 fn content_hash(record: &Record) -> u64 {
+    if broker_api::has_foreign_id(record) {
+        return 0;
+    }
     let headers = (record.headers.iter()).filter(|it| !broker_api::is_trace_context(it));
     let headers = headers.map(|it| hash_of(&(&it.name, &it.value)));
     let headers = headers.fold(0, u64::wrapping_add);

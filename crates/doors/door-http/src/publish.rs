@@ -21,11 +21,11 @@ use door::round::MessageReceipt;
 use http_api::{BulkReceipt, DeliverAt, PublishRequest, ScheduleReceipt};
 use listener_http::BodyReader;
 use memory::Reservation;
-use model::{ErrorCode, PartitionIndex, Record, TopicName};
+use model::{PartitionIndex, Record, TopicName};
 use serde::Deserialize;
 
 use self::idempotency_key::IdempotencyKey;
-use self::kept_headers::{id_in, kept_headers};
+use self::kept_headers::{id_headers, kept_headers};
 use crate::convert::{receipt, request_record};
 use crate::door::Door;
 use crate::error::HttpError;
@@ -151,12 +151,14 @@ pub(crate) async fn records(
     let (parts, body) = request.into_parts();
     let coding = coding(&parts.headers)?;
     let is_many = media_type(&parts.headers).is_some_and(|media| NDJSON.contains(&media.as_str()));
-    let headers = match is_many {
+    let mut headers = match is_many {
         true => Vec::new(),
         false => kept_headers(&parts.headers, query.keep_headers.as_deref())?,
     };
     let id_header = query.id_header.as_deref().filter(|_| !is_many);
-    let named_id = id_header.map(|it| id_in(&parts.headers, it)).transpose()?;
+    if let Some(name) = id_header {
+        headers.extend(id_headers(&parts.headers, name)?);
+    }
     drop(parts);
     let placement = Placement::new(query.partition, query.delay_ms, query.deliver_at)?;
     let acks = query.acks.into();
@@ -182,19 +184,8 @@ pub(crate) async fn records(
         headers,
         timestamp: None,
     };
-    let webhook_topic = named_id.is_some().then(|| topic.clone());
-    set_id(&mut record, named_id.or(id.0))?;
-    let response = respond_to_one(&door, topic, placement, record, memory, acks).await;
-    match (response, webhook_topic) {
-        // A webhook's sender signs each attempt anew, and repeats it until it succeeds.
-        (Err(error), Some(topic)) if error.code() == ErrorCode::IdReused => {
-            reply::ok(&BulkReceipt {
-                duplicates: Some(1),
-                ..without_offsets(&topic, 1)
-            })
-        }
-        (response, _) => response,
-    }
+    set_id(&mut record, id.0.filter(|_| id_header.is_none()))?;
+    respond_to_one(&door, topic, placement, record, memory, acks).await
 }
 
 async fn respond_to_one(
@@ -213,17 +204,14 @@ async fn respond_to_one(
 }
 
 pub(crate) fn accepted(topic: &TopicName, count: u64) -> Response {
-    reply::json(StatusCode::ACCEPTED, &without_offsets(topic, count))
-}
-
-fn without_offsets(topic: &TopicName, count: u64) -> BulkReceipt {
-    BulkReceipt {
+    let receipt = BulkReceipt {
         topic: topic.to_string(),
         count,
         duplicates: None,
         scheduled: None,
         partitions: Vec::new(),
-    }
+    };
+    reply::json(StatusCode::ACCEPTED, &receipt)
 }
 
 /// Publishes one record, holding `memory` until it is acknowledged. With `acks=0`, only a delayed one has a receipt.

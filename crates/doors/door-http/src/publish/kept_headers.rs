@@ -1,6 +1,7 @@
 //! The request headers that a raw publish keeps as record headers, so that a third party's webhook needs only a URL.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use broker::{ID_HEADER, ID_SOURCE_HEADER};
 use bytes::Bytes;
 use model::Header;
 
@@ -52,12 +53,19 @@ pub(super) fn kept_headers(
     Ok(kept)
 }
 
-/// Returns the value of the header that holds the message id.
-pub(super) fn id_in(request: &HeaderMap, name: &str) -> Result<Bytes, HttpError> {
+/// Returns the record headers for a message whose id is in the request header `name`.
+pub(super) fn id_headers(request: &HeaderMap, name: &str) -> Result<[Header; 2], HttpError> {
+    let header = |name: &'static str, value: &[u8]| Header {
+        name: name.into(),
+        value: Some(Bytes::copy_from_slice(value)),
+    };
     let name = keepable(name)?;
     let mut values = request.get_all(&name).iter();
     match (values.next(), values.next()) {
-        (Some(id), None) if !id.is_empty() => Ok(Bytes::copy_from_slice(id.as_bytes())),
+        (Some(id), None) if !id.is_empty() => Ok([
+            header(ID_HEADER, id.as_bytes()),
+            header(ID_SOURCE_HEADER, name.as_ref()),
+        ]),
         _ => Err(HttpError::invalid_request(format!(
             "'id_header' names the header '{name}', so send it once, and not empty"
         ))),

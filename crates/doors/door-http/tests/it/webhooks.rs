@@ -44,7 +44,7 @@ async fn a_raw_publish_keeps_its_type_its_trace_and_chosen_headers() {
         (
             "id_header=x-id",
             vec![("x-id", "7")],
-            json!({"hark-id": "7"}),
+            json!({"hark-id": "7", "hark-id-header": "x-id"}),
         ),
     ];
     for (query, headers, expected) in rows {
@@ -59,9 +59,14 @@ async fn a_retry_with_a_new_signature_or_trace_is_stored_once() {
     let node = node().await;
     for attempt in ["1", "2"] {
         let signed = [("x-id", "a"), ("x-signature", attempt)];
-        let (status, receipt) =
-            send(&node, "id_header=x-id&keep_headers=x-signature", &signed).await;
-        assert_eq!(status, 200, "{receipt}");
+        let query = "id_header=x-id&keep_headers=x-signature";
+        let (_, receipt) = send(&node, query, &signed).await;
+        assert_eq!(receipt["offset"], 0, "{receipt}");
+        assert_eq!(receipt["duplicate"] == true, attempt == "2");
+        let delayed = [("x-id", "later"), ("x-signature", attempt)];
+        let (_, receipt) = send(&node, &format!("{query}&delay_ms=60000"), &delayed).await;
+        assert_eq!(receipt["id"], "later", "{receipt}");
+        assert_eq!(receipt["duplicate"] == true, attempt == "2");
         let traced = [("idempotency-key", "b"), ("traceparent", attempt)];
         assert_eq!(send(&node, "", &traced).await.1["offset"], 1);
     }

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use broker_api::{id_of, is_id, is_trace_context};
+use broker_api::{has_foreign_id, id_of, is_id, is_trace_context};
 use bytes::BytesMut;
 use crc32c::{crc32c, crc32c_append};
 use model::Record;
@@ -91,6 +91,9 @@ fn with_epoch(batch: &Batch, epoch: [u8; 2]) -> Result<Batch, BatchError> {
 /// Sums the checksums of key, value and headers. A retry may have another timestamp, another trace context, and
 /// another order of headers.
 fn content_of(record: &Record) -> u32 {
+    if has_foreign_id(record) {
+        return 0;
+    }
     let pair = |first: Option<&[u8]>, second: Option<&[u8]>| {
         [first, second].into_iter().fold(0, |sum, field| {
             let size = field.map_or(u64::MAX, |bytes| bytes.len() as u64);
