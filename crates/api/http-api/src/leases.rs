@@ -37,6 +37,14 @@ pub struct TakeRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<Acks, _, _>")]
     pub ack: Vec<String>,
+    /// A poll's filter, which a take refuses with the reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    pub key: Option<String>,
+    /// Refused like `key`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    pub key_prefix: Option<String>,
 }
 
 /// The response to `POST /take`.

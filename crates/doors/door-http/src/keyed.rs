@@ -2,7 +2,7 @@
 
 use broker::{KeyFilter, MultiReadStart, ReadStart, TopicSet};
 use bytes::Bytes;
-use door::{FILTER_IN_GROUP, LastRecords};
+use door::LastRecords;
 use http_api::Encoding;
 use model::{ErrorCode, PartitionIndex, TopicName};
 
@@ -81,19 +81,5 @@ impl KeyedRead {
             Some(last) => Ok(last.in_topics(door, topics, self.filter.clone()).await?),
             None => Ok(start),
         }
-    }
-}
-
-/// Gives the reason if the body of a take was refused for a filter.
-pub(crate) fn explain_take_refusal(error: HttpError) -> HttpError {
-    let is_unknown = |field| {
-        error
-            .body()
-            .message
-            .contains(&format!("unknown field `{field}`"))
-    };
-    match ["key", "key_prefix"].into_iter().any(is_unknown) {
-        true => HttpError::invalid_request(FILTER_IN_GROUP),
-        false => error,
     }
 }

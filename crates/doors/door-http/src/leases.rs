@@ -16,7 +16,6 @@ use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Json, NoQuery, Reader, topic_name};
-use crate::keyed::explain_take_refusal;
 use crate::paced;
 use crate::poll::group_start;
 use crate::reply::{self, Reply};
@@ -29,9 +28,8 @@ pub(crate) async fn take(
     door: Door,
     reader: Reader,
     _: NoQuery,
-    body: Result<Json<TakeRequest>, HttpError>,
+    Json(request, memory): Json<TakeRequest>,
 ) -> Reply {
-    let Json(request, memory) = body.map_err(explain_take_refusal)?;
     let mut take = take_of(request, door.client().now())?;
     // A take may wait for minutes, and keeps little of the body.
     take.shrink();
@@ -117,6 +115,9 @@ async fn answer(door: &Door, group: String, leases: Vec<String>, verdict: Verdic
 }
 
 fn take_of(request: TakeRequest, now: Timestamp) -> Result<LeaseRequest, HttpError> {
+    if request.key.is_some() || request.key_prefix.is_some() {
+        return Err(HttpError::invalid_request(door::FILTER_IN_GROUP));
+    }
     Ok(LeaseRequest {
         max_records: take_limit(request.max)?,
         topic: topic_name(&request.topic)?,
