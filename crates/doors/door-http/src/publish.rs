@@ -25,7 +25,7 @@ use model::{PartitionIndex, Record, TopicName};
 use serde::Deserialize;
 
 use self::idempotency_key::IdempotencyKey;
-use self::kept_headers::{id_headers, kept_headers};
+use self::kept_headers::{id_in, kept_headers};
 use crate::convert::{receipt, request_record};
 use crate::door::Door;
 use crate::error::HttpError;
@@ -156,9 +156,9 @@ pub(crate) async fn records(
         false => kept_headers(&parts.headers, query.keep_headers.as_deref())?,
     };
     let id_header = query.id_header.as_deref().filter(|_| !is_many);
-    if let Some(name) = id_header {
-        headers.extend(id_headers(&parts.headers, name)?);
-    }
+    let named_id = id_header.map(|it| id_in(&parts.headers, it)).transpose()?;
+    let (named_id, id_source) = named_id.unzip();
+    headers.extend(id_source);
     drop(parts);
     let placement = Placement::new(query.partition, query.delay_ms, query.deliver_at)?;
     let acks = query.acks.into();
@@ -184,7 +184,7 @@ pub(crate) async fn records(
         headers,
         timestamp: None,
     };
-    set_id(&mut record, id.0.filter(|_| id_header.is_none()))?;
+    set_id(&mut record, named_id.or(id.0))?;
     respond_to_one(&door, topic, placement, record, memory, acks).await
 }
 

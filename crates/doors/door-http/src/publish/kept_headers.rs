@@ -1,7 +1,7 @@
 //! The request headers that a raw publish keeps as record headers, so that a third party's webhook needs only a URL.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
-use broker::{ID_HEADER, ID_SOURCE_HEADER};
+use broker::ID_SOURCE_HEADER;
 use bytes::Bytes;
 use model::Header;
 
@@ -53,19 +53,18 @@ pub(super) fn kept_headers(
     Ok(kept)
 }
 
-/// Returns the record headers for a message whose id is in the request header `name`.
-pub(super) fn id_headers(request: &HeaderMap, name: &str) -> Result<[Header; 2], HttpError> {
-    let header = |name: &'static str, value: &[u8]| Header {
-        name: name.into(),
-        value: Some(Bytes::copy_from_slice(value)),
-    };
+/// Returns the message id in the request header `name`, and the record header that marks it as the sender's.
+pub(super) fn id_in(request: &HeaderMap, name: &str) -> Result<(Bytes, Header), HttpError> {
     let name = keepable(name)?;
     let mut values = request.get_all(&name).iter();
     match (values.next(), values.next()) {
-        (Some(id), None) if !id.is_empty() => Ok([
-            header(ID_HEADER, id.as_bytes()),
-            header(ID_SOURCE_HEADER, name.as_ref()),
-        ]),
+        (Some(id), None) if !id.is_empty() => {
+            let source = Header {
+                name: ID_SOURCE_HEADER.into(),
+                value: Some(Bytes::copy_from_slice(name.as_ref())),
+            };
+            Ok((Bytes::copy_from_slice(id.as_bytes()), source))
+        }
         _ => Err(HttpError::invalid_request(format!(
             "'id_header' names the header '{name}', so send it once, and not empty"
         ))),
