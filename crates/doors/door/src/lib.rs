@@ -5,6 +5,7 @@
 
 mod connections;
 mod counters;
+mod feeds;
 mod fields;
 mod filtered;
 mod forwarded;

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
 pub use self::chunk::Encoding;
-pub(crate) use self::feed::{Feeds, is_passed, is_shareable};
+pub(crate) use self::feed::Feeds;
 use self::feed::{Next, Subscriber};
 use self::page::{Page, Position, TopicRun};
 use self::source::Source;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{AccessDenied, Caller, Delivered, KeyFilter, PollRequest, ReadMode, ReadStart};
+use broker::{AccessDenied, Caller, Delivered, KeyFilter, ReadStart};
 use bytes::Bytes;
 use model::TopicName;
 use parking_lot::Mutex;
@@ -18,17 +18,14 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
-use super::recent::{Chunk, RecentRecords, advance};
-use crate::subscription::{is_passed, is_shareable};
+use super::recent::{Chunk, RecentRecords};
+use crate::feeds::{FeedKey, advance, is_passed, is_shareable};
 use crate::{Door, ReadOptions};
 
-const READ_RECORDS_MAX: usize = 1024;
 /// The wait of each read, and the time for which a feed outlives its last reader. Long polls come back sooner.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// The topic, the options, and whether reads are passive.
-type FeedKey = (TopicName, ReadOptions, bool);
 /// A filter, and a number that tells equal ones apart.
 type WaiterKey = (KeyFilter, u64);
 
@@ -67,10 +64,9 @@ struct Waiting<'a>(&'a Feed, WaiterKey);
 
 impl<'a> KeySubscriber<'a> {
     pub(super) fn new(door: &'a Door, topic: TopicName, options: ReadOptions) -> Self {
-        let is_passive = door.client().caller().read_mode == ReadMode::Passive;
         let mut feeds = door.shared.key_feeds.0.lock();
         let feed = feeds
-            .entry((topic, options, is_passive))
+            .entry(FeedKey::new(door, topic, options))
             .or_insert_with_key(|key| {
                 let (key, state) = (key.clone(), Mutex::default());
                 Arc::new(Feed { key, state })
@@ -95,7 +91,7 @@ impl<'a> KeySubscriber<'a> {
         max_records: usize,
         until: Instant,
     ) -> Result<Option<Vec<Delivered>>, AccessDenied> {
-        let (client, topic) = (self.door.client(), &self.feed.key.0);
+        let (client, topic) = (self.door.client(), &self.feed.key.topic);
         self.start_feed();
         while is_shareable(cursor) && !client.has_duplicates(topic, cursor)? {
             let max_bytes = self.door.share().bytes();
@@ -167,31 +163,18 @@ impl Drop for KeySubscriber<'_> {
 impl Feed {
     /// Follows the topic from its end, until no reader is left or anything unusual happens.
     async fn run(&self, door: &Door) -> Option<()> {
-        let (topic, options, _) = &self.key;
+        let FeedKey { topic, options, .. } = &self.key;
         let end = door
             .client()
             .resolve_for(topic, &ReadStart::Latest, options.copy);
         let mut head = Arc::new(end.await.ok().filter(is_shareable)?);
         self.state.lock().recent = Some(RecentRecords::new(Arc::clone(&head)));
         loop {
-            let poll = PollRequest {
-                topic: topic.clone(),
-                partitions: None,
-                start: ReadStart::Cursor(Cursor::clone(&head)),
-                max_records: READ_RECORDS_MAX,
-                wait: IDLE_TIMEOUT,
-            };
-            let mut request = options.request(door, poll);
-            // Each reader counts its own deliveries.
-            request.is_repeated = true;
             let began = Instant::now();
-            let polled = door.client().poll(request).await.ok()?;
-            let is_usual = polled.gaps.is_empty()
-                && polled.unavailable.is_empty()
-                && is_shareable(&polled.cursor)
-                && is_passed(&head, &polled.cursor);
+            let polled = self.key.read(door, &head, IDLE_TIMEOUT).await?;
             // A broker that is closing does not wait.
-            if !is_usual || polled.cursor == *head && began.elapsed() < IDLE_TIMEOUT / 2 {
+            let has_not_waited = polled.cursor == *head && began.elapsed() < IDLE_TIMEOUT / 2;
+            if has_not_waited || !polled.gaps.is_empty() {
                 return None;
             }
             let before = std::mem::replace(&mut head, Arc::new(polled.cursor));

@@ -11,12 +11,9 @@ use tokio::time::Instant;
 use wire::cursor::Cursor;
 
 use super::detached;
+use crate::feeds::{KEPT_BYTES_MAX, KEPT_FOR, advance, is_passed};
 use crate::memory_cost;
-use crate::subscription::is_passed;
 
-/// Limits on the chunks, apart from the latest one.
-const KEPT_BYTES_MAX: usize = 4 << 20;
-const KEPT_FOR: Duration = Duration::from_secs(5);
 /// The memory of a chunk without records, and of each position in its cursor.
 const CHUNK_BYTES: usize = 256;
 const POSITION_BYTES: usize = 16;
@@ -146,14 +143,5 @@ impl Chunk {
         let mut found = Vec::from_iter(rest.take_while(|(_, it)| filter.matches(&it.record)));
         found.order_by_key(|it| it.0);
         found.into_iter().map(|it| &it.1)
-    }
-}
-
-/// Moves the cursor up to `end` in the partitions where it is behind.
-pub(super) fn advance(cursor: &mut Cursor, end: &Cursor) {
-    for &(partition, next) in end.positions() {
-        if cursor.position(partition) < Some(next) {
-            cursor.set(partition, next);
-        }
     }
 }

@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{GroupError, Operation, PollRequest, ReadMode, ReadStart, Resource, is_unresolved};
+use broker::{GroupError, Operation, Resource};
 use bytes::Bytes;
 use memory::{Evictable, Pool, Reservation};
 use model::TopicName;
@@ -22,25 +22,19 @@ use tokio::task::{AbortHandle, yield_now};
 use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
-use super::PREFETCH_RECORDS_MAX;
 use super::chunk::{Chunk, Encoding};
-use super::page::{Page, Position};
+use super::page::Page;
+use crate::feeds::{FeedKey, KEPT_BYTES_MAX, KEPT_FOR, is_passed, is_shareable};
 use crate::{Door, ReadOptions};
 
 const READ_WAIT: Duration = Duration::from_secs(30);
-/// Limits on the chunks that wait for the slower subscribers, apart from those of the latest read.
-const KEPT_BYTES_MAX: usize = 4 << 20;
-const KEPT_FOR: Duration = Duration::from_secs(5);
 /// The number of reads after which a subscriber that is still ahead moves the feed to its own position.
 const CATCH_UP_READS_MAX: usize = 4;
 /// The number of subscribers that are woken before other tasks run, so that a publisher does not queue behind all of them.
 const WAKE_AT_ONCE: usize = 32;
 
-/// The topic, the options, and whether reads are passive.
-type Key = (TopicName, ReadOptions, bool);
-
 #[derive(Debug, Default)]
-pub(crate) struct Feeds(Mutex<SortedMap<Key, Arc<Feed>>>);
+pub(crate) struct Feeds(Mutex<SortedMap<FeedKey, Arc<Feed>>>);
 
 /// A subscriber's share in a feed.
 #[derive(Debug)]
@@ -62,7 +56,7 @@ pub(super) enum Next {
 
 #[derive(Debug)]
 struct Feed {
-    key: Key,
+    key: FeedKey,
     state: Mutex<State>,
     changed: Notify,
 }
@@ -87,11 +81,7 @@ struct Waiting<'a>(&'a Feed, u64);
 
 impl Subscriber {
     pub(super) fn new(door: &Door, topic: TopicName, options: ReadOptions) -> Self {
-        let key = (
-            topic,
-            options,
-            door.client().caller().read_mode == ReadMode::Passive,
-        );
+        let key = FeedKey::new(door, topic, options);
         let mut feeds = door.feeds().0.lock();
         let feed = feeds
             .entry(key)
@@ -106,9 +96,9 @@ impl Subscriber {
     /// Waits for the items after `cursor`. Cancel safe.
     pub(super) async fn next(&self, cursor: &Cursor, until: Instant) -> Result<Next, GroupError> {
         let (client, feed) = (self.door.client(), &self.feed);
-        client.check(Operation::Read, Resource::Topic(&feed.key.0))?;
+        client.check(Operation::Read, Resource::Topic(&feed.key.topic))?;
         let (mut denied, mut timeout) = (
-            pin!(client.wait_shared(&feed.key.0)),
+            pin!(client.wait_shared(&feed.key.topic)),
             pin!(sleep_until(until)),
         );
         let (mut failures, mut reads) = (None, 0);
@@ -122,7 +112,7 @@ impl Subscriber {
                 if let Some(next) = state.find(cursor) {
                     drop(state);
                     let is_own = matches!(next, Next::Page(_))
-                        && client.has_duplicates(&feed.key.0, cursor)?;
+                        && client.has_duplicates(&feed.key.topic, cursor)?;
                     return Ok(if is_own { Next::Alone } else { next });
                 }
                 let is_near = |head: &Cursor| {
@@ -175,7 +165,7 @@ impl Subscriber {
         let after = self.feed.state.lock().chunks.with(take)??;
         self.door
             .client()
-            .deliver_shared(&self.feed.key.0, size)
+            .deliver_shared(&self.feed.key.topic, size)
             .ok()?;
         *cursor = after;
         match parts.len() {
@@ -188,7 +178,10 @@ impl Subscriber {
     pub(super) fn deliver(&self, page: &Page) -> Result<(), GroupError> {
         let sizes = page.items.iter().filter_map(super::Delivery::record_bytes);
         let size = (sizes.clone().count(), sizes.sum());
-        Ok(self.door.client().deliver_shared(&self.feed.key.0, size)?)
+        Ok(self
+            .door
+            .client()
+            .deliver_shared(&self.feed.key.topic, size)?)
     }
 }
 
@@ -205,7 +198,7 @@ impl Drop for Subscriber {
 }
 
 impl Feed {
-    fn new(key: Key) -> Arc<Self> {
+    fn new(key: FeedKey) -> Arc<Self> {
         let state = State {
             head: None,
             chunks: Evictable::gone(),
@@ -251,28 +244,11 @@ impl Feed {
 
     /// Returns `None` after anything unusual.
     async fn read(&self, door: &Door, head: Cursor) -> Option<Vec<Chunk>> {
-        let (topic, options, _) = &self.key;
-        let poll = PollRequest {
-            topic: topic.clone(),
-            partitions: None,
-            start: ReadStart::Cursor(head.clone()),
-            max_records: PREFETCH_RECORDS_MAX,
-            wait: READ_WAIT,
-        };
-        let mut request = options.request(door, poll);
-        // Each subscriber counts its own deliveries.
-        request.is_repeated = true;
-        let page = Page::of_topic(door.client().poll(request).await.ok()?, None);
-        match page.end {
-            Position::One(end)
-                if page.unavailable.is_empty() && is_shareable(&end) && is_passed(&head, &end) =>
-            {
-                match end == head {
-                    true => Some(Vec::new()),
-                    false => Chunk::split(head, page.items, end, pool(door)),
-                }
-            }
-            _ => None,
+        let polled = self.key.read(door, &head, READ_WAIT).await?;
+        let end = polled.cursor.clone();
+        match end == head {
+            true => Some(Vec::new()),
+            false => Chunk::split(head, Page::of_topic(polled, None).items, end, pool(door)),
         }
     }
 
@@ -360,22 +336,6 @@ impl Drop for Waiting<'_> {
         let mut state = self.0.state.lock();
         state.waiting -= usize::from(state.version == self.1);
     }
-}
-
-/// Returns true if `cursor` is at or after `earlier` in every partition.
-pub(crate) fn is_passed(earlier: &Cursor, cursor: &Cursor) -> bool {
-    earlier.topic() == cursor.topic()
-        && (earlier.positions() == cursor.positions()
-            || earlier
-                .positions()
-                .iter()
-                .all(|(index, at)| cursor.position(*index) >= Some(*at)))
-}
-
-pub(crate) fn is_shareable(cursor: &Cursor) -> bool {
-    !cursor.awaits_topic()
-        && cursor.snapshot().is_none()
-        && !cursor.positions().iter().any(|(_, at)| is_unresolved(*at))
 }
 
 fn pool(door: &Door) -> &Pool {

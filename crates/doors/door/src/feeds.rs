@@ -1,0 +1,85 @@
+//! The common part of the two kinds of feed, each of which is one read for many readers at the end of a topic.
+//!
+//! A [subscription's feed](crate::subscription) reads when its fastest subscriber asks, wakes all of them, and keeps encoded
+//! records. A [filtered feed](crate::filtered) reads continuously, wakes only the readers of a key, and keeps records by key.
+
+use std::time::Duration;
+
+use broker::{PollRequest, PollResponse, ReadMode, ReadStart, is_unresolved};
+use model::TopicName;
+use wire::cursor::Cursor;
+
+use crate::{Door, ReadOptions};
+
+/// Limits on the records that a feed keeps for slower readers, apart from those of its latest read.
+pub(crate) const KEPT_BYTES_MAX: usize = 4 << 20;
+pub(crate) const KEPT_FOR: Duration = Duration::from_secs(5);
+const READ_RECORDS_MAX: usize = 1024;
+
+/// The properties that the readers of one feed have in common.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FeedKey {
+    pub(crate) topic: TopicName,
+    pub(crate) options: ReadOptions,
+    is_passive: bool,
+}
+
+impl FeedKey {
+    pub(crate) fn new(door: &Door, topic: TopicName, options: ReadOptions) -> Self {
+        Self {
+            topic,
+            options,
+            is_passive: door.client().caller().read_mode == ReadMode::Passive,
+        }
+    }
+
+    /// Reads after `head`, with the rights of `door`. Returns `None` after anything unusual: an error, an unavailable
+    /// partition or a change of mode.
+    pub(crate) async fn read(
+        &self,
+        door: &Door,
+        head: &Cursor,
+        wait: Duration,
+    ) -> Option<PollResponse> {
+        let poll = PollRequest {
+            topic: self.topic.clone(),
+            partitions: None,
+            start: ReadStart::Cursor(head.clone()),
+            max_records: READ_RECORDS_MAX,
+            wait,
+        };
+        let mut request = self.options.request(door, poll);
+        // Each reader counts its own deliveries.
+        request.is_repeated = true;
+        let polled = door.client().poll(request).await.ok()?;
+        let is_usual = polled.unavailable.is_empty()
+            && is_shareable(&polled.cursor)
+            && is_passed(head, &polled.cursor);
+        is_usual.then_some(polled)
+    }
+}
+
+/// Returns true if `cursor` is at or after `earlier` in every partition.
+pub(crate) fn is_passed(earlier: &Cursor, cursor: &Cursor) -> bool {
+    earlier.topic() == cursor.topic()
+        && (earlier.positions() == cursor.positions()
+            || earlier
+                .positions()
+                .iter()
+                .all(|(index, at)| cursor.position(*index) >= Some(*at)))
+}
+
+pub(crate) fn is_shareable(cursor: &Cursor) -> bool {
+    !cursor.awaits_topic()
+        && cursor.snapshot().is_none()
+        && !cursor.positions().iter().any(|(_, at)| is_unresolved(*at))
+}
+
+/// Moves the cursor up to `end` in the partitions where it is behind.
+pub(crate) fn advance(cursor: &mut Cursor, end: &Cursor) {
+    for &(partition, next) in end.positions() {
+        if cursor.position(partition) < Some(next) {
+            cursor.set(partition, next);
+        }
+    }
+}
