@@ -2,11 +2,11 @@
 
 mod chunk;
 mod feed;
+mod fill;
 mod page;
 mod source;
 
 use std::collections::VecDeque;
-use std::future::pending;
 use std::time::Duration;
 
 use broker::{
@@ -15,32 +15,22 @@ use broker::{
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use listener::{PIECE_BYTES, ReaderSlot, UNCOUNTED_BYTES};
-use memory::{Evictable, Reservation};
-use model::limits::{BATCH_BYTES_MAX, HEARTBEAT_INTERVAL_MAX};
+use listener::{ReaderSlot, UNCOUNTED_BYTES};
+use memory::Evictable;
+use model::limits::BATCH_BYTES_MAX;
 use model::{Offset, PartitionIndex, TopicId, TopicName};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use wire::cursor::Cursor;
 
 pub use self::chunk::Encoding;
 pub(crate) use self::feed::Feeds;
-use self::feed::{Next, Subscriber};
-use self::page::{Page, Position, TopicRun};
+use self::feed::Subscriber;
+use self::page::{Position, TopicRun};
 use self::source::Source;
 use crate::{Door, ReadOptions, ReaderMemory};
 
-/// Maximum number of records that are prefetched and buffered for the client.
-const PREFETCH_RECORDS_MAX: usize = 1024;
 /// With more partitions than this, cursors are long, so only the last record of each fetch carries one.
 const CURSOR_PER_RECORD_PARTITIONS_MAX: usize = 64;
-/// A long cursor of several topics is sent at most this often, for each of its entries, unless the records outweigh it.
-/// Records that arrive in between share the next cursor.
-const CURSOR_INTERVAL_PER_ENTRY: Duration = Duration::from_micros(100);
-const CURSOR_INTERVAL_MAX: Duration = Duration::from_millis(200);
-/// The approximate length of one entry in such a cursor.
-const CURSOR_ENTRY_BYTES: usize = 16;
-/// Maximum wait of a poll while partitions are unavailable, so that their recovery is noticed soon.
-const UNAVAILABLE_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Approximate memory overhead of one buffered record.
 const OVERHEAD_BYTES: usize = 128;
 
@@ -252,31 +242,6 @@ impl Subscription {
         self.assignment.as_ref()
     }
 
-    /// Waits until [`pop_encoded`](Self::pop_encoded) or else [`pop`](Self::pop) has an item. Returns false if `wait` elapses
-    /// first, or the assignment changes. Cancel safe.
-    pub async fn fill(&mut self, wait: Duration) -> Result<bool, GroupError> {
-        self.door.budget().take_turns(&mut self.sent).await;
-        if self.has_more() {
-            return Ok(true);
-        }
-        let until = Instant::now() + wait;
-        if let Some(is_filled) = self.fill_from_feed(until).await? {
-            return Ok(is_filled);
-        }
-        if self.next_poll > Instant::now() {
-            Box::pin(sleep_until(self.next_poll.min(until))).await;
-        }
-        self.prefetch(until.saturating_duration_since(Instant::now()))
-            .await?;
-        if let (Source::Topic(poll, options), None) = (&self.source, &self.subscriber)
-            && poll.partitions.is_none()
-            && self.filter.is_none()
-        {
-            self.subscriber = Some(Subscriber::new(&self.door, poll.topic.clone(), *options));
-        }
-        Ok(self.has_more())
-    }
-
     /// Returns about `bytes_max` of the next items, if they are encoded once for all subscribers. Advances the cursor past them.
     pub fn pop_encoded(&mut self, encoding: &'static Encoding, bytes_max: usize) -> Option<Bytes> {
         let is_next = self.unavailable.is_empty() && !self.has_more();
@@ -325,134 +290,6 @@ impl Subscription {
         Some((item, cursor))
     }
 
-    /// Sends group heartbeats while the client is not reading. Completes only if a heartbeat fails. Cancel safe.
-    pub async fn keep_membership(&mut self) -> GroupError {
-        let Some(session_timeout) = self.source.session_timeout() else {
-            return pending().await;
-        };
-        let interval = (session_timeout / 3).min(HEARTBEAT_INTERVAL_MAX);
-        loop {
-            sleep_until(self.polled + interval).await;
-            if let Err(error) = self.heartbeat().await {
-                return error;
-            }
-        }
-    }
-
-    /// Sends a heartbeat as a poll, which also takes part in rebalances. Its record is dropped and reread later.
-    fn heartbeat(&mut self) -> BoxFuture<'_, Result<(), GroupError>> {
-        Box::pin(async {
-            let poll = self
-                .source
-                .poll(&self.door, &self.end, None, 1, Duration::ZERO);
-            let page = poll.await?;
-            if !page.awaits_assignment() && page.assignment != self.assignment {
-                // The prefetched records may now belong to another member.
-                self.prefetched = Evictable::gone();
-                self.end.clone_from(&self.cursor);
-            }
-            self.polled = Instant::now();
-            Ok(())
-        })
-    }
-
-    /// Works like [`fill`](Self::fill). Returns `None` if the subscription must poll without the feed.
-    fn fill_from_feed(
-        &mut self,
-        until: Instant,
-    ) -> BoxFuture<'_, Result<Option<bool>, GroupError>> {
-        Box::pin(async move {
-            while let (Some(subscriber), Position::One(cursor)) = (&self.subscriber, &self.cursor)
-                && self.unavailable.is_empty()
-            {
-                let page = match subscriber.next(cursor, until).await? {
-                    Next::Encoded => return Ok(Some(true)),
-                    Next::Timeout => return Ok(Some(false)),
-                    Next::Alone => break,
-                    Next::Page(page) => page,
-                };
-                let Some(memory) = self.door.budget().response_memory_now(page.memory_cost())
-                else {
-                    break;
-                };
-                subscriber.deliver(&page)?;
-                self.accept(page, memory);
-                if self.has_more() {
-                    return Ok(Some(true));
-                }
-            }
-            Ok(None)
-        })
-    }
-
-    /// Polls, and reserves memory for the records. If none is free, drops them, waits for memory and polls again.
-    fn prefetch(&mut self, mut wait: Duration) -> BoxFuture<'_, Result<(), GroupError>> {
-        if !self.unavailable.is_empty() {
-            wait = wait.min(UNAVAILABLE_RECHECK_INTERVAL);
-        }
-        Box::pin(async move {
-            let mut memory = None;
-            loop {
-                let (door, budget) = (&self.door, self.door.budget());
-                let bytes = {
-                    let filter = self.filter.as_deref();
-                    let poll =
-                        (self.source).poll(door, &self.cursor, filter, PREFETCH_RECORDS_MAX, wait);
-                    let page = poll.await?;
-                    let bytes = page.memory_cost();
-                    let enough = bytes.min(budget.memory().answers.bytes_max());
-                    let taken = memory
-                        .take()
-                        .filter(|it: &Reservation| it.bytes() >= enough);
-                    if let Some(memory) = taken.or_else(|| budget.response_memory_now(bytes)) {
-                        self.accept(page, memory);
-                        return Ok(());
-                    }
-                    bytes
-                };
-                memory = Some(budget.response_memory(bytes).await);
-            }
-        })
-    }
-
-    /// Buffers a page, and moves the cursor to the position before its items.
-    fn accept(&mut self, page: Page, memory: Reservation) {
-        self.polled = Instant::now();
-        if page.memory_cost() < PIECE_BYTES {
-            self.sent = 0;
-        }
-        self.next_poll = self.polled + pause_after(&page);
-        if page.awaits_assignment() {
-            if matches!(self.cursor, Position::Unknown) {
-                self.cursor = page.end;
-            }
-            return;
-        }
-        if let (Source::Topic(poll, _), Position::One(old), Position::One(new)) =
-            (&mut self.source, &mut self.cursor, &page.end)
-            && new.topic() != old.topic()
-        {
-            // The topic was created, recreated, or switched its mode: read the new topic from its start.
-            let is_new = !self.door.client().has_topic(old) || new.awaits_topic();
-            *old = Cursor::new(new.topic(), []).with_snapshot(new.snapshot().cloned());
-            poll.partitions = poll.partitions.take().filter(|_| is_new);
-        }
-        match page.start {
-            _ if page.items.is_empty() => self.cursor.clone_from(&page.end),
-            Some(start) => self.cursor = start,
-            None => {}
-        }
-        (self.assignment, self.end, self.runs) = (page.assignment, page.end, page.runs);
-        self.prefetched = self.door.budget().keep_in(memory, page.items);
-        let unavailable = page.unavailable.iter();
-        let unavailable =
-            Vec::from_iter(unavailable.map(|(name, it)| (name.clone(), it.partition)));
-        if self.unavailable != unavailable {
-            self.unavailable = unavailable;
-            self.availability_change = Some(Delivery::Unavailable(page.unavailable));
-        }
-    }
-
     fn has_more(&self) -> bool {
         self.availability_change.is_some()
             || self.prefetched.with(|prefetched| !prefetched.is_empty()) == Some(true)
@@ -467,20 +304,6 @@ pub fn memory_cost(sizes: impl Iterator<Item = usize>) -> usize {
         _ => UNCOUNTED_BYTES + 1,
     };
     sizes.map(memory_cost).sum()
-}
-
-/// Returns the time to wait before the next poll, so that a long cursor does not follow every single record.
-fn pause_after(page: &Page) -> Duration {
-    match page.end {
-        Position::Several(_, entries)
-            if entries > CURSOR_PER_RECORD_PARTITIONS_MAX
-                && (1..entries * CURSOR_ENTRY_BYTES).contains(&page.memory_cost()) =>
-        {
-            let entries = u32::try_from(entries).unwrap_or(u32::MAX);
-            CURSOR_INTERVAL_MAX.min(CURSOR_INTERVAL_PER_ENTRY * entries)
-        }
-        _ => Duration::ZERO,
-    }
 }
 
 /// Returns the cursor with only the `wanted` partitions. Fails if the topic exists, and lacks one of them.
