@@ -1,22 +1,24 @@
 //! Polls that deliver only the records of a key or prefix.
 //!
 //! The client's node filters, so leaders need to know nothing of it. A reader scans a backlog by itself, in bounded steps. At
-//! the end of a whole topic it waits in a shared [feed](self::feed), which wakes it only for its own records.
+//! the end of whole topics it waits in a shared [feed](self::feed) for each, which wakes it only for its own records.
 
 mod feed;
 mod recent;
 
+use std::slice;
 use std::time::Duration;
 
 use broker::{
     Delivered, FetchError, GroupError, KeyFilter, MultiPollRequest, MultiPollResponse,
-    MultiReadStart, PollRequest, PollResponse, ReadStart, deadline, truncate_records,
+    MultiReadStart, PollRequest, PollResponse, ReadStart, TopicRecords, deadline, truncate_records,
     truncated_copy,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use listener::PIECE_BYTES;
-use model::ErrorCode;
+use model::{ErrorCode, TopicId, TopicName};
+use sorted::SortedMap;
 use tokio::time::Instant;
 
 pub(crate) use self::feed::KeyFeeds;
@@ -34,9 +36,13 @@ const STEP_GROWTH: usize = 4;
 const STEPS_MIN: usize = 16;
 /// A shorter poll does not use a feed. It must see every acknowledged record, and a feed may lag a little.
 const SHARED_WAIT_MIN: Duration = Duration::from_secs(1);
+/// A poll of more topics does not use feeds, each of which waits at its topic's leaders by itself.
+const SHARED_TOPICS_MAX: usize = 128;
 
-/// The progress of a poll's own reads.
-struct KeyScan {
+/// A poll's demands, and the progress of its own reads.
+struct KeyScan<'a> {
+    filter: &'a KeyFilter,
+    max_records: usize,
     until: Instant,
     steps: usize,
     step_records: usize,
@@ -77,17 +83,16 @@ impl Door {
         filter: &'a KeyFilter,
     ) -> BoxFuture<'a, Result<PollResponse, FetchError>> {
         Box::pin(async move {
-            let mut scan = KeyScan::new(poll.max_records, poll.wait);
+            let mut scan = KeyScan::new(filter, poll.max_records, poll.wait);
             let subscriber = (poll.partitions.is_none() && poll.wait >= SHARED_WAIT_MIN)
-                .then(|| KeySubscriber::new(self, poll.topic.clone(), options));
+                .then(|| KeySubscriber::new(self, [&poll.topic], options));
             let mut polled = loop {
                 if let (Some(subscriber), ReadStart::Cursor(cursor)) =
                     (&subscriber, &mut poll.start)
                 {
-                    let is_checked = scan.steps > 0;
-                    let next =
-                        subscriber.next(cursor, is_checked, filter, poll.max_records, scan.until);
-                    if let Some(records) = next.await? {
+                    let denied = self.client().wait_shared(&poll.topic);
+                    let next = subscriber.next(slice::from_mut(cursor), &scan, denied);
+                    if let Some(records) = next.await.and_then(|mut it| it.pop()) {
                         let cursor = cursor.clone();
                         break PollResponse {
                             records,
@@ -102,7 +107,7 @@ impl Door {
                 request.is_repeated = true;
                 let mut polled = self.client().poll(request).await?;
                 let is_idle = polled.records.is_empty();
-                scan.select(filter, &mut polled.records);
+                scan.select(&mut polled.records);
                 if is_final(&poll, &polled) || scan.is_over(is_idle) {
                     break polled;
                 }
@@ -128,15 +133,25 @@ impl Door {
         filter: &'a KeyFilter,
     ) -> BoxFuture<'a, Result<MultiPollResponse, GroupError>> {
         Box::pin(async move {
-            let mut scan = KeyScan::new(poll.max_records, poll.wait);
+            let mut scan = KeyScan::new(filter, poll.max_records, poll.wait);
             loop {
+                let mut ids = self.client().readable_topics(&poll.topics);
+                if poll.wait < SHARED_WAIT_MIN || ids.len() > SHARED_TOPICS_MAX {
+                    ids = SortedMap::new();
+                }
+                // It outlives the poll's own read, so that another reader starts the feeds.
+                let subscriber = KeySubscriber::new(self, ids.keys(), ReadOptions::of(&poll));
+                let shared = self.wait_in_feeds(&subscriber, ids, &mut poll, &scan);
+                if let Some(polled) = shared.await {
+                    return Ok(polled);
+                }
                 let mut request = poll.clone();
                 (request.max_records, request.wait) = scan.next_step(self).await;
                 let mut polled = self.client().poll_topics(request).await?;
                 let is_idle = polled.topics.is_empty();
                 let mut room = poll.max_records;
                 for topic in &mut polled.topics {
-                    scan.select(filter, &mut topic.records);
+                    scan.select(&mut topic.records);
                     if let Some(mut cursor) = polled.cursor.of_topic(topic.id) {
                         truncate_records(&mut topic.records, &mut topic.gaps, &mut cursor, room);
                         polled.cursor.insert(&cursor);
@@ -153,11 +168,60 @@ impl Door {
             }
         })
     }
+
+    /// Returns `None` if the poll must read by itself, from its start, which may have advanced.
+    async fn wait_in_feeds(
+        &self,
+        subscriber: &KeySubscriber<'_>,
+        ids: SortedMap<TopicName, TopicId>,
+        poll: &mut MultiPollRequest,
+        scan: &KeyScan<'_>,
+    ) -> Option<MultiPollResponse> {
+        let MultiReadStart::After(start) = &mut poll.start else {
+            return None;
+        };
+        let cursors = ids.values().map(|id| start.of_topic(*id));
+        let mut cursors = cursors
+            .collect::<Option<Vec<_>>>()
+            .filter(|it| !it.is_empty())?;
+        let changed = self.client().wait_shared_topics(&poll.topics, &ids);
+        let Some(found) = subscriber.next(&mut cursors, scan, changed).await else {
+            cursors.iter().for_each(|it| start.insert(it));
+            return None;
+        };
+        let (mut topics, mut room) = (Vec::new(), poll.max_records);
+        for (((name, id), cursor), mut records) in ids.iter().zip(&mut cursors).zip(found) {
+            let mut gaps = Vec::new();
+            truncate_records(&mut records, &mut gaps, cursor, room);
+            room -= records.len();
+            if !records.is_empty() {
+                let bytes = records.iter().map(|it| it.record.size()).sum();
+                let size = (records.len(), bytes);
+                self.client().deliver_shared(name, size).ok()?;
+                topics.push(TopicRecords {
+                    name: name.clone(),
+                    id: *id,
+                    records,
+                    gaps,
+                });
+            }
+        }
+        cursors.iter().for_each(|it| start.insert(it));
+        Some(MultiPollResponse {
+            topics,
+            unavailable: Vec::new(),
+            cursor: start.clone(),
+            ids,
+            assignment: None,
+        })
+    }
 }
 
-impl KeyScan {
-    fn new(max_records: usize, wait: Duration) -> Self {
+impl<'a> KeyScan<'a> {
+    fn new(filter: &'a KeyFilter, max_records: usize, wait: Duration) -> Self {
         Self {
+            filter,
+            max_records,
             until: deadline(wait),
             steps: 0,
             step_records: max_records,
@@ -178,9 +242,9 @@ impl KeyScan {
     }
 
     /// Drops the records that do not match.
-    fn select(&mut self, filter: &KeyFilter, records: &mut Vec<Delivered>) {
+    fn select(&mut self, records: &mut Vec<Delivered>) {
         self.bytes += memory_cost(records.iter().map(|it| it.record.size()));
-        let matches = records.iter().filter(|it| filter.matches(&it.record));
+        let matches = records.iter().filter(|it| self.filter.matches(&it.record));
         *records = matches.map(detached).collect();
     }
 

@@ -26,6 +26,13 @@ impl ReadOptions {
         }
     }
 
+    pub(crate) fn of(poll: &MultiPollRequest) -> Self {
+        Self {
+            copy: poll.prefer,
+            by_time: poll.order == ReadOrder::Time,
+        }
+    }
+
     /// Builds the read request for `poll`. Its byte limit shrinks while response memory is short.
     pub fn request(self, door: &Door, poll: PollRequest) -> ReadRequest {
         let mut request = ReadRequest::from(poll);

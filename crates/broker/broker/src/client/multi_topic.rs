@@ -7,7 +7,9 @@ use broker_api::{
     MultiPollResponse, TopicSet,
 };
 use broker_groups::message::multi_topic::Patterns;
-use model::TopicName;
+use futures_util::future::BoxFuture;
+use model::{TopicId, TopicName};
+use sorted::SortedMap;
 
 use super::Operation::Read;
 use super::Resource::{Group, Topic};
@@ -82,6 +84,39 @@ impl Client {
     /// Checks the caller's login, and its right to read each named topic.
     pub fn check_topics(&self, topics: &TopicSet) -> Result<(), AccessDenied> {
         self.authorize_topics(topics).map(drop)
+    }
+
+    /// Returns the topics of the set that exist on this node, and that the caller may read.
+    pub fn readable_topics(&self, topics: &TopicSet) -> SortedMap<TopicName, TopicId> {
+        let Ok(services) = self.authorize_topics(topics) else {
+            return SortedMap::new();
+        };
+        let found = services.topics.matching(topics, &self.may_read());
+        found.iter().map(|it| (it.name.clone(), it.id)).collect()
+    }
+
+    /// Like [`wait_shared`](Self::wait_shared). Completes when the [readable topics](Self::readable_topics) differ from `known`.
+    pub fn wait_shared_topics<'a>(
+        &'a self,
+        topics: &'a TopicSet,
+        known: &'a SortedMap<TopicName, TopicId>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Ok(services) = self.authorize_topics(topics) else {
+                return;
+            };
+            let _waiting = services.node.counts.count_waiting();
+            let may_read = self.may_read();
+            let mut matches = services.topics.matches(topics, &may_read);
+            let is_same = (matches.topics.iter().map(|it| &it.id)).eq(known.values());
+            if is_same {
+                tokio::select! {
+                    biased;
+                    () = matches.changed() => {}
+                    _ = self.until_denied(|| self.check_topics(topics)) => {}
+                }
+            }
+        })
     }
 
     fn patterns_in(&self, topics: &TopicSet) -> Result<Option<Patterns>, AccessDenied> {

@@ -205,6 +205,68 @@ async fn waiting_polls_share_one_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn waiting_polls_of_a_pattern_share_one_read_of_each_topic() {
+    const READERS: u64 = 20;
+    let node = node().await;
+    for topic in ["t1", "t2"] {
+        publish(&node, topic, &["x-0"]).await;
+    }
+    let poll = |n| node.spawn_get(&format!("/poll?topic=t*&key=k{n}"));
+    let polls = Vec::from_iter((0..READERS).map(poll));
+    waiting_polls(&node, READERS + 2).await;
+    let all = Vec::from_iter((0..READERS).map(|n| format!("k{n}-2")));
+    publish(&node, "t1", &["x-1"]).await;
+    sleep(PAUSE).await;
+    // A poll's own read counts every record that it examines.
+    let examined = node.metric("hark_records_delivered_total").await;
+    for topic in ["t1", "t2"] {
+        publish(&node, topic, &["x-2"]).await;
+    }
+    publish(&node, "t2", &all[..10]).await;
+    sleep(PAUSE).await;
+    let delivered = node.metric("hark_records_delivered_total").await;
+    assert_eq!(delivered - examined, 10);
+    publish(&node, "t3", &all[10..]).await;
+    for (poll, expected) in polls.into_iter().zip(&all) {
+        assert_eq!(messages(&poll.await.unwrap().1), [expected]);
+    }
+    sleep(Duration::from_secs(15)).await;
+    assert_eq!(node.broker.monitor().counters().polls_waiting, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn readers_of_a_pattern_get_their_messages_once_while_its_topics_change() {
+    const KEYS: usize = 7;
+    let node = node().await;
+    node.create(json!({"name": "t", "partitions": 3})).await;
+    let all = Vec::from_iter((0..300).map(|n| format!("k{}-{n:03}", n % KEYS)));
+    let publishing = async {
+        for (n, burst) in all.chunks(10).enumerate() {
+            publish(&node, ["t", "t2", "t3"][n % (2 + n / 15)], burst).await;
+            sleep(30 * PAUSE * (n as u32 % 3)).await;
+            if let 8 | 22 = n {
+                switch(&node, if n == 8 { Mode::Gossip } else { Mode::Leader }).await;
+            }
+        }
+    };
+    let reader = async |n: usize| {
+        let expected = Vec::from_iter(all.iter().skip(n).step_by(KEYS).cloned());
+        let (mut seen, mut position) = (Vec::new(), "from=earliest".to_owned());
+        while seen.len() < expected.len() {
+            let path = format!("/poll?topic=t*&key=k{n}&max={}&{position}", 1 + n % 3);
+            let polled = node.get_ok(&path).await;
+            assert!(messages(&polled).len() <= 1 + n % 3);
+            seen.extend(messages(&polled).into_iter().map(str::to_owned));
+            position = format!("cursor={}", cursor(&polled));
+            sleep(PAUSE * 10 * n as u32).await;
+        }
+        seen.sort();
+        assert_eq!(seen, expected);
+    };
+    join(join_all((0..KEYS).map(reader)), publishing).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_last_messages_are_counted_over_partitions_and_changes_of_mode() {
     let node = node().await;
     assert!(drain(&node, "topic=t", "last:3").await.0.is_empty());

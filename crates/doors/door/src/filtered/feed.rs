@@ -4,11 +4,13 @@
 //! when their wait ends, their cursors move to the feed's head. After anything unusual, such as an error, a gap, an unavailable
 //! partition or a change of mode, the feed stops, and its readers read independently until another has started.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{AccessDenied, Caller, Delivered, KeyFilter, ReadStart};
+use broker::{Caller, Delivered, KeyFilter, ReadStart};
 use bytes::Bytes;
+use futures_util::future::select_all;
 use model::TopicName;
 use parking_lot::Mutex;
 use sorted::SortedMap;
@@ -18,6 +20,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 use wire::cursor::Cursor;
 
+use super::KeyScan;
 use super::recent::{Chunk, RecentRecords};
 use crate::feeds::{FeedKey, advance, is_passed, is_shareable};
 use crate::{Door, ReadOptions};
@@ -32,10 +35,10 @@ type WaiterKey = (KeyFilter, u64);
 #[derive(Debug, Default)]
 pub(crate) struct KeyFeeds(Mutex<SortedMap<FeedKey, Arc<Feed>>>);
 
-/// A poll's share in a feed.
+/// A poll's share in the feed of each of its topics.
 pub(super) struct KeySubscriber<'a> {
     door: &'a Door,
-    feed: Arc<Feed>,
+    feeds: Vec<Arc<Feed>>,
 }
 
 #[derive(Debug)]
@@ -60,74 +63,130 @@ struct State {
 }
 
 /// Removes a waiter when it is dropped.
-struct Waiting<'a>(&'a Feed, WaiterKey);
+struct Waiting<'a> {
+    feed: &'a Feed,
+    key: WaiterKey,
+    woken: oneshot::Receiver<Arc<Cursor>>,
+}
 
 impl<'a> KeySubscriber<'a> {
-    pub(super) fn new(door: &'a Door, topic: TopicName, options: ReadOptions) -> Self {
-        let mut feeds = door.shared.key_feeds.0.lock();
-        let feed = feeds
-            .entry(FeedKey::new(door, topic, options))
-            .or_insert_with_key(|key| {
-                let (key, state) = (key.clone(), Mutex::default());
-                Arc::new(Feed { key, state })
-            });
-        let subscriber = Self {
-            door,
-            feed: Arc::clone(feed),
+    pub(super) fn new<'t>(
+        door: &'a Door,
+        topics: impl IntoIterator<Item = &'t TopicName>,
+        options: ReadOptions,
+    ) -> Self {
+        let join = |topic: &TopicName| {
+            let mut feeds = door.shared.key_feeds.0.lock();
+            let feed = feeds
+                .entry(FeedKey::new(door, topic.clone(), options))
+                .or_insert_with_key(|key| {
+                    let (key, state) = (key.clone(), Mutex::default());
+                    Arc::new(Feed { key, state })
+                });
+            feed.state.lock().subscribers += 1;
+            Arc::clone(feed)
         };
-        subscriber.feed.state.lock().subscribers += 1;
-        drop(feeds);
-        subscriber.start_feed();
+        let feeds = Vec::from_iter(topics.into_iter().map(join));
+        let subscriber = Self { door, feeds };
+        subscriber.start_feeds();
         subscriber
     }
 
-    /// Waits for matches, and moves the cursor past them and the other records. Returns none at the timeout, and `None` if the
-    /// caller must read without the feed. A cursor beyond the head is accepted only if a read has checked it.
+    /// Waits for matches, and moves each topic's cursor past them and the other records. Returns the matches of each topic,
+    /// which are none at the timeout. Returns `None` if the caller must read without the feeds, as after `interruption`.
     pub(super) async fn next(
         &self,
-        cursor: &mut Cursor,
-        is_checked: bool,
-        filter: &KeyFilter,
-        max_records: usize,
-        until: Instant,
-    ) -> Result<Option<Vec<Delivered>>, AccessDenied> {
-        let (client, topic) = (self.door.client(), &self.feed.key.topic);
-        self.start_feed();
-        while is_shareable(cursor) && !client.has_duplicates(topic, cursor)? {
-            let max_bytes = self.door.share().bytes();
-            let (waiting, mut woken) = {
-                let mut state = self.feed.state.lock();
-                let recent = state.recent.as_ref();
-                let recent = recent.filter(|it| is_checked || is_passed(cursor, &it.head));
-                match recent.and_then(|it| it.take(cursor, filter, max_records, max_bytes)) {
-                    Some(found) if found.is_empty() => {}
-                    found => return Ok(found),
-                }
-                let (key, woken) = state.add_waiter(filter);
-                (Waiting(&self.feed, key), woken)
-            };
-            let passed = tokio::select! {
+        cursors: &mut [Cursor],
+        scan: &KeyScan<'_>,
+        interruption: impl Future,
+    ) -> Option<Vec<Vec<Delivered>>> {
+        let mut interruption = pin!(interruption);
+        self.start_feeds();
+        loop {
+            let (found, mut waiting) = self.take(cursors, scan)?;
+            if waiting.is_empty() || waiting.len() < found.len() || Instant::now() >= scan.until {
+                return Some(found);
+            }
+            let is_interrupted = tokio::select! {
                 biased;
-                passed = &mut woken => passed.ok(),
-                denied = client.wait_shared(topic) => return Err(denied),
-                () = sleep_until(until) => {
-                    if let Some(head) = waiting.head() {
-                        advance(cursor, &head);
-                        return Ok(Some(Vec::new()));
+                (passed, at, _) = select_all(waiting.iter_mut().map(|it| &mut it.woken)) => {
+                    if let Some((cursor, passed)) = cursors.get_mut(at).zip(passed.ok()) {
+                        advance(cursor, &passed);
                     }
-                    woken.try_recv().ok()
+                    false
                 }
+                _ = &mut interruption => true,
+                () = sleep_until(scan.until) => false,
             };
-            if let Some(passed) = passed {
-                advance(cursor, &passed);
+            for (cursor, mut waiting) in cursors.iter_mut().zip(waiting) {
+                if let Some(passed) = waiting.passed() {
+                    advance(cursor, &passed);
+                }
+            }
+            if is_interrupted {
+                return None;
             }
         }
-        Ok(None)
     }
 
-    /// Starts the feed with the rights of this reader, unless it runs or would serve no other.
-    fn start_feed(&self) {
-        let mut state = self.feed.state.lock();
+    /// Returns the kept matches of each topic, and a waiter in each feed that has none. Moves no cursor if it returns `None`.
+    fn take(
+        &self,
+        cursors: &mut [Cursor],
+        scan: &KeyScan<'_>,
+    ) -> Option<(Vec<Vec<Delivered>>, Vec<Waiting<'_>>)> {
+        let (mut found, mut waiting) = (Vec::new(), Vec::new());
+        let mut ends = cursors.to_vec();
+        let mut records_left = scan.max_records;
+        let mut bytes_left = self.door.share().bytes();
+        for (feed, end) in self.feeds.iter().zip(&mut ends) {
+            let has_duplicates = self.door.client().has_duplicates(&feed.key.topic, end);
+            if !is_shareable(end) || has_duplicates.ok()? {
+                return None;
+            }
+            let mut state = feed.state.lock();
+            // A cursor beyond the head is accepted only if a read has checked it.
+            let recent = state.recent.as_ref();
+            let recent = recent.filter(|it| scan.steps > 0 || is_passed(end, &it.head))?;
+            let records = recent.take(end, scan.filter, records_left, bytes_left)?;
+            if records.is_empty() {
+                let (key, woken) = state.add_waiter(scan.filter);
+                waiting.push(Waiting { feed, key, woken });
+            }
+            records_left = records_left.saturating_sub(records.len());
+            bytes_left = bytes_left.saturating_sub(records.iter().map(|it| it.record.size()).sum());
+            let is_full = !records.is_empty() && (records_left == 0 || bytes_left == 0);
+            found.push(records);
+            if is_full {
+                break;
+            }
+        }
+        cursors.swap_with_slice(&mut ends);
+        Some((found, waiting))
+    }
+
+    fn start_feeds(&self) {
+        for feed in &self.feeds {
+            feed.start(self.door);
+        }
+    }
+}
+
+impl Drop for KeySubscriber<'_> {
+    fn drop(&mut self) {
+        for feed in &self.feeds {
+            feed.update(self.door, |state| {
+                state.subscribers -= 1;
+                state.left_at = Some(Instant::now());
+            });
+        }
+    }
+}
+
+impl Feed {
+    /// Starts the feed with the rights of a reader, unless it runs or would serve no other.
+    fn start(self: &Arc<Self>, door: &Door) {
+        let mut state = self.state.lock();
         let is_pausing = state
             .stopped_at
             .is_some_and(|it| it.elapsed() < RESTART_DELAY);
@@ -136,10 +195,10 @@ impl<'a> KeySubscriber<'a> {
         }
         state.is_running = true;
         drop(state);
-        let feed = Arc::clone(&self.feed);
-        let door = self.door.for_caller(Caller {
+        let feed = Arc::clone(self);
+        let door = door.for_caller(Caller {
             deadline: None,
-            ..self.door.client().caller().clone()
+            ..door.client().caller().clone()
         });
         tasks::spawn(async move {
             contain(async {
@@ -149,18 +208,7 @@ impl<'a> KeySubscriber<'a> {
             feed.update(&door, State::stop);
         });
     }
-}
 
-impl Drop for KeySubscriber<'_> {
-    fn drop(&mut self) {
-        self.feed.update(self.door, |state| {
-            state.subscribers -= 1;
-            state.left_at = Some(Instant::now());
-        });
-    }
-}
-
-impl Feed {
     /// Follows the topic from its end, until no reader is left or anything unusual happens.
     async fn run(&self, door: &Door) -> Option<()> {
         let FeedKey { topic, options, .. } = &self.key;
@@ -253,19 +301,21 @@ impl State {
 }
 
 impl Waiting<'_> {
-    /// Returns the feed's head, unless the waiter was woken.
-    fn head(&self) -> Option<Arc<Cursor>> {
-        let state = self.0.state.lock();
-        state.waiters.get(&self.1)?;
-        state.recent.as_ref().map(|it| Arc::clone(&it.head))
+    /// Returns the position up to which nothing has matched, unless that was received already.
+    fn passed(&mut self) -> Option<Arc<Cursor>> {
+        let state = self.feed.state.lock();
+        match state.waiters.contains_key(&self.key) {
+            true => state.recent.as_ref().map(|it| Arc::clone(&it.head)),
+            false => self.woken.try_recv().ok(),
+        }
     }
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.state.lock();
-        state.waiters.remove(&self.1);
-        if let (KeyFilter::Prefix(prefix), _) = &self.1
+        let mut state = self.feed.state.lock();
+        state.waiters.remove(&self.key);
+        if let (KeyFilter::Prefix(prefix), _) = &self.key
             && let Some(count) = state.prefix_lengths.get_mut(&prefix.len())
         {
             *count -= 1;
