@@ -211,9 +211,10 @@ async fn waiting_polls_of_a_pattern_share_one_read_of_each_topic() {
     for topic in ["t1", "t2"] {
         publish(&node, topic, &["x-0"]).await;
     }
-    let poll = |n| node.spawn_get(&format!("/poll?topic=t*&key=k{n}"));
+    node.create(json!({"name": "t-empty"})).await;
+    let poll = |n| node.spawn_get(&format!("/poll?topic=t*&key=k{n}&from=earliest"));
     let polls = Vec::from_iter((0..READERS).map(poll));
-    waiting_polls(&node, READERS + 2).await;
+    waiting_polls(&node, READERS + 3).await;
     let all = Vec::from_iter((0..READERS).map(|n| format!("k{n}-2")));
     publish(&node, "t1", &["x-1"]).await;
     sleep(PAUSE).await;

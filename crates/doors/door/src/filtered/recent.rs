@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use broker::{Delivered, KeyFilter};
 use memory::{Evictable, Pool, Reservation};
+use model::Offset;
 use sorted::Order as _;
 use tokio::time::Instant;
 use wire::cursor::Cursor;
@@ -83,6 +84,15 @@ impl RecentRecords {
         max_records: usize,
         max_bytes: usize,
     ) -> Option<Vec<Delivered>> {
+        // A cursor of several topics omits the partitions that have had no record.
+        for &(partition, next) in self.head.positions() {
+            if next == Offset::ZERO
+                && self.head.topic() == cursor.topic()
+                && cursor.position(partition).is_none()
+            {
+                cursor.set(partition, next);
+            }
+        }
         let mut found = Vec::new();
         if is_passed(&self.head, cursor) {
             return Some(found);
