@@ -331,6 +331,8 @@ scenario("failed messages are narrowed by reason and text, and lists begin on a 
 	await seesColumn(page, "Messages", "Message", ["mail 1", "mail 2"]);
 	await fill(page, { "Search this page": "MAIL 2" });
 	await seesColumn(page, "Messages", "Message", ["mail 2"]);
+	await api("PATCH /admin/groups/mailers", { failed_topic: "mails-failed" });
+	await page.getByRole("columnheader", { name: "Failed at" }).waitFor();
 	await audit(page);
 
 	await page.setViewportSize({ width: 375, height: 667 });

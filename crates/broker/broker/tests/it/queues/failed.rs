@@ -117,6 +117,25 @@ async fn a_message_that_is_too_large_to_copy_stays_and_holds_back_no_other() {
     take(broker, [&large, "b"]).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_listed_copy_has_the_times_of_its_publish_and_of_its_failure() {
+    let node = Node::new(Engine::Log).await;
+    create(&node.broker, with_failed_topic()).await;
+    send(&node.broker, &["a"]).await;
+    node.clock.pass(HOUR);
+    let [job] = take(&node.broker, ["a"]).await;
+    let before = node.broker.now();
+    answer(&node.broker, &job, REJECT).await.unwrap();
+    until_queue(&node.broker, |it| it.totals.in_failed_topic == 1).await;
+    let after = node.broker.now();
+    node.clock.pass(HOUR);
+    let [listed] = failed(&node.broker).await.try_into().unwrap();
+    let record = listed.record.unwrap();
+    assert_eq!(record.timestamp, job.delivered.record.timestamp);
+    let failed_at = broker::failure_fact(&record, "at").unwrap();
+    assert!((before.as_millis()..=after.as_millis()).contains(&failed_at));
+}
+
 /// Starts a node whose queue has moved "a" to its failed topic.
 async fn with_one_copy(settings: QueueSettingsChange) -> Node {
     let node = Node::new(Engine::Log).await;

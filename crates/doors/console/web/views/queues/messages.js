@@ -64,7 +64,7 @@ export function QueueMessages({ name, queue, state, maySelect }) {
 						: empty("check", `No ${kind} messages${after || next ? " on this page" : ""}`, EXPLANATIONS[kind]),
 				// A message may have failed, and been copied, more than once.
 				keyOf: (it) => `${positionOf(it)} ${messages.indexOf(it)}`,
-				columns: [...(maySelect ? [selection.column] : []), ...columnsOf(state, open)],
+				columns: [...(maySelect ? [selection.column] : []), ...columnsOf(state, messages.some(failedAt), open)],
 			}),
 			(next || after) &&
 				h(Pager, {
@@ -151,8 +151,11 @@ function MessageDrawer({ opened, wholePage, onClose }) {
 	});
 }
 
-/** @param {string | undefined} state @param {(message: Api.QueueMessage) => void} open */
-function columnsOf(state, open) {
+/** Returns the time of a failure, which only the failed topic stores. @param {Api.QueueMessage} message */
+const failedAt = (message) => (message.in_failed_topic ? Number(message.record?.headers["hark-failed-at"]) : NaN);
+
+/** @param {string | undefined} state @param {boolean} hasFailureTime @param {(message: Api.QueueMessage) => void} open */
+function columnsOf(state, hasFailureTime, open) {
 	const hasReason = state === "failed" || state === "waiting";
 	const hasTimer = !state || state === "leased" || state === "waiting";
 	/** @type {(import("../../ui/table.js").Column<Api.QueueMessage> | false)[]} */
@@ -162,7 +165,8 @@ function columnsOf(state, open) {
 		["Worker", (it) => plain(it.consumer ?? "–"), state === "leased" ? "key" : "key minor"],
 		hasTimer && ["Time left", (it) => (it.remaining_ms === undefined ? "–" : duration(it.remaining_ms)), "number"],
 		["Attempts", (it) => count(it.attempts), "number minor"],
-		state === "failed" && ["Published", (it) => it.record && timeOf(it.record.timestamp), "minor"],
+		state === "failed" && !hasFailureTime && ["Published", (it) => it.record && timeOf(it.record.timestamp), "minor"],
+		hasFailureTime && ["Failed at", (it) => (failedAt(it) ? timeOf(failedAt(it)) : "–"), "minor"],
 		hasReason && ["Reason", (it) => plain(headline(it.reason ?? "–")), "wide reason"],
 		...contentColumns((/** @type {Api.QueueMessage} */ it) => it.record),
 	];
@@ -170,11 +174,16 @@ function columnsOf(state, open) {
 }
 
 /** @param {Api.QueueMessage} message @returns {import("../messages/contents.js").Facts} */
-const factsOf = ({ partition, offset, state, attempts, consumer, reason, in_failed_topic: isCopied, record }) => [
-	["State", isCopied ? "failed, and moved to the failed topic" : state],
-	reason !== undefined && ["Reason", lines(reason.trimEnd())],
-	["Attempts", count(attempts)],
-	consumer !== undefined && ["Worker", plain(consumer)],
-	record && ["Time", [localTime(record.timestamp), " ", muted(TIME_ZONE)]],
-	["Position", `partition ${partition}, offset ${offset}`],
-];
+function factsOf(message) {
+	const { partition, offset, state, attempts, consumer, reason, in_failed_topic: isCopied, record } = message;
+	const time = (/** @type {number} */ ms) => [localTime(ms), " ", muted(TIME_ZONE)];
+	return [
+		["State", isCopied ? "failed, and moved to the failed topic" : state],
+		reason !== undefined && ["Reason", lines(reason.trimEnd())],
+		failedAt(message) > 0 && ["Failed at", time(failedAt(message))],
+		["Attempts", count(attempts)],
+		consumer !== undefined && ["Worker", plain(consumer)],
+		record && ["Time", time(record.timestamp)],
+		["Position", `partition ${partition}, offset ${offset}`],
+	];
+}
