@@ -245,3 +245,22 @@ def a_shared_subscription_gets_no_record_outside_the_claim(scene: Scene) -> None
     for level in "other", "cmd":
         request(server.address, "/publish", {"topic": scene.prefix, "key": scene.name(level), "message": level})
     device.expect_next("cmd")
+
+
+@scenario(GROUP)
+def subscribers_get_only_a_verified_publisher(scene: Scene) -> None:
+    user = User(scene)
+    server, stamped, plain = user.server, f"{user.home}/stamped", f"{user.home}/plain"
+    server.hark("topic", "create", f"{user.name}-stamped", "--mqtt-filter", stamped, "--stamp=publisher")
+    server.hark("topic", "create", f"{user.name}-plain", "--mqtt-filter", plain)
+    claims = [("hark-publisher", "root"), ("Hark-Publisher", "root"), ("a", "1")]
+    for name, verified in (stamped, [("hark-publisher", user.name)]), (plain, []):
+        live, shared = user.connect().subscribe(name), administrator(scene).subscribe(f"$share/{scene.prefix}/{name}")
+        user.connect().publish(name, "mqtt", retain=True, user=claims)
+        for device in live, shared, user.connect().subscribe(name):
+            expect(device.expect_next("mqtt")[0].properties["user"], [("a", "1"), *verified], f"the properties at {name}")
+    record = {"key": plain, "message": "http", "headers": {"hark-publisher": "root", "mqtt-user-hark-publisher": "root", "a": "1"}}
+    for topic in f"{user.name}-plain", f"{user.name}-plain.retained":
+        server.node.post("/publish", {"topic": topic, **record})
+    for device in live, shared, user.connect().subscribe(plain):
+        expect(device.expect_next("http")[0].properties["user"], [("a", "1")], "the properties of a record")
