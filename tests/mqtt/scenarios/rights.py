@@ -261,6 +261,6 @@ def subscribers_get_only_a_verified_publisher(scene: Scene) -> None:
             expect(device.expect_next("mqtt")[0].properties["user"], [("a", "1"), *verified], f"the properties at {name}")
     record = {"key": plain, "message": "http", "headers": {"hark-publisher": "root", "mqtt-user-hark-publisher": "root", "a": "1"}}
     for topic in f"{user.name}-plain", f"{user.name}-plain.retained":
-        server.node.post("/publish", {"topic": topic, **record})
+        request(server.address, "/publish", {"topic": topic, **record}, token=server.node.token)
     for device in live, shared, user.connect().subscribe(plain):
         expect(device.expect_next("http")[0].properties["user"], [("a", "1")], "the properties of a record")
