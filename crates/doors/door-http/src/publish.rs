@@ -16,7 +16,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use broker::{Acks, DelayedMessage, DeliveryTime, Publish, set_id};
+use broker::{Acks, DelayedMessage, DeliveryTime, Operation, Publish, Resource, set_id};
 use door::round::MessageReceipt;
 use http_api::{BulkReceipt, DeliverAt, PublishRequest, ScheduleReceipt};
 use listener_http::BodyReader;
@@ -186,6 +186,12 @@ pub(crate) async fn records(
     };
     set_id(&mut record, named_id.or(id.0))?;
     respond_to_one(&door, topic, placement, record, memory, acks).await
+}
+
+/// `HEAD /topics/{topic}/records`: some senders of webhooks check a URL in this way before they accept it.
+pub(crate) async fn probe(door: Door, Topic(topic): Topic) -> Reply {
+    (door.client()).check(Operation::Write, Resource::Topic(&topic))?;
+    Ok(Response::default())
 }
 
 async fn respond_to_one(

@@ -3,7 +3,7 @@
 use axum::Router;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Uri, header};
-use axum::routing::{MethodRouter, delete, get, post};
+use axum::routing::{MethodRouter, delete, get, head, post};
 use model::ErrorCode;
 
 use crate::error::HttpError;
@@ -46,6 +46,7 @@ static DATA_ROUTES: &[Route] = &[
     route("POST", "/reject", || post(leases::reject)),
     route("GET", "/topics", lists::topics_handler),
     route("POST", "/topics/{topic}/records", || post(publish::records)),
+    route("HEAD", "/topics/{topic}/records", || head(publish::probe)),
     route("POST", "/producers", || post(batches::producers)),
     route("POST", "/topics/{topic}/batches", || post(batches::append)),
     route("GET", "/topics/{topic}/batches", || get(fetch::batches)),

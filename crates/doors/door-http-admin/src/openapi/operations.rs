@@ -60,10 +60,12 @@ fn publish() -> Vec<Operation> {
             .query::<RecordsQuery>().request_header("Idempotency-Key", "acks", id).security(logins(&["tokenInQuery"]))
             .body_as(OCTETS, binary("One message. Every content type other than NDJSON is treated this way."))
             .body_as("application/x-ndjson", reference::<PublishLine<'_>>())
-            .response(200, "On disk: a `Receipt` or `ScheduleReceipt` for raw bytes, a `BulkReceipt` for NDJSON or a changed repeat with `id_header`.", &[(JSON, json!({
+            .response(200, "On disk: a `Receipt` or `ScheduleReceipt` for raw bytes, a `BulkReceipt` for NDJSON.", &[(JSON, json!({
                 "oneOf": [reference::<Receipt>(), reference::<BulkReceipt>(), reference::<ScheduleReceipt>()],
             }))])
             .status::<BulkReceipt>(202, accepted),
+        op("HEAD /topics/{topic}/records", "probeRecords", "Check the right to publish, as some senders of webhooks do")
+            .security(logins(&["tokenInQuery"])).response(200, "The caller may publish. The topic need not exist.", &[]),
         op("POST /transactions", "transact", "Publish messages and finish their input, all or nothing")
             .describe(&["After an error with status 503 the outcome is unknown. Repeat the request with the same `id`."])
             .body::<TransactRequest>().ok::<TransactAnswer>("The transaction is committed, and its messages can be read."),

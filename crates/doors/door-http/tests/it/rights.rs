@@ -287,6 +287,10 @@ async fn every_route_needs_a_login_and_each_of_its_rights() {
     assert_eq!(execute(request(&node, backup, "")).await.0, 401);
     assert_eq!(as_ann(&node, backup, "").await.0, 403);
     tried.insert(backup.to_owned());
+    // Its refusal has no body, so the tests of webhooks check its right.
+    let probe = "HEAD /topics/{topic}/records";
+    assert_eq!(execute(request(&node, probe, "")).await.0, 401);
+    tried.insert(probe.to_owned());
     let denial = rule(Effect::Deny, "all mqtt a/#");
     node.broker.add_rule(&denial).await.unwrap();
     for (route, body) in NAME_ROUTES {

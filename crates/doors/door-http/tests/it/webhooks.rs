@@ -4,6 +4,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::node::{NDJSON, Node, assert_error, execute, node};
+use crate::rights::{as_ann, guarded};
 
 async fn send(node: &Node, query: &str, headers: &[(&'static str, &str)]) -> (u16, Value) {
     let mut request = node.request(Method::POST, &format!("/topics/t/records?{query}"));
@@ -94,4 +95,17 @@ async fn credentials_and_reserved_headers_are_never_kept() {
     );
     let large = send(&node, "keep_headers=x-a", &[("x-a", &"a".repeat(9000))]).await;
     assert_error(&large, 400, "invalid_request");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_head_request_checks_the_right_and_stores_nothing() {
+    let node = guarded(node().await, &["all topic t"]).await;
+    for (topic, status) in [("t", 200), ("u", 403)] {
+        let path = format!("/topics/{topic}/records?id_header=x-id");
+        let request = node.request(reqwest::Method::HEAD, &path);
+        let response = request.basic_auth("ann", Some("secret")).send().await;
+        assert_eq!(response.status(), status);
+    }
+    let (_, polled) = as_ann(&node, "GET /poll?topic=t&from=earliest", "").await;
+    assert_eq!(polled["records"].as_array().unwrap().len(), 1);
 }
