@@ -194,6 +194,21 @@ def an_outage_uses_no_attempts_and_keeps_the_order() -> None:
     assert sorted(delivered, key=lambda n: n % 2) == [0, 2, 4, 6, 1, 3, 5, 7], delivered
 
 
+def a_connection_that_closes_on_reuse_is_no_fault() -> None:
+    class ClosingHandler(Handler):
+        protocol_version = "HTTP/1.1"
+
+        def handle(self) -> None:
+            self.handle_one_request()
+            self.rfile.read(1)
+
+    create("reused", [{"message": str(n)} for n in range(6)], max_attempts=1)
+    receiver = Receiver(lambda _: OK)
+    receiver.RequestHandlerClass = ClosingHandler
+    assert "unavailable" not in deliver("reused", receiver.start())
+    assert [int(it.body) for it in receiver.requests] == list(range(6))
+
+
 def retry_after_pauses_all_jobs() -> None:
     create("limited", [{"message": "a"}, {"message": "b"}], max_attempts=1)
 
@@ -241,6 +256,7 @@ SCENARIOS = [
     requests_are_signed_and_unchanged,
     refusals_use_attempts_and_keep_the_id,
     an_outage_uses_no_attempts_and_keeps_the_order,
+    a_connection_that_closes_on_reuse_is_no_fault,
     retry_after_pauses_all_jobs,
     a_job_that_always_times_out_fails_alone,
     a_failing_job_blocks_its_key_for_a_limited_time,

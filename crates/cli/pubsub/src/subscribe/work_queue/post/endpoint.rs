@@ -11,7 +11,7 @@ use http_api::RecordAnswer;
 use model::limits::REASON_BYTES_MAX;
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::redirect::Policy;
-use reqwest::{Response, Url};
+use reqwest::{RequestBuilder, Response, Url};
 use ring::digest;
 use serde::de::IgnoredAny;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
@@ -34,6 +34,8 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 #[derive(Debug)]
 pub(super) struct Endpoint {
     http: reqwest::Client,
+    /// Opens a new connection for each request.
+    unpooled: reqwest::Client,
     url: Url,
     secrets: WebhookSecrets,
 }
@@ -80,19 +82,27 @@ pub(super) fn parse_url(text: &UrlText) -> Outcome<Url> {
 
 impl Endpoint {
     pub(super) fn new(url: Url, secrets: WebhookSecrets, limit: Duration) -> Outcome<Self> {
-        let mut builder = plain_http();
-        if url.scheme() == "https" {
-            let config = tls::client_config(TrustRoots::System, None).while_doing("set up TLS")?;
-            builder = builder.tls_backend_preconfigured(config);
-        }
-        let builder = builder
-            .user_agent(concat!("hark/", env!("CARGO_PKG_VERSION")))
-            .redirect(Policy::none())
-            // Expires first, so that an unreachable host is not mistaken for a slow job.
-            .connect_timeout(limit / 2)
-            .timeout(limit);
-        let http = builder.build().while_doing("create an HTTP client")?;
-        Ok(Self { http, url, secrets })
+        let client = |idle_max: usize| -> Outcome<reqwest::Client> {
+            let mut builder = plain_http();
+            if url.scheme() == "https" {
+                let config = tls::client_config(TrustRoots::System, None);
+                builder = builder.tls_backend_preconfigured(config.while_doing("set up TLS")?);
+            }
+            let builder = builder
+                .user_agent(concat!("hark/", env!("CARGO_PKG_VERSION")))
+                .redirect(Policy::none())
+                .pool_max_idle_per_host(idle_max)
+                // Expires first, so that an unreachable host is not mistaken for a slow job.
+                .connect_timeout(limit / 2)
+                .timeout(limit);
+            builder.build().while_doing("create an HTTP client")
+        };
+        Ok(Self {
+            http: client(usize::MAX)?,
+            unpooled: client(0)?,
+            url,
+            secrets,
+        })
     }
 
     /// Returns the scheme, host and port: the part of the URL that is safe to print.
@@ -101,20 +111,33 @@ impl Endpoint {
     }
 
     pub(super) async fn post(&self, webhook: &Webhook) -> Reply {
+        let mut outcome = self.request(&self.http, webhook).send().await;
+        // A server may close a connection just as it is reused, which says nothing about the server or the job.
+        if outcome
+            .as_ref()
+            .is_err_and(|it| !it.is_connect() && !it.is_timeout())
+        {
+            outcome = self
+                .request(&self.unpooled, webhook)
+                .send()
+                .await
+                .or(outcome);
+        }
+        match outcome {
+            Ok(response) => Reply::of_response(response, webhook.is_confidential).await,
+            Err(error) => Reply::of_error(&error.without_url()),
+        }
+    }
+
+    fn request(&self, http: &reqwest::Client, webhook: &Webhook) -> RequestBuilder {
         let seconds = now() / 1000;
         let signature = self.secrets.sign(&webhook.id, seconds, &webhook.body);
-        let request = self
-            .http
-            .post(self.url.clone())
+        http.post(self.url.clone())
             .headers(webhook.headers.clone())
             .header("webhook-id", &webhook.id)
             .header("webhook-timestamp", seconds)
             .header("webhook-signature", signature)
-            .body(webhook.body.clone());
-        match request.send().await {
-            Ok(response) => Reply::of_response(response, webhook.is_confidential).await,
-            Err(error) => Reply::of_error(&error.without_url()),
-        }
+            .body(webhook.body.clone())
     }
 }
 
