@@ -1,6 +1,5 @@
-"""python reply.py: answers each request, under its key. Several instances share the requests."""
+"""python reply.py: answers each request. Several instances share the requests."""
 
 from hark import Hark
 
-hark = Hark()
-hark.work("requests", "upper", lambda job: hark.publish("replies", job.text.upper(), key=job.key))
+Hark().respond("upper", lambda request: request.text.upper())

@@ -1,6 +1,6 @@
 // Requests with timeouts, retries and failover.
 
-import { AuthError, HarkError, InvalidError, UnavailableError, errorOfResponse, hasCode } from "./errors.js";
+import { AuthError, HarkError, UnavailableError, errorOfResponse, hasCode, parseJson } from "./errors.js";
 import { Login } from "./login.js";
 import { TIMER_MAX_MS, onAbort, sleep, unlessAborted } from "./signals.js";
 
@@ -18,7 +18,7 @@ import { TIMER_MAX_MS, onAbort, sleep, unlessAborted } from "./signals.js";
  * @property {number} [timeoutMs]
  * @property {number} [retryForMs]
  * @property {boolean} [persistent] Retries without limit, and reports the error after each `retryForMs`.
- * @property {boolean} [sticky] Prefers the node that may have stored the request: in a gossip topic, only it knows the id.
+ * @property {boolean} [sticky] Keeps the retries at a node that may have executed the request.
  * @property {() => unknown} [onRetry]
  * @property {Record<string, string>} [headers]
  */
@@ -29,8 +29,7 @@ export const IN_BROWSER = "isSecureContext" in globalThis && "location" in globa
 
 const BACKOFF_MIN_MS = 50;
 const BACKOFF_MAX_MS = 2000;
-const STICKY_RETRIES = 3;
-const STICKY_PROBE_MS = 2000;
+const PROBE_MS = 2000;
 /** The slowest upload that does not time out: 64 KB a second. */
 const UPLOAD_BYTES_PER_MS = 64;
 
@@ -41,6 +40,7 @@ export class Connection {
 	#login;
 	#preferred = 0;
 	#hasResponse = false;
+	#hasReachedHark = false;
 
 	/** @param {string | string[]} servers @param {ConnectionOptions & import("./login.js").LoginOptions} options */
 	constructor(servers, options) {
@@ -68,12 +68,11 @@ export class Connection {
 			const timer = setTimeout(() => attempt.abort(noResponse(target.server, timeoutMs)), timeoutMs);
 			try {
 				const response = await this.fetch(target, path, content, attempt.signal, options.headers);
-				return await response.json().catch((cause) => {
-					if (!(cause instanceof SyntaxError)) throw unreachable(target.server, cause);
-					throw new InvalidError("invalid_response", `${target.server} is not Hark: its response is no JSON`, {
-						cause,
-					});
-				});
+				const text = await response.text().catch((cause) => Promise.reject(unreachable(target.server, cause)));
+				const answer = parseJson(text);
+				if (!answer) throw errorOfResponse(response.status, text, target.server, this.#hasReachedHark);
+				this.#hasReachedHark = true;
+				return answer;
 			} finally {
 				clearTimeout(timer);
 				unlisten();
@@ -91,7 +90,7 @@ export class Connection {
 		/** @type {{authorization: string, error: unknown}[]} */
 		const refusals = [];
 		let deadline = performance.now() + retryForMs;
-		let stays = sticky ? STICKY_RETRIES : 0;
+		let isUncertain = false;
 		let server = this.#server();
 		for (let failures = 0; ; failures++) {
 			signal?.throwIfAborted();
@@ -117,8 +116,9 @@ export class Connection {
 				}
 				onRetry?.();
 				notBefore.set(server, performance.now() + (retryAfterMs.get(error) ?? 0));
-				if (stays > 0 && (await this.#shouldStay(server, error))) stays--;
-				else server = this.avoid(server);
+				isUncertain ||= mayHaveExecuted(error);
+				const other = this.avoid(server);
+				if (!(sticky && isUncertain)) server = other;
 				const backoff = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** failures) * (0.5 + Math.random() / 2);
 				await sleep(Math.max(backoff, (notBefore.get(server) ?? 0) - performance.now()), until);
 				signal?.throwIfAborted();
@@ -138,8 +138,9 @@ export class Connection {
 		const request = { method: body ? "POST" : "GET", headers, body: /** @type {BodyInit} */ (body), signal };
 		const response = await fetch(server + path, request).catch((cause) => Promise.reject(unreachable(server, cause)));
 		this.#hasResponse = true;
+		this.#hasReachedHark ||= response.headers.get("content-type") === "text/event-stream";
 		if (response.ok) return response;
-		const error = errorOfResponse(response.status, await response.text().catch(() => ""), server);
+		const error = errorOfResponse(response.status, await response.text().catch(() => ""), server, this.#hasReachedHark);
 		retryAfterMs.set(error, Math.min(this.retryForMs, 1000 * Number(response.headers.get("retry-after")) || 0));
 		throw error;
 	}
@@ -164,15 +165,9 @@ export class Connection {
 		return /** @type {string} */ (this.servers[this.#preferred]);
 	}
 
-	/** Returns whether the node may have stored the request, and is not hung. @param {string} server @param {HarkError} error */
-	async #shouldStay(server, error) {
-		if (silences.has(error)) return this.responds(server, Math.min(this.timeoutMs, STICKY_PROBE_MS));
-		return hasCode(error, "unreachable", "outcome_unknown", "invalid_response");
-	}
-
 	/** Browsers report a refused origin like a node that is down. Only a request without CORS tells them apart. @param {string} server */
 	async #checkOrigin(server) {
-		const probe = (/** @type {"cors" | "no-cors"} */ mode) => this.responds(server, STICKY_PROBE_MS, mode);
+		const probe = (/** @type {"cors" | "no-cors"} */ mode) => this.responds(server, PROBE_MS, mode);
 		if ((await probe("no-cors")) && !(await probe("cors")) && (await probe("no-cors"))) {
 			throw new AuthError(
 				"cross_origin",
@@ -182,15 +177,13 @@ export class Connection {
 	}
 }
 
-/** The errors of attempts that timed out. @type {WeakSet<HarkError>} */
-const silences = new WeakSet();
+/** @param {HarkError} error */
+const mayHaveExecuted = (error) =>
+	hasCode(error, "unreachable", "outcome_unknown", "cluster_unavailable", "internal_error", "invalid_response");
 
 /** @param {string} server @param {number} timeoutMs */
-export function noResponse(server, timeoutMs) {
-	const error = new UnavailableError("unreachable", `${server} did not respond within ${Math.round(timeoutMs)} ms`);
-	silences.add(error);
-	return error;
-}
+export const noResponse = (server, timeoutMs) =>
+	new UnavailableError("unreachable", `${server} did not respond within ${Math.round(timeoutMs)} ms`);
 
 /** Wraps an error of `fetch`, whose own message in Node is only "fetch failed". @param {string} server @param {any} cause */
 export function unreachable(server, cause) {

@@ -21,7 +21,7 @@
 
 /**
  * A code of the server, or one of the client itself.
- * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "gap"} ErrorCode
+ * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "gap"} ErrorCode
  */
 
 /** A failure of Hark, or of the way to it. Compare `code`; the message is for people. */
@@ -69,26 +69,32 @@ export class UnavailableError extends HarkError {
 	name = "UnavailableError";
 }
 
-/** A subscription got no message within its `timeoutMs`. */
+/** A subscription or a request got no message within its `timeoutMs`. */
 export class TimeoutError extends HarkError {
 	/** @override */
 	name = "TimeoutError";
 }
 
 /**
- * Converts a response's body to an error. A proxy's response has no code.
- * @param {number} status @param {string} text @param {string} server
+ * Converts a response's body to an error. A proxy's response has no code. Once the addresses are known to be right, its
+ * page or its "not found" is a substitute for an absent node.
+ * @param {number} status @param {string} text @param {string} server @param {boolean} hasReachedHark
  */
-export function errorOfResponse(status, text, server) {
-	/** @type {{code: ErrorCode, message: string} | undefined} */
-	let error;
-	try {
-		error = JSON.parse(text).error;
-	} catch {
-		// The text is shown below.
-	}
+export function errorOfResponse(status, text, server, hasReachedHark) {
+	const error = parseJson(text)?.error;
+	if (error?.code) return new (classOf(status))(error.code, error.message, { status });
+	const kind = hasReachedHark && (status < 400 || status === 404) ? UnavailableError : classOf(status);
 	const foreign = `${server} responded with status ${status}, but not as Hark does: ${JSON.stringify(text.slice(0, 200))}`;
-	return new (classOf(status))(error?.code ?? "invalid_response", error?.message ?? foreign, { status });
+	return new kind("invalid_response", foreign, { status });
+}
+
+/** @param {string} text */
+export function parseJson(text) {
+	try {
+		return JSON.parse(text);
+	} catch {
+		return undefined;
+	}
 }
 
 /** @param {number} status */

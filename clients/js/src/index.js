@@ -2,9 +2,11 @@
 
 import { Connection, topicPath } from "./connection.js";
 import { Consumer } from "./consumer.js";
-import { Message, checkOptions } from "./message.js";
+import { InvalidError, TimeoutError } from "./errors.js";
+import { Message, checkOptions, randomId } from "./message.js";
 import { Producer } from "./producer.js";
 import { Publisher } from "./publisher.js";
+import { TIMER_MAX_MS, childOf } from "./signals.js";
 import { Subscription } from "./subscription.js";
 import { Transaction } from "./transaction.js";
 import { Reject, work } from "./worker.js";
@@ -119,6 +121,50 @@ export class Hark {
 	}
 
 	/**
+	 * Sends a request to the programs that `respond` on the topic, and returns the reply, all within `timeoutMs` (30 seconds).
+	 * @param {string} topic @param {unknown} value
+	 * @param {{headers?: MessageOptions["headers"], timeoutMs?: number, signal?: AbortSignal}} [options] @returns {Promise<Message>}
+	 */
+	async request(topic, value, options = {}) {
+		checkOptions(options, "headers timeoutMs signal");
+		const { headers, timeoutMs = 30_000, signal } = options;
+		const ended = childOf(signal);
+		const expire = () => ended.abort(new TimeoutError("timeout", `no reply arrived within ${timeoutMs} ms`));
+		const timer = setTimeout(expire, Math.min(timeoutMs, TIMER_MAX_MS));
+		try {
+			const inbox = { key: randomId(), signal: ended.signal };
+			const replies = await this.subscribe(`${topic}.replies`, inbox);
+			await this.publish(topic, value, { ...inbox, headers });
+			const reply = /** @type {Message} */ ((await replies.next()).value);
+			if (reply.headers.rejected) throw new InvalidError("rejected", reply.text);
+			return reply;
+		} finally {
+			clearTimeout(timer);
+			ended.abort();
+		}
+	}
+
+	/**
+	 * Works on the topic's requests, and replies with the handler's result. The message of a `Reject` reaches the caller.
+	 * @param {string} topic @param {(job: Job) => unknown} handler @param {WorkOptions} [options]
+	 */
+	async respond(topic, handler, options = {}) {
+		checkHandler(handler);
+		const reply = async (/** @type {Job} */ job) => {
+			let value, headers;
+			try {
+				value = (await handler(job)) ?? null;
+			} catch (error) {
+				if (!(error instanceof Reject)) throw error;
+				value = error.message;
+				headers = { rejected: "true" };
+			}
+			await this.publish(`${topic}.replies`, value, { key: job.key, headers });
+		};
+		await this.work(topic, `${topic}.responders`, reply, options);
+	}
+
+	/**
 	 * Returns the newest message of a topic or of a key, or `null`.
 	 * @param {string} topic @param {{key?: string, signal?: AbortSignal}} [options] @returns {Promise<Message | null>}
 	 */
@@ -141,5 +187,5 @@ export class Hark {
 
 /** A worker would otherwise use up the attempts of every job. @param {unknown} handler */
 function checkHandler(handler) {
-	if (typeof handler !== "function") throw new TypeError("the third argument must be the handler, a function");
+	if (typeof handler !== "function") throw new TypeError("the handler must be a function, and precede the options");
 }

@@ -1,5 +1,6 @@
 // Publishes single messages. In leader mode, an id makes the retries safe. In a gossip topic only one node would know
-// that id, so the message becomes a numbered batch, whose second copy readers skip.
+// that id, so the message becomes a numbered batch, whose second copy readers skip. A batch cannot carry the caller's id
+// or a delay, so the retries of such a message stay with one node.
 
 import { encodeMessage } from "./batch.js";
 import { UnavailableError } from "./errors.js";
@@ -32,12 +33,19 @@ export class Publisher {
 		// Both forms are made before the first await, after which the caller may change the value.
 		const body = { ...toWire(topic, value, options), id: id ?? randomId(), delay_ms: delayMs };
 		const message = id === undefined && delayMs === undefined && encodeMessage(value, options);
-		const pool = message && (await this.#poolOf(topic, signal));
-		const receipt = await (pool
+		const pool = await this.#poolOf(topic, signal);
+		const receipt = await (pool && message
 			? pool.use((writer) => writer.write([message], signal))
-			: this.#connection.request("/publish", body, { signal, sticky: true }));
-		if (message && (receipt.mode === "gossip") !== Boolean(pool)) this.#pools.delete(topic);
+			: this.#post(body, Boolean(pool) && this.#connection.servers.length > 1, signal));
+		if (receipt.mode && (receipt.mode === "gossip") !== Boolean(pool)) this.#pools.delete(topic);
 		return receipt;
+	}
+
+	/** @param {object} body @param {boolean} sticky @param {AbortSignal} [signal] */
+	async #post(body, sticky, signal) {
+		// `fetch` does not reveal whether a failed request was sent, so a node that is down is passed over first.
+		if (sticky) await this.#connection.request("/whoami", undefined, { signal });
+		return this.#connection.request("/publish", body, { signal, sticky });
 	}
 
 	/** Concurrent publishes share one request for the mode. @param {string} topic @param {AbortSignal} [signal] */

@@ -19,6 +19,14 @@ export function onAbort(signal, listener) {
 	return () => listeners.delete(listener);
 }
 
+/** Returns a controller that is aborted together with `signal`. Abort it after use. @param {AbortSignal} [signal] */
+export function childOf(signal) {
+	const child = new AbortController();
+	const unlisten = onAbort(signal, () => child.abort(signal?.reason));
+	onAbort(child.signal, unlisten);
+	return child;
+}
+
 /** Waits for `ms`, or until `signal` is aborted. @param {number} ms @param {AbortSignal} [signal] @returns {Promise<void>} */
 export async function sleep(ms, signal) {
 	let cancel = () => {};

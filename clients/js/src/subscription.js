@@ -4,7 +4,7 @@ import { IN_BROWSER, noResponse, topicPath, unreachable } from "./connection.js"
 import { TimeoutError, UnavailableError, hasCode } from "./errors.js";
 import { Message } from "./message.js";
 import { PAUSE_MS, reportGap, reserveSlot } from "./polling.js";
-import { TIMER_MAX_MS, onAbort, repeat, sleep } from "./signals.js";
+import { TIMER_MAX_MS, childOf, onAbort, repeat, sleep } from "./signals.js";
 import { openSocket, readEvents } from "./streams.js";
 
 /** @import { Connection, Target } from "./connection.js" */
@@ -12,8 +12,8 @@ import { openSocket, readEvents } from "./streams.js";
 /** @import { Frame, Frames } from "./streams.js" */
 /**
  * @typedef {object} SubscribeOptions
- * @property {string | number | Date} [start] `"latest"` (the default), `"earliest"`, `"last:50"`, an
- *   offset, an age such as `"1h"`, or a time.
+ * @property {string | number | Date} [start] `"latest"` (the default), `"earliest"`, `"last:50"`,
+ *   `"last-per-key"`, an offset, an age such as `"1h"`, or a time.
  * @property {string | null} [cursor] The cursor of a message, to continue after it. It overrides `start`.
  * @property {string} [key] Reads only the messages with this key.
  * @property {string} [keyPrefix] Reads only the messages whose key begins with this text.
@@ -39,7 +39,7 @@ export class Subscription {
 	#topic;
 	#options;
 	#messages = this.#read();
-	#ended = new AbortController();
+	#ended;
 	#isClosed = false;
 	#cursor;
 	/** @type {Link | undefined} */
@@ -51,8 +51,7 @@ export class Subscription {
 		this.#topic = topic;
 		this.#options = options;
 		this.#cursor = options.cursor ?? "";
-		const unlisten = onAbort(options.signal, () => this.#ended.abort(options.signal?.reason));
-		onAbort(this.#ended.signal, unlisten);
+		this.#ended = childOf(options.signal);
 	}
 
 	/** Returns a subscription whose position is fixed. @param {Connection} connection @param {string} topic @param {SubscribeOptions} options */
@@ -220,7 +219,7 @@ export class Subscription {
 	async #openLink(target) {
 		const connection = this.#connection;
 		const { server } = target;
-		const controller = this.#newController();
+		const controller = childOf(this.#ended.signal);
 		const timer = setTimeout(() => controller.abort(noResponse(server, connection.timeoutMs)), connection.timeoutMs);
 		try {
 			const body = JSON.stringify(this.#parameters());
@@ -253,20 +252,12 @@ export class Subscription {
 
 	/** @param {Target} target @returns {Promise<Link | undefined>} */
 	async #openSocketLink(target) {
-		const controller = this.#newController();
+		const controller = childOf(this.#ended.signal);
 		const timer = setTimeout(() => controller.abort(), this.#connection.timeoutMs);
 		const frames = await openSocket(target, this.#topic, this.#parameters(), controller.signal).catch(() => undefined);
 		clearTimeout(timer);
 		if (!frames) controller.abort();
 		return frames && { server: target.server, frames, controller, isBrief: false };
-	}
-
-	/** Returns the controller of one connection, which ends with the subscription at the latest. */
-	#newController() {
-		const controller = new AbortController();
-		const unlisten = onAbort(this.#ended.signal, () => controller.abort());
-		onAbort(controller.signal, unlisten);
-		return controller;
 	}
 
 	#parameters() {

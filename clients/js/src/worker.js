@@ -1,10 +1,9 @@
 // Runs a handler on the jobs of a queue, and renews their leases meanwhile.
 
-import { topicPath } from "./connection.js";
-import { HarkError, hasCode } from "./errors.js";
-import { Message, randomId, toBytes } from "./message.js";
+import { HarkError, NotFoundError, hasCode } from "./errors.js";
+import { Message, randomId } from "./message.js";
 import { longPoll, reportGap } from "./polling.js";
-import { repeat, sleep } from "./signals.js";
+import { repeat } from "./signals.js";
 import { inputs } from "./transaction.js";
 
 /** @import { Connection } from "./connection.js" */
@@ -22,9 +21,8 @@ import { inputs } from "./transaction.js";
  */
 /** @typedef {WireRecord & {lease: string, lease_ms: number, attempt: number}} LeasedRecord */
 
-const REASON_BYTES_MAX = 512;
-/** The time in which a node learns of a topic that another has just created. */
-const NEW_TOPIC_MS = 1000;
+/** The characters that are sent of each end of a long reason. The node keeps fewer. */
+const REASON_END = 512;
 
 /** Thrown by a worker's handler to fail its job without further attempts. */
 export class Reject extends Error {
@@ -35,22 +33,21 @@ export class Reject extends Error {
 /** @param {Connection} connection @param {string} topic @param {string} group @param {(job: Job) => unknown} handler @param {WorkOptions} options */
 export async function work(connection, topic, group, handler, { concurrency = 1, leaseMs, onGap, signal }) {
 	if (!Number.isInteger(concurrency) || concurrency < 1) throw new TypeError("concurrency must be a positive integer");
-	// A take would wait for a mistyped topic, and bind the queue to it.
-	const checkTopic = () => connection.request(topicPath(topic, "last"), undefined, { signal });
-	await checkTopic()
-		.catch((error) =>
-			hasCode(error, "unknown_topic") ? sleep(NEW_TOPIC_MS, signal).then(checkTopic) : Promise.reject(error),
-		)
-		.catch((error) => signal?.aborted || Promise.reject(error));
 	const take = { topic, group, consumer: `js-${randomId().slice(0, 16)}`, lease_ms: leaseMs };
-	const polling = { until: signal, persistent: true };
+	// The first take gives up if no node responds.
+	const polling = { until: signal, persistent: false };
 	/** @type {Set<Promise<unknown>>} */
 	const running = new Set();
 	let wake = () => {};
 	try {
 		while (!signal?.aborted) {
-			/** @type {{records: LeasedRecord[], gaps?: Gap[]} | undefined} */
+			/** @type {{records: LeasedRecord[], gaps?: Gap[], awaits_topic?: boolean} | undefined} */
 			const page = await longPoll(connection, "/take", { ...take, max: concurrency - running.size }, polling);
+			if (page?.awaits_topic && !polling.persistent)
+				connection.onError(
+					new NotFoundError("unknown_topic", `the topic '${topic}' does not exist yet; waiting for it`),
+				);
+			polling.persistent = true;
 			const records = page?.records ?? [];
 			if (signal?.aborted && records.length > 0) {
 				const leases = records.splice(0).map((it) => it.lease);
@@ -114,10 +111,7 @@ function reasonOf(error) {
 		const place = error.stack?.match(/^\s+(at .*)$/m)?.[1];
 		if (place) text += `\n${place.slice(0, 150)}`;
 	}
-	const bytes = toBytes(text);
-	const decode = (/** @type {Uint8Array} */ part) => new TextDecoder().decode(part);
-	if (bytes.length <= REASON_BYTES_MAX) return decode(bytes);
-	return `${decode(bytes.subarray(0, 200))} … ${decode(bytes.subarray(-290))}`;
+	return (text.length > 2 * REASON_END ? text.slice(0, REASON_END) + text.slice(-REASON_END) : text).toWellFormed();
 }
 
 /** @param {unknown} thrown */

@@ -98,7 +98,7 @@ export class Writer {
 		const path = topicPath(this.#topic, "batches", { partition, topic_id: topic.id });
 		const batch = encodeBatch(messages, { ...session, sequence });
 		let isRetry = false;
-		const options = { signal, sticky: true, onRetry: () => (isRetry = true) };
+		const options = { signal, onRetry: () => (isRetry = true) };
 		const receipt = await this.#connection
 			.request(path, batch, { ...options, headers: { "hark-no-redirect": "true" } })
 			.catch((error) => {

@@ -1,5 +1,3 @@
-/** @param {string} server @param {number} timeoutMs */
-export function noResponse(server: string, timeoutMs: number): UnavailableError;
 /** Wraps an error of `fetch`, whose own message in Node is only "fetch failed". @param {string} server @param {any} cause */
 export function unreachable(server: string, cause: any): HarkError;
 /** Returns the path of a topic's route. @param {string} topic @param {string} route @param {Record<string, unknown>} [query] */
@@ -18,7 +16,7 @@ export function topicPath(topic: string, route: string, query?: Record<string, u
  * @property {number} [timeoutMs]
  * @property {number} [retryForMs]
  * @property {boolean} [persistent] Retries without limit, and reports the error after each `retryForMs`.
- * @property {boolean} [sticky] Prefers the node that may have stored the request: in a gossip topic, only it knows the id.
+ * @property {boolean} [sticky] Keeps the retries at a node that may have executed the request.
  * @property {() => unknown} [onRetry]
  * @property {Record<string, string>} [headers]
  */
@@ -54,6 +52,7 @@ export class Connection {
     responds(server: string, timeoutMs: number, mode?: "cors" | "no-cors"): Promise<boolean>;
     #private;
 }
+export function noResponse(server: string, timeoutMs: number): UnavailableError;
 export type ConnectionOptions = {
     /**
      * The time that a node may take to respond, beyond the wait of a poll. 10 seconds by default.
@@ -85,7 +84,7 @@ export type RequestOptions = {
      */
     persistent?: boolean | undefined;
     /**
-     * Prefers the node that may have stored the request: in a gossip topic, only it knows the id.
+     * Keeps the retries at a node that may have executed the request.
      */
     sticky?: boolean | undefined;
     onRetry?: (() => unknown) | undefined;
@@ -95,5 +94,5 @@ export type Target = {
     server: string;
     authorization: string;
 };
-import { UnavailableError } from "./errors.js";
 import { HarkError } from "./errors.js";
+import { UnavailableError } from "./errors.js";

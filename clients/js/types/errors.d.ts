@@ -1,8 +1,11 @@
 /**
- * Converts a response's body to an error. A proxy's response has no code.
- * @param {number} status @param {string} text @param {string} server
+ * Converts a response's body to an error. A proxy's response has no code. Once the addresses are known to be right, its
+ * page or its "not found" is a substitute for an absent node.
+ * @param {number} status @param {string} text @param {string} server @param {boolean} hasReachedHark
  */
-export function errorOfResponse(status: number, text: string, server: string): AuthError;
+export function errorOfResponse(status: number, text: string, server: string, hasReachedHark: boolean): AuthError;
+/** @param {string} text */
+export function parseJson(text: string): any;
 /**
  * A code of the server. Each has a page in docs/errors, and later releases may add others.
  * @typedef {(
@@ -25,7 +28,7 @@ export function errorOfResponse(status: number, text: string, server: string): A
  */
 /**
  * A code of the server, or one of the client itself.
- * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "gap"} ErrorCode
+ * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "gap"} ErrorCode
  */
 /** A failure of Hark, or of the way to it. Compare `code`; the message is for people. */
 export class HarkError extends Error {
@@ -54,7 +57,7 @@ export class InvalidError extends HarkError {
 /** The retries have ended without success. The request may have taken effect. */
 export class UnavailableError extends HarkError {
 }
-/** A subscription got no message within its `timeoutMs`. */
+/** A subscription or a request got no message within its `timeoutMs`. */
 export class TimeoutError extends HarkError {
 }
 export function hasCode(error: unknown, ...codes: ErrorCode[]): boolean;
@@ -65,4 +68,4 @@ export type ServerCode = ("body_incomplete" | "body_timeout" | "body_too_large" 
 /**
  * A code of the server, or one of the client itself.
  */
-export type ErrorCode = ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "gap";
+export type ErrorCode = ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "gap";

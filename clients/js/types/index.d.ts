@@ -56,6 +56,21 @@ export class Hark {
      */
     work(topic: string, queue: string, handler: (job: Job) => unknown, options?: WorkOptions): Promise<void>;
     /**
+     * Sends a request to the programs that `respond` on the topic, and returns the reply, all within `timeoutMs` (30 seconds).
+     * @param {string} topic @param {unknown} value
+     * @param {{headers?: MessageOptions["headers"], timeoutMs?: number, signal?: AbortSignal}} [options] @returns {Promise<Message>}
+     */
+    request(topic: string, value: unknown, options?: {
+        headers?: MessageOptions["headers"];
+        timeoutMs?: number;
+        signal?: AbortSignal;
+    }): Promise<Message>;
+    /**
+     * Works on the topic's requests, and replies with the handler's result. The message of a `Reject` reaches the caller.
+     * @param {string} topic @param {(job: Job) => unknown} handler @param {WorkOptions} [options]
+     */
+    respond(topic: string, handler: (job: Job) => unknown, options?: WorkOptions): Promise<void>;
+    /**
      * Returns the newest message of a topic or of a key, or `null`.
      * @param {string} topic @param {{key?: string, signal?: AbortSignal}} [options] @returns {Promise<Message | null>}
      */

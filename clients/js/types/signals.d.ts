@@ -3,6 +3,8 @@
  * @param {AbortSignal | undefined} signal @param {() => void} listener @returns {() => void}
  */
 export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void;
+/** Returns a controller that is aborted together with `signal`. Abort it after use. @param {AbortSignal} [signal] */
+export function childOf(signal?: AbortSignal): AbortController;
 /** Waits for `ms`, or until `signal` is aborted. @param {number} ms @param {AbortSignal} [signal] @returns {Promise<void>} */
 export function sleep(ms: number, signal?: AbortSignal): Promise<void>;
 /** Awaits `promise`, or throws the reason of `signal`. @template T @param {Promise<T>} promise @param {AbortSignal} [signal] @returns {Promise<T>} */

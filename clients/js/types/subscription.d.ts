@@ -18,8 +18,8 @@ export class Subscription {
 export function startText(start: string | number | Date | undefined): string | undefined;
 export type SubscribeOptions = {
     /**
-     * `"latest"` (the default), `"earliest"`, `"last:50"`, an
-     * offset, an age such as `"1h"`, or a time.
+     * `"latest"` (the default), `"earliest"`, `"last:50"`,
+     * `"last-per-key"`, an offset, an age such as `"1h"`, or a time.
      */
     start?: string | number | Date | undefined;
     /**

@@ -1,12 +1,10 @@
-"""The client of Hark: `Hark` for blocking code, and `AsyncHark` for asyncio.
+"""The client of Hark: `Hark` for blocking code, and `AsyncHark` for asyncio. Begin to read at `_client`."""
 
-Only `_blocking` and `_asyncio` do I/O. The other modules hold the protocol, and use either of them through `_runtime`.
-"""
-
-from ._asyncio import AsyncHark, AsyncProducer, AsyncSubscription, AsyncTransaction
-from ._blocking import Hark, Producer, Subscription, Transaction
+from ._client import AsyncHark, Hark
 from ._errors import AuthError, ConflictError, HarkError, InvalidError, NotFoundError, Reject, TimedOutError, UnavailableError
 from ._messages import Gap, Job, Message, Receipt
+from ._publishing import AsyncProducer, AsyncTransaction, Producer, Transaction
+from ._reading import AsyncSubscription, Subscription
 
 __all__ = [
     "AsyncHark",

@@ -13,7 +13,7 @@ RECORD_OVERHEAD_BYTES = 12
 # The position at the end of a partition whose leader has not responded yet.
 UNRESOLVED_END = 2**63 - 1
 
-_ONE_TOPIC, _ONE_TOPIC_IN_RUNS, _SEVERAL_TOPICS = 1, 2, 48
+_ONE_TOPIC, _ONE_TOPIC_IN_RUNS, _SNAPSHOT, _SEVERAL_TOPICS = 1, 2, 3, 48
 
 
 def record_fields(key: bytes | None, value: bytes | None, headers: Sequence[tuple[bytes, bytes | None]]) -> bytes:
@@ -52,14 +52,17 @@ class Cursor:
     head: bytes
     # The next offset of each partition, by the start of the topic's id. That is empty in a cursor of one topic.
     topics: dict[bytes, dict[int, int]]
+    # The bytes between the positions and the checksum, which only the cursor of a snapshot has.
+    tail: bytes = b""
 
     @staticmethod
     def parse(text: str) -> "Cursor | None":
         """Decodes a cursor that a node has sent. Returns None if its version is unknown."""
         data = base64.urlsafe_b64decode(text + "==")
-        if data[0] in (_ONE_TOPIC, _ONE_TOPIC_IN_RUNS):
-            read = _read_positions if data[0] == _ONE_TOPIC else _read_runs
-            return Cursor(bytes([_ONE_TOPIC]) + data[1:17], {b"": read(iter(data[17:]))})
+        if data[0] in (_ONE_TOPIC, _ONE_TOPIC_IN_RUNS, _SNAPSHOT):
+            rest = iter(data[17:-4])
+            positions = _read_positions(rest) if data[0] == _ONE_TOPIC else _read_runs(rest)
+            return Cursor(bytes([_SNAPSHOT if data[0] == _SNAPSHOT else _ONE_TOPIC]) + data[1:17], {b"": positions}, bytes(rest))
         if data[0] != _SEVERAL_TOPICS:
             return None
         rest = iter(data[1:])
@@ -92,6 +95,8 @@ class Cursor:
             for partition, offset in sorted(positions.items()):
                 data += _varint(partition - expected) + _varint(offset)
                 expected = partition + 1
+        elif self.head[0] == _SNAPSHOT:
+            data += _runs(self.topics[b""]) + self.tail
         else:
             data += _varint(len(self.topics))
             for topic, positions in self.topics.items():
@@ -121,6 +126,18 @@ def _read_runs(data: Iterator[int]) -> dict[int, int]:
         zigzag = _read_varint(data)
         offsets += [offsets[-1] + (zigzag >> 1 ^ -(zigzag & 1))] * (1 if zigzag else 1 + _read_varint(data))
     return dict(zip(partitions, offsets[1:], strict=True))
+
+
+def _runs(positions: dict[int, int]) -> bytes:
+    """Encodes each partition as a run of its own."""
+    runs = offsets = b""
+    expected = previous = 0
+    for partition, offset in sorted(positions.items()):
+        runs += _varint(partition - expected) + b"\0"
+        delta = offset - previous
+        offsets += _varint(delta << 1 ^ delta >> 63) if delta else b"\0\0"
+        expected, previous = partition + 1, offset
+    return _varint(len(positions)) + runs + offsets
 
 
 def _sized(data: bytes | None) -> bytes:

@@ -4,7 +4,7 @@ import os
 import secrets
 import socket
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -13,7 +13,7 @@ from ._formats import Cursor
 from ._messages import Gap, Message, Page, Reporter
 from ._reading import Selection
 from ._runtime import Heartbeats, log
-from ._transport import WAIT, Json, Request, Transport, milliseconds
+from ._transport import WAIT, Json, Request, Transport
 
 # A rebalance waits until the member has processed the records of its last poll.
 POLL_RECORDS = 100
@@ -31,18 +31,16 @@ class Member:
         transport: Transport,
         topics: str | Sequence[str],
         group: str,
-        handler: Callable[[Message], object],
-        *,
-        start: str | int,
-        session_timeout: float,
+        settings: Json,
+        handler: Callable[[Message], Awaitable[object]],
         on_gap: Callable[[Gap], object] | None,
     ) -> None:
         self._transport = transport
         self._topics = Selection(topics)
         self._handler = handler
         self._member = {"group": group, "consumer": consumer_name()}
-        self._settings = {"from": str(start), "session_timeout_ms": milliseconds(session_timeout), "max": POLL_RECORDS}
-        self._interval = session_timeout / 4
+        self._settings = settings | {"max": POLL_RECORDS}
+        self._interval = settings["session_timeout_ms"] / 1000 / 4
         self._reporter = Reporter(transport.runtime, self._topics.text, on_gap)
         self._page: Page | None = None
 
@@ -79,7 +77,7 @@ class Member:
             if page.is_lost or self._transport.is_stopping:
                 return
             try:
-                await self._transport.runtime.call(self._handler, Message(self._topics.text, record, page, index))
+                await self._handler(Message(self._topics.text, record, page, index))
             except (ConflictError, UnavailableError) as error:
                 # A failed transaction leaves the input to the next poll, which continues at the group's commits.
                 if not page.is_lost:

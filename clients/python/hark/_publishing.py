@@ -12,7 +12,7 @@ from urllib.parse import quote
 from . import _formats as formats
 from ._errors import AuthError, ConflictError, HarkError, InvalidError, NotFoundError, UnavailableError
 from ._messages import Headers, Job, Key, Message, Receipt, header_pairs, to_bytes, to_json
-from ._runtime import Task, log
+from ._runtime import Task, log, run
 from ._transport import Json, Request, Transport, milliseconds
 
 # A producer's `send` waits while so much is unconfirmed.
@@ -88,7 +88,7 @@ class Writer:
         body = formats.batch([it.fields for it in records], now, producer["producer_id"], producer["epoch"], sequence)
         query = {"partition": partition, "topic_id": producer["topic"]["id"]}
         path = f"/topics/{quote(self._topic, safe='')}/batches"
-        request = Request(path, body, query, {"hark-no-redirect": "true"}, is_sticky=True)
+        request = Request(path, body, query, {"hark-no-redirect": "true"})
         try:
             receipt = await self._transport.call(request)
         except ConflictError as error:
@@ -122,7 +122,8 @@ class Publisher:
     """Publishes single messages.
 
     In leader mode an id makes the retries safe. In a gossip topic only one node would know that id, so the message
-    becomes a numbered batch, whose second copy readers skip.
+    becomes a numbered batch, whose second copy readers skip. A batch cannot carry the caller's id or a delay, so the
+    retries of such a message stay with one node.
     """
 
     def __init__(self, transport: Transport) -> None:
@@ -134,7 +135,8 @@ class Publisher:
         self, topic: str, value: object, key: Key, headers: Headers, id: str | None, delay: float | None
     ) -> Receipt:
         fields = to_json(topic, value, key, headers)
-        if id is None and delay is None and (idle := await self._idle_writers(topic)) is not None:
+        idle = await self._idle_writers(topic)
+        if id is None and delay is None and idle is not None:
             try:
                 writer = idle.pop()
             except IndexError:
@@ -143,7 +145,7 @@ class Publisher:
             idle.append(writer)
         else:
             fields |= {"id": uuid.uuid4().hex if id is None else id, "delay_ms": milliseconds(delay)}
-            answer = await self._transport.call(Request("/publish", fields, is_sticky=True))
+            answer = await self._transport.call(Request("/publish", fields, is_sticky=idle is not None))
         if answer.get("mode") == "leader" or (answer.get("mode") == "gossip" and self._writers.get(topic) is None):
             self._remember(topic, None if answer["mode"] == "leader" else [])
         return Receipt._parse(answer)
@@ -160,8 +162,11 @@ class Publisher:
         self._writers[topic] = writers
 
 
-class Buffer:
-    """The messages of a producer. A background task sends those that have gathered during its previous request."""
+class AsyncProducer:
+    """Sends messages in batches, those of each key in order. After a failure, it sends no more and raises that error.
+
+    A background task sends the messages that have gathered during its previous request.
+    """
 
     def __init__(self, transport: Transport, topic: str) -> None:
         self._transport = transport
@@ -175,9 +180,11 @@ class Buffer:
         self._failure: Exception | None = None
         self._sender: Task | None = None
         # Set and replaced after each write.
-        self._progress = transport.runtime.event()
+        self._progress = transport.runtime.Event()
 
-    async def send(self, record: Record) -> None:
+    async def send(self, value: object, *, key: Key = None, headers: Headers = None) -> None:
+        """Queues a message. Waits only while the buffer is full."""
+        record = Record.of(value, key, headers)
         while True:
             with self._lock:
                 self._check()
@@ -185,12 +192,16 @@ class Buffer:
                     self._queued.append(record)
                     self._bytes += record.memory
                     self._accepted += 1
-                    self._sender = self._sender or self._transport.runtime.spawn(self._drain())
+                    self._sender = self._sender or self._transport.runtime.Task(self._drain())
                     return
                 progress = self._progress
             await progress.wait(None)
 
-    async def flush(self, deadline: float | None = None) -> None:
+    async def flush(self) -> None:
+        """Waits until the queued messages are on disk."""
+        await self._flush(None)
+
+    async def _flush(self, deadline: float | None) -> None:
         target = self._accepted
         while True:
             with self._lock:
@@ -201,11 +212,14 @@ class Buffer:
             if not await progress.wait(deadline and max(0, deadline - time.monotonic())):
                 raise UnavailableError("unreachable", "the nodes did not confirm the messages in time")
 
-    async def close(self, cause: BaseException | None) -> None:
+    async def __aenter__(self) -> "AsyncProducer":  # noqa: PYI034 - Self needs Python 3.11
+        return self
+
+    async def __aexit__(self, kind: object, cause: BaseException | None, traceback: object) -> None:
         """Flushes. If the caller is leaving for `cause`, that stays its exception, and an interruption shortens the wait."""
         is_interrupted = cause is not None and not isinstance(cause, Exception | SystemExit)
         try:
-            await self.flush(time.monotonic() + self._transport.timeout if is_interrupted else None)
+            await self._flush(time.monotonic() + self._transport.timeout if is_interrupted else None)
         except Exception as error:
             if cause is None:
                 raise
@@ -240,7 +254,28 @@ class Buffer:
                 self._confirmed += 0 if failure else len(records)
                 self._bytes -= sum(it.memory for it in records)
                 self._progress.set()
-                self._progress = self._transport.runtime.event()
+                self._progress = self._transport.runtime.Event()
+
+
+class Producer:
+    """Sends messages in batches, those of each key in order. After a failure, it sends no more and raises that error."""
+
+    def __init__(self, producer: AsyncProducer) -> None:
+        self._producer = producer
+
+    def send(self, value: object, *, key: Key = None, headers: Headers = None) -> None:
+        """Queues a message. Waits only while the buffer is full."""
+        run(self._producer.send(value, key=key, headers=headers))
+
+    def flush(self) -> None:
+        """Waits until the queued messages are on disk."""
+        run(self._producer.flush())
+
+    def __enter__(self) -> "Producer":  # noqa: PYI034 - Self needs Python 3.11
+        return self
+
+    def __exit__(self, kind: object, cause: BaseException | None, traceback: object) -> None:
+        run(self._producer.__aexit__(kind, cause, traceback))
 
 
 class TransactionBuilder:
@@ -293,3 +328,21 @@ class TransactionBuilder:
             page.done = self._input._index + 1
         elif isinstance(self._input, Job):
             self._input._is_acknowledged = True
+
+
+class AsyncTransaction(TransactionBuilder):
+    async def __aenter__(self) -> "AsyncTransaction":  # noqa: PYI034 - Self needs Python 3.11
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if error is None:
+            await self._run()
+
+
+class Transaction(TransactionBuilder):
+    def __enter__(self) -> "Transaction":  # noqa: PYI034 - Self needs Python 3.11
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if error is None:
+            run(self._run())

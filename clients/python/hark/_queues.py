@@ -1,13 +1,12 @@
 """A worker of a queue."""
 
 import traceback
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 
-from ._errors import HarkError, InvalidError, NotFoundError, Reject, UnavailableError
+from ._errors import HarkError, InvalidError, Reject, UnavailableError
 from ._groups import consumer_name
 from ._messages import Gap, Job, Reporter
-from ._reading import Selection
 from ._runtime import Heartbeats, Task, log
 from ._transport import WAIT, Json, Request, Transport, milliseconds
 
@@ -19,34 +18,32 @@ class Worker:
     def __init__(
         self,
         transport: Transport,
-        topic: str,
-        queue: str,
-        handler: Callable[[Job], object],
-        *,
+        take: Json,
+        handler: Callable[[Job], Awaitable[object]],
         concurrency: int,
-        lease: float | None,
         on_gap: Callable[[Gap], object] | None,
     ) -> None:
         if concurrency < 1:
             raise InvalidError("invalid_request", "`concurrency` must be at least 1")
         self._transport = transport
-        self._topic = topic
-        self._queue = queue
         self._handler = handler
         self._concurrency = concurrency
-        self._take = {"topic": topic, "group": queue, "consumer": consumer_name(), "lease_ms": milliseconds(lease)}
-        self._reporter = Reporter(transport.runtime, topic, on_gap)
+        self._take = take | {"consumer": consumer_name()}
+        self._reporter = Reporter(transport.runtime, take["topic"], on_gap)
         # The answer that each leased job is due. Until its handler has ended, that gives it back without using an attempt.
         self._answers: dict[Job, Request] = {}
         self._running: dict[Job, Task] = {}
         self._ended: list[Job] = []
-        self._has_room = transport.runtime.event()
+        self._has_room = transport.runtime.Event()
 
     async def run(self) -> None:
-        await self._check_topic()
+        # Unlike the later takes, this one gives up if no node responds.
+        answer: Json | None = await self._transport.call(Request("/take", self._take | {"timeout_ms": 0}))
         try:
-            while answer := await self._take_jobs():
-                jobs = [Job(self._topic, it, self._queue) for it in answer["records"]]
+            if answer and answer.get("awaits_topic"):
+                log.warning("the topic %r does not exist yet; waiting for it", self._take["topic"])
+            while answer:
+                jobs = [Job(self._take["topic"], it, self._take["group"]) for it in answer["records"]]
                 self._answers |= {job: _about(job, "/nack", {"count": False}) for job in jobs}
                 await self._reporter.report(answer)
                 if self._transport.is_stopping:
@@ -56,7 +53,8 @@ class Worker:
                         # In the caller's thread, the handler can use its connections, and Ctrl-C reaches it.
                         await self._process(job)
                     else:
-                        self._running[job] = self._transport.runtime.spawn(self._process_in_task(job))
+                        self._running[job] = self._transport.runtime.Task(self._process_in_task(job))
+                answer = await self._take_jobs()
             while self._running:
                 await self._wait_for_room(1)
         finally:
@@ -68,16 +66,6 @@ class Worker:
                 if not await self._answer(job, self._transport.timeout):
                     break
 
-    async def _check_topic(self) -> None:
-        """Refuses a mistyped topic, to which the first take would bind the queue."""
-        topic = Selection(self._topic)
-        # The node may learn of a new topic a moment after its creator.
-        for pause in 0, 1:
-            await self._transport.sleep(pause)
-            if not topic.missing(await self._transport.call(topic.poll({"max": 1}, 0))):
-                return
-        raise NotFoundError("unknown_topic", f"the topic {self._topic!r} does not exist; create it, or publish to it first")
-
     async def _take_jobs(self) -> Json | None:
         await self._wait_for_room(self._concurrency)
         fields = {"max": self._concurrency - len(self._running), "timeout_ms": milliseconds(WAIT)}
@@ -86,7 +74,7 @@ class Worker:
     async def _wait_for_room(self, limit: int) -> None:
         """Waits until fewer than `limit` jobs run."""
         while True:
-            self._has_room = self._transport.runtime.event()
+            self._has_room = self._transport.runtime.Event()
             while self._ended:
                 await self._running.pop(self._ended.pop()).join()
             if len(self._running) < limit:
@@ -104,7 +92,7 @@ class Worker:
         extend = _about(job, "/extend", {})
         async with Heartbeats(self._transport.runtime, job._lease_seconds / 3, partial(self._transport.call, extend, None)):
             try:
-                await self._transport.runtime.call(self._handler, job)
+                await self._handler(job)
                 self._answers[job] = _about(job, "/ack", {})
             except Reject as error:
                 self._answers[job] = _about(job, "/reject", {"reason": _end_of(str(error))})

@@ -3,14 +3,15 @@
 import math
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
+from typing import Any
 from urllib.parse import quote
 
 from ._errors import TimedOutError, UnavailableError
 from ._formats import Cursor
 from ._messages import Gap, Message, Page, Reporter
-from ._runtime import log
-from ._transport import WAIT, Json, Request, Transport, milliseconds
+from ._runtime import log, run
+from ._transport import WAIT, Json, Request, Transport, deadline_in, milliseconds
 
 
 class Selection:
@@ -24,35 +25,32 @@ class Selection:
         body = {"topic": self.text, "topic_ids": self._is_several or None, "timeout_ms": milliseconds(wait)}
         return Request("/poll", body | fields, wait=wait)
 
-    def missing(self, answer: Json) -> list[str]:
-        """Returns the named topics that a poll did not find."""
-        if self._is_several:
-            return [it for it in self.text.split(",") if it not in answer["topic_ids"] and "*" not in it and it[:1] != "!"]
-        cursor = Cursor.parse(answer["cursor"])
-        return [self.text] if cursor and cursor.awaits_topic else []
-
     def warn_of_missing(self, answer: Json) -> None:
-        for topic in self.missing(answer):
+        """Logs the named topics that a poll did not find."""
+        if self._is_several:
+            missing = [it for it in self.text.split(",") if it not in answer["topic_ids"] and "*" not in it and it[:1] != "!"]
+        else:
+            cursor = Cursor.parse(answer["cursor"])
+            missing = [self.text] if cursor and cursor.awaits_topic else []
+        for topic in missing:
             log.warning("the topic %r does not exist yet; waiting for it", topic)
 
 
-class Reader:
-    """A subscription. It holds no connection between polls, and an interrupted `receive` loses nothing."""
+class AsyncSubscription:
+    """An asynchronous iterator of messages. It holds no connection between polls, and cancelling a wait loses nothing."""
 
     def __init__(
         self,
         transport: Transport,
         topics: str | Sequence[str],
-        *,
-        start: str | int,
-        cursor: str | None,
+        start: dict[str, str],
         filters: Json,
         timeout: float | None,
         on_gap: Callable[[Gap], object] | None,
     ) -> None:
         self._transport = transport
         self._topics = Selection(topics)
-        self._start = {"from": str(start)} if cursor is None else {"cursor": cursor}
+        self._start = start
         self._filters = filters
         self._timeout = math.inf if timeout is None else timeout
         self._reporter = Reporter(transport.runtime, self._topics.text, on_gap)
@@ -62,11 +60,24 @@ class Reader:
 
     @property
     def cursor(self) -> str | None:
+        """The position after the messages received so far."""
         return self._page.cursor_after(self._page.done) if self._page else self._start.get("cursor")
 
-    async def open(self) -> Page:
+    def __await__(self) -> Generator[Any, None, "AsyncSubscription"]:
+        return self._open().__await__()
+
+    async def __aenter__(self) -> "AsyncSubscription":  # noqa: PYI034 - Self needs Python 3.11
+        return await self
+
+    async def __aexit__(self, *error: object) -> None:
+        pass
+
+    def __aiter__(self) -> "AsyncSubscription":
+        return self
+
+    async def _open(self) -> "AsyncSubscription":
         """Fixes the position. The end of a partition is known only while it has a leader."""
-        deadline = time.monotonic() + self._transport.retry_for
+        deadline = deadline_in(self._transport.retry_for)
         while self._page is None:
             request = self._topics.poll(self._filters | self._start | {"max": 1}, 0)
             answer = await self._transport.call(request, deadline - time.monotonic())
@@ -79,12 +90,12 @@ class Reader:
                 await self._transport.sleep(0.25)
             else:
                 raise UnavailableError("leader_unavailable", f"a partition of {self._topics.text} has no leader")
-        return self._page
+        return self
 
-    async def receive(self) -> Message | None:
-        """Returns the next message, or None once the client is stopping."""
-        page = await self.open()
-        deadline = time.monotonic() + self._timeout
+    async def __anext__(self) -> Message:
+        page = (await self)._page
+        assert page
+        deadline = deadline_in(self._timeout)
         has_polled = False
         while not self._transport.is_stopping:
             if self._unreported:
@@ -104,13 +115,34 @@ class Reader:
                     page = self._accept(polled, page.cursor)
             except UnavailableError as error:
                 raise TimedOutError("timeout", f"no message in {self._topics.text} for {self._timeout:g} s: {error}") from None
-        return None
+        raise StopAsyncIteration
 
     def _accept(self, answer: Json, previous: str | None) -> Page:
         page = self._page = Page(answer, previous)
         self._messages.extend(Message(self._topics.text, it, page, n) for n, it in enumerate(answer["records"]))
         self._unreported = answer
         return page
+
+
+class Subscription:
+    """An iterator of messages, which continues through failures of nodes. It needs no closing."""
+
+    def __init__(self, messages: AsyncSubscription) -> None:
+        self._messages = run(messages.__aenter__())
+
+    @property
+    def cursor(self) -> str | None:
+        """The position after the messages received so far."""
+        return self._messages.cursor
+
+    def __iter__(self) -> "Subscription":
+        return self
+
+    def __next__(self) -> Message:
+        try:
+            return run(self._messages.__anext__())
+        except StopAsyncIteration:
+            raise StopIteration from None
 
 
 async def last(transport: Transport, topic: str, key: str | None) -> Message | None:

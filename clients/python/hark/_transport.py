@@ -7,14 +7,16 @@ import os
 import random
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
 
 import httpx
 
 from ._errors import AuthError, InvalidError, UnavailableError, error_class
-from ._runtime import Runtime, log
+from ._runtime import IDLE_MAX, Runtime, log
 
 Json = dict[str, Any]
 Authority = str | os.PathLike[str] | ssl.SSLContext
@@ -23,10 +25,12 @@ Authority = str | os.PathLike[str] | ssl.SSLContext
 WAIT = 5.0
 # For so many seconds, a node that did not respond is passed over in favour of the others.
 AVOIDANCE = 15.0
-# The attempts of a write on one node. In a gossip topic, only that node recognizes the message's id.
-STICKY_ATTEMPTS = 3
 # The renewals after consecutive refusals, which end the request if a function makes ever new, invalid tokens.
 RENEWALS_MAX = 2
+# These errors leave open whether the node has executed a request.
+UNCERTAIN = ("outcome_unknown", "cluster_unavailable", "internal_error", "invalid_response")
+
+_latest_deadline = ContextVar("deadline", default=math.inf)
 
 
 @dataclass
@@ -40,6 +44,7 @@ class Request:
     wait: float = 0
     # The seconds after which a node counts as hung, if that must be sooner than usual.
     timeout: float = math.inf
+    # Keeps the retries at a node that may have executed it. In a gossip topic, only that node recognizes a message id.
     is_sticky: bool = False
     # Set once an attempt has failed that may have had its effect.
     is_uncertain: bool = False
@@ -104,11 +109,12 @@ class Transport:
         self._login = login
         self._servers = servers
         self._server = servers[0]
+        self._has_response = False
         self._avoided_until = dict.fromkeys(servers, 0.0)
 
     async def call(self, request: Request, retry_for: float | None = None, unless: Callable[[], bool] = lambda: False) -> Json:
         """Sends the request until a node accepts or refuses it, the time is over, or `unless` returns true."""
-        deadline = time.monotonic() + (self.retry_for if retry_for is None else retry_for)
+        deadline = deadline_in(self.retry_for if retry_for is None else retry_for)
         server = self._server
         failures = 0
         while True:
@@ -117,20 +123,17 @@ class Transport:
             try:
                 response = await self._send(request, server, timeout)
                 retry_after = _retry_after(response)
-                return _parse(response, server)
+                return self._parse(response, server)
             except UnavailableError as error:
                 failure = error
-                should_stay = error.code == "outcome_unknown"
-                request.is_uncertain = True
+                request.is_uncertain |= error.code in UNCERTAIN
             except httpx.TransportError as error:
                 failure = _unreachable(error, server)
-                was_sent = not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
-                should_stay = was_sent and not isinstance(error, httpx.TimeoutException)
-                request.is_uncertain |= was_sent
+                request.is_uncertain |= not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
                 self._avoided_until[server] = time.monotonic() + AVOIDANCE
             failures += 1
-            if not (request.is_sticky and should_stay and failures < STICKY_ATTEMPTS):
-                server = self.move_on(server)
+            other = self.move_on(server)
+            server = server if request.is_sticky and request.is_uncertain else other
             # The first attempt on each node follows at once.
             rounds = min(failures // len(self._servers), 5)
             pause = max(retry_after, 0.05 * (2**rounds - 1)) * random.uniform(1, 1.3)
@@ -161,7 +164,7 @@ class Transport:
         return self._server
 
     async def sleep(self, seconds: float) -> None:
-        await self.runtime.event().wait(seconds)
+        await self.runtime.Event().wait(seconds)
 
     async def _send(self, request: Request, server: str, timeout: float) -> httpx.Response:
         header = await self._login.header(self.runtime)
@@ -172,6 +175,35 @@ class Transport:
             header = renewed
             response = await self.runtime.send(request.build(server, header, timeout))
         return response
+
+    def _parse(self, response: httpx.Response, server: str) -> Json:
+        status = response.status_code
+        try:
+            answer: Json = response.json()
+            self._has_response |= response.is_success
+            if response.is_success:
+                return answer
+            code, message = answer["error"]["code"], answer["error"]["message"]
+        except (ValueError, LookupError, TypeError):
+            code, message = "invalid_response", f"{server} sent status {status} and {response.text[:200]!r}"
+            # Once the addresses are known to be right, such a page is a proxy's substitute for an absent node.
+            if self._has_response and (status < 400 or status == 404):
+                status = 503
+        raise error_class(status)(code, message)
+
+
+@contextmanager
+def time_limit(seconds: float) -> Iterator[None]:
+    """Ends the retries and waits within the block after this time."""
+    token = _latest_deadline.set(deadline_in(seconds))
+    try:
+        yield
+    finally:
+        _latest_deadline.reset(token)
+
+
+def deadline_in(seconds: float) -> float:
+    return min(time.monotonic() + seconds, _latest_deadline.get())
 
 
 def locate(servers: str | Sequence[str] | None, ca: Authority | None) -> tuple[list[str], Json]:
@@ -192,7 +224,7 @@ def locate(servers: str | Sequence[str] | None, ca: Authority | None) -> tuple[l
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     without_proxy = dict.fromkeys(["all://localhost", "all://127.0.0.1", "all://[::1]"])
     # Each waiting poll holds a connection, so a limit would block the other requests.
-    return urls, {"verify": tls, "mounts": without_proxy, "limits": httpx.Limits(max_keepalive_connections=32)}
+    return urls, {"verify": tls, "mounts": without_proxy, "limits": httpx.Limits(max_keepalive_connections=IDLE_MAX)}
 
 
 def present(fields: Json) -> Json:
@@ -238,17 +270,6 @@ def _expiry(token: str) -> float:
 def _retry_after(response: httpx.Response) -> float:
     text = response.headers.get("retry-after", "")
     return float(text) if text.isdecimal() else 0
-
-
-def _parse(response: httpx.Response, server: str) -> Json:
-    try:
-        answer: Json = response.json()
-        if response.is_success:
-            return answer
-        code, message = answer["error"]["code"], answer["error"]["message"]
-    except (ValueError, LookupError, TypeError):
-        code, message = "invalid_response", f"{server} sent status {response.status_code} and {response.text[:200]!r}"
-    raise error_class(response.status_code)(code, message)
 
 
 def _unreachable(error: httpx.TransportError, server: str) -> UnavailableError:

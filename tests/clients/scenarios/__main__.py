@@ -18,7 +18,7 @@ import waiting
 from scene import SCENARIOS, Outage, Scene
 from world import World, in_background
 
-MODULES = "recipes groups queues logins subscriptions publishing programs javascript outages"
+MODULES = "sites recipes groups queues logins subscriptions publishing programs javascript outages"
 # These groups fail a node of the shared cluster, so they run after the others, one by one.
 OUTAGES = {"stopped": signal.SIGSTOP, "killed": signal.SIGKILL}
 AT_ONCE = 24

@@ -4,11 +4,10 @@ import re
 import shutil
 from pathlib import Path
 
-import processes
-from cluster import Node
 from processes import ROOT, Command, run
+from program import Program
 from scene import Scene, jobs, scenario
-from waiting import eventually, expect
+from waiting import expect
 from world import PASSWORD, USER
 
 SOURCES = ROOT / "clients/js"
@@ -26,7 +25,7 @@ export const isTypo = (error: HarkError) => error.code === "lease_lots";
 def the_rest_of_the_api_works(scene: Scene) -> None:
     topic = scene.topic(70)
     port = scene.cluster.nodes[0].address.rpartition(":")[2]
-    node(scene, ROOT / "tests/clients/drivers/js/details.js", topic, f"localhost:{port}")
+    Program(scene, ["node", ROOT / "tests/clients/drivers/js/details.js", topic, f"localhost:{port}"]).ends()
     [failed] = scene.open_jobs(f"{topic}.jobs", "failed")
     reason = failed["reason"].splitlines()[0]
     expect((failed["attempts"], reason), (1, "Reject: no address; caused by RangeError: empty"), "the rejected job")
@@ -39,6 +38,19 @@ def the_first_example_of_each_page_works(scene: Scene) -> None:
     (project / "node_modules/hark-client").symlink_to(SOURCES)
     for page in ROOT / "docs/javascript.md", SOURCES / "README.md":
         run_example(scene, project, page)
+
+
+@scenario("javascript", drivers=["node"])
+def tls_works_with_a_private_authority(scene: Scene) -> None:
+    port = scene.cluster.nodes[0].address.rpartition(":")[2]
+    settings = [f"NODE_EXTRA_CA_CERTS={scene.world.certificates / 'ca.crt'}", f"HARK_SERVER=https://localhost:{port}"]
+    settings += [f"HARK_USER={USER}", f"HARK_PASSWORD={PASSWORD}"]
+    source = f"""const hark = new (await import("{SOURCES}/src/index.js")).Hark(), topic = "{scene.topic(prefix="private.")}";
+const messages = await hark.subscribe(topic);
+await hark.publish(topic, "secure");
+for await (const message of messages) {{ console.log(message.text); break; }}"""
+    program = Program(scene, [*settings, "node", "--input-type=module", "--eval", source])
+    expect(program.ends().lines, ["secure"], "the output")
 
 
 @scenario("javascript", drivers=["node"], slow=True)
@@ -79,16 +91,8 @@ def many_readers_do_not_block_a_publish(scene: Scene) -> None:
 
 @scenario("javascript", drivers=["chromium"])
 def a_refused_origin_is_named(scene: Scene) -> None:
-    strict = Node(scene.cluster.nodes[0].program, scene.world.directory / scene.name())
-    strict.options = ["--allow-origin", "https://app.example"]
-    strict.start()
-    scene.callback(processes.kill, strict.process)
-    eventually(lambda: strict.get("/healthz"))
+    strict = scene.node("--allow-origin", "https://app.example")
     scene.start("last", {"servers": strict.address}, topic="news").fails("AuthError", "cross_origin")
-
-
-def node(scene: Scene, *arguments: str | Path) -> str:
-    return run(["env", f"HARK_SERVER={scene.servers}", "node", *arguments])
 
 
 def new_project(scene: Scene) -> Path:
@@ -100,4 +104,4 @@ def new_project(scene: Scene) -> Path:
 
 def run_example(scene: Scene, project: Path, page: Path) -> None:
     (project / "example.js").write_text(re.findall(r"```js\n(.*?)```", page.read_text(), re.DOTALL)[0])
-    expect(node(scene, project / "example.js"), "{ hello: 'world' }\n", f"the output of {page.name}")
+    expect(Program(scene, ["node", project / "example.js"]).ends().lines, ["{ hello: 'world' }"], f"the output of {page.name}")

@@ -4,7 +4,7 @@ import json
 import time
 
 from issuers import Key
-from scene import Scene, as_messages, scenario
+from scene import MODES, Scene, as_messages, jobs, scenario
 from waiting import expect, until
 from world import PASSWORD, USER
 
@@ -16,6 +16,28 @@ def a_password_logs_in(scene: Scene) -> None:
     scene.start("publish", {"user": USER, "password": PASSWORD}, topic="other", messages=messages).fails(
         "AuthError", "not_authorized"
     )
+
+
+@scenario("logins", *MODES, slow=True)
+def the_rights_for_one_task_are_enough(scene: Scene) -> None:
+    topic, group, queue = scene.topic(prefix="private."), scene.name(), scene.name()
+    writer = user_with(scene, "write", topic)
+    reader = user_with(scene, "read", topic, f"--group={group}", f"--group={queue}")
+    readers = [scene.subscribe(topic, reader), scene.start("consume", reader, topic=topic, group=group)]
+    readers.append(scene.start("work", reader, topic=topic, queue=queue))
+    first, second, third, fourth = ({"json": it} for it in jobs(4))
+    scene.start("publish", writer, topic=topic, messages=[first, second | {"id": "a"}, third | {"delay_ms": 1}]).done()
+    scene.start("produce", writer, topic=topic, messages=[fourth]).done()
+    for it in readers:
+        it.wait("message", 4)
+        it.stop()
+    scene.start("last", reader, topic=topic).wait("message")
+    for op in "subscribe", "last", "consume", "work":
+        scene.start(op, writer, topic=topic, group=group, queue=queue).fails("AuthError", "not_authorized")
+    for op in "publish", "produce":
+        scene.start(op, reader, topic=topic, messages=[first]).fails("AuthError", "not_authorized")
+    for op in "consume", "work":
+        scene.start(op, reader, topic=topic, group="other", queue="other").fails("AuthError", "not_authorized")
 
 
 @scenario("logins")
@@ -37,14 +59,26 @@ def a_subscription_outlives_its_token(scene: Scene) -> None:
     expect([it["text"] for it in reader.wait("message", 2)], ["before", "after"], "the messages")
 
 
+def user_with(scene: Scene, *rule: str) -> dict[str, str]:
+    user = scene.name("u")
+    scene.cluster.hark("user", "add", user, "--password-file=-", text=PASSWORD)
+    scene.cluster.change("acl", "allow", user, *rule)
+    wait_for_rules(scene)
+    return {"user": user, "password": PASSWORD}
+
+
+def wait_for_rules(scene: Scene) -> None:
+    revision = scene.cluster.nodes[0].get("/status")["revision"]
+    until("all nodes know the rules", lambda: all(it.get("/status")["revision"] >= revision for it in scene.cluster.nodes))
+
+
 def trusted_key(scene: Scene) -> Key:
     def create() -> Key:
         key, file = Key("P-256"), scene.world.directory / "keys.json"
         file.write_text(json.dumps(key.jwk()))
         scene.cluster.change("issuer", "set", "app", "app", "--audience=hark", f"--keys-file={file}")
         scene.cluster.change("acl", "allow", "app:ann", "read,write", "private.*")
-        revision = scene.cluster.nodes[0].get("/status")["revision"]
-        until("all nodes know the issuer", lambda: all(it.get("/status")["revision"] >= revision for it in scene.cluster.nodes))
+        wait_for_rules(scene)
         return key
 
     return scene.world.once("key", create)

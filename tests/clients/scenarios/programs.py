@@ -3,15 +3,14 @@
 import re
 import shutil
 import signal
-import subprocess
 import sys
 from pathlib import Path
 
-import processes
 from driver import PYTHON
 from processes import ROOT, Command, run
+from program import Program
 from scene import Scene, jobs, numbers, scenario
-from waiting import DEADLINE, expect, until
+from waiting import expect, until
 
 ONCE = ["python"]
 SOURCES = ROOT / "clients/python"
@@ -35,16 +34,17 @@ for message in messages:
 @scenario("killed", drivers=ONCE)
 def five_lines_lose_nothing(scene: Scene) -> None:
     python = install(scene, SOURCES)
-    subscriber = Program(scene, SUBSCRIBER, python)
-    subscriber.wait_for("ready")
-    publisher = Program(scene, PUBLISHER, python)
-    subscriber.wait_for("0")
+    subscriber = start(scene, SUBSCRIBER, python)
+    subscriber.prints("ready")
+    publisher = start(scene, PUBLISHER, python)
+    until("a number has arrived", lambda: subscriber.lines[1:])
     scene.expect_outage()
     # The first publisher may end while other scenarios prepare.
-    again = Program(scene, PUBLISHER.replace("range(60)", "range(60, 120)"), python)
-    expect((publisher.status(), again.status()), (0, 0), "the publishers' status")
-    until("all numbers have arrived", lambda: set(subscriber.lines()) >= set(numbers(120)))
-    expect(sorted(filter(str.isdigit, subscriber.lines())), sorted(numbers(120)), "the numbers")
+    again = start(scene, PUBLISHER.replace("range(60)", "range(60, 120)"), python)
+    publisher.ends()
+    again.ends()
+    until("all numbers have arrived", lambda: set(subscriber.lines) >= set(numbers(120)))
+    expect(sorted(filter(str.isdigit, subscriber.lines)), sorted(numbers(120)), "the numbers")
 
 
 @scenario("programs", drivers=ONCE, slow=True)
@@ -59,14 +59,14 @@ def the_client_installs_from_a_wheel_and_from_git(scene: Scene) -> None:
 assert pathlib.Path(hark.__file__).with_name("py.typed").exists() and {str(ROOT)!r} not in hark.__file__
 hark.Hark().publish({scene.topic()!r}, "installed")"""
     for source in next(outside.glob("*.whl")), f"git+file://{outside}/repository#subdirectory=clients/python":
-        Program(scene, check, install(scene, source)).succeeds()
+        start(scene, check, install(scene, source)).ends()
 
 
 @scenario("programs", drivers=ONCE)
 def the_first_example_of_each_page_works(scene: Scene) -> None:
     pages = ROOT / "docs/python.md", SOURCES / "README.md"
     source = "".join(re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)[0] for page in pages)
-    expect(Program(scene, source).succeeds().lines()[-2:], ["{'hello': 'world'}"] * 2, "the output")
+    expect(start(scene, source).ends().lines[-2:], ["{'hello': 'world'}"] * 2, "the output")
 
 
 @scenario("programs", drivers=ONCE)
@@ -76,10 +76,10 @@ def ctrl_c_gives_a_job_back(scene: Scene) -> None:
     source = f"""import hark, signal, time
 signal.signal(signal.SIGINT, signal.default_int_handler)
 hark.Hark().work({topic!r}, {queue!r}, lambda job: (print("busy", flush=True), time.sleep(600)), lease=600)"""
-    worker = Program(scene, source)
-    worker.wait_for("busy")
+    worker = start(scene, source)
+    worker.prints("busy")
     worker.process.send_signal(signal.SIGINT)
-    expect(worker.status(), -signal.SIGINT, "the status")
+    worker.ends(-signal.SIGINT)
     expect([it["attempts"] for it in scene.open_jobs(queue, "ready")], [0], "the attempts of the ready jobs")
 
 
@@ -88,7 +88,7 @@ def the_rest_of_the_api_works(scene: Scene) -> None:
     scene.mode = "gossip"
     port = scene.cluster.nodes[0].address.rpartition(":")[2]
     source = Path(__file__).parents[1].joinpath("drivers/python/details.py").read_text()
-    Program(scene, source, PYTHON, scene.topic(), f"localhost:{port}", scene.world.certificates / "ca.crt").succeeds()
+    start(scene, source, PYTHON, scene.topic(), f"localhost:{port}", scene.world.certificates / "ca.crt").ends()
 
 
 def install(scene: Scene, source: str | Path) -> Command:
@@ -98,24 +98,5 @@ def install(scene: Scene, source: str | Path) -> Command:
     return ["env", f"PYTHONPATH={directory}", sys.executable]
 
 
-class Program:
-    process: "subprocess.Popen[str]"
-
-    def __init__(self, scene: Scene, source: str, python: Command = PYTHON, *arguments: str | Path) -> None:
-        self._log = scene.world.directory / f"{scene.name()}.log"
-        self.process = processes.start(["env", f"HARK_SERVER={scene.servers}", *python, "-c", source, *arguments], self._log)
-        scene.callback(processes.kill, self.process)
-
-    def lines(self) -> list[str]:
-        return self._log.read_text().splitlines()
-
-    def wait_for(self, line: str) -> None:
-        until(f"the program prints {line}", lambda: line in self.lines() or self.process.poll() is not None)
-        expect(line in self.lines(), True, f"{line} is in {self.lines()}")
-
-    def status(self) -> int:
-        return self.process.wait(DEADLINE)
-
-    def succeeds(self) -> "Program":
-        expect(self.status(), 0, f"the status after {self.lines()[-8:]}")
-        return self
+def start(scene: Scene, source: str, python: Command = PYTHON, *arguments: str | Path) -> Program:
+    return Program(scene, [*python, "-c", source, *arguments])

@@ -4,7 +4,7 @@ from typing import Any
 
 from processes import free_address
 from relay import RETRY_AFTER, Fault
-from scene import MODES, Scene, as_messages, numbers, scenario
+from scene import MODES, Scene, as_messages, job_numbers, jobs, numbers, scenario
 from waiting import expect
 from world import PASSWORD, USER
 
@@ -61,6 +61,20 @@ def a_retry_on_another_node_stores_nothing_twice(scene: Scene) -> None:
         write_through(scene, op, "vanish")
 
 
+@scenario("publishing", "gossip")
+def a_message_with_an_id_stays_with_the_node_that_may_have_it(scene: Scene) -> None:
+    topic = scene.topic()
+    # Only the second node of this client is up.
+    _, client = scene.relay("lose", "/publish")
+    client["servers"] = f"{free_address()},{client['servers']}"
+    scene.start("publish", client, topic=topic, messages=[{"text": "lost", "id": "a"}]).done()
+    for text, option in ("id", {"id": "b"}), ("delay", {"delay_ms": 1}):
+        _, client = scene.relay("vanish", "/publish")
+        publisher = scene.start("publish", client | {"retry_for_ms": 1000}, topic=topic, messages=[{"text": text, **option}])
+        publisher.fails("UnavailableError", "unreachable")
+    scene.expect_stored(topic, ["lost", "id", "delay"])
+
+
 @scenario("publishing", "leader")
 @scenario("publishing", "gossip", slow=True)
 def a_silent_node_is_left(scene: Scene) -> None:
@@ -91,6 +105,7 @@ def errors_have_kinds_and_codes(scene: Scene) -> None:
     nowhere = {"servers": free_address(), "retry_for_ms": 300}
     scene.start("publish", nowhere, topic="a", messages=as_messages("a")).fails("UnavailableError", "unreachable")
     scene.start("subscribe", nowhere, topic="a").fails("UnavailableError", "unreachable")
+    scene.start("work", nowhere, topic="a", queue="a").fails("UnavailableError", "unreachable")
 
 
 @scenario("publishing")
@@ -138,6 +153,27 @@ def writers_and_readers_follow_a_change_of_mode(scene: Scene) -> None:
         writer.done()
     reader.until("all messages", lambda: set(reader.texts()) >= set(numbers(200)))
     expect(sorted(reader.texts()), sorted(numbers(200)), "the messages")
+
+
+@scenario("publishing", *MODES, slow=True)
+def groups_queues_and_cursors_follow_a_change_of_mode(scene: Scene) -> None:
+    topic = scene.topic(2)
+    scene.fill(topic, jobs(6))
+    before = scene.subscribe(topic, start="earliest").wait("message", 6)
+    handlers = [scene.start("consume", topic=topic, group=scene.name()), scene.start("work", topic=topic, queue=scene.name())]
+    for it in handlers:
+        it.wait("handled", 6)
+    scene.cluster.change("topic", "mode", topic, "gossip" if scene.mode == "leader" else "leader")
+    messages = [{"json": it, "id": scene.name()} for it in jobs(6, 6)]
+    scene.start("publish", topic=topic, messages=messages).done()
+    for it in handlers:
+        it.until("all messages", lambda: set(job_numbers(it)) == set(range(12)))  # noqa: B023 - called at once
+    # Each cursor is derived from a response that spans the change.
+    everything = scene.subscribe(topic, start="earliest").wait("message", 12)
+    for earlier in before[:3], everything[:3], everything[:8]:
+        rest = scene.subscribe(topic, cursor=earlier[-1]["cursor"])
+        expected = {it["text"] for it in everything} - {it["text"] for it in earlier}
+        expect({it["text"] for it in rest.wait("message", len(expected))}, expected, "the messages after the cursor")
 
 
 def expect_order_by_key(records: list[Any]) -> None:

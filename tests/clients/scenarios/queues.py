@@ -2,8 +2,9 @@
 
 import json
 
+from processes import free_address
 from scene import Scene, job_numbers, jobs, scenario
-from waiting import expect, until
+from waiting import eventually, expect, until
 
 
 @scenario("queues", "leader")
@@ -44,12 +45,35 @@ def a_stopped_worker_holds_no_lease(scene: Scene) -> None:
 
 
 @scenario("queues")
-def a_mistyped_topic_creates_no_queue(scene: Scene) -> None:
-    queue = scene.name()
-    scene.start("work", topic=scene.name(), queue=queue).fails("NotFoundError", "unknown_topic")
-    topic = scene.topic()
+def a_worker_waits_for_its_topic(scene: Scene) -> None:
+    topic, queue = scene.name(), scene.name()
+    worker = scene.start("work", topic=topic, queue=queue)
+    eventually(lambda: scene.cluster.group(queue))
     scene.fill(topic, jobs(1))
-    scene.start("work", topic=topic, queue=queue).wait("handled")
+    worker.wait("handled")
+
+
+@scenario("queues")
+def a_worker_outlasts_a_proxys_page(scene: Scene) -> None:
+    topic = scene.topic()
+    scene.fill(topic, jobs(2))
+    relay, _ = scene.relay("page", "/take", 2)
+    scene.start("work", {"servers": relay.address}, topic=topic, queue=scene.name()).wait("handled", 2)
+    expect(relay.has_struck, True, "the fault happened")
+
+
+@scenario("queues", also=["asyncio"])
+def each_request_gets_its_own_reply(scene: Scene) -> None:
+    topic = scene.name()
+    scene.start("respond", topic=topic)
+    callers = [scene.start("request", topic=topic, value={"n": n}) for n in range(3)]
+    expect([it.done().texts() for it in callers], [["1"], ["2"], ["3"]], "the replies")
+    scene.start("request", topic=topic, value={}).fails("InvalidError", "rejected")
+    scene.start("request", topic=scene.topic(), value={}, timeout_ms=500).wait("error")
+    # The timeout also ends the retries.
+    scene.start("request", {"servers": free_address(), "retry_for_ms": 10**7}, topic=topic, value={}, timeout_ms=300).wait(
+        "error"
+    )
 
 
 @scenario("queues")

@@ -1,17 +1,13 @@
 """The programs in examples/, with the commands of docs/applications.md. Each language has a node of its own."""
 
 import shutil
-import subprocess
-from pathlib import Path
 
-import processes
-import waiting
-from cluster import Node, request
+from cluster import request
 from driver import PYTHON
-from processes import ROOT, Command, free_address
+from processes import ROOT, free_address
+from program import Program
 from scene import Scene, scenario
-from waiting import NotYet, eventually, expect, until
-from world import in_background
+from waiting import NotYet, until
 
 
 class Recipes:
@@ -24,39 +20,15 @@ class Recipes:
         modules.mkdir()
         (modules / "hark-client").symlink_to(ROOT / "clients/js")
         (modules / "standardwebhooks").symlink_to(ROOT / "crates/doors/console/node_modules/standardwebhooks")
-        self.node = Node(scene.world.program, self._directory / "node")
-        self.node.start()
-        scene.callback(processes.kill, self.node.process)
-        eventually(lambda: self.node.get("/readyz"))
+        self.node = scene.node()
+        scene.servers = self.node.address
 
-    def hark(self, arguments: str) -> str:
-        return processes.run(self._here(self.node.program, *arguments.split()))
+    def hark(self, arguments: str) -> None:
+        Program(self._scene, [self.node.program, *arguments.split()], self._directory).ends()
 
-    def start(self, name: str, *arguments: str) -> "Running":
+    def start(self, name: str, *arguments: str) -> Program:
         program = [*PYTHON, f"{name}.py"] if self._is_python else ["node", f"{name}.mjs"]
-        process = processes.start(self._here(*program, *arguments), self._directory / f"{name}.log", piped=True)
-        self._scene.callback(processes.kill, process)
-        return Running(process)
-
-    def _here(self, *command: str | Path) -> Command:
-        return ["env", f"--chdir={self._directory}", f"HARK_SERVER={self.node.address}", *command]
-
-
-class Running:
-    def __init__(self, process: "subprocess.Popen[str]") -> None:
-        self._process = process
-
-    def send(self, line: str) -> None:
-        print(line, file=self._process.stdin, flush=True)
-
-    def prints(self, line: str) -> None:
-        output = self._process.stdout
-        printed = in_background(lambda: output and output.readline())
-        expect(printed.result(waiting.DEADLINE), f"{line}\n", "the output")
-
-    def ends_with_its_input(self) -> None:
-        self._process.communicate(timeout=waiting.DEADLINE)
-        expect(self._process.returncode, 0, "the status")
+        return Program(self._scene, [*program, *arguments], self._directory)
 
 
 @scenario("recipes", drivers=["python"])
@@ -84,7 +56,7 @@ def chat(recipes: Recipes) -> None:
     bob.send("hi")
     for it in ann, bob:
         it.prints("bob: hi")
-        it.ends_with_its_input()
+        it.ends()
 
 
 def worker(recipes: Recipes) -> None:
@@ -99,12 +71,12 @@ def worker(recipes: Recipes) -> None:
 
 
 def request_and_reply(recipes: Recipes) -> None:
-    for topic in "requests", "replies":
+    for topic in "upper", "upper.replies":
         recipes.hark(f"topic create {topic} --retention 1h")
     recipes.start("reply")
     for text, caller in [(it, recipes.start("ask", it)) for it in ("one", "two")]:
         caller.prints(text.upper())
-        caller.ends_with_its_input()
+        caller.ends()
 
 
 def webhook(recipes: Recipes) -> None:

@@ -2,6 +2,7 @@
 
 import re
 import socket
+import sys
 import threading
 import time
 from contextlib import suppress
@@ -9,8 +10,9 @@ from typing import Literal
 
 from processes import free_address
 
-# `lose` drops the response, `vanish` then also refuses all connections, `hang` is silent from then on, and `busy` sends 503.
-Fault = Literal["lose", "vanish", "hang", "busy"]
+# `lose` drops the response, `vanish` then also refuses all connections, `hang` is silent from then on, `busy` sends 503, and
+# `page` a proxy's page with status 200.
+Fault = Literal["lose", "vanish", "hang", "busy", "page"]
 
 RETRY_AFTER = 2
 _BUSY_BODY = '{"error":{"code":"busy","message":"planned"}}'
@@ -19,6 +21,8 @@ _BUSY = (
     "access-control-allow-origin: *\r\naccess-control-expose-headers: retry-after\r\n"
     f"connection: close\r\ncontent-length: {len(_BUSY_BODY)}\r\n\r\n{_BUSY_BODY}"
 ).encode()
+_PAGE = b"HTTP/1.1 200 OK\r\naccess-control-allow-origin: *\r\nconnection: close\r\ncontent-length: 6\r\n\r\n<html>"
+_SUBSTITUTES = {"busy": _BUSY, "page": _PAGE}
 
 
 class Relay:
@@ -31,6 +35,8 @@ class Relay:
         self._fault = fault
         self._pattern = re.compile(f"POST ({path})[ ?]".encode())
         self._nth = nth
+        self._bytes_left = sys.maxsize
+        self.has_broken = False
         self._lock = threading.Lock()
         self._listener = socket.create_server(_split(self.address))
         self._sockets = [self._listener]
@@ -43,6 +49,10 @@ class Relay:
     def strike(self) -> None:
         """Begins to hang without a matching request."""
         self._nth = 0
+
+    def break_after(self, count: int) -> None:
+        """Breaks one connection, once so many bytes of responses have passed."""
+        self._bytes_left = count
 
     def close(self) -> None:
         _shut(*self._sockets)
@@ -64,9 +74,9 @@ class Relay:
                 while data := client.recv(1 << 16):
                     if self._strikes(data):
                         is_doomed.set()
-                        if self._fault == "busy":
-                            client.sendall(_BUSY)
-                    if not (self._fault == "busy" and is_doomed.is_set()):
+                        if self._fault in _SUBSTITUTES:
+                            client.sendall(_SUBSTITUTES[self._fault])
+                    if not (self._fault in _SUBSTITUTES and is_doomed.is_set()):
                         node.sendall(data)
             finally:
                 _shut(node)
@@ -87,7 +97,12 @@ class Relay:
                     if self._fault == "vanish":
                         self.close()
                     break
-                client.sendall(data)
+                client.sendall(data[: self._bytes_left])
+                self._bytes_left -= len(data)
+                if self._bytes_left < 0:
+                    self._bytes_left = sys.maxsize
+                    self.has_broken = True
+                    break
         _shut(client)
 
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+import processes
 import waiting
 from cluster import Node, request
 from driver import DRIVERS, Driver, Operation
@@ -101,6 +102,15 @@ class Scene(ExitStack):
         self.callback(relay.close)
         return relay, {"servers": f"{relay.address},{self.cluster.nodes[1].address}"}
 
+    def node(self, *options: str) -> Node:
+        """Starts a node outside the shared cluster."""
+        node = Node(self.world.program, self.world.directory / self.name("node"))
+        node.options = options
+        node.start()
+        self.callback(lambda: processes.kill(node.process))
+        eventually(lambda: node.get("/readyz"))
+        return node
+
     def name(self, prefix: str = "n") -> str:
         return f"{prefix}{secrets.token_hex(5)}"
 
@@ -120,7 +130,13 @@ class Scene(ExitStack):
 
     def fill(self, topic: str, messages: Iterable[object], **fields: object) -> None:
         """Publishes without the client under test."""
-        lines = (json.dumps({"message": it, "id": self.name(), **fields}) for it in messages)
+        self._publish(topic, [{"message": it, **fields} for it in messages])
+
+    def fill_keys(self, topic: str, values: dict[str, str]) -> None:
+        self._publish(topic, [{"key": key, "message": it} for key, it in values.items()])
+
+    def _publish(self, topic: str, messages: list[dict[str, Any]]) -> None:
+        lines = (json.dumps({"id": self.name(), **it}) for it in messages)
         eventually(partial(self.post, f"/topics/{topic}/records", "\n".join(lines).encode()))
 
     def records(self, topic: str, node: Node | None = None) -> list[Any]:

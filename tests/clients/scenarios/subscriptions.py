@@ -73,6 +73,25 @@ def keys_select_messages(scene: Scene) -> None:
     expect(sorted(it["text"] for it in rooms.wait("message", 2)), ["room.1 new", "room.10 new"], "a prefix")
 
 
+@scenario("subscriptions", "leader")
+@scenario("subscriptions", "gossip", slow=True)
+def the_newest_value_of_each_key_precedes_the_later_ones(scene: Scene) -> None:
+    topic, keys = scene.topic(2), [f"room.{n}" for n in range(40)]
+    for version in "old", "new":
+        scene.fill_keys(topic, {key: f"{key} {version}".ljust(2000) for key in [*keys, "hall"]})
+    # The connection breaks within the snapshot, which is more than twice as long.
+    relay, _ = scene.relay("lose", "/none")
+    relay.break_after(30_000)
+    reader = scene.subscribe(topic, {"servers": relay.address}, start="last-per-key", key_prefix="room.")
+    scene.fill_keys(topic, {"hall": "hall live", "room.new": "room.new live"})
+    expected = sorted([*(f"{key} new".ljust(2000) for key in keys), "room.new live"])
+    received = reader.wait("message", len(expected))
+    expect((sorted(reader.texts()), relay.has_broken), (expected, True), "the messages, and the broken connection")
+    rest = scene.subscribe(topic, cursor=received[20]["cursor"], key_prefix="room.")
+    later = {it["text"] for it in received[21:]}
+    expect({it["text"] for it in rest.wait("message", len(later))}, later, "the messages after a cursor in the snapshot")
+
+
 @scenario("subscriptions", slow=True)
 def a_silent_node_is_left(scene: Scene) -> None:
     topic = scene.topic()

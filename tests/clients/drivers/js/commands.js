@@ -1,6 +1,6 @@
 // Runs the commands of tests/clients/README.md, in Node or in a page.
 
-import { Hark, HarkError } from "../../../../clients/js/src/index.js";
+import { Hark, HarkError, Reject } from "../../../../clients/js/src/index.js";
 
 /** @import { Message } from "../../../../clients/js/src/index.js" */
 /** @typedef {Record<string, any>} Fields */
@@ -70,6 +70,18 @@ const OPERATIONS = {
 
 	async work(hark, { topic, queue, concurrency, lease_ms, output }, emit, signal) {
 		await hark.work(topic, queue, handler(hark, "ack", output, emit), { concurrency, leaseMs: lease_ms, signal });
+	},
+
+	async request(hark, { topic, value, timeout_ms }, emit) {
+		emit("message", fieldsOf(await hark.request(topic, value, { timeoutMs: timeout_ms })));
+	},
+
+	async respond(hark, { topic }, _, signal) {
+		const increment = (/** @type {Message} */ request) => {
+			if (request.json().n === undefined) throw new Reject("no number");
+			return request.json().n + 1;
+		};
+		await hark.respond(topic, increment, { signal });
 	},
 
 	async last(hark, { topic, key }, emit) {

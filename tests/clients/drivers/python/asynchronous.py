@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 
 from hark import AsyncHark, Job, Message
-from protocol import Aborted, Command, fail_if_planned, write
+from protocol import Aborted, Command, fail_if_planned, increment, write
 
 tasks: dict[int, asyncio.Task[None]] = {}
 
@@ -58,6 +58,10 @@ async def perform(hark: AsyncHark, command: Command) -> None:
             await hark.consume(topic, command["group"], handler, **command.options("session_timeout_ms"))
         case "work":
             await hark.work(topic, command["queue"], handler, **command.options("concurrency", "lease_ms"))
+        case "request":
+            command.report_message(await hark.request(topic, command["value"], **command.options("timeout_ms")))
+        case "respond":
+            await hark.respond(topic, increment)
         case "last":
             if newest := await hark.last(topic, **command.options("key")):
                 command.report_message(newest)

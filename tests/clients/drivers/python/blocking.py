@@ -7,7 +7,7 @@ import time
 from functools import partial
 
 from hark import Hark, Job, Message
-from protocol import Aborted, Command, fail_if_planned, write
+from protocol import Aborted, Command, fail_if_planned, increment, write
 
 clients: dict[int, Hark] = {}
 
@@ -56,6 +56,10 @@ def perform(hark: Hark, command: Command) -> None:
             hark.consume(topic, command["group"], handler, **command.options("session_timeout_ms"))
         case "work":
             hark.work(topic, command["queue"], handler, **command.options("concurrency", "lease_ms"))
+        case "request":
+            command.report_message(hark.request(topic, command["value"], **command.options("timeout_ms")))
+        case "respond":
+            hark.respond(topic, increment)
         case "last":
             if newest := hark.last(topic, **command.options("key")):
                 command.report_message(newest)

@@ -104,6 +104,17 @@ async def an_abandoned_wait_loses_nothing() -> None:
         assert (await anext(messages)).text == "kept"
 
 
+async def a_foreign_cancellation_is_a_failed_attempt() -> None:
+    async def handle(job: Job) -> None:
+        hark.stop()
+        other = asyncio.create_task(asyncio.sleep(60))
+        other.cancel()
+        await other
+
+    async with AsyncHark(address) as hark:
+        await hark.work(topic, f"{topic}.cancelled", handle)
+
+
 with Hark(address, ca=ca) as client:
     bytes_and_tombstones_survive(client)
     a_copy_with_all_headers_is_a_new_message(client)
@@ -112,3 +123,4 @@ with Hark(address, ca=ca) as client:
 rare_cursors_are_decoded()
 a_rejected_job_is_not_retried()
 asyncio.run(an_abandoned_wait_loses_nothing())
+asyncio.run(a_foreign_cancellation_is_a_failed_attempt())

@@ -6,7 +6,7 @@ import sys
 import threading
 from typing import Any
 
-from hark import Gap, HarkError, Job, Message, Receipt
+from hark import Gap, HarkError, Job, Message, Receipt, Reject
 
 _output_lock = threading.Lock()
 
@@ -68,6 +68,12 @@ class Command(dict[str, Any]):
 def fail_if_planned(message: Message) -> None:
     if message.json().get("fail", 0) >= (message.attempt if isinstance(message, Job) else 1):
         raise RuntimeError("x" * 600 + " planned failure")
+
+
+def increment(request: Job) -> int:
+    if "n" not in request.json():
+        raise Reject("no number")
+    return int(request.json()["n"]) + 1
 
 
 def _options(fields: dict[str, Any], *names: str) -> dict[str, Any]:
