@@ -2,6 +2,8 @@
 # Installation and timing for the scripts in this directory, which source it from the root of the repository.
 
 export PATH=$PATH:$PWD/target/tools/bin:$PWD/target/go/bin
+# Otherwise each Python process would compile the installed packages again.
+unset PYTHONDONTWRITEBYTECODE
 # The lines of `report`, for a summary.
 phases=$PWD/target/${0##*/}.phases
 mkdir -p target
@@ -40,8 +42,8 @@ install_packages() {
 
 # Installs all that the tests and the lints need, except Docker.
 install_tools() {
-    local packages=(binutils btrfs-progs chromium curl debootstrap fish haproxy iproute2 kcat mosquitto
-        mosquitto-clients nginx openssh-client openssh-server openssl prometheus shellcheck sudo tcsh xfsprogs zsh)
+    local packages=(binutils btrfs-progs chromium chromium-headless-shell curl debootstrap fish haproxy iproute2 kcat
+        mosquitto mosquitto-clients nginx openssh-client openssh-server openssl prometheus shellcheck sudo tcsh xfsprogs zsh)
     python3 -c 'import ensurepip' || packages+=(python3-venv)
     command -v npm || packages+=(nodejs npm)
     command -v javac || packages+=(default-jdk-headless)

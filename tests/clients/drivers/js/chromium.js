@@ -12,7 +12,9 @@ const ROOT = new URL("../../../../", import.meta.url);
 const SCRIPTS = /^\/(clients\/js\/src|tests\/clients\/drivers\/js)\/\w+\.js$/;
 const PAGE = `<!doctype html><script type="module" src="/tests/clients/drivers/js/page.js"></script>`;
 
-const browser = await playwright.chromium.launch({ executablePath: execSync("command -v chromium").toString().trim() });
+// The headless shell needs less processor time than the whole browser.
+const executablePath = execSync("command -v chromium-headless-shell || command -v chromium").toString().trim();
+const browser = await playwright.chromium.launch({ executablePath });
 const input = createInterface({ input: process.stdin });
 /** @type {string[]} */
 const commands = [];

@@ -12,7 +12,9 @@ const DESKTOP = { width: 1280, height: 900 };
 
 /** @typedef {import("playwright-core").Page} Page @typedef {import("playwright-core").Locator} Locator */
 
-const browser = await chromium.launch({ executablePath: execSync("command -v chromium").toString().trim() });
+// The headless shell needs less processor time than the whole browser.
+const executablePath = execSync("command -v chromium-headless-shell || command -v chromium").toString().trim();
+const browser = await chromium.launch({ executablePath });
 after(() => browser.close());
 
 /** On a busy machine, a node of a cluster may ask for a retry at any time. @param {string} error */
