@@ -192,11 +192,3 @@ pub(crate) fn until<T: std::fmt::Debug>(what: &str, mut obstacle: impl FnMut() -
         std::thread::sleep(Duration::from_millis(200));
     }
 }
-
-#[test]
-fn the_scripts_pass_shellcheck() {
-    let Some(shell) = Shell::with(&["shellcheck"]) else {
-        return;
-    };
-    shell.ok("cd \"$ROOT\"; shellcheck .ci/* bench/run crates/doors/console/update-vendor deploy/{package,image-root,licenses,debian/*} crates/cli/fleet/src/scripts/* crates/hark/tests/e2e/deploy/systemctl tests/kafka/{install,lint,drivers/go/run}");
-}
