@@ -1,6 +1,8 @@
 //! Runs the manual's steps and `hark fleet` on a machine simulated with Linux namespaces. Users, sudo, sshd, apt and
 //! dpkg are real and write to overlay file systems; `systemctl` is a fake.
 
+use test_support::scaled;
+
 use crate::deploy::packages::example;
 use crate::deploy::shell::{Answer, HARK, Shell};
 use crate::fixtures::Process;
@@ -30,6 +32,7 @@ for top in etc usr var; do
     mount -t overlay none -o lowerdir=/$top,upperdir=$PWD/layers/$top,workdir=$PWD/layers/$top.work /$top
 done
 mkdir -p /run/sshd /run/systemd/system
+touch /run/program; mount --bind "$PROGRAM" /run/program
 install "$ROOT"/crates/hark/tests/e2e/deploy/systemctl /usr/bin/
 ip link set lo up; ip address add 10.0.0.1/32 dev lo
 useradd --create-home --home-dir /var/operator --shell /bin/bash --password '*' hark-operator
@@ -39,8 +42,15 @@ ssh-keygen -q -t ed25519 -N '' -f /run/key
 printf '%s\n' 'User hark-operator' 'IdentityFile /run/key' 'UserKnownHostsFile /run/known' \
     'StrictHostKeyChecking accept-new' >/etc/ssh/ssh_config
 touch booted
-exec $(command -v sshd) -D -f /dev/null -h /run/key -o AuthorizedKeysFile=/run/key.pub
+exec $(command -v sshd) -D -f /dev/null -h /run/key -o AuthorizedKeysFile=/run/key.pub -o KexAlgorithms=curve25519-sha256
 "#;
+
+/// Builds a tiny program that starts the binary under test, which is slow to compress, upload and unpack. On the machine,
+/// every user can reach that as `/run/program`.
+const LAUNCHER: &str = r#"cc -x c -o program -DPROGRAM="\"$PROGRAM\"" - <<'END'
+#include <unistd.h>
+int main(int count, char **words) { execv("/run/program", words); return execv(PROGRAM, words); }
+END"#;
 
 /// A script that enables TLS on another port, with files that only the service's user can read.
 const ENABLE_TLS: &str = r#"
@@ -68,6 +78,7 @@ struct Machine {
 impl Machine {
     fn boot() -> Option<Self> {
         let mut shell = Shell::with(&PROGRAMS)?.probed("root, namespaces and overlayfs", PROBE)?;
+        shell.set("PROGRAM", HARK);
         shell.set("HARK_FLEET_FILE", "peers.json");
         shell.write("peers.json", r#"{"A": ["10.0.0.1", 7946]}"#);
         shell.write("boot", BOOT);
@@ -111,8 +122,8 @@ fn the_manual_works_as_printed_and_a_failed_step_leaves_the_service_running() {
     };
     // The licences take long to collect, and have a test of their own.
     let package = r#"HARK_LICENSES="$ROOT"/LICENSE "$ROOT"/deploy/package program dist"#;
-    let package = format!("strip -o program '{HARK}'; {package}");
-    machine.shell.ok(&package);
+    let build = scaled(LAUNCHER, r#"strip -o program "$PROGRAM""#);
+    machine.shell.ok(&format!("{build}\n{package}"));
     let job =
         "hark ready --timeout 1m; hark pub news hello; systemctl stop hark; rm -r /var/lib/hark";
     machine.ok(&format!("cd dist\n{}{job}", example("From the tarball")));
