@@ -8,6 +8,7 @@ import tempfile
 import threading
 import time
 import traceback
+from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
 from fnmatch import fnmatch
@@ -32,6 +33,10 @@ from world import World, in_background
 # Each failure may take a whole deadline.
 FAILURES_MAX = 5
 
+# The scenarios that `--sample` runs with only some clients. Each client still logs in, writes and reads with every codec,
+# joins a group and uses transactions.
+SAMPLED = ("cooperative", "static", "resume", "history", "seek", "unknown-offsets", "admin")
+
 Scenarios = dict[str, Callable[[World], None]]
 
 
@@ -40,11 +45,14 @@ def main() -> int:
     parser.add_argument("program", type=Path, help="the hark program under test")
     parser.add_argument("patterns", nargs="*", default=["*"], help="run only matching scenarios, as in 'java/*' or '*/codecs'")
     parser.add_argument("--slow", action="store_true", help="run the slow scenarios instead of the quick ones")
+    parser.add_argument("--sample", action="store_true", help="run the less common scenarios with only some clients")
     parser.add_argument("--upgrade-from", type=Path, metavar="PROGRAM", help="add a rolling upgrade from this older hark")
     parser.add_argument("--transfer-seconds", type=int, default=600, metavar="N", help="the duration of faults/transfers")
     arguments = parser.parse_intermixed_args()
 
     scenarios = slow_scenarios(arguments.transfer_seconds) if arguments.slow else quick_scenarios()
+    if arguments.sample:
+        scenarios = sample(scenarios)
     if arguments.upgrade_from:
         scenarios["faults/upgrade"] = partial(faults.upgrade, older=arguments.upgrade_from.resolve())
     scenarios = {name: it for name, it in scenarios.items() if any(fnmatch(name, pattern) for pattern in arguments.patterns)}
@@ -96,6 +104,16 @@ def quick_scenarios() -> Scenarios:
             scenarios[f"{client.name}/{name_of(check)}"] = partial(check, client=client.name)
     del scenarios["kcat/admin"]
     return scenarios
+
+
+def sample(scenarios: Scenarios) -> Scenarios:
+    """Keeps each scenario of SAMPLED for Java and two other clients, which take turns."""
+    others = deque(it.name for it in CLIENTS if it.name != "java")
+    omitted: list[str] = []
+    for scenario in SAMPLED:
+        omitted += [name for client in others if (name := f"{client}/{scenario}") in scenarios][2:]
+        others.rotate(-2)
+    return {name: it for name, it in scenarios.items() if name not in omitted}
 
 
 def slow_scenarios(transfer_seconds: int) -> Scenarios:

@@ -16,6 +16,7 @@ fn real_clients_pass_all_scenarios() {
     let checker = Command::new(python)
         .arg(root.join("tests/kafka/checker"))
         .arg(env!("CARGO_BIN_EXE_hark"))
+        .args(test_support::scaled(Some("--sample"), None))
         .output()
         .unwrap();
     let report = [checker.stderr, checker.stdout].concat();
