@@ -3,6 +3,7 @@
 import itertools
 import secrets
 import subprocess
+import threading
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -22,6 +23,9 @@ from waiting import expect
 BOTH = (V311, V5)
 ALL = (V31, V311, V5)
 VERSION_NAMES = {V31: "3.1", V311: "3.1.1", V5: "5"}
+
+# Even idle nodes need processor time, so more clusters at once would only take longer.
+CLUSTER_SLOTS = threading.Semaphore(5)
 
 Body = Callable[["Scene"], None]
 
@@ -112,7 +116,8 @@ class Scene(ExitStack):
         return server.start(*options)
 
     def own_cluster(self, *options: str) -> Cluster:
-        """Starts three nodes for this scenario alone. New clients connect to the first."""
+        """Starts three nodes for this scenario alone. New clients connect to the first. Call it only once."""
+        self.enter_context(CLUSTER_SLOTS)
         cluster = Cluster(self.servers.program, self.servers.directory, self._label)
         self.callback(_kill, cluster)
         self.address = cluster.nodes[0].address
