@@ -1,24 +1,23 @@
 //! A node keeps serving well-behaved clients under a flood of connections.
 
-use test_support::allow_open_files;
+use test_support::{allow_open_files, scaled};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::fixtures::{Node, http, single, single_limited};
 use crate::{DEADLINE, until};
 
-const SLOW_CLIENTS: u64 = 10_000;
-
-/// Slowloris: 10,000 clients never finish their request headers. The node keeps serving other clients, and closes
-/// all 10,000 connections after the header timeout.
+/// Slowloris: many clients never finish their request headers. The node keeps serving other clients, and closes
+/// all their connections after the header timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_thousand_slow_clients_time_out_and_block_nobody() {
-    if !allow_open_files(SLOW_CLIENTS + 1_000) {
+async fn slow_clients_time_out_and_block_nobody() {
+    let clients = scaled(2_000, 10_000);
+    if !allow_open_files(clients + 1_000) {
         return;
     }
     let (_dir, node) = single(&[]).await;
     let mut slow = Vec::new();
-    for _ in 0..SLOW_CLIENTS {
+    for _ in 0..clients {
         let mut stream = TcpStream::connect(node.http).await.unwrap();
         stream
             .write_all(b"GET /status HTTP/1.1\r\nhost:")

@@ -1,13 +1,14 @@
 //! Crash recovery of a single node under realistic load.
 //!
-//! `hark pub` writes 50,000 lines to 8 partitions while the node is repeatedly killed and restarted. A group of
+//! `hark pub` writes thousands of lines to 8 partitions while the node is repeatedly killed and restarted. A group of
 //! two long-polling members and an SSE consumer must each receive every line exactly once, in order per key.
+
+use test_support::scaled;
 
 use crate::fixtures::{Publisher, Subscriber, published, run, single, source_lines};
 use crate::until;
 
 const TOPIC: &str = "sources";
-const LINES: usize = 50_000;
 const KILLS: usize = 4;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -21,7 +22,8 @@ async fn the_sqlite_store_delivers_each_line_once_across_kills() {
 }
 
 async fn check_crash_recovery(store: &str) {
-    let lines = source_lines(LINES);
+    let count = scaled(10_000, 50_000);
+    let lines = source_lines(count);
     let (_dir, mut node) = single(&["--store", store]).await;
     run(&node.url(), "topic create sources --partitions 8").ok();
     let group = Subscriber::by_group(&[&node, &node], TOPIC);
@@ -29,7 +31,7 @@ async fn check_crash_recovery(store: &str) {
 
     let publisher = Publisher::start(&node.url(), TOPIC, &lines);
     for kill in 1..=KILLS {
-        let (before, end) = (published(&node, TOPIC).await, LINES * kill / (KILLS + 1));
+        let (before, end) = (published(&node, TOPIC).await, count * kill / (KILLS + 1));
         publisher.release(end);
         until("more is published", async || {
             published(&node, TOPIC).await > before
@@ -41,7 +43,7 @@ async fn check_crash_recovery(store: &str) {
     }
     let warnings = publisher.finish().await;
     assert!(warnings.contains("trying again"), "no kill was noticed");
-    assert_eq!(published(&node, TOPIC).await, LINES);
+    assert_eq!(published(&node, TOPIC).await, count);
     group.assert_receives(&lines).await;
     events.assert_receives(&lines).await;
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use files::durable::free_bytes;
 use reqwest::Method;
 use serde_json::{Value, json};
-use test_support::{FileSystem, fill_disk, on_small_disk};
+use test_support::{FileSystem, fill_disk, is_thorough, on_small_disk, scaled};
 
 use crate::fixtures::{Cluster, Node, http, test_name};
 use crate::until;
@@ -123,7 +123,11 @@ fn check_full_disk(file_system: FileSystem, store: &str) {
         let runtime = runtime.enable_all().build().unwrap();
         runtime.block_on(async {
             alone(root, file_system, store).await;
-            in_a_cluster(root).await;
+            // The catalog is the same with both stores. It runs out of space first where every write needs new blocks.
+            let is_hardest = store == "log" && !overwrites_in_place(file_system);
+            if is_hardest || is_thorough() {
+                in_a_cluster(root).await;
+            }
         });
     });
 }
@@ -155,8 +159,8 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     node.up().await.unwrap();
     // Skip Btrfs and tmpfs: on a file system where every write needs new blocks, another program can use up the last
     // ones.
-    if matches!(file_system, FileSystem::Ext4 | FileSystem::Xfs) {
-        for _ in 0..3 {
+    if overwrites_in_place(file_system) {
+        for _ in 0..scaled(1, 3) {
             node.stop().await.unwrap();
             fill_disk(&root.join("other"));
             node.up().await.unwrap();
@@ -193,6 +197,10 @@ async fn in_a_cluster(root: &Path) {
     })
     .await;
     third.stop().await.unwrap();
+}
+
+fn overwrites_in_place(file_system: FileSystem) -> bool {
+    matches!(file_system, FileSystem::Ext4 | FileSystem::Xfs)
 }
 
 async fn publish(node: &Node, topic: &str, message: &str) -> anyhow::Result<Value> {

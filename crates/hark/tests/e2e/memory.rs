@@ -104,7 +104,7 @@ async fn readers_stalled_in_a_backlog_of_small_records_do_not_exhaust_memory() {
         fill_with_small_records(&node).await;
         let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n");
         let mut readers = Vec::new();
-        for _ in 0..scaled(100, READERS) {
+        for _ in 0..scaled(20, READERS) {
             readers.push(connect(&node, &head).await);
         }
         for reader in &mut readers {
@@ -143,7 +143,7 @@ async fn fill_with_small_records(node: &Node) {
     let request = client.post(format!("{}/topics/small/records", node.url()));
     let request = request.header("content-type", "application/x-ndjson");
     let answer = request
-        .body((0..50_000).map(line).collect::<String>())
+        .body((0..scaled(15_000, 50_000)).map(line).collect::<String>())
         .send();
     answer.await.unwrap().error_for_status().unwrap();
 }

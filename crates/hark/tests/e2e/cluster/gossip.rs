@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use sorted::{SortedMap, SortedSet};
+use test_support::scaled;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -19,7 +20,6 @@ use crate::fixtures::{Net, Node, run};
 
 const TOPIC: &str = "news";
 const CUT: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(10);
 
 /// Message sequence numbers, by the publisher's node id.
 type Messages = SortedMap<usize, Vec<u64>>;
@@ -162,7 +162,7 @@ async fn publish(id: usize, member: &Node, publishing: &Publishing) -> u64 {
         member.post("/publish", Some(message)).await.unwrap();
         count += 1;
         publishing.accepted[id].fetch_add(1, Ordering::SeqCst);
-        sleep(PAUSE).await;
+        sleep(Duration::from_millis(scaled(100, 10))).await;
     }
     count
 }

@@ -1,6 +1,7 @@
 //! A topic with three replicas survives the loss of its leader under load.
 
 use serde_json::json;
+use test_support::scaled;
 
 use crate::fixtures::{Cluster, Node, Publisher, Subscriber, run, source_lines};
 use crate::until;
@@ -11,7 +12,7 @@ const VICTIM: usize = 1;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_lines_survive_the_loss_of_their_leader() {
-    let lines = source_lines(50_000);
+    let lines = source_lines(scaled(10_000, 50_000));
     let mut cluster = Cluster::form(3).await;
     let servers = cluster.servers();
     run(&servers, "topic create sources --partitions 8 --rf 3").ok();

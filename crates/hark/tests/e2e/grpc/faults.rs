@@ -4,6 +4,7 @@ use grpc_api::SubscribeRequest;
 use grpc_api::publish_response::Outcome;
 use serde_json::json;
 use sorted::SortedSet;
+use test_support::scaled;
 use tonic::Code;
 
 use super::{Hark, code_of, create, follow, message, next, number, start};
@@ -34,11 +35,12 @@ async fn killing_the_leader_loses_and_duplicates_no_acknowledged_message() {
     let mut reader = hark.subscribe(follow("t", "earliest")).await;
     let endless = tokio_stream::iter((0..).map(|n: usize| message("t", n.to_string())));
     let (mut receipts, mut acknowledged) = (hark.publish_stream(endless).await.unwrap(), 0);
+    let kill_after = scaled(4_000, 20_000);
     let (mut read, mut cursor) = (Vec::new(), next(&mut reader).await);
     while let Ok(response) = receipts.message().await {
         assert!(matches!(response.unwrap().outcome, Some(Outcome::Receipt(it)) if it.copies > 1));
         acknowledged += 1;
-        if acknowledged == 20_000 {
+        if acknowledged == kill_after {
             cluster.node(leader).kill();
         }
     }
@@ -67,7 +69,7 @@ async fn killing_the_leader_loses_and_duplicates_no_acknowledged_message() {
         read.extend(next(&mut reader).await.records.iter().map(number));
     }
     read.retain(|n| *n != usize::MAX);
-    assert!(acknowledged >= 20_000 && read.len() >= acknowledged);
+    assert!(acknowledged >= kill_after && read.len() >= acknowledged);
     assert!(
         read.iter().copied().eq(0..read.len()),
         "{} different ones",
