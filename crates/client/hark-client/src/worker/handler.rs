@@ -73,7 +73,8 @@ impl Worker {
             let mut jobs = Jobs::new();
             let mut outcome = self.start_jobs(&mut jobs, stop, handler).await;
             while let Some(ended) = jobs.join_next().await {
-                outcome = outcome.and(ended.unwrap_or(Err(Error::Stopped)));
+                let answered = ended.unwrap_or(Err(Error::Stopped));
+                outcome = outcome.and(answered);
             }
             outcome
         })
