@@ -44,6 +44,9 @@ class Device:
                 break
         return self.pending.pop(n)
 
+    def next_packet(self) -> Packet:
+        return self.pending.pop(0) if self.pending else self._read("a packet")
+
     def subscribe(self, text: str, options: int = 1, **properties: Any) -> Self:
         expect(self.try_subscribe({text: options}, **properties), [options & 3], f"the QoS granted for {text}")
         return self

@@ -1,4 +1,4 @@
-"""Clients that move between the nodes of a gossip cluster, and the wills of those nodes. One cluster serves all checks."""
+"""Clients that move between the nodes of a gossip cluster, and the wills of those nodes."""
 
 import itertools
 from functools import partial
@@ -12,7 +12,25 @@ from packets import Kind, Will
 from records import stored
 from scene import Scene, scenario
 from states import gossip_cluster
-from waiting import eventually, expect
+from waiting import eventually, expect, until
+
+
+class Inbox:
+    """The QoS 2 state of a subscriber that answers each PUBREL, and no PUBLISH."""
+
+    def __init__(self) -> None:
+        self.held: set[int] = set()
+        self.received: list[str] = []
+
+    def receive_up_to(self, device: Device, text: str) -> None:
+        while text not in self.received:
+            packet = device.next_packet()
+            if packet.kind == Kind.PUBREL:
+                self.held.discard(packet.id)
+                device.send(packets.acknowledgement(Kind.PUBCOMP, packet.id))
+            elif packet.id not in self.held:
+                self.held.add(packet.id)
+                self.received.append(packet.text)
 
 
 @scenario("failures/sites")
@@ -28,27 +46,43 @@ def moves_and_restarts_repeat_nothing(scene: Scene) -> None:
     check_restarts(scene, cluster, edge.node)
 
 
+@scenario("failures/sites")
+def an_id_that_an_isolated_node_has_reused_hides_no_message(scene: Scene) -> None:
+    """The first message is lost on its way from both nodes. The second gets its packet id, in a new session."""
+    hub = scene.own_node(role="hub")
+    hub.create_topic("mqtt", mode="gossip")
+    edge = scene.own_node("--edge", "--peers", hub.node.peer_address, role="edge")
+    edge.wait_for_topic("mqtt")
+    device = scene.persistent()
+    until("the hub has the session", lambda: device.id in str(hub.node.get("/admin/mqtt/sessions")))
+    device.subscribe(scene.name("first"), 2).publish(scene.name("first"), "first", 2)
+    packet_id = device.take(Kind.PUBLISH).id
+    eventually(lambda: expect(len(stored(hub, "mqtt", scene.name("first"))), 1, "the hub's records"))
+    device = scene.resume(device, at=hub.address)
+    expect(device.take(Kind.PUBLISH).id, packet_id, "the packet id after the move")
+    device.disconnect()
+
+    hub.kill()
+    inbox = Inbox()
+    device = scene.persistent(device.id)
+    device.subscribe(scene.name("second"), 2).publish(scene.name("second"), "second", 2)
+    inbox.receive_up_to(device, "second")
+    expect(inbox.held, {packet_id}, "the packet ids")
+    edge.kill()
+    hub.restart()
+    scene.address = hub.address
+    inbox.receive_up_to(resume_when_available(scene, device), "first")
+
+
 def check_moves(scene: Scene, cluster: Cluster, route: list[Node]) -> None:
     """A client leaves each node with open QoS 2 exchanges in both directions. It acknowledges no message."""
     name = scene.name("moves")
     device = scene.persistent(at=route[0].address).subscribe(name, 2)
-    held: set[int] = set()
-    received: list[str] = []
+    inbox = Inbox()
 
     def publish(n: int, *, dup: bool) -> None:
         device.send(packets.publish(scene.version, name, str(n), 2, n + 1, dup=dup))
         device.expect_success(Kind.PUBREC, n + 1)
-
-    def receive_up_to(text: str) -> None:
-        while text not in received:
-            if all(it.kind != Kind.PUBLISH for it in device.pending):
-                device.pending.append(device.take(Kind.PUBLISH))
-            packet = device.pending.pop(0)
-            if packet.kind == Kind.PUBREL:
-                held.discard(packet.id)
-            elif packet.id not in held:
-                held.add(packet.id)
-                received.append(packet.text)
 
     for n, node in enumerate(route):
         if n:
@@ -56,11 +90,11 @@ def check_moves(scene: Scene, cluster: Cluster, route: list[Node]) -> None:
             publish(n - 1, dup=True)
             device.release(n)
         publish(n, dup=False)
-        receive_up_to(str(n))
+        inbox.receive_up_to(device, str(n))
         if n % 2:
             device.drop()
     texts = [str(n) for n in range(len(route))]
-    expect(received, texts, "the messages")
+    expect(inbox.received, texts, "the messages")
     eventually(lambda: expect(sorted(it for _, it in stored(cluster, "mqtt", name)), texts, "the records"))
 
 
