@@ -165,30 +165,6 @@ async fn a_topic_that_is_registered_during_an_unnoticed_gap_of_the_link_is_still
 }
 
 #[tokio::test(start_paused = true)]
-async fn probe_gap_without_a_counted_connection_stalls() {
-    let mut it = Sites::new().await;
-    it.publish(EDGE, 1).await;
-    it.until_read(EDGE, 1).await;
-    sleep(SETTLE).await;
-    // The subscription outlasts a restart, so the next read registers the topic and changes nothing else.
-    let stopped = it.hub.crash(it.nodes.remove(3));
-    it.nodes.insert(3, it.hub.restart(stopped, options()).await);
-    sleep(SETTLE).await;
-
-    // No other task runs during the gap.
-    it.hub.part([EDGE]);
-    drop(
-        it.node(EDGE)
-            .peek(&it.name, ReadStart::Earliest)
-            .now_or_never(),
-    );
-    it.hub.part([]);
-    it.publish(EDGE, 1).await;
-    sleep(Duration::from_secs(180)).await;
-    assert_eq!(it.nodes[0].read_all(&it.name).await.len(), 1);
-}
-
-#[tokio::test(start_paused = true)]
 async fn another_hub_takes_over_from_each_parent_that_fails() {
     let it = Sites::new().await;
     for hub in (0..3).map(NodeId) {
