@@ -124,7 +124,8 @@ impl RouteTable {
         });
         // A route that has GET may still refuse it to a browser link. `allow` then lists neither GET nor HEAD.
         let reads = ["GET", "HEAD"];
-        let is_read = reads.contains(&method.as_str());
+        let has_get = self.all().any(|it| it.path == path && it.method == "GET");
+        let is_read = has_get && reads.contains(&method.as_str());
         let is_refused =
             |name: &&&str| **name == method.as_str() || is_read && reads.contains(*name);
         let methods: Vec<&str> = methods.filter(|name| !is_refused(name)).copied().collect();

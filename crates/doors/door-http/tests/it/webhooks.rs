@@ -102,7 +102,7 @@ async fn a_head_request_checks_the_right_and_stores_nothing() {
     let node = guarded(node().await, &["all topic t"]).await;
     for (topic, status) in [("t", 200), ("u", 403)] {
         let path = format!("/topics/{topic}/records?id_header=x-id");
-        let request = node.request(reqwest::Method::HEAD, &path);
+        let request = node.request(Method::HEAD, &path);
         let response = request.basic_auth("ann", Some("secret")).send().await;
         assert_eq!(response.status(), status);
     }
