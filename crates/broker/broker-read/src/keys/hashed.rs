@@ -50,11 +50,11 @@ pub(crate) enum KeyLookup {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Coverage {
-    AllKeys,
+    Complete,
     /// A key was left out for lack of memory. No further one is added, because its newest record may have been left out too.
-    SomeKeys,
+    Partial,
     /// Some records were damaged, and any key may have its newest one among them.
-    NoKeys,
+    Unreliable,
 }
 
 /// 96 bits. Among ten million keys, two have the same with a probability below 10⁻¹⁵.
@@ -79,7 +79,7 @@ impl IndexState<HashedKeys> {
                 Some(link) => KeyLookup::At(link, it.partition, it.offset),
                 None => KeyLookup::Unknown,
             },
-            None if self.coverage == Coverage::AllKeys => KeyLookup::Absent,
+            None if self.coverage == Coverage::Complete => KeyLookup::Absent,
             None => KeyLookup::Unknown,
         }
     }
@@ -97,7 +97,7 @@ impl HashedKeys {
         Self {
             buckets: SortedMap::new(),
             hasher: RandomState::new(),
-            coverage: Coverage::AllKeys,
+            coverage: Coverage::Complete,
             memory,
             built_at: Instant::now(),
         }
@@ -133,21 +133,21 @@ impl HashedKeys {
             if version.supersedes(&known.version()) {
                 *known = entry;
             }
-        } else if self.coverage == Coverage::AllKeys && cost <= self.memory.room() {
+        } else if self.coverage == Coverage::Complete && cost <= self.memory.room() {
             self.memory.set(self.memory.bytes() + cost);
             let bucket = self.buckets.entry(bucket_of(hash)).or_default();
             if bucket.len() == bucket.capacity() {
                 bucket.reserve_exact(1.max(bucket.len() / GROWTH_DIVISOR));
             }
             bucket.insert(at, entry);
-        } else if self.coverage == Coverage::AllKeys {
-            self.coverage = Coverage::SomeKeys;
+        } else if self.coverage == Coverage::Complete {
+            self.coverage = Coverage::Partial;
         }
     }
 
     fn give_up(&mut self) {
         self.clear();
-        self.coverage = Coverage::NoKeys;
+        self.coverage = Coverage::Unreliable;
     }
 
     fn hash(&self, key: &[u8]) -> KeyHash {
@@ -164,17 +164,17 @@ impl KeyTable for HashedKeys {
     fn prepare(&mut self, _: &Node) -> bool {
         let age = self.built_at.elapsed();
         match self.coverage {
-            Coverage::AllKeys => age < AGE_MAX,
+            Coverage::Complete => age < AGE_MAX,
             // Each attempt is half as large again as the last, so that all of them cost a few times the final one.
-            Coverage::SomeKeys if self.memory.room() > self.memory.bytes() / 2 => false,
-            Coverage::SomeKeys | Coverage::NoKeys => age < INCOMPLETE_AGE_MAX,
+            Coverage::Partial if self.memory.room() > self.memory.bytes() / 2 => false,
+            Coverage::Partial | Coverage::Unreliable => age < INCOMPLETE_AGE_MAX,
         }
     }
 
     fn clear(&mut self) {
         self.buckets.clear();
         self.memory.set(TABLE_BYTES);
-        self.coverage = Coverage::AllKeys;
+        self.coverage = Coverage::Complete;
         self.built_at = Instant::now();
     }
 
@@ -232,7 +232,7 @@ mod tests {
         let slots: usize = table.buckets.values().map(Vec::capacity).sum();
         let kept: usize = table.buckets.values().map(Vec::len).sum();
         assert!(slots * size_of::<Entry>() < pool.used() && pool.used() <= 2 << 20);
-        assert!(kept > 45_000 && table.coverage == Coverage::SomeKeys);
+        assert!(kept > 45_000 && table.coverage == Coverage::Partial);
         for n in 0..60_000_u64 {
             let expected = (n < kept as u64).then(|| version(n));
             assert_eq!(table.newest(&n.to_be_bytes()), expected);

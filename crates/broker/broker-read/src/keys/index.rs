@@ -12,7 +12,6 @@ use broker_api::{PollResponse, ReadAllowance, ReadMode, ReadRequest, ReadStart};
 use broker_partitions::node::Node;
 use broker_partitions::topic::Topic;
 use futures_util::future::BoxFuture;
-use links::prelude::*;
 use model::TopicId;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 

@@ -44,6 +44,10 @@ pub(super) struct Subscriber {
 }
 
 /// The result of waiting for a feed.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a return value, which is never stored"
+)]
 pub(super) enum Next {
     /// [`Subscriber::take_encoded`] has items.
     Encoded,
