@@ -36,7 +36,7 @@ pub use node::{
 pub use offset::{LeaderEpoch, Offset};
 pub use producer::{ProducerEpoch, ProducerId, Sequence};
 pub use random::{Entropy, Rng, mix};
-pub use record::{Delivered, Header, PUBLISHER_HEADER, Record};
+pub use record::{Delivered, Header, Record};
 pub use start::{STARTS, StartAt, parse_start};
 pub use time::{Clock, Instant, Timestamp, Uptime};
 pub use topic::{Mode, PREDECESSOR_PREFIX, PartitionId, PartitionIndex, TopicName, TopicNameError};

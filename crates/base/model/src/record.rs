@@ -6,9 +6,6 @@ use bytes::Bytes;
 
 use crate::{Offset, PartitionIndex, Timestamp};
 
-/// The header that names the verified publisher, in a topic that stamps its records.
-pub const PUBLISHER_HEADER: &[u8] = b"hark-publisher";
-
 /// A published message. Hark treats its key, value and headers as opaque bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Record {

@@ -34,3 +34,6 @@ pub use murmur2::{murmur2, partition_for_key};
 pub use selector::{DURABLE_SUBSCRIPTIONS, TopicSelector};
 pub use spread::RoundRobinPartitioner;
 pub use version::RecordVersion;
+
+/// The record header that names the verified publisher, in a topic that stamps its records.
+pub const PUBLISHER_HEADER: &[u8] = b"hark-publisher";

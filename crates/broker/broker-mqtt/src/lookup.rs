@@ -12,12 +12,12 @@ use broker_coordinator::Failover;
 use broker_partitions::topic::Topic;
 use broker_read::SharedResponse;
 use futures_util::future::BoxFuture;
-use model::{PUBLISHER_HEADER, Record, TopicName};
+use model::{Record, TopicName};
 use mqtt::{MessageId, Position, Refusal, SharedMessage};
 use quota::Tenant;
 use sorted::{Order as _, SortedMap};
 use tokio::time::timeout;
-use wire::{Batch, Cursor};
+use wire::{Batch, Cursor, PUBLISHER_HEADER};
 
 use crate::route::FAILOVER_TIMEOUT;
 use crate::{Mqtt, refusal};

@@ -5,9 +5,9 @@ use broker_api::error::PublishError;
 use broker_partitions::topic::Topic;
 use bytes::Bytes;
 use model::limits::BATCH_BYTES_MAX;
-use model::{Header, PUBLISHER_HEADER, Record};
+use model::{Header, Record};
 use wire::batch::TimestampType;
-use wire::{Batch, BatchBuilder, Compression};
+use wire::{Batch, BatchBuilder, Compression, PUBLISHER_HEADER};
 
 use super::PublishService;
 use super::batches::unfit;

@@ -23,7 +23,8 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use model::{Header, Offset, PUBLISHER_HEADER, PartitionIndex, Record, Timestamp};
+use model::{Header, Offset, PartitionIndex, Record, Timestamp};
+use wire::PUBLISHER_HEADER;
 use wire::mqtt::{EXPIRES_HEADER, expiry_of, has_disallowed, is_disallowed, name_of};
 
 use crate::ConnectionId;
