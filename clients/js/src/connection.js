@@ -18,7 +18,7 @@ import { TIMER_MAX_MS, onAbort, sleep, unlessAborted } from "./signals.js";
  * @property {number} [timeoutMs]
  * @property {number} [retryForMs]
  * @property {boolean} [persistent] Retries without limit, and reports the error after each `retryForMs`.
- * @property {boolean} [sticky] Keeps the retries at a node that may have executed the request.
+ * @property {boolean} [sticky] Keeps the first retries at a node that may have executed the request.
  * @property {() => unknown} [onRetry]
  * @property {Record<string, string>} [headers]
  */
@@ -29,6 +29,7 @@ export const IN_BROWSER = "isSecureContext" in globalThis && "location" in globa
 
 const BACKOFF_MIN_MS = 50;
 const BACKOFF_MAX_MS = 2000;
+const STICKY_MS = 10_000;
 const PROBE_MS = 2000;
 /** The slowest upload that does not time out: 64 KB a second. */
 const UPLOAD_BYTES_PER_MS = 64;
@@ -90,7 +91,8 @@ export class Connection {
 		/** @type {{authorization: string, error: unknown}[]} */
 		const refusals = [];
 		let deadline = performance.now() + retryForMs;
-		let isUncertain = false;
+		/** @type {number | undefined} */
+		let stickyUntil;
 		let server = this.#server();
 		for (let failures = 0; ; failures++) {
 			signal?.throwIfAborted();
@@ -116,9 +118,9 @@ export class Connection {
 				}
 				onRetry?.();
 				notBefore.set(server, performance.now() + (retryAfterMs.get(error) ?? 0));
-				isUncertain ||= mayHaveExecuted(error);
+				if (sticky && mayHaveExecuted(error)) stickyUntil ??= performance.now() + STICKY_MS;
 				const other = this.avoid(server);
-				if (!(sticky && isUncertain)) server = other;
+				if (performance.now() >= (stickyUntil ?? 0)) server = other;
 				const backoff = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** failures) * (0.5 + Math.random() / 2);
 				await sleep(Math.max(backoff, (notBefore.get(server) ?? 0) - performance.now()), until);
 				signal?.throwIfAborted();

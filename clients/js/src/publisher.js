@@ -1,6 +1,6 @@
 // Publishes single messages. In leader mode, an id makes the retries safe. In a gossip topic only one node would know
 // that id, so the message becomes a numbered batch, whose second copy readers skip. A batch cannot carry the caller's id
-// or a delay, so the retries of such a message stay with one node.
+// or a delay, so the first retries of such a message stay with one node.
 
 import { encodeMessage } from "./batch.js";
 import { UnavailableError } from "./errors.js";

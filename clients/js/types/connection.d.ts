@@ -16,7 +16,7 @@ export function topicPath(topic: string, route: string, query?: Record<string, u
  * @property {number} [timeoutMs]
  * @property {number} [retryForMs]
  * @property {boolean} [persistent] Retries without limit, and reports the error after each `retryForMs`.
- * @property {boolean} [sticky] Keeps the retries at a node that may have executed the request.
+ * @property {boolean} [sticky] Keeps the first retries at a node that may have executed the request.
  * @property {() => unknown} [onRetry]
  * @property {Record<string, string>} [headers]
  */

@@ -123,7 +123,7 @@ class Publisher:
 
     In leader mode an id makes the retries safe. In a gossip topic only one node would know that id, so the message
     becomes a numbered batch, whose second copy readers skip. A batch cannot carry the caller's id or a delay, so the
-    retries of such a message stay with one node.
+    first retries of such a message stay with one node.
     """
 
     def __init__(self, transport: Transport) -> None:

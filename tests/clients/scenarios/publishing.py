@@ -75,6 +75,14 @@ def a_message_with_an_id_stays_with_the_node_that_may_have_it(scene: Scene) -> N
     scene.expect_stored(topic, ["lost", "id", "delay"])
 
 
+@scenario("publishing", "gossip", slow=True)
+def a_message_with_an_id_leaves_a_node_that_does_not_return(scene: Scene) -> None:
+    topic = scene.topic()
+    _, client = scene.relay("vanish", "/publish")
+    scene.start("publish", client, topic=topic, messages=[{"text": "id", "id": "a"}]).done()
+    scene.expect_stored(topic, ["id", "id"])
+
+
 @scenario("publishing", "leader")
 @scenario("publishing", "gossip", slow=True)
 def a_silent_node_is_left(scene: Scene) -> None:

@@ -1,15 +1,23 @@
 //! Retries of messages with an id in a gossip topic. Only the node that has accepted such a message recognizes its repeat,
-//! also after a restart. So once a node may have it, no other node gets it.
+//! also after a restart. So once a node may have it, retries stay there for a while. Then a possible duplicate is better than
+//! an error, after which the application could only send the message again.
+
+use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use crate::servers::Server;
 use crate::{CallError, Client, Request};
+
+/// Covers a broken connection, and a restart.
+const PINNED_FOR: Duration = Duration::from_secs(10);
 
 /// The server that may have executed a request, and the error that has left that open.
 #[derive(Debug)]
 pub(crate) struct PinnedServer {
     server: Server,
+    until: Instant,
     pub(crate) error: CallError,
 }
 
@@ -21,14 +29,21 @@ impl Client {
         pinned: &mut Option<PinnedServer>,
     ) -> Result<Bytes, CallError> {
         let current = self.servers.lock().in_order().into_iter().next();
-        let server = pinned.as_ref().map(|it| it.server.clone()).or(current);
+        let kept = pinned.as_ref().filter(|it| Instant::now() < it.until);
+        let server = kept.map(|it| it.server.clone()).or(current);
         let only = Vec::from_iter(server.clone());
         let outcome = self.call_in_order(request, only).await;
         if let (Err(error), Some(server)) = (&outcome, server)
             && error.may_have_executed()
         {
             let error = error.clone();
-            *pinned = Some(PinnedServer { server, error });
+            let until =
+                (pinned.as_ref()).map_or_else(|| Instant::now() + PINNED_FOR, |it| it.until);
+            *pinned = Some(PinnedServer {
+                server,
+                until,
+                error,
+            });
         }
         outcome
     }
@@ -37,8 +52,8 @@ impl Client {
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
-    use std::time::Duration;
 
+    use super::*;
     use crate::testing::{client_of, serve};
     use crate::{Message, Schedule};
 
@@ -82,5 +97,21 @@ mod tests {
             let receipt = client().schedule("t", "m", &later).await.unwrap();
             assert_eq!(receipt.topic, expected);
         }
+    }
+
+    #[tokio::test]
+    async fn a_node_that_does_not_return_is_left() {
+        let (first, second) = (
+            node("first", "gossip", u32::MAX),
+            node("second", "gossip", 0),
+        );
+        let (client, mut pinned) = (client_of(format!("{first},{second}")), None);
+        let request = Request::post(&["publish"]).harmless();
+        for _ in 0..2 {
+            client.call_pinned(&request, &mut pinned).await.unwrap_err();
+        }
+        pinned.as_mut().unwrap().until = Instant::now();
+        let receipt = client.call_pinned(&request, &mut pinned).await.unwrap();
+        assert!(str::from_utf8(&receipt).unwrap().contains("second"));
     }
 }

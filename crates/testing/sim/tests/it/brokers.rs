@@ -126,7 +126,7 @@ fn mqtt_sessions_survive_seeded_faults() {
     // seeds 133 and 136 to packet ids that the client still held.
     let reports = run(
         Scenario::Mqtt,
-        seeds(1, [116].into_iter().chain(105..110).chain([133, 136])),
+        seeds(2, [116].into_iter().chain(104..110).chain([133, 136])),
         3,
     );
     let messages = sum(&reports, |it| it.acknowledged);
