@@ -84,7 +84,7 @@ export type RequestOptions = {
      */
     persistent?: boolean | undefined;
     /**
-     * Keeps the retries at a node that may have executed the request.
+     * Keeps the first retries at a node that may have executed the request.
      */
     sticky?: boolean | undefined;
     onRetry?: (() => unknown) | undefined;

@@ -215,7 +215,8 @@ pub struct SubscribeRequest {
     pub topic: ::prost::alloc::string::String,
     /// The start position: "earliest", "latest", an offset, a time such as "2026-01-31T12:00:00Z", or an age such as "1h".
     /// Defaults to "latest". In a group it defaults to "earliest", and applies only to partitions without a commit.
-    /// Without a group, "last:N" starts before the newest N records that match.
+    /// Without a group, "last:N" starts before the newest N records that match,
+    /// and "last-per-key" with the newest record of each key.
     #[prost(string, tag = "2")]
     pub start: ::prost::alloc::string::String,
     /// The cursor of an earlier response to continue after, instead of `start`. Not allowed in a group.
