@@ -23,7 +23,7 @@ use wire::Cursor;
 use self::incoming::Receiver;
 use self::outgoing::Window;
 pub use self::packet_ids::Home;
-pub(crate) use self::packet_ids::issuer_of;
+pub(crate) use self::packet_ids::{common_ids, issuer_of};
 pub use self::protocol::{
     InboundPacket, Input, LeaseId, OutboundPacket, OutboundPublish, Output, Publication,
     RetainHandling, SubscriptionRequest,

@@ -9,7 +9,7 @@ use model::{NodeId, Slot, Timestamp, TopicName};
 use sorted::SortedMap;
 use wire::Cursor;
 
-use crate::session::issuer_of;
+use crate::session::{common_ids, issuer_of};
 use crate::{DeliveryOptions, Filter, Message, MessageId, PacketId, Position, Qos, Subscription};
 
 /// Identifies one run of a node's process, which owns the connections that it accepted.
@@ -247,6 +247,25 @@ impl SessionProgress {
             _ => None,
         });
         cursor.clone().before(open)
+    }
+
+    /// Takes over the open publishes of `earlier` that [`Self::before_open`] cannot reach, such as those in a topic's predecessor.
+    pub(crate) fn adopt_stranded(&mut self, earlier: &Self) {
+        let is_stranded = |stage: &&PublishStage| match stage {
+            PublishStage::Published(at, _) => {
+                earlier.cursors.iter().all(|it| it.1.topic() != at.link)
+            }
+            PublishStage::Released => false,
+        };
+        let stages = earlier.outgoing.iter().map(|it| &it.stage);
+        let ids = common_ids().filter(|id| self.outgoing.iter().all(|it| it.id != *id));
+        let adopted = stages.filter(is_stranded).cloned().zip(ids);
+        let mut adopted = Vec::from_iter(adopted.map(|(stage, id)| InFlightPublish { id, stage }));
+        if !adopted.is_empty() && self.packet_ids != PacketIdState::Unknown {
+            self.packet_ids = PacketIdState::Inherited;
+        }
+        adopted.append(&mut self.outgoing);
+        self.outgoing = adopted;
     }
 
     /// Gives up the open publishes that lie beyond `end`, and moves the cursor back to them. This node does not have them yet,

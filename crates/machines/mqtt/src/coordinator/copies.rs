@@ -143,5 +143,6 @@ fn merged(mut later: StoredSession, earlier: StoredSession) -> StoredSession {
         let cursor = earliest(&earlier.progress.before_open(cursor), own);
         later.progress.set_cursor(topic, cursor);
     }
+    later.progress.adopt_stranded(&earlier.progress);
     later
 }

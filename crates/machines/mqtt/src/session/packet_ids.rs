@@ -107,6 +107,11 @@ pub(crate) fn issuer_of(id: PacketId) -> Option<Slot> {
     (slot < LAST_SLOT).then_some(Slot(slot.into()))
 }
 
+/// Returns the ids for QoS 1. A stored QoS 2 message with one of them is sent as a new one, unless the session's ids are known.
+pub(crate) fn common_ids() -> impl Iterator<Item = PacketId> {
+    COMMON_IDS.filter_map(PacketId::new)
+}
+
 /// Returns the first free id after `last`, and wraps around.
 fn next_in(
     range: &RangeInclusive<u16>,

@@ -96,6 +96,22 @@ fn the_latest_connection_wins_and_inherits_the_session_that_it_missed() {
     }
 }
 
+#[test]
+fn a_merge_keeps_an_open_message_from_before_a_change_of_mode() {
+    let mut hub = visited(connection(HUB, 1), 20, false, "hub", 5);
+    let edge = visited(connection(EDGE, 1), 10, false, "edge", 9);
+    let mut earlier = edge.session().unwrap().clone();
+    earlier.progress.cursors = vec![(topic(), cursor(1, [3]))];
+    assert_eq!(import(&mut hub, &earlier, false), Reply::Fenced);
+    let progress = &hub.session().unwrap().progress;
+    let [adopted, own] = progress.outgoing.as_slice() else {
+        panic!("{progress:?}");
+    };
+    assert_eq!(adopted.stage, earlier.progress.outgoing[0].stage);
+    assert_ne!(adopted.id, own.id);
+    assert_eq!(progress.packet_ids, PacketIdState::Inherited);
+}
+
 /// The client has moved to the hub, or to a second edge node, before its first node could upload its session.
 #[test]
 fn a_connection_that_missed_its_session_is_closed_and_then_resumes_it() {
