@@ -23,12 +23,17 @@ pub(crate) fn http() -> reqwest::Client {
     hark_client::plain_http().build().unwrap()
 }
 
-/// Returns the sum of the end offsets of a topic's partitions.
+/// Returns the sum of the end offsets of a topic's partitions. One of them is unknown while its leader changes.
 pub(crate) async fn published(node: &Node, topic: &str) -> usize {
-    let topic = node.get(&format!("/admin/topics/{topic}")).await.unwrap();
-    let partitions = topic["partitions"].as_array().unwrap().iter();
-    let sum: u64 = partitions.map(|it| it["end"].as_u64().unwrap()).sum();
-    sum.try_into().unwrap()
+    let mut sum: Option<u64> = None;
+    crate::until("all end offsets are known", async || {
+        let topic = node.get(&format!("/admin/topics/{topic}")).await.unwrap();
+        let partitions = topic["partitions"].as_array().unwrap().iter();
+        sum = partitions.map(|it| it["end"].as_u64()).sum();
+        sum.is_some()
+    })
+    .await;
+    sum.unwrap().try_into().unwrap()
 }
 
 /// Returns the full name of the calling test, after which the test harness names its thread.
