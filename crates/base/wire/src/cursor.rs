@@ -17,8 +17,8 @@
 //! A cursor that would exceed [`CURSOR_IN_HEAD_BYTES_MAX`] uses version 2, in which [`dense`] positions replace the
 //! count and positions. Shorter cursors stay in version 1, so that earlier releases can read them.
 //!
-//! A cursor with a [`Snapshot`] uses version 3. After its dense positions it has one byte, 1 if the snapshot skips and else 0,
-//! and then the topic id and the dense positions of the snapshot's end.
+//! A cursor with a [`Snapshot`] uses version 3. After its dense positions it has one byte for the variant, and then the topic id
+//! and the dense positions of that variant's end, if it has one.
 
 mod browse;
 mod dense;
@@ -64,13 +64,15 @@ pub struct Cursor {
     snapshot: Option<Box<Snapshot>>,
 }
 
-/// The state of a reader that began at the newest record of each key, until it has all of them.
+/// The state of a reader that began at the newest record of each key. An end has no snapshot of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Snapshot {
-    /// Has no snapshot of its own.
-    pub end: Cursor,
-    /// True if superseded records below `end` are left out.
-    pub skips: bool,
+pub enum Snapshot {
+    /// Superseded records below this end are left out.
+    Skipping(Cursor),
+    /// The reader has a record of each key once it has reached this end.
+    Completing(Cursor),
+    /// The reader has all keys, but an older record of one may still arrive from another log.
+    Complete,
 }
 
 impl Cursor {
@@ -135,6 +137,11 @@ impl Cursor {
         self.snapshot.as_deref()
     }
 
+    /// Returns true until a reader that began with a snapshot has all keys.
+    pub fn is_in_snapshot(&self) -> bool {
+        self.snapshot().is_some_and(|it| *it != Snapshot::Complete)
+    }
+
     pub fn with_snapshot(mut self, snapshot: Option<Snapshot>) -> Self {
         self.snapshot = snapshot.map(Box::new);
         self
@@ -184,8 +191,12 @@ impl Cursor {
             VERSION => put_positions(&mut bytes, &self.positions),
             _ => dense::put(&mut bytes, &self.positions),
         }
-        if let Some(Snapshot { end, skips }) = self.snapshot() {
-            bytes.push((*skips).into());
+        bytes.extend(self.snapshot().map(|it| match it {
+            Snapshot::Completing(_) => 0,
+            Snapshot::Skipping(_) => 1,
+            Snapshot::Complete => 2,
+        }));
+        if let Some(Snapshot::Skipping(end) | Snapshot::Completing(end)) = self.snapshot() {
             bytes.extend_from_slice(end.topic.as_bytes());
             dense::put(&mut bytes, &end.positions);
         }
@@ -256,12 +267,13 @@ fn read_content(content: &[u8]) -> Result<Cursor, ReadFault> {
     let version = reader.u8()?;
     let mut cursor = read_place(&mut reader, version)?;
     if version == VERSION_SNAPSHOT {
-        let skips = match reader.u8()? {
-            flag @ (0 | 1) => flag == 1,
+        let snapshot = match reader.u8()? {
+            0 => Snapshot::Completing(read_place(&mut reader, version)?),
+            1 => Snapshot::Skipping(read_place(&mut reader, version)?),
+            2 => Snapshot::Complete,
             _ => return Err(ReadFault::Varint),
         };
-        let end = read_place(&mut reader, version)?;
-        cursor = cursor.with_snapshot(Some(Snapshot { end, skips }));
+        cursor = cursor.with_snapshot(Some(snapshot));
     }
     if reader.remaining() > 0 {
         return Err(ReadFault::Length);

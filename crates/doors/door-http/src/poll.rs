@@ -331,7 +331,7 @@ fn respond(
         gaps: polled.gaps.iter().map(gap_answer).collect(),
         unavailable: unavailable(&polled.unavailable),
         cursor: polled.cursor.encode(),
-        snapshot: polled.cursor.snapshot().is_some(),
+        snapshot: polled.cursor.is_in_snapshot(),
         from,
         topic_ids: None,
         generation: given.map(|given| given.generation),

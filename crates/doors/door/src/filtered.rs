@@ -262,7 +262,7 @@ fn is_final(poll: &PollRequest, polled: &PollResponse) -> bool {
     };
     // Chosen partitions may mean nothing in a successor, and the caller must see the change.
     let has_left_topic = !before.awaits_topic() && before.topic() != polled.cursor.topic();
-    let has_ended_snapshot = before.snapshot().is_some() && polled.cursor.snapshot().is_none();
+    let has_ended_snapshot = before.is_in_snapshot() && !polled.cursor.is_in_snapshot();
     has_items
         || has_ended_snapshot
         || *before == polled.cursor

@@ -46,11 +46,11 @@ fn a_snapshot_survives_the_text_and_a_move() {
         .zip(places().into_iter().rev())
         .chain([(all(), all())])
     {
-        for skips in [false, true] {
-            let snapshot = Snapshot {
-                end: end.clone(),
-                skips,
-            };
+        for snapshot in [
+            Snapshot::Skipping(end.clone()),
+            Snapshot::Completing(end),
+            Snapshot::Complete,
+        ] {
             let mut cursor = start.clone().with_snapshot(Some(snapshot.clone()));
             cursor.set(PartitionIndex(1), Offset::ZERO);
             assert_eq!(cursor.snapshot(), Some(&snapshot));

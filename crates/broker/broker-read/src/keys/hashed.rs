@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use broker_api::GapReason;
 use broker_partitions::node::Node;
+use broker_partitions::topic::Topic;
 use memory::PoolShare;
 use model::{Delivered, Offset, PartitionIndex, Timestamp, TopicId};
 use sorted::SortedMap;
@@ -84,10 +85,15 @@ impl IndexState<HashedKeys> {
         }
     }
 
-    /// Returns true if the index has a newer record with the key of this record of `link`.
-    pub(super) fn supersedes(&self, link: TopicId, key: &[u8], record: &Delivered) -> bool {
-        let version = RecordVersion::of(self.progress.cursor.generation_of(link), record);
-        self.newest(key).is_some_and(|it| it.supersedes(&version))
+    /// Returns the newest record with the key of this record of `link`, if that is a later one.
+    pub(super) fn successor_of(&self, link: &Topic, record: &Delivered) -> Option<RecordVersion> {
+        let own = RecordVersion::of(self.progress.cursor.generation_of(link.id), record);
+        let newest = self.newest(record.record.key.as_ref()?)?;
+        // Of a batch in two origin logs, the index may have one copy and the reader the other.
+        let may_be_copy = newest.timestamp == own.timestamp
+            && newest.partition != own.partition
+            && link.duplicates().is_some_and(|it| it.has_pairs());
+        (newest.supersedes(&own) && !may_be_copy).then_some(newest)
     }
 }
 

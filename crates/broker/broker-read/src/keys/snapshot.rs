@@ -5,15 +5,14 @@
 //!
 //! A record may be left out for one that was published during the read. So the snapshot is complete only at a second end,
 //! which is taken when the reader has passed the first.
+//!
+//! In a gossip topic a record can arrive after a newer one of its key from another origin log. It is left out, also after the
+//! snapshot, so that the last record which a reader gets is the key's value.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::FetchError;
-use broker_api::{
-    Delivered, PollResponse, ReadMode, ReadRequest, ReadStart, deadline, truncate_records,
-};
-use broker_partitions::topic::Topic;
+use broker_api::{PollResponse, ReadMode, ReadRequest, ReadStart, deadline, truncate_records};
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use tokio::time::Instant;
@@ -39,7 +38,7 @@ impl ReadService {
                 return Ok(end);
             }
             let start = self.resolve_all(topic, ReadStart::Earliest, mode).await?;
-            Ok(start.with_snapshot(Some(Snapshot { end, skips: true })))
+            Ok(start.with_snapshot(Some(Snapshot::Skipping(end))))
         })
     }
 
@@ -72,78 +71,83 @@ impl ReadService {
         request: &ReadRequest,
         mut cursor: Cursor,
     ) -> Result<PollResponse, FetchError> {
-        let (wait_until, until) = (
-            deadline(request.wait),
-            deadline(request.wait.max(INDEXING_TIME)),
-        );
-        let (mut freshness, mut max_records) = (Freshness::Current, request.max_records);
+        let wait_until = deadline(request.wait);
+        let until = deadline(request.wait.max(INDEXING_TIME));
+        let mut max_records = request.max_records;
         loop {
-            let snapshot = self.snapshot_at(request, &cursor).await?;
-            let skipping = snapshot.as_ref().filter(|it| it.skips);
-            let skipping = skipping.zip(self.topics.by_name(&request.topic));
             let unchanged = PollResponse {
                 cursor: cursor.clone(),
                 ..PollResponse::before_topic()
             };
+            let snapshot = self.snapshot_at(request, &cursor).await?;
+            let next = cursor.with_snapshot(snapshot);
             // Building the index may take long, so it must not begin while this read holds records.
-            if let Some((_, topic)) = &skipping
+            if let Some(Snapshot::Skipping(_)) = next.snapshot()
+                && let Some(topic) = self.topics.by_name(&request.topic)
                 && (self
-                    .lock_keys(topic, request.mode, freshness, until)
+                    .lock_keys(&topic, request.mode, Freshness::Current, until)
                     .await?)
                     .is_none()
             {
                 return Ok(unchanged);
             }
+            // The client learns of that at once.
+            let has_completed = unchanged.cursor.is_in_snapshot() && !next.is_in_snapshot();
             let step = ReadRequest {
-                positions: ReadStart::Cursor(cursor.with_snapshot(None)).into(),
+                positions: ReadStart::Cursor(next.clone().with_snapshot(None)).into(),
                 max_records,
                 is_repeated: true,
-                // The client learns at once that the snapshot is complete.
-                wait: match snapshot {
-                    Some(_) => wait_until.saturating_duration_since(Instant::now()),
-                    None => Duration::ZERO,
+                wait: match has_completed {
+                    true => Duration::ZERO,
+                    false => wait_until.saturating_duration_since(Instant::now()),
                 },
                 ..request.clone()
             };
             let mut polled = self.poll(step).await?;
-            if let Some((snapshot, topic)) = &skipping {
-                let selected =
-                    self.keep_newest(topic, request.mode, &snapshot.end, &mut polled, until);
-                if !selected.await? {
-                    return Ok(unchanged);
-                }
+            if !self
+                .drop_superseded(request, &next, &mut polled, until)
+                .await?
+            {
+                return Ok(unchanged);
             }
-            let is_final = snapshot.is_none() || Instant::now() >= until;
-            polled.cursor = polled.cursor.with_snapshot(snapshot);
+            polled.cursor = polled.cursor.with_snapshot(next.snapshot().cloned());
             let has_items = !polled.records.is_empty() || !polled.gaps.is_empty();
-            if is_final || has_items || polled.cursor == unchanged.cursor {
+            if has_items
+                || has_completed
+                || polled.cursor == unchanged.cursor
+                || Instant::now() >= until
+            {
                 return Ok(polled);
             }
             cursor = polled.cursor;
-            freshness = Freshness::Known;
             max_records = max_records.max(STEP_RECORDS_MAX.min(max_records * STEP_GROWTH));
         }
     }
 
-    /// Returns the snapshot under which a reader continues at this cursor, or `None` if it is complete.
+    /// Returns the snapshot under which a reader continues at this cursor, or `None` if it has become an ordinary reader.
     async fn snapshot_at(
         &self,
         request: &ReadRequest,
         cursor: &Cursor,
     ) -> Result<Option<Snapshot>, FetchError> {
-        let Some(snapshot) = cursor.snapshot() else {
-            return Ok(None);
-        };
-        self.topics.refresh_for(&snapshot.end).await?;
-        if self.is_before(cursor, &snapshot.end) {
-            return Ok(Some(snapshot.clone()));
+        if let Some(Snapshot::Skipping(end) | Snapshot::Completing(end)) = cursor.snapshot() {
+            self.topics.refresh_for(end).await?;
+            if self.is_before(cursor, end) {
+                return Ok(cursor.snapshot().cloned());
+            }
         }
-        if !snapshot.skips {
-            return Ok(None);
+        if let Some(Snapshot::Skipping(_)) = cursor.snapshot() {
+            let end = self.resolve_all(&request.topic, ReadStart::Latest, request.mode);
+            let end = end.await?;
+            if self.is_before(cursor, &end) {
+                return Ok(Some(Snapshot::Completing(end)));
+            }
         }
-        let end = self.resolve_all(&request.topic, ReadStart::Latest, request.mode);
-        let end = Some(end.await?).filter(|end| self.is_before(cursor, end));
-        Ok(end.map(|end| Snapshot { end, skips: false }))
+        let has_leaders = self
+            .topics
+            .by_id(cursor.topic())
+            .is_some_and(|it| it.needs_leaders());
+        Ok((!has_leaders).then_some(Snapshot::Complete))
     }
 
     /// Returns false also if `end` belongs to a topic that was deleted.
@@ -154,29 +158,52 @@ impl ReadService {
         }
     }
 
-    /// Drops the records below `end` that have no key, or are superseded. Returns false if the index is not ready in time.
-    async fn keep_newest(
+    /// Drops those of the records after `from` that its snapshot leaves out. Returns false if the index is not ready in time.
+    async fn drop_superseded(
         &self,
-        topic: &Arc<Topic>,
-        mode: ReadMode,
-        end: &Cursor,
+        request: &ReadRequest,
+        from: &Cursor,
         polled: &mut PollResponse,
         until: Instant,
     ) -> Result<bool, FetchError> {
-        let Some(index) = self.lock_keys(topic, mode, Freshness::Known, until).await? else {
+        let link = self.topics.by_id(polled.cursor.topic());
+        let topics = link.zip(self.topics.by_name(&request.topic));
+        let Some((link, topic)) = topics.filter(|_| !polled.records.is_empty()) else {
+            return Ok(true);
+        };
+        let (end, freshness) = match (from.snapshot(), link.needs_leaders()) {
+            (Some(Snapshot::Skipping(end)), true) => (Some(end), Freshness::Known),
+            (Some(Snapshot::Skipping(end)), false) => (Some(end), Freshness::Current),
+            (Some(_), false) => (None, Freshness::Current),
+            _ => return Ok(true),
+        };
+        let Some(index) = self
+            .lock_keys(&topic, request.mode, freshness, until)
+            .await?
+        else {
             return Ok(false);
         };
-        let link = polled.cursor.topic();
-        let is_predecessor = self.ids_ahead_of(link).contains(&end.topic());
-        let is_below_end = |it: &Delivered| {
-            is_predecessor || link == end.topic() && Some(it.offset) < end.position(it.partition)
+        let is_predecessor =
+            end.is_some_and(|end| self.ids_ahead_of(link.id).contains(&end.topic()));
+        let end = end.filter(|end| end.topic() == link.id);
+        let generation = index.progress.cursor.generation_of(link.id);
+        let mut passed = match from.topic() == link.id {
+            true => from.clone(),
+            false => Cursor::new(link.id, []),
         };
-        let is_newest = |it: &Delivered| {
-            (it.record.key.as_ref()).is_some_and(|key| !index.supersedes(link, key, it))
-        };
-        polled
-            .records
-            .retain(|it| !is_below_end(it) || is_newest(it));
+        polled.records.retain(|it| {
+            passed.set(it.partition, it.offset.saturating_add(1));
+            let is_below_end =
+                is_predecessor || Some(it.offset) < end.and_then(|end| end.position(it.partition));
+            match index.successor_of(&link, it) {
+                None => !is_below_end || it.record.key.is_some(),
+                Some(newer) => {
+                    let is_passed = newer.generation == generation
+                        && Some(newer.offset) < passed.position(newer.partition);
+                    !is_below_end && !is_passed
+                }
+            }
+        });
         Ok(true)
     }
 }

@@ -76,7 +76,7 @@ async fn snapshot(nodes: &[ClusterNode], name: &TopicName) -> History {
     let mut history = History::new();
     for node in nodes.iter().cycle().take(200) {
         step(node, name, &mut cursor, &mut history).await;
-        if cursor.snapshot().is_none() {
+        if !cursor.is_in_snapshot() {
             return history;
         }
     }
@@ -155,7 +155,7 @@ async fn a_snapshot_during_writes_has_every_key_and_misses_no_later_value() {
         node.send(&name, &["no key"]).await;
         let mut cursor = node.begin_snapshot(&name).await.unwrap();
         let (mut history, mut last) = (History::new(), 2);
-        while cursor.snapshot().is_some() {
+        while cursor.is_in_snapshot() {
             step(node, &name, &mut cursor, &mut history).await;
             last += 1;
             set(node, &name, [0, 49], last).await;
@@ -168,6 +168,38 @@ async fn a_snapshot_during_writes_has_every_key_and_misses_no_later_value() {
         assert_eq!(history.remove("0").unwrap(), Vec::from_iter(2..=last));
         assert_eq!(history.remove("49").unwrap(), Vec::from_iter(3..=last));
         assert!(history.values().all(|it| *it == [2]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_of_a_gossip_topic_ends_with_the_newest_value_whatever_arrives_last() {
+    let (hub, nodes, name) = Hub::with_gossip_topic(2, 2).await;
+    set(&nodes[0], &name, 0..3, 0).await;
+    let (mut cursor, mut history) = (
+        nodes[0].begin_snapshot(&name).await.unwrap(),
+        History::new(),
+    );
+    let mut follow = async || {
+        for _ in 0..5 {
+            sleep(Duration::from_secs(5)).await;
+            step(&nodes[0], &name, &mut cursor, &mut history).await;
+        }
+        history.clone()
+    };
+    follow().await;
+    hub.cut(nodes[1].id, true);
+    set(&nodes[1], &name, [0, 1], 1).await;
+    set(&nodes[0], &name, [0], 2).await;
+    follow().await;
+    hub.cut(nodes[1].id, false);
+    assert_eq!(
+        Vec::from_iter(follow().await.into_values()),
+        [vec![0, 2], vec![0, 1], vec![0]]
+    );
+    for (value, writer) in [(3, 1), (5, 0)] {
+        set(&nodes[writer], &name, [2], value).await;
+        set(&nodes[1 - writer], &name, [2], value + 1).await;
+        assert_eq!(follow().await["2"].last(), Some(&(value + 1)));
     }
 }
 
@@ -249,7 +281,7 @@ async fn without_memory_lookups_stay_right_and_an_idle_index_gives_way() {
         assert!(index_bytes(&node) <= BUDGET);
     }
     let (mut cursor, mut history) = (node.begin_snapshot(&modest).await.unwrap(), History::new());
-    while cursor.snapshot().is_some() {
+    while cursor.is_in_snapshot() {
         step(&node, &modest, &mut cursor, &mut history).await;
     }
     assert_eq!((history.len(), history["599"].last()), (601, Some(&2)));

@@ -49,10 +49,10 @@ impl ConsumerBuilder {
 
     /// Starts a consumer without a group at a position that [`Consumer::cursor`] has returned.
     pub async fn resume(self, cursor: &str) -> Result<Consumer, Error> {
-        let is_in_snapshot = cursor
+        let has_snapshot = cursor
             .parse()
             .is_ok_and(|it: Cursor| it.snapshot().is_some());
-        if self.filter.is_some() || is_in_snapshot {
+        if self.filter.is_some() || has_snapshot {
             topic_name(&self.topic)?;
             return Consumer::filtered(Box::pin(self.resume_many(cursor)).await?).await;
         }
