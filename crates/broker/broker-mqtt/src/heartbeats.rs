@@ -49,6 +49,10 @@ impl Mqtt {
                 let dependent = open.iter().filter(|it| !it.is_local());
                 dependent.for_each(|it| it.evict(Eviction::CutOff));
             }
+            if !self.node.cluster.has_majority() {
+                let unknown = open.iter().filter(|it| !it.is_uploaded.load(SeqCst));
+                unknown.for_each(|it| it.began_alone.store(true, SeqCst));
+            }
             if !(open.is_empty() && is_known_idle) {
                 is_known_idle = false;
                 let (owner, digest) = (self.owner(), digest(open.iter().map(|it| it.id.number)));

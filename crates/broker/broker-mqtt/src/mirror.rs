@@ -297,15 +297,18 @@ impl Mqtt {
         Ok(())
     }
 
-    /// Drops the will of a closed connection, because the cluster has published it.
+    /// Drops the will of a closed connection, because the cluster has published it. Keeps one that must replace a later value.
     async fn drop_will(&self, client: &ClientId, id: ConnectionId) -> Result<(), Outage> {
+        self.mirror.forget_closed(client);
+        if Box::pin(self.outlasts_will(client)).await {
+            return Ok(());
+        }
         let request = Request::Disconnect {
             client: client.clone(),
             connection: id,
             update: None,
             disconnection: Disconnection::WITHOUT_WILL,
         };
-        self.mirror.forget_closed(client);
         self.call_once(LOCAL_PARTITION, request).await?;
         self.mirror.mark(client, None);
         Ok(())
@@ -340,7 +343,7 @@ impl Mqtt {
 fn on_uploaded(handle: &Handle, has_will: bool) {
     handle.is_uploaded.store(true, SeqCst);
     // The cluster may have published the will of the client's previous connection before this upload.
-    if handle.began_alone && has_will {
+    if handle.began_alone.load(SeqCst) && has_will {
         handle.evict(Eviction::Outdated);
     }
 }

@@ -38,8 +38,8 @@ pub(crate) struct Handle {
     /// The log that stores the session first: the client's partition, or the local log.
     pub(crate) home: PartitionIndex,
     pub(crate) partition: PartitionIndex,
-    /// True if the node was cut off from its cluster at the connect.
-    pub(crate) began_alone: bool,
+    /// Set if the node was cut off before its cluster had a copy of this connection.
+    pub(crate) began_alone: AtomicBool,
     /// Set once the session's home has accepted the connection.
     pub(crate) is_established: AtomicBool,
     /// Set once a copy of a local session was sent to the cluster, and once the cluster has accepted one.
@@ -135,7 +135,7 @@ impl Registration {
                 partition
             },
             partition,
-            began_alone: !service.node.cluster.has_majority(),
+            began_alone: AtomicBool::new(!service.node.cluster.has_majority()),
             is_established: AtomicBool::new(false),
             is_offered: AtomicBool::new(false),
             is_uploaded: AtomicBool::new(false),

@@ -28,6 +28,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The same once it reaches its cluster. The catalog may arrive over a slow link.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time for which a node waits for a will that the cluster has published for it.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest time from a node's crash until a coordinator that has taken over from it ends its connections.
 const DETECTION_TIME_MAX: Duration = Duration::from_secs(120);
 
@@ -88,7 +90,7 @@ impl Mqtt {
         let Some(companion) = companion.filter(|_| message.retain) else {
             return self.append_will(due, header, None).await;
         };
-        let is_dated = !companion.needs_leaders() && due.connection.owner.node == self.node.id();
+        let is_dated = !companion.needs_leaders();
         let checked_at = match is_dated {
             true => None,
             false => Some(self.end_of(&companion.name).await?),
@@ -114,6 +116,32 @@ impl Mqtt {
             tracing::warn!(client = %due.client, %why, "an MQTT will may have replaced a newer retained message");
         }
         Ok(())
+    }
+
+    /// Returns true if the will that the cluster has published for a client does not replace the value that this node has stored.
+    /// The cluster dates a will by the last value that has reached it.
+    pub(crate) async fn outlasts_will(&self, client: &str) -> bool {
+        let began = Instant::now();
+        while self.has_own_value(client).await == Some(true) {
+            if began.elapsed() >= ARRIVAL_TIMEOUT {
+                return true;
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        false
+    }
+
+    /// Returns whether this node has stored the value of a retained will's name, since the client's connect.
+    async fn has_own_value(&self, client: &str) -> Option<bool> {
+        let header = self.local_header(client)?;
+        let will = header.will.as_ref().filter(|it| it.message.retain)?;
+        let companion = self.companion(self.routes().topic_of(&will.message.name));
+        let companion = companion.filter(|it| !it.needs_leaders())?;
+        let state = self.retained_index(&companion).await.ok()?;
+        let latest = state.index.latest(&will.message.name)?;
+        drop(state);
+        let is_own = self.node.own_slot().map(|it| it.0) == Some(latest.position.partition.0);
+        Some(is_own && latest.timestamp >= header.connected_at)
     }
 
     /// Appends a will if its user still has the right. Its id keeps a new coordinator from storing it again.
