@@ -1,7 +1,7 @@
 //! Opens a connection's session, and takes it from an earlier connection (MQTT 5, section 3.1.4).
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -47,6 +47,8 @@ pub struct MqttConnect {
     /// True if the protocol cannot refuse a single publish. Those that follow one are then not stored, because the client will
     /// repeat them.
     pub stops_at_refusal: bool,
+    /// Set by the door once the client has gone without another packet.
+    pub is_abandoned: Arc<AtomicBool>,
 }
 
 impl Mqtt {
@@ -70,9 +72,11 @@ impl Mqtt {
             let handle = &*registration.handle;
             self.prepare(handle.home).await.map_err(unavailable)?;
             let began = Instant::now();
+            let is_abandoned = &*request.is_abandoned;
             let download = match handle.is_local() {
                 true => {
-                    Box::pin(self.download(&handle.client, caller.user(), request.is_clean)).await?
+                    let (client, user) = (&handle.client, caller.user());
+                    Box::pin(self.download(client, user, request.is_clean, is_abandoned)).await?
                 }
                 false => Download::default(),
             };
@@ -85,7 +89,7 @@ impl Mqtt {
                 will: will.map(Arc::new),
                 evicted: None,
             };
-            let mut stored = self.take_session(handle, connect).await?;
+            let mut stored = self.take_session(handle, connect, is_abandoned).await?;
             handle.is_established.store(true, SeqCst);
             if handle.is_local() {
                 self.verify_packet_ids(&download, &mut stored.progress);
@@ -122,6 +126,7 @@ impl Mqtt {
         &self,
         handle: &Handle,
         mut connect: ConnectRequest,
+        is_abandoned: &AtomicBool,
     ) -> Result<Box<StoredSession>, Refusal> {
         let began = Instant::now();
         let mut backoff = Backoff::new(WILL_PAUSE, RETRY_INTERVAL);
@@ -132,7 +137,9 @@ impl Mqtt {
             match self.call(handle.home, request).await.map_err(unavailable)? {
                 Reply::Session(session) => return Ok(session),
                 Reply::Occupied(earlier) => {
+                    check_awaited(is_abandoned)?;
                     Box::pin(self.evict(earlier, Eviction::TakenOver)).await;
+                    check_awaited(is_abandoned)?;
                     connect.evicted = Some(earlier);
                 }
                 Reply::WillPending if began.elapsed() >= WILL_TIMEOUT => {
@@ -212,6 +219,16 @@ impl Mqtt {
     fn default_expiry(&self) -> SessionExpiry {
         let seconds = self.node.options.commit_retention.as_secs().max(1);
         u32::try_from(seconds).map_or(SessionExpiry::NEVER, SessionExpiry)
+    }
+}
+
+/// Keeps a connect from taking a session after its client has gone, because that client may have connected again.
+pub(crate) fn check_awaited(is_abandoned: &AtomicBool) -> Result<(), Refusal> {
+    match is_abandoned.load(SeqCst) {
+        true => Err(unavailable(
+            "the client has closed the connection before CONNACK",
+        )),
+        false => Ok(()),
     }
 }
 

@@ -1,7 +1,9 @@
 //! The beginning of a connection: CONNECT, the login, and CONNACK. The broker does nothing for a client before its login.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use broker::AccessError;
@@ -68,7 +70,12 @@ pub(crate) async fn accept(
         applicant.user = (visitor.proof.user()).map(|it| door::listed_name(it).to_owned());
         let door = log_in(door, &visitor, &|| visitor_with(None)).await;
         let door = door.map_err(|error| ReadError::Fault(login_fault(&error, &visitor.proof)))?;
-        let session = door.client().connect_mqtt(packet.connect).await;
+        let is_abandoned = Arc::clone(&packet.connect.is_abandoned);
+        let session = tokio::select! {
+            biased;
+            never = watch_for_end(&mut *stream, &mut input.buffer, &is_abandoned) => match never {},
+            session = door.client().connect_mqtt(packet.connect) => session,
+        };
         let session = session.map_err(|why| ReadError::Fault(why.into()))?;
         let budget = Arc::clone(door.budget());
         Ok((session, budget, decoder, keep_alive, has_id))
@@ -184,6 +191,21 @@ async fn receive_connect(
             return decode_connect(frame, &mut input.buffer).map_err(ReadError::Fault);
         }
     }
+}
+
+/// Sets `has_ended` if the stream ends right after CONNECT. A client that has sent more is served without waiting for CONNACK.
+async fn watch_for_end(
+    stream: &mut dyn Transport,
+    buffer: &mut BytesMut,
+    has_ended: &AtomicBool,
+) -> Infallible {
+    if buffer.is_empty() {
+        match stream.read_u8().await {
+            Ok(byte) => buffer.extend_from_slice(&[byte]),
+            Err(_) => has_ended.store(true, SeqCst),
+        }
+    }
+    std::future::pending().await
 }
 
 /// Falls back from a wrong name and password to the client's certificate. Some firmware cannot leave those fields empty, and

@@ -88,6 +88,7 @@ impl Mqtt {
                     client_bytes: 0,
                 },
                 stops_at_refusal: false,
+                is_abandoned: Arc::default(),
             };
             let connection = self.connect(caller.clone(), connect).await;
             let mut follower = MqttFollower {

@@ -3,12 +3,14 @@
 //! An open QoS 2 message keeps the packet id that another node has issued. An isolated node can give that id to a different
 //! message, in a session of its own. So every such issuer must first hand over what it has, and the latest copy wins.
 
+use std::sync::atomic::AtomicBool;
+
 use model::NodeId;
 use mqtt::coordinator::{Reply, Request};
 use mqtt::{ClientId, ConnectionId, PacketIdState, Refusal, SessionHeader, SessionProgress};
 
 use crate::Mqtt;
-use crate::connect::other_user;
+use crate::connect::{check_awaited, other_user};
 use crate::registry::Eviction;
 
 #[derive(Debug, Default)]
@@ -26,6 +28,7 @@ impl Mqtt {
         client: &ClientId,
         user: Option<&str>,
         is_clean: bool,
+        is_abandoned: &AtomicBool,
     ) -> Result<Download, Refusal> {
         let export = || self.ask_cluster(client, Request::Export(client.clone()));
         let is_needless = |copy: &SessionHeader| !is_clean && self.has_locally(client, copy);
@@ -35,6 +38,7 @@ impl Mqtt {
         if copy.header.is_closed_to(user, self.node.time()) {
             return Err(other_user());
         }
+        check_awaited(is_abandoned)?;
         let mut is_outdated = copy.header.is_online() && !is_needless(&copy.header);
         if is_outdated {
             self.evict(copy.header.connection, Eviction::TakenOver)
@@ -43,6 +47,7 @@ impl Mqtt {
         let mut download = Download::default();
         let mut is_final = true;
         while is_final {
+            check_awaited(is_abandoned)?;
             let mut nodes = vec![copy.header.connection.owner.node];
             if !is_clean {
                 nodes.extend(self.issuers(&copy.progress).into_iter().flatten());
@@ -63,6 +68,7 @@ impl Mqtt {
                 None => is_final = false,
             }
         }
+        check_awaited(is_abandoned)?;
         if !is_final {
             download.consulted.clear();
         }

@@ -1,5 +1,6 @@
 //! Decodes CONNECT (section 3.1).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::MqttConnect;
@@ -199,6 +200,7 @@ fn convert(
                 .then_some(SessionExpiry(connect.session_expiry_interval_secs)),
             will: connect.last_will.map(will).transpose()?,
             stops_at_refusal: !is_version_5,
+            is_abandoned: Arc::default(),
             options: Options {
                 window: (connect.receive_max).map_or(WINDOW_MAX, |it| it.get().min(WINDOW_MAX)),
                 receive_max: is_version_5.then_some(RECEIVE_MAX),

@@ -1,6 +1,7 @@
 //! Replaces `door-mqtt`: a task on the node moves packets between a pair of channels and the broker's connection.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use broker::{MqttConnect, MqttConnection};
@@ -51,6 +52,7 @@ impl Socket {
                 client_bytes: 0,
             },
             stops_at_refusal: true,
+            is_abandoned: Arc::default(),
         };
         let (connack, accepted) = oneshot::channel();
         let process = life.clone();
