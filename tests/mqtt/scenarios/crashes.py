@@ -40,7 +40,7 @@ def sessions_retained_messages_and_wills_survive_a_kill(scene: Scene) -> None:
     server.kill()
     server.restart()
     scene.connect(left.id)
-    expect(stored(server, "mqtt", scene.name("wills/")), [(scene.name("wills/lost"), "lost")], "the wills")
+    expect(stored(server, "mqtt", scene.name("wills")), [(scene.name("wills/lost"), "lost")], "the wills")
 
 
 @scenario(GROUP)

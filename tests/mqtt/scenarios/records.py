@@ -19,9 +19,9 @@ GROUP = "model/records"
 KCAT = ["kcat", "-m60"]
 
 
-def stored(server: Cluster, topic: str, prefix: str = "") -> list[tuple[str, Any]]:
-    """Returns the keys and values of the records whose keys begin with the prefix."""
-    return [(it["key"], it["message"]) for it in server.records(topic) if str(it.get("key")).startswith(prefix)]
+def stored(server: Cluster, topic: str, name: str = "") -> list[tuple[str, Any]]:
+    """Returns the keys and values of all records, or of those with this name or one on a level below it."""
+    return [(it["key"], it["message"]) for it in server.records(topic) if not name or f"{it['key']}/".startswith(f"{name}/")]
 
 
 def expect_by_name(device: Device, messages: list[tuple[str, str]]) -> None:
