@@ -2,7 +2,7 @@
 
 import { Connection, topicPath } from "./connection.js";
 import { Consumer } from "./consumer.js";
-import { InvalidError, TimeoutError } from "./errors.js";
+import { HarkError, InvalidError, TimeoutError } from "./errors.js";
 import { Message, checkOptions, randomId } from "./message.js";
 import { Producer } from "./producer.js";
 import { Publisher } from "./publisher.js";
@@ -146,33 +146,43 @@ export class Hark {
 
 	/**
 	 * Works on the topic's requests, and replies with the handler's result. The message of a `Reject` reaches the caller.
+	 * So does the error of a result that cannot be published.
 	 * @param {string} topic @param {(job: Job) => unknown} handler @param {WorkOptions} [options]
 	 */
 	async respond(topic, handler, options = {}) {
 		checkHandler(handler);
 		const reply = async (/** @type {Job} */ job) => {
+			const rejected = { rejected: "true" };
 			let value, headers;
 			try {
 				value = (await handler(job)) ?? null;
 			} catch (error) {
 				if (!(error instanceof Reject)) throw error;
 				value = error.message;
-				headers = { rejected: "true" };
+				headers = rejected;
 			}
-			await this.publish(`${topic}.replies`, value, { key: job.key, headers });
+			try {
+				await this.publish(`${topic}.replies`, value, { key: job.key, headers });
+			} catch (error) {
+				if (error instanceof HarkError && !(error instanceof InvalidError)) throw error;
+				// Another attempt would repeat the handler's effects, and fail in the same way.
+				this.#connection.onError(error);
+				const reason = `the reply cannot be published: ${error}`;
+				await this.publish(`${topic}.replies`, reason, { key: job.key, headers: rejected });
+			}
 		};
 		await this.work(topic, `${topic}.responders`, reply, options);
 	}
 
 	/**
-	 * Returns the newest message of a topic or of a key, or `null`.
+	 * Returns the newest message of a topic or of a key. Returns `null` if there is none, or it is a tombstone.
 	 * @param {string} topic @param {{key?: string, signal?: AbortSignal}} [options] @returns {Promise<Message | null>}
 	 */
 	async last(topic, options = {}) {
 		checkOptions(options, "key signal");
 		const { key, signal } = options;
 		const { record } = await this.#connection.request(topicPath(topic, "last", { key }), undefined, { signal });
-		return record && new Message(topic, record);
+		return record && record.message !== null ? new Message(topic, record) : null;
 	}
 
 	/**

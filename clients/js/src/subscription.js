@@ -32,6 +32,7 @@ const SILENCE_MAX_MS = 50_000;
 const UNAVAILABLE_MAX_MS = 5000;
 /** The shortest time between two connections, unless the first one delivered something. */
 const RECONNECT_PAUSE_MS = 500;
+const SNAPSHOT_RECORDS = 1000;
 
 /** An async iterator of messages. Leaving a `for await` loop closes it. */
 export class Subscription {
@@ -71,6 +72,31 @@ export class Subscription {
 	/** The position after the last message that was returned, or else the start. */
 	get cursor() {
 		return this.#cursor;
+	}
+
+	/**
+	 * Returns the messages that complete the state of the start `"last-per-key"`. Iterating continues after them.
+	 * @returns {Promise<Message[]>}
+	 */
+	async snapshot() {
+		const { signal } = this.#ended;
+		// Only a poll reports the end of a snapshot. The next iteration opens a new stream.
+		this.#link?.controller.abort();
+		this.#link = undefined;
+		this.#messages = this.#read();
+		const messages = [];
+		const body = { ...this.#parameters(), topic: this.#topic, timeout_ms: 0, max: SNAPSHOT_RECORDS };
+		for (let cursor = this.#cursor; ;) {
+			const page = await this.#connection.request("/poll", { ...body, cursor }, { signal });
+			for (const gap of page.gaps ?? []) await this.#reportGap(gap);
+			for (const record of page.records) messages.push(new Message(this.#topic, record));
+			if (!page.snapshot) {
+				this.#cursor = page.cursor;
+				return messages;
+			}
+			if (page.cursor === cursor) await sleep(PAUSE_MS, signal);
+			cursor = page.cursor;
+		}
 	}
 
 	/** Disconnects. A loop that waits for a message ends without an error. */
@@ -121,8 +147,7 @@ export class Subscription {
 					if (!frame.cursor) continue;
 					for (const { record, gap, cursor } of burst) {
 						signal.throwIfAborted();
-						if (gap)
-							await reportGap(this.#connection, { ...gap, topic: gap.topic ?? this.#topic }, this.#options.onGap);
+						if (gap) await this.#reportGap(gap);
 						this.#cursor = cursor ?? this.#cursor;
 						if (record) yield Object.assign(new Message(this.#topic, record), { cursor: this.#cursor });
 					}
@@ -132,6 +157,11 @@ export class Subscription {
 			this.#link = undefined;
 			if (link.isBrief || this.#cursor === first) await sleep(RECONNECT_PAUSE_MS * (0.5 + Math.random()), signal);
 		}
+	}
+
+	/** @param {Gap} gap */
+	#reportGap(gap) {
+		return reportGap(this.#connection, { ...gap, topic: gap.topic ?? this.#topic }, this.#options.onGap);
 	}
 
 	/** Yields the frames of a link until it fails. If the cause persists, the next connection throws it. @param {Link} link */

@@ -67,11 +67,12 @@ export class Hark {
     }): Promise<Message>;
     /**
      * Works on the topic's requests, and replies with the handler's result. The message of a `Reject` reaches the caller.
+     * So does the error of a result that cannot be published.
      * @param {string} topic @param {(job: Job) => unknown} handler @param {WorkOptions} [options]
      */
     respond(topic: string, handler: (job: Job) => unknown, options?: WorkOptions): Promise<void>;
     /**
-     * Returns the newest message of a topic or of a key, or `null`.
+     * Returns the newest message of a topic or of a key. Returns `null` if there is none, or it is a tombstone.
      * @param {string} topic @param {{key?: string, signal?: AbortSignal}} [options] @returns {Promise<Message | null>}
      */
     last(topic: string, options?: {

@@ -6,6 +6,11 @@ export class Subscription {
     private constructor();
     /** The position after the last message that was returned, or else the start. */
     get cursor(): string;
+    /**
+     * Returns the messages that complete the state of the start `"last-per-key"`. Iterating continues after them.
+     * @returns {Promise<Message[]>}
+     */
+    snapshot(): Promise<Message[]>;
     /** Disconnects. A loop that waits for a message ends without an error. */
     close(): void;
     /** @returns {Promise<IteratorResult<SubscriptionMessage, void>>} */
@@ -56,7 +61,7 @@ export type Link = {
     controller: AbortController;
     isBrief: boolean;
 };
+import { Message } from "./message.js";
 import type { Connection } from "./connection.js";
 import type { Gap } from "./message.js";
-import { Message } from "./message.js";
 import type { Frames } from "./streams.js";

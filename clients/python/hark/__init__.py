@@ -1,10 +1,15 @@
 """The client of Hark: `Hark` for blocking code, and `AsyncHark` for asyncio. Begin to read at `_client`."""
 
+import pkgutil
+
 from ._client import AsyncHark, Hark
 from ._errors import AuthError, ConflictError, HarkError, InvalidError, NotFoundError, Reject, TimedOutError, UnavailableError
 from ._messages import Gap, Job, Message, Receipt
 from ._publishing import AsyncProducer, AsyncTransaction, Producer, Transaction
 from ._reading import AsyncSubscription, Subscription
+
+# The generated code for gRPC is `hark.v1`, in another directory of `sys.path`.
+__path__ = pkgutil.extend_path(__path__, __name__)
 
 __all__ = [
     "AsyncHark",

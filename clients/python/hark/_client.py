@@ -11,7 +11,7 @@ from ._messages import Gap, Headers, Job, Key, Message, Receipt
 from ._publishing import AsyncProducer, AsyncTransaction, Producer, Publisher, Transaction
 from ._queues import Worker
 from ._reading import AsyncSubscription, Subscription, last
-from ._runtime import AsyncRuntime, BlockingRuntime, Runtime, run
+from ._runtime import AsyncRuntime, BlockingRuntime, Runtime, log, run
 from ._transport import Authority, Login, Transport, locate, milliseconds, time_limit
 
 P = ParamSpec("P")
@@ -100,7 +100,7 @@ class AsyncHark(Client):
         return AsyncSubscription(self._transport, topics, position, {"key": key, "key_prefix": key_prefix}, timeout, on_gap)
 
     async def last(self: Client, topic: str, *, key: str | None = None) -> Message | None:
-        """Returns the newest message of the topic, or of a key."""
+        """Returns the newest message of the topic, or of a key. Returns None also if that is a tombstone."""
         return await last(self._transport, topic, key)
 
     async def consume(
@@ -151,15 +151,25 @@ class AsyncHark(Client):
         return reply
 
     async def respond(self: Client, topic: str, handler: Callable[[Job], object], *, concurrency: int = 1) -> None:
-        """Works on the topic's requests until `stop`, and replies with the handler's result. `Reject` reaches the caller."""
+        """Works on the topic's requests until `stop`, and replies with the handler's result. `Reject` reaches the caller.
+
+        So does the error of a result that cannot be published.
+        """
         handle = self._transport.runtime.handler(handler)
 
         async def reply(job: Job) -> None:
+            send = functools.partial(AsyncHark.publish, self, f"{topic}.replies", key=job.key)
+            rejected = {"rejected": "true"}
             try:
                 value, headers = await handle(job), None
             except Reject as error:
-                value, headers = str(error), {"rejected": "true"}
-            await AsyncHark.publish(self, f"{topic}.replies", value, key=job.key, headers=headers)
+                value, headers = str(error), rejected
+            try:
+                await send(value, headers=headers)
+            except (InvalidError, TypeError, ValueError, RecursionError) as error:
+                # Another attempt would repeat the handler's effects, and fail in the same way.
+                log.warning("the reply to %s/%d@%d cannot be published: %s", topic, job.partition, job.offset, error)
+                await send(f"the reply cannot be published: {error}", headers=rejected)
 
         await Worker(self._transport, {"topic": topic, "group": f"{topic}.responders"}, reply, concurrency, None).run()
 

@@ -52,7 +52,7 @@ class Cursor:
     head: bytes
     # The next offset of each partition, by the start of the topic's id. That is empty in a cursor of one topic.
     topics: dict[bytes, dict[int, int]]
-    # The bytes between the positions and the checksum, which only the cursor of a snapshot has.
+    # The bytes between the positions and the checksum, which only version 3 has. They are opaque, and stay unchanged.
     tail: bytes = b""
 
     @staticmethod
@@ -96,7 +96,7 @@ class Cursor:
                 data += _varint(partition - expected) + _varint(offset)
                 expected = partition + 1
         elif self.head[0] == _SNAPSHOT:
-            data += _runs(self.topics[b""]) + self.tail
+            data += _runs(self.topics.get(b"", {})) + self.tail
         else:
             data += _varint(len(self.topics))
             for topic, positions in self.topics.items():

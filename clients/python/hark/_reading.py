@@ -13,6 +13,8 @@ from ._messages import Gap, Message, Page, Reporter
 from ._runtime import log, run
 from ._transport import WAIT, Json, Request, Transport, deadline_in, milliseconds
 
+SNAPSHOT_RECORDS = 1000
+
 
 class Selection:
     """Topic names and patterns."""
@@ -62,6 +64,30 @@ class AsyncSubscription:
     def cursor(self) -> str | None:
         """The position after the messages received so far."""
         return self._page.cursor_after(self._page.done) if self._page else self._start.get("cursor")
+
+    async def snapshot(self) -> list[Message]:
+        """Returns the messages that complete the state of the start "last-per-key". Iterating continues after them."""
+        page = (await self)._page
+        assert page
+        answer, self._unreported = self._unreported, {}
+        await self._reporter.report(answer)
+        messages = list(self._messages)
+        while not self._transport.is_stopping:
+            previous = page.cursor
+            request = self._topics.poll(self._filters | {"cursor": previous, "max": SNAPSHOT_RECORDS}, 0)
+            answer = await self._transport.call(request)
+            await self._reporter.report(answer)
+            page = Page(answer, previous)
+            messages += (Message(self._topics.text, it, page, n) for n, it in enumerate(answer["records"]))
+            if not answer.get("snapshot"):
+                # The position moves only now, so that a failed or cancelled call loses nothing.
+                page.done = len(answer["records"])
+                self._page = page
+                self._messages.clear()
+                return messages
+            if page.cursor == previous:
+                await self._transport.sleep(0.25)
+        raise UnavailableError("stopped", "the client was stopped before the end of the snapshot")
 
     def __await__(self) -> Generator[Any, None, "AsyncSubscription"]:
         return self._open().__await__()
@@ -135,6 +161,10 @@ class Subscription:
         """The position after the messages received so far."""
         return self._messages.cursor
 
+    def snapshot(self) -> list[Message]:
+        """Returns the messages that complete the state of the start "last-per-key". Iterating continues after them."""
+        return run(self._messages.snapshot())
+
     def __iter__(self) -> "Subscription":
         return self
 
@@ -147,4 +177,5 @@ class Subscription:
 
 async def last(transport: Transport, topic: str, key: str | None) -> Message | None:
     answer = await transport.call(Request(f"/topics/{quote(topic, safe='')}/last", query={"key": key}))
-    return Message(topic, answer["record"]) if answer["record"] else None
+    record = answer["record"]
+    return Message(topic, record) if record and record["message"] is not None else None

@@ -70,6 +70,18 @@ def the_first_example_of_each_page_works(scene: Scene) -> None:
 
 
 @scenario("programs", drivers=ONCE)
+def the_client_and_generated_grpc_code_share_a_program(scene: Scene) -> None:
+    topic = scene.topic()
+    source = f"""import grpc, hark
+pb, services = grpc.protos_and_services("hark/v1/hark.proto")
+stub = services.HarkStub(grpc.insecure_channel({scene.cluster.nodes[0].address!r}))
+messages = hark.Hark().subscribe({topic!r})
+stub.Publish(pb.PublishRequest(topic={topic!r}, message=b"both"))
+print(next(messages).text)"""
+    start(scene, source, ["env", f"PYTHONPATH={ROOT / 'proto'}:{SOURCES}", sys.executable]).ends().prints("both")
+
+
+@scenario("programs", drivers=ONCE)
 def ctrl_c_gives_a_job_back(scene: Scene) -> None:
     topic, queue = scene.topic(), scene.name()
     scene.fill(topic, jobs(1))

@@ -77,6 +77,17 @@ def each_request_gets_its_own_reply(scene: Scene) -> None:
 
 
 @scenario("queues")
+def a_reply_that_cannot_be_published_is_an_error(scene: Scene) -> None:
+    topic = scene.name()
+    responder = scene.start("respond", topic=topic)
+    requests = [{"size": 2_000_000}, {"size": 20_000_000}, {"unserializable": True}]
+    for it in requests:
+        scene.start("request", topic=topic, value=it).fails("InvalidError", "rejected")
+    scene.wait_until_finished(f"{topic}.responders")
+    expect([json.loads(it) for it in responder.texts()], requests, "the calls of the handler")
+
+
+@scenario("queues")
 def a_transaction_acknowledges_its_job_once(scene: Scene) -> None:
     topic, output, queue = scene.topic(), scene.topic(), scene.name()
     scene.fill(topic, jobs(4))

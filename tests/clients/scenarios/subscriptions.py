@@ -92,6 +92,30 @@ def the_newest_value_of_each_key_precedes_the_later_ones(scene: Scene) -> None:
     expect({it["text"] for it in rest.wait("message", len(later))}, later, "the messages after a cursor in the snapshot")
 
 
+@scenario("subscriptions", "leader", also=["asyncio"])
+@scenario("subscriptions", "gossip", slow=True)
+def a_snapshot_ends_when_the_state_is_complete(scene: Scene) -> None:
+    topic, client = scene.topic(2), {"servers": scene.cluster.nodes[0].address}
+    expect(scene.subscribe(topic, client, start="last-per-key", snapshot=True).stop().texts(), [], "an empty state")
+    # More than one poll returns.
+    keys = numbers(1100)
+    for version in "old", "new":
+        scene.fill_keys(topic, {key: f"{key} {version}" for key in keys})
+    reader = scene.subscribe(topic, client, start="last-per-key", snapshot=True)
+    expect(sorted(reader.texts()), sorted(f"{key} new" for key in keys), "the state")
+    scene.fill_keys(topic, {"0": "live"})
+    expect(reader.wait("message", len(keys) + 1)[-1]["text"], "live", "the next message")
+
+
+@scenario("subscriptions")
+def a_deleted_key_has_no_last_message(scene: Scene) -> None:
+    topic = scene.topic()
+    scene.fill(topic, ["value", None], key="deleted")
+    scene.fill(topic, [""], key="empty")
+    for key, texts in ("deleted", []), ("empty", [""]):
+        expect(scene.start("last", topic=topic, key=key).done().texts(), texts, f"the last of {key!r}")
+
+
 @scenario("subscriptions", slow=True)
 def a_silent_node_is_left(scene: Scene) -> None:
     topic = scene.topic()

@@ -56,9 +56,10 @@ const OPERATIONS = {
 		await producer.flush();
 	},
 
-	async subscribe(hark, { topic, start, key, key_prefix, cursor, timeout_ms }, emit, signal) {
+	async subscribe(hark, { topic, start, key, key_prefix, cursor, timeout_ms, snapshot }, emit, signal) {
 		const options = { start, key, keyPrefix: key_prefix, cursor, timeoutMs: timeout_ms, signal };
 		const subscription = await hark.subscribe(topic, { ...options, onGap: (gap) => emit("gap", gap) });
+		if (snapshot) for (const message of await subscription.snapshot()) emit("message", fieldsOf(message));
 		emit("ready");
 		for await (const message of subscription) emit("message", fieldsOf(message));
 	},
@@ -76,8 +77,11 @@ const OPERATIONS = {
 		emit("message", fieldsOf(await hark.request(topic, value, { timeoutMs: timeout_ms })));
 	},
 
-	async respond(hark, { topic }, _, signal) {
+	async respond(hark, { topic }, emit, signal) {
 		const increment = (/** @type {Message} */ request) => {
+			emit("message", fieldsOf(request));
+			if (request.json().size) return "x".repeat(request.json().size);
+			if (request.json().unserializable) return Symbol();
 			if (request.json().n === undefined) throw new Reject("no number");
 			return request.json().n + 1;
 		};

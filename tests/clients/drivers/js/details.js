@@ -104,7 +104,10 @@ describe("the JavaScript client", { concurrency: true }, () => {
 		const original = await hark.last(topic);
 		assert.deepEqual(original?.data, Uint8Array.of(255));
 		await hark.publish(topic, null, { key: "k", headers: original?.headers });
-		assert.equal((await hark.last(topic, { key: "k" }))?.isTombstone, true);
+		assert.equal(await hark.last(topic), null);
+		const newest = await hark.subscribe(topic, { start: "last:1" });
+		assert.equal((await newest.next()).value?.isTombstone, true);
+		newest.close();
 	});
 
 	test("one signal ends many subscriptions, and close ends one quietly", async () => {

@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 
 from hark import AsyncHark, Job, Message
-from protocol import Aborted, Command, fail_if_planned, increment, write
+from protocol import Aborted, Command, fail_if_planned, write
 
 tasks: dict[int, asyncio.Task[None]] = {}
 
@@ -51,6 +51,9 @@ async def perform(hark: AsyncHark, command: Command) -> None:
         case "subscribe":
             options = command.options("start", "key", "key_prefix", "cursor", "timeout_ms")
             subscription = await hark.subscribe(topic, on_gap=command.report_gap, **options)
+            if command.get("snapshot"):
+                for message in await subscription.snapshot():
+                    command.report_message(message)
             command.report("ready")
             async for message in subscription:
                 command.report_message(message)
@@ -61,7 +64,7 @@ async def perform(hark: AsyncHark, command: Command) -> None:
         case "request":
             command.report_message(await hark.request(topic, command["value"], **command.options("timeout_ms")))
         case "respond":
-            await hark.respond(topic, increment)
+            await hark.respond(topic, command.reply)
         case "last":
             if newest := await hark.last(topic, **command.options("key")):
                 command.report_message(newest)

@@ -7,7 +7,7 @@ import time
 from functools import partial
 
 from hark import Hark, Job, Message
-from protocol import Aborted, Command, fail_if_planned, increment, write
+from protocol import Aborted, Command, fail_if_planned, write
 
 clients: dict[int, Hark] = {}
 
@@ -49,6 +49,9 @@ def perform(hark: Hark, command: Command) -> None:
         case "subscribe":
             options = command.options("start", "key", "key_prefix", "cursor", "timeout_ms")
             subscription = hark.subscribe(topic, on_gap=command.report_gap, **options)
+            if command.get("snapshot"):
+                for message in subscription.snapshot():
+                    command.report_message(message)
             command.report("ready")
             for message in subscription:
                 command.report_message(message)
@@ -59,7 +62,7 @@ def perform(hark: Hark, command: Command) -> None:
         case "request":
             command.report_message(hark.request(topic, command["value"], **command.options("timeout_ms")))
         case "respond":
-            hark.respond(topic, increment)
+            hark.respond(topic, command.reply)
         case "last":
             if newest := hark.last(topic, **command.options("key")):
                 command.report_message(newest)

@@ -50,6 +50,16 @@ def rare_cursors_are_decoded() -> None:
         assert cursor and list(cursor.topics.values()) == [positions] and Cursor.parse(str(cursor)) == cursor, cursor
 
 
+def the_tail_of_a_cursor_is_opaque() -> None:
+    for tail in bytes([2]), bytes([1, *[7] * 16, 1, 0, 0, 18]), bytes([9, 255]):
+        data = bytes([3, *[7] * 16, 1, 0, 1, 10, 0, 0]) + tail + bytes(4)
+        cursor = Cursor.parse(base64.urlsafe_b64encode(data).decode().rstrip("="))
+        assert cursor and cursor.topics == {b"": {0: 5, 1: 5}}, cursor
+        cursor.topics[b""][1] = 3
+        moved = Cursor.parse(str(cursor))
+        assert moved and (moved.head, moved.topics, moved.tail) == (data[:17], {b"": {0: 5, 1: 3}}, tail), moved
+
+
 def a_fork_is_another_producer(hark: Hark) -> None:
     messages = hark.subscribe(topic, timeout=60)
     if child := os.fork():
@@ -121,6 +131,7 @@ with Hark(address, ca=ca) as client:
     a_fork_is_another_producer(client)
     mistakes_are_named(client)
 rare_cursors_are_decoded()
+the_tail_of_a_cursor_is_opaque()
 a_rejected_job_is_not_retried()
 asyncio.run(an_abandoned_wait_loses_nothing())
 asyncio.run(a_foreign_cancellation_is_a_failed_attempt())

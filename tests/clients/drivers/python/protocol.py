@@ -43,6 +43,17 @@ class Command(dict[str, Any]):
             for it in self["messages"]
         ]
 
+    def reply(self, request: Job) -> object:
+        self.report_message(request)
+        match request.json():
+            case {"n": n}:
+                return n + 1
+            case {"size": size}:
+                return "x" * size
+            case {"unserializable": True}:
+                return object()
+        raise Reject("no number")
+
     def report(self, event: str, **fields: object) -> None:
         write({"id": self["id"], "event": event, **fields})
 
@@ -68,12 +79,6 @@ class Command(dict[str, Any]):
 def fail_if_planned(message: Message) -> None:
     if message.json().get("fail", 0) >= (message.attempt if isinstance(message, Job) else 1):
         raise RuntimeError("x" * 600 + " planned failure")
-
-
-def increment(request: Job) -> int:
-    if "n" not in request.json():
-        raise Reject("no number")
-    return int(request.json()["n"]) + 1
 
 
 def _options(fields: dict[str, Any], *names: str) -> dict[str, Any]:
