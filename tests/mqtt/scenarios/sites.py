@@ -1,6 +1,8 @@
 """Clients that move between the nodes of a gossip cluster, and the wills of those nodes."""
 
 import itertools
+import signal
+import socket
 from functools import partial
 
 import packets
@@ -10,8 +12,9 @@ from device import Device
 from outages import resume_when_available
 from packets import Kind, Will
 from records import stored
-from scene import Scene, scenario
-from states import gossip_cluster
+from scene import Scene, add, scenario
+from servers import SingleNode
+from states import gossip_cluster, retained
 from waiting import eventually, expect, until
 
 
@@ -143,3 +146,72 @@ def check_restarts(scene: Scene, cluster: Cluster, edge: Node) -> None:
     for node, devices in wills.items():
         restart(node, devices)
         watcher.expect_next("restarted")
+
+
+@scenario("failures/sites")
+def the_wills_of_an_isolated_node_spare_its_later_values(scene: Scene) -> None:
+    """The two nodes run in turns. Meanwhile one device reconnects, one goes to sleep, and one fails after a last value."""
+    hub = scene.own_node(role="hub")
+    hub.create_topic("mqtt", mode="gossip")
+    edge = scene.own_node("--edge", "--peers", hub.node.peer_address, role="edge")
+    edge.wait_for_topic("mqtt")
+    scene.connect(at=hub.address).publish(scene.name("first"), "creates the companion", retain=True)
+    edge.wait_for_topic("mqtt.retained")
+    watchers = [scene.connect().subscribe(scene.name("status/#"))]
+    names = back, asleep, failed = [scene.name(f"status/{it}") for it in ("back", "asleep", "failed")]
+
+    def announce(name: str, client_id: str | None = None) -> Device:
+        device = scene.connect(client_id, will=Will(name, "offline", retain=True))
+        device.publish(name, "online", retain=True)
+        return device
+
+    def expect_values(values: dict[str, str], node: SingleNode) -> None:
+        eventually(lambda: expect(retained(scene, "status/#", node.address), values, "the retained messages"))
+
+    returning, sleeping, failing = map(announce, names)
+    expect_values(dict.fromkeys(names, "online"), hub)
+    until("the hub has the sessions", lambda: failing.id in str(hub.node.get("/admin/mqtt/sessions")))
+    hub.kill()
+    announce(back, returning.id)
+    sleeping.publish(asleep, "asleep", retain=True)
+    sleeping.disconnect()
+    failing.publish(failed, "busy", retain=True)
+    edge.node.signal(signal.SIGSTOP)
+    hub.restart()
+    watchers.append(scene.connect(at=hub.address).subscribe(scene.name("status/#")))
+    expect_values(dict.fromkeys(names, "offline"), hub)
+    failing.drop()
+    edge.node.signal(signal.SIGCONT)
+
+    expected = {back: "online", asleep: "asleep", failed: "offline"}
+    for node in hub, edge:
+        expect_values(expected, node)
+    for watcher in watchers:
+        last: dict[str, str] = {}
+
+        def check(watcher: Device = watcher, last: dict[str, str] = last) -> None:
+            last |= {it.name: it.text for it in watcher.drain()}
+            expect(last, expected, "the last values")
+
+        eventually(check)
+
+
+def check_abandoned_connect(scene: Scene, mode: str) -> None:
+    """A stalled node finds a CONNECT whose client has given up, and is connected to another node."""
+    cluster = scene.own_cluster("--failure-timeout=30s", f"--default-mode={mode}")
+    stalled = cluster.nodes[1]
+    device = eventually(scene.persistent).subscribe(scene.name(), 2)
+    until("the cluster has the session", lambda: device.id in str(stalled.get("/admin/mqtt/sessions")))
+    device = scene.resume(scene.resume(device, at=stalled.address))
+    stalled.signal(signal.SIGSTOP)
+    abandoned = scene.open(device.id, at=stalled.address)
+    abandoned.send(packets.connect(scene.version, device.id, clean=False, session_expiry=3600))
+    abandoned.stream.socket.shutdown(socket.SHUT_WR)
+    stalled.signal(signal.SIGCONT)
+    abandoned.until_closed()
+    device.publish(scene.name(), "still connected", 2)
+    device.expect_next("still connected")
+
+
+add("failures/sites/an-abandoned-connect-takes-no-session/leader", lambda it: check_abandoned_connect(it, "leader"))
+add("failures/sites/an-abandoned-connect-takes-no-session/gossip", lambda it: check_abandoned_connect(it, "gossip"))
