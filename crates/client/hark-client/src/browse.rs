@@ -35,7 +35,7 @@ impl Client {
         Ok(self.call(&options.request(&topic_name(topic)?)).await?)
     }
 
-    /// Returns the newest message of a topic, or of one of its keys. It is a tombstone if that key was deleted.
+    /// Returns the newest message of a topic, or of one of its keys. Returns `None` also if that is a tombstone.
     pub async fn last(
         &self,
         topic: &str,
@@ -43,7 +43,8 @@ impl Client {
     ) -> Result<Option<ReceivedMessage>, Error> {
         let request = Request::get(&["topics", topic_name(topic)?.as_str(), "last"]);
         let last: LastAnswer<'_> = self.administer(request.query_opt("key", key)).await?;
-        Ok(last.record.map(ReceivedMessage::from_json).transpose()?)
+        let message = last.record.map(ReceivedMessage::from_json).transpose()?;
+        Ok(message.filter(|it| it.value.is_some()))
     }
 }
 

@@ -128,7 +128,10 @@ async fn keys_headers_and_tombstones_arrive_unchanged() {
         );
         assert_eq!(soon(member.recv()).await.unwrap(), message);
         if let Ok(key) = str::from_utf8(key) {
-            assert_eq!(client.last("t", Some(key)).await.unwrap(), Some(message));
+            assert_eq!(
+                client.last("t", Some(key)).await.unwrap(),
+                value.map(|_| message)
+            );
         }
     }
     assert_eq!(client.last("t", Some("absent")).await.unwrap(), None);
