@@ -81,6 +81,30 @@ def message_ids(node: Node) -> Check:
     return check
 
 
+def keys(node: Node) -> Check:
+    """Each compacted topic has more keys than all indexes hold, and gets lookups."""
+    budget, chunks, each = 64 * MIB, 140, 10_000
+    topics = create_topics(node, FACTOR, cleanup="compact")
+    lines = b"".join(b'{"key":"#-%d","message":"#"}\n' % it for it in range(each))
+
+    def step(connection: Connection, number: int) -> None:
+        chunk, topic = divmod(number, FACTOR)
+        connection.http(http_request("POST", f"/topics/{topics[topic]}/records", lines.replace(b"#", b"%d" % chunk), NDJSON))
+
+    def look_up(connection: Connection, number: int) -> None:
+        chunk = number // FACTOR * (chunks - 1)
+        found = connection.get(f"/topics/{topics[number % FACTOR]}/last?key={chunk}-7")
+        expect(found["record"]["message"], str(chunk), "the value of a key")
+
+    def check() -> None:
+        flood(node, 2 * FACTOR, look_up, connections=2)
+        expect_between(node.metric('hark_memory_bytes{for="keys"}'), budget // 2, budget, "the memory of indexes")
+
+    flood(node, FACTOR * chunks, step, connections=4)
+    check()
+    return check
+
+
 def publishers(node: Node) -> Check:
     """Each publish has a new agent. There are enough topics that the limit of the node applies, not that of a topic."""
     topics, count = create_topics(node, 400), FACTOR * 10_000
@@ -143,6 +167,7 @@ CASES: dict[str, Case] = {
     "history": history,
     "producers": producers,
     "message-ids": message_ids,
+    "keys": keys,
     "publishers": publishers,
     "missing-topics": missing_topics,
     "partitions": partitions,
