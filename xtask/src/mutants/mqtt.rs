@@ -6,8 +6,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "qos-2-publish-precedes-its-save",
         file: "machines/mqtt/src/session/outgoing.rs",
-        find: "saver.send_after_save(packet);",
-        replace: "saver.note(Urgency::Now); saver.send(packet);",
+        find: "saver.send_after_save(OutboundPacket::Publish(publish));",
+        replace: "saver.note(Urgency::Now); saver.send(OutboundPacket::Publish(publish));",
         caught_by: &["M1", "M3", "M4", "M9"],
         why: "after a crash the message is sent under another packet id, or its id is used for another message",
     },
