@@ -84,7 +84,7 @@ def message_ids(node: Node) -> Check:
 def keys(node: Node) -> Check:
     """Each compacted topic has more keys than all indexes hold, and gets lookups."""
     budget, chunks, each = 64 * MIB, 140, 10_000
-    topics = create_topics(node, FACTOR, cleanup="compact")
+    topics = create_topics(node, FACTOR, config={"cleanup": "compact"})
     lines = b"".join(b'{"key":"#-%d","message":"#"}\n' % it for it in range(each))
 
     def step(connection: Connection, number: int) -> None:
