@@ -32,6 +32,8 @@ pub(crate) enum Metric {
     DiskReads,
     /// Bytes that the servers write to disk, extrapolated to a day.
     DiskWrites,
+    /// Bytes that the servers wrote to disk for each byte of published payload.
+    WriteAmplification,
     /// The longest time without any acknowledgement.
     Outage,
     /// The number of acknowledged messages that are missing after a crash, or of messages that subscribers skipped.
@@ -55,17 +57,6 @@ pub(crate) enum Metric {
     PeakMemory,
 }
 
-/// One metric over all rounds.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Summary {
-    pub median: f64,
-    /// Half the range relative to the median. `None` for a single round or a median of zero.
-    pub spread: Option<f64>,
-    pub lowest: f64,
-    pub highest: f64,
-    pub total: f64,
-}
-
 impl Metric {
     pub(crate) const fn name(self) -> &'static str {
         match self {
@@ -80,6 +71,7 @@ impl Metric {
             Self::FirstMessage => "first message",
             Self::DiskReads => "from disk",
             Self::DiskWrites => "written",
+            Self::WriteAmplification => "written ÷ payload",
             Self::Outage => "outage",
             Self::Lost => "lost",
             Self::OutOfOrder => "repeated or out of order",
@@ -105,6 +97,7 @@ impl Metric {
             Self::Background => " MB/s",
             Self::DiskWrites => " GB a day",
             Self::Backlog
+            | Self::WriteAmplification
             | Self::Lost
             | Self::OutOfOrder
             | Self::Undelivered
@@ -127,22 +120,6 @@ impl Metric {
 
     pub(crate) fn format(self, value: f64) -> String {
         number(value) + self.unit()
-    }
-}
-
-impl Summary {
-    pub(crate) fn of(mut values: Vec<f64>) -> Option<Self> {
-        values.sort_by(f64::total_cmp);
-        let (lowest, highest) = (*values.first()?, *values.last()?);
-        let (range, count) = (highest - lowest, values.len());
-        let median = f64::midpoint(*values.get((count - 1) / 2)?, *values.get(count / 2)?);
-        Some(Self {
-            median,
-            spread: (count > 1 && median > 0.0).then_some(range / 2.0 / median),
-            lowest,
-            highest,
-            total: values.iter().sum(),
-        })
     }
 }
 
@@ -200,20 +177,7 @@ pub(crate) fn number(value: f64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Summary, number};
-
-    #[test]
-    fn rounds_are_summarised_by_median_and_half_their_range() {
-        for (values, expected) in [
-            (&[][..], None),
-            (&[2.0], Some((2.0, None))),
-            (&[3.0, 1.0], Some((2.0, Some(0.5)))),
-            (&[9.0, 1.0, 2.0], Some((2.0, Some(2.0)))),
-        ] {
-            let summary = Summary::of(values.to_vec());
-            assert_eq!(summary.map(|it| (it.median, it.spread)), expected);
-        }
-    }
+    use super::number;
 
     #[test]
     fn numbers_are_rounded_and_grouped() {

@@ -1,7 +1,8 @@
 //! Runs the workloads of the Kafka protocol, with the same client for Hark and for Apache Kafka.
 //!
 //! A JVM is slow until it has compiled its hot paths. Each cluster is therefore started once and warmed up, and then
-//! serves all runs, each on a new topic that its rounds share. Only one cluster runs at a time.
+//! serves all runs, each on a new topic that its rounds share. Hark and Kafka never run at the same time. The builds of Hark
+//! have a cluster each, and all but one are idle.
 
 mod apache;
 mod cluster;
@@ -11,17 +12,19 @@ mod java;
 mod load;
 mod pool;
 mod producer;
+mod rounds;
 mod topic;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use hark_beside::in_turn;
 
 use self::cluster::Cluster;
-use self::topic::Topic;
-use crate::disk;
-use crate::figure::{self, Figures, Metric};
+use crate::builds::Build;
+use crate::figure::{self, Metric};
 use crate::plan::Plan;
 use crate::report::{Report, note};
 use crate::run::{Kind, Load, Run};
@@ -48,57 +51,76 @@ pub(crate) async fn compare(
     for runs in runs.chunk_by(|a, b| a.nodes == b.nodes) {
         let (hark, kafka): (Vec<Run>, Vec<Run>) = runs.iter().partition(|run| run.kind.is_hark());
         for (kind, runs) in [(Kind::HarkKafka, hark), (Kind::Kafka, kafka)] {
-            let Some(first) = runs.first() else { continue };
-            let servers = Run::servers(kind, first.nodes);
-            let measured = async {
-                let (cluster, figures) =
-                    Cluster::start(&servers, programs, dir, &plan.client).await?;
-                report.add(&servers, Ok(figures));
-                measure_all(cluster, &servers, programs, plan, &runs, report).await
-            };
-            if let Err(error) = measured.await {
-                report.add(&servers, Err(error));
+            let servers = |run: &Run| Run::servers(kind, run.nodes).with_build(run.build);
+            let mut clusters = Vec::new();
+            for servers in BTreeSet::from_iter(runs.iter().map(servers)) {
+                match start(&servers, programs, dir, plan, report).await {
+                    Ok(cluster) => clusters.push(cluster),
+                    Err(error) => report.add(&servers, Err(error)),
+                }
             }
+            measure_all(clusters, &runs, programs, plan, report).await;
         }
     }
 }
 
-async fn measure_all(
-    mut cluster: Cluster,
+/// Starts a cluster and warms it up.
+async fn start(
     servers: &Run,
     programs: &Programs,
+    dir: &Path,
     plan: &Plan,
-    runs: &[Run],
     report: &mut Report,
-) -> Result<()> {
+) -> Result<Cluster> {
+    let (mut cluster, figures) = Cluster::start(servers, programs, dir, &plan.client).await?;
+    report.add(servers, Ok(figures));
     let length = Duration::from_secs(plan.warm_up) * u32::from(servers.nodes);
     warm_up(&mut cluster, servers, length)
         .await
         .context("warm up")?;
-    for writing in writing_runs(runs) {
-        let topic = cluster.create_topic(&writing).await?;
-        let measured = match writing.load.needs_java() {
-            true => {
-                java::measure(&cluster, &topic, &programs.path(Kind::Kafka)?, plan, report).await
+    Ok(cluster)
+}
+
+/// Measures the runs on the cluster of each build. Stops a cluster that cannot create or delete a topic.
+async fn measure_all(
+    mut clusters: Vec<Cluster>,
+    runs: &[Run],
+    programs: &Programs,
+    plan: &Plan,
+    report: &mut Report,
+) {
+    let main = Vec::from_iter(runs.iter().copied().filter(|run| run.build == Build::Main));
+    for writing in writing_runs(&main) {
+        let mut topics = Vec::new();
+        for cluster in &mut clusters {
+            let run = writing.with_build(cluster.servers.build);
+            match cluster.create_topic(&run).await {
+                Ok(topic) => topics.push((&*cluster, topic)),
+                Err(error) => report.add(&cluster.servers, Err(error)),
             }
-            false => measure(&cluster, &topic, runs, plan, report).await,
-        };
-        if let Err(error) = measured {
-            report.add(&writing, Err(error));
         }
-        cluster.delete_topic(&topic).await?;
+        rounds::measure(&topics, runs, programs, plan, report).await;
+        for (cluster, topic) in topics {
+            if let Err(error) = cluster.delete_topic(&topic).await {
+                report.add(&cluster.servers, Err(error));
+            }
+        }
+        clusters.retain(|cluster| !report.failures.contains(&cluster.servers));
     }
-    let peak = cluster.meter().peak_resident_bytes()?;
-    report.add(servers, Ok(vec![(Metric::PeakMemory, peak as f64 / 1e6)]));
+    for cluster in &clusters {
+        let peak = cluster.meter().peak_resident_bytes();
+        let figures = peak.map(|bytes| vec![(Metric::PeakMemory, bytes as f64 / 1e6)]);
+        report.add(&cluster.servers, figures);
+    }
     // Crashes come last, because a restarted JVM is cold.
-    for run in runs.iter().filter(|run| run.load == Load::Crash) {
-        for _ in 0..plan.rounds {
-            cluster.start_missing_nodes().await?;
-            let topic = cluster.create_topic(run).await?;
-            report.add(run, crash::run(&mut cluster, &topic, plan.length).await);
+    for run in main.iter().filter(|run| run.load == Load::Crash) {
+        for round in 0..plan.rounds {
+            for cluster in in_turn(round, &mut clusters) {
+                let run = run.with_build(cluster.servers.build);
+                report.add(&run, crash::run(cluster, &run, plan.length).await);
+            }
         }
     }
-    Ok(())
 }
 
 /// Returns the runs that need a topic of their own, except crashes. Consumers read the topic of a `produce` run.
@@ -117,56 +139,6 @@ fn writing_runs(runs: &[Run]) -> Vec<Run> {
     // Servers delete a large topic in the background, which would add to the latencies measured after it.
     writing.sort_by_key(|run| run.load != Load::Delivery);
     writing
-}
-
-/// Measures those of `runs` that use the topic.
-async fn measure(
-    cluster: &Cluster,
-    topic: &Topic,
-    runs: &[Run],
-    plan: &Plan,
-    report: &mut Report,
-) -> Result<()> {
-    topic.spawn(load::prime).await?;
-    let mut consumers = [Load::ConsumeNew, Load::ConsumeOld]
-        .map(|load| topic.run.with_load(load))
-        .to_vec();
-    consumers.retain(|run| topic.run.load == Load::Produce && runs.contains(run));
-    // Consumers come first, while the partitions have equal lengths.
-    for round in 0.. {
-        consumers.retain(|run| report.needs_round(run, round, plan.rounds));
-        if consumers.is_empty() {
-            break;
-        }
-        let offsets = topic.spawn(load::fill).await?;
-        cluster.settle().await?;
-        for run in &consumers {
-            if run.load == Load::ConsumeOld {
-                disk::evict(cluster.dir())?;
-            }
-            let offsets = offsets.clone();
-            report.add(
-                run,
-                topic.spawn(|topic| load::consume(topic, offsets)).await,
-            );
-        }
-    }
-    for round in 0.. {
-        if !runs.contains(&topic.run) || !report.needs_round(&topic.run, round, plan.rounds) {
-            break;
-        }
-        cluster.settle().await?;
-        report.add(&topic.run, Ok(write(topic, plan.length).await?));
-    }
-    Ok(())
-}
-
-async fn write(topic: &Topic, length: Duration) -> Result<Figures> {
-    let load = match topic.run.load {
-        Load::Delivery => load::deliver,
-        _ => load::produce,
-    };
-    topic.spawn(move |topic| load(topic, length)).await
 }
 
 /// Cycles through the workloads until the cluster is warm, or for about `limit`.
@@ -205,7 +177,7 @@ async fn warm_up(cluster: &mut Cluster, servers: &Run, limit: Duration) -> Resul
                     .spawn(|topic| load::consume(topic, load::fill(topic)?))
                     .await?;
             }
-            let figures = write(&topic, WARM_UP_STEP * weight).await?;
+            let figures = rounds::write(&topic, WARM_UP_STEP * weight).await?;
             note(&format!("warm-up: {run}: {}", figure::list(&figures)));
             cluster.delete_topic(&topic).await?;
         }

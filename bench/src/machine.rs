@@ -5,9 +5,10 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result};
+use hark_beside::Summary;
 
 use crate::disk;
-use crate::figure::{Summary, number};
+use crate::figure::number;
 use crate::meter::{proc_field, proc_number};
 
 const WRITES: u64 = 512;

@@ -5,6 +5,7 @@
 //! client. Every run ends by counting the stored messages, the processed jobs or the deliveries.
 
 mod beside;
+mod builds;
 mod clock;
 mod disk;
 mod fan_out;
@@ -26,13 +27,16 @@ mod report;
 mod run;
 mod system;
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser;
+use hark_beside::in_turn;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::builds::Build;
 use crate::plan::Plan;
 use crate::report::{Report, chart, note, table};
 use crate::run::{Kind, Load, Peer, Run};
@@ -85,7 +89,7 @@ async fn compare(args: &Args) -> Result<()> {
         "nothing to measure: pass --kafka, --nats, --mosquitto or --systems, and loads that these support"
     );
     for run in &runs {
-        programs.path(run.kind)?;
+        programs.of(run)?;
     }
     note(&format!("runs in each round: {}", runs.len()));
     let mut machine = machine::describe(dir)?;
@@ -103,7 +107,8 @@ async fn compare(args: &Args) -> Result<()> {
     compare_on_new_servers(args, &others, &mut report).await;
 
     let (rounds, seconds) = (plan.rounds, plan.length.as_secs_f64());
-    let tables = table::markdown(&report);
+    let builds = [&plan.against[..], &[Build::Main]].concat();
+    let tables = table::markdown(&report) + &report::builds::markdown(&report, &builds);
     let text = format!("{machine}\n**Rounds**: {rounds} of {seconds} s.\n{tables}");
     std::io::stdout()
         .write_all(text.as_bytes())
@@ -123,9 +128,10 @@ async fn compare(args: &Args) -> Result<()> {
 /// Measures each run on newly started servers.
 async fn compare_on_new_servers(args: &Args, runs: &[Run], report: &mut Report) {
     let (programs, dir, plan) = (&args.programs, &args.dir, &args.plan);
-    let mut backlogs = vec![queue::FIRST_BACKLOG; runs.len()];
-    for round in 0..plan.rounds + report::EXTRA_ROUNDS {
-        for (run, backlog) in runs.iter().zip(&mut backlogs) {
+    let mut backlogs = BTreeMap::new();
+    for round in 0..plan.rounds_max() {
+        let pairs = runs.chunk_by(Run::is_paired_with);
+        for run in pairs.flat_map(|builds| in_turn(round, builds)) {
             if !report.needs_round(run, round, plan.rounds) {
                 continue;
             }
@@ -133,6 +139,7 @@ async fn compare_on_new_servers(args: &Args, runs: &[Run], report: &mut Report) 
                 Load::FanOut => fan_out::run(run, programs, dir, plan.length).await,
                 load if load.is_mqtt() => mqtt::run(run, programs, dir, plan.length).await,
                 load if load.is_queue() => {
+                    let backlog = backlogs.entry(*run).or_insert(queue::FIRST_BACKLOG);
                     queue::run(run, programs, dir, plan.length, backlog).await
                 }
                 _ => measure::run(run, programs, dir, plan.length).await,

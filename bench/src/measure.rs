@@ -11,7 +11,8 @@ use tokio::time::{sleep_until, timeout};
 
 use crate::clock::{Clock, Tally};
 use crate::figure::{self, Figures, Metric};
-use crate::meter::{CpuTime, processor_time};
+use crate::meter::{CpuTime, Meter, processor_time};
+use crate::process::Process;
 use crate::run::{Load, Run};
 use crate::system::{Programs, Start, System, until};
 use crate::{beside, load};
@@ -32,6 +33,8 @@ pub(crate) async fn run(
     for index in 0..load::publishers(run.load) {
         writers.push(system.writer(index).await?);
     }
+    let meter = Meter::new(system.processes().iter().map(Process::id).collect());
+    let written = meter.disk_write_bytes()?;
     let (tallies, used) = match run.load {
         Load::Delivery => {
             let writer = writers.pop().context("there is no publisher")?;
@@ -61,7 +64,12 @@ pub(crate) async fn run(
         figures.push((Metric::Outage, longest_silence(&tallies).as_secs_f64()));
         figures.push((Metric::Lost, lost(&system, &tallies).await? as f64));
     } else {
-        let acknowledged: u64 = tallies.iter().map(|tally| tally.total).sum();
+        let total = |tallies: &[Tally]| -> u64 { tallies.iter().map(|tally| tally.total).sum() };
+        let written = meter.disk_write_bytes()? - written;
+        let payload =
+            total(measured) * u64::from(run.size) + total(others) * u64::from(beside::OTHER_SIZE);
+        figures.push((Metric::WriteAmplification, written as f64 / payload as f64));
+        let acknowledged = total(&tallies);
         until("count the messages", async || {
             let stored = system.stored().await?;
             ensure!(stored == acknowledged, "{stored} stored of {acknowledged}");

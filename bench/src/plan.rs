@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum as _};
 
+use crate::builds::Build;
+use crate::report::EXTRA_ROUNDS;
 use crate::run::{FanOut, Kind, Load, Peer, Run};
 
 /// The loads to run, each for every system.
@@ -37,6 +40,10 @@ pub(crate) struct Plan {
     /// Systems to measure [default: those of --kafka, --nats and --mosquitto, and Hark over one protocol for each load, or three for fan-out].
     #[arg(long, value_name = "SYSTEM,…", value_delimiter = ',', num_args = 1..)]
     systems: Vec<Kind>,
+    /// Another build of hark to alternate with, or for bench/run also a Git revision; can be repeated, oldest first. Peers
+    /// are then measured only if --systems names them.
+    #[arg(long, value_name = "FILE", value_parser = Build::parse)]
+    pub against: Vec<Build>,
     /// Measured seconds per run, after half a second of warm-up. A queue gets a backlog that lasts about as long.
     #[arg(long = "seconds", value_name = "N", default_value = "1.5", value_parser = parse_seconds)]
     pub length: Duration,
@@ -47,8 +54,8 @@ pub(crate) struct Plan {
     /// A librdkafka setting for all Kafka clients; can be repeated.
     #[arg(long, short = 'X', value_name = "KEY=VALUE", value_parser = parse_setting)]
     pub client: Vec<(String, String)>,
-    /// Number of times to repeat all runs.
-    #[arg(long, value_name = "N", default_value_t = 3,
+    /// Number of times to repeat all runs; 6 by default with --against.
+    #[arg(long, value_name = "N", default_value_t = 3, default_value_if("against", ArgPredicate::IsPresent, "6"),
         value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
 }
@@ -74,6 +81,7 @@ impl Plan {
                                 partitions,
                                 fan_out,
                                 kind,
+                                build: Build::Main,
                             };
                             runs.extend(self.fan_outs_under(load).into_iter().map(run));
                         }
@@ -82,23 +90,31 @@ impl Plan {
             }
         }
         runs.retain(is_supported);
+        let hark = Vec::from_iter(runs.iter().copied().filter(|run| run.kind.is_hark()));
+        for &build in &self.against {
+            runs.extend(hark.iter().map(|run| run.with_build(build)));
+        }
         runs.sort_unstable();
         runs.dedup();
         runs
     }
 
-    fn systems_under(&self, load: Load, peers: &[Peer]) -> Vec<Kind> {
-        if !self.systems.is_empty() {
-            return self.systems.clone();
+    /// Returns the number of rounds with the extra ones. A comparison of builds has none, because they would be unpaired.
+    pub(crate) const fn rounds_max(&self) -> u32 {
+        match self.against.is_empty() {
+            true => self.rounds + EXTRA_ROUNDS,
+            false => self.rounds,
         }
-        let all = Kind::value_variants().iter().copied();
-        all.filter(|kind| {
-            peers
-                .iter()
-                .any(|peer| kind.belongs_to(*peer) && load.belongs_to(*peer))
-        })
-        .filter(|kind| !is_redundant(*kind, load))
-        .collect()
+    }
+
+    fn systems_under(&self, load: Load, peers: &[Peer]) -> Vec<Kind> {
+        let mut systems = self.systems.clone();
+        if !self.against.is_empty() && !systems.iter().any(|kind| kind.is_hark()) {
+            systems.extend(default_systems(load, &Peer::ALL).filter(|kind| kind.is_hark()));
+        } else if systems.is_empty() {
+            systems.extend(default_systems(load, peers));
+        }
+        systems
     }
 
     fn sizes_under(&self, load: Load, kind: Kind) -> &[u32] {
@@ -142,6 +158,14 @@ impl Plan {
         }
         fan_outs
     }
+}
+
+fn default_systems(load: Load, peers: &[Peer]) -> impl Iterator<Item = Kind> {
+    let all = Kind::value_variants().iter().copied();
+    all.filter(move |kind| {
+        let is_compared = |peer: &Peer| kind.belongs_to(*peer) && load.belongs_to(*peer);
+        peers.iter().any(is_compared) && !is_redundant(*kind, load)
+    })
 }
 
 fn is_supported(run: &Run) -> bool {
@@ -226,6 +250,27 @@ mod tests {
             let parsed = Line::try_parse_from(format!("bench {line}").split(' '));
             let count = parsed.map(|line| line.plan.runs(peers).len());
             assert_eq!(count.ok(), Some(expected), "{line}");
+        }
+    }
+
+    #[test]
+    fn other_builds_replace_the_peers_unless_these_are_named() {
+        for (systems, expected) in [
+            ("", "HarkGrpc Hark, HarkGrpc Cargo.toml, HarkGrpc run"),
+            (
+                "--systems nats",
+                "HarkGrpc Hark, HarkGrpc Cargo.toml, HarkGrpc run, Nats Hark",
+            ),
+            ("--systems hark", "Hark Hark, Hark Cargo.toml, Hark run"),
+        ] {
+            let line = format!(
+                "bench --against Cargo.toml --against run --loads singles --sizes 100 --nodes 1 {systems}"
+            );
+            let plan = Line::parse_from(line.split_whitespace()).plan;
+            let runs = plan.runs(&Peer::ALL).into_iter();
+            let runs = Vec::from_iter(runs.map(|run| format!("{:?} {}", run.kind, run.build)));
+            assert_eq!(runs.join(", "), expected);
+            assert_eq!(plan.rounds_max() as usize, hark_beside::PAIRS_MIN);
         }
     }
 

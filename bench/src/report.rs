@@ -1,5 +1,6 @@
 //! Collects the results, and pairs Hark's with those of its peers.
 
+pub(crate) mod builds;
 pub(crate) mod chart;
 mod fan_out;
 pub(crate) mod table;
@@ -9,8 +10,10 @@ use std::sync::LazyLock;
 use std::time::Instant;
 
 use anyhow::Result;
+use hark_beside::Summary;
 
-use crate::figure::{self, Figures, Metric, Summary};
+use crate::builds::{Build, Unsupported};
+use crate::figure::{self, Figures, Metric};
 use crate::run::{Kind, Load, Peer, Run};
 
 /// A run whose results differ by more than this share of their median gets extra rounds.
@@ -19,8 +22,10 @@ pub(crate) const EXTRA_ROUNDS: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct Report {
+    /// One entry for each round. That of a failed round is empty, so that the later ones stay paired.
     samples: Vec<(Run, Figures)>,
     pub failures: Vec<Run>,
+    unsupported: Vec<Run>,
 }
 
 /// One metric under one load, for Hark and for its peer.
@@ -42,8 +47,13 @@ impl Report {
                 note(&format!("{run}: {}", figure::list(&figures)));
                 self.samples.push((*run, figures));
             }
+            Err(error) if error.is::<Unsupported>() => {
+                note(&format!("{run}: {error}"));
+                self.unsupported.push(*run);
+            }
             Err(error) => {
                 note(&format!("{run}: failed: {error:#}"));
+                self.samples.push((*run, Figures::new()));
                 self.failures.push(*run);
             }
         }
@@ -52,7 +62,7 @@ impl Report {
     /// Returns true if a run needs the round with this index: a planned one, or an extra one because its results differ.
     /// An MQTT run that has timed out is not repeated.
     pub(crate) fn needs_round(&self, run: &Run, round: u32, planned: u32) -> bool {
-        if run.load.is_mqtt() && self.has_timed_out(run) {
+        if self.unsupported.contains(run) || run.load.is_mqtt() && self.has_timed_out(run) {
             return false;
         }
         let headline = match run.load {
@@ -73,10 +83,11 @@ impl Report {
         figures.any(|(metric, _)| metric.is_timeout())
     }
 
-    /// Returns each measured or failed run once, in order.
+    /// Returns each attempted run once, in order.
     fn runs(&self) -> Vec<Run> {
         let measured = self.samples.iter().map(|(run, _)| run);
-        let mut runs = Vec::from_iter(measured.chain(&self.failures).copied());
+        let all = measured.chain(&self.failures).chain(&self.unsupported);
+        let mut runs = Vec::from_iter(all.copied());
         runs.sort_unstable();
         runs.dedup();
         runs
@@ -85,6 +96,11 @@ impl Report {
     fn rows(&self, peer: Peer) -> Vec<Row> {
         let mut runs = self.runs();
         runs.retain(|run| run.kind.belongs_to(peer) && run.load.belongs_to(peer));
+        let compares_builds = runs.iter().any(|run| run.build != Build::Main);
+        if compares_builds && runs.iter().all(|run| run.kind.is_hark()) {
+            return Vec::new();
+        }
+        runs.retain(|run| run.build == Build::Main);
         // Hark sorts before its peers, whose runs then merge into its row.
         runs.dedup_by(|next, kept| !next.kind.is_hark() && next.with_kind(kept.kind) == *kept);
         let rows = |run: Run| {
@@ -99,11 +115,15 @@ impl Report {
         runs.into_iter().flat_map(rows).collect()
     }
 
-    fn summary(&self, run: Run, metric: Metric) -> Option<Summary> {
+    /// Returns the value of a metric in each round.
+    fn series(&self, run: Run, metric: Metric) -> Vec<Option<f64>> {
         let samples = self.samples.iter().filter(|(other, _)| *other == run);
-        let figures = samples.flat_map(|(_, figures)| figures);
-        let figures = figures.filter(|(other, _)| *other == metric);
-        Summary::of(figures.map(|(_, value)| *value).collect())
+        let found = samples.map(|(_, figures)| figures.iter().find(|(other, _)| *other == metric));
+        found.map(|it| it.map(|(_, value)| *value)).collect()
+    }
+
+    fn summary(&self, run: Run, metric: Metric) -> Option<Summary> {
+        Summary::of(self.series(run, metric).into_iter().flatten().collect())
     }
 
     /// Returns Hark's median divided by that of the peer with its default settings.
@@ -122,17 +142,21 @@ impl Row {
     }
 
     fn label(self) -> String {
-        let protocol = match self.run.kind {
-            Kind::Hark => " (HTTP)",
-            Kind::HarkSocket => " (WebSocket)",
-            Kind::HarkGrpc => " (gRPC)",
-            _ => "",
-        };
-        match (self.run.load, self.metric) {
-            (Load::Servers, metric) => metric.name().to_owned(),
-            (_, Metric::Rate) => self.run.workload() + protocol,
-            (_, metric) => format!("{}{protocol}: {}", self.run.workload(), metric.name()),
-        }
+        label(self.run, self.metric)
+    }
+}
+
+fn label(run: Run, metric: Metric) -> String {
+    let protocol = match run.kind {
+        Kind::Hark => " (HTTP)",
+        Kind::HarkSocket => " (WebSocket)",
+        Kind::HarkGrpc => " (gRPC)",
+        _ => "",
+    };
+    match (run.load, metric) {
+        (Load::Servers, metric) => metric.name().to_owned(),
+        (_, Metric::Rate) => run.workload() + protocol,
+        (_, metric) => format!("{}{protocol}: {}", run.workload(), metric.name()),
     }
 }
 
@@ -168,7 +192,7 @@ mod tests {
         for (rates, expected) in [([90.0, 100.0, 115.0], 3), ([80.0, 100.0, 115.0], 5)] {
             let report = Report {
                 samples: rates.map(|rate| (run, vec![(Metric::Rate, rate)])).into(),
-                failures: Vec::new(),
+                ..Report::default()
             };
             let rounds = (0..9).filter(|round| report.needs_round(&run, *round, 3));
             assert_eq!(rounds.count(), expected);

@@ -4,6 +4,8 @@ use std::fmt;
 
 use clap::ValueEnum;
 
+use crate::builds::Build;
+
 /// A workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Load {
@@ -92,6 +94,8 @@ pub(crate) struct Run {
     pub partitions: u32,
     pub fan_out: FanOut,
     pub kind: Kind,
+    /// Declared last, so that the builds of one load sort next to each other.
+    pub build: Build,
 }
 
 /// The parameters of the `fan-out` load.
@@ -190,6 +194,7 @@ impl Run {
             partitions: 1,
             fan_out: FanOut::NONE,
             kind,
+            build: Build::Main,
         }
     }
 
@@ -199,6 +204,23 @@ impl Run {
 
     pub(crate) const fn with_kind(self, kind: Kind) -> Self {
         Self { kind, ..self }
+    }
+
+    pub(crate) const fn with_build(self, build: Build) -> Self {
+        Self { build, ..self }
+    }
+
+    /// Returns whether two runs differ only in their build.
+    pub(crate) fn is_paired_with(&self, other: &Self) -> bool {
+        self.with_build(other.build) == *other
+    }
+
+    /// Returns the text to append to the name of the system.
+    pub(crate) fn build_suffix(&self) -> String {
+        match self.build {
+            Build::Main => String::new(),
+            build => format!(" ({build})"),
+        }
     }
 
     /// Describes the load with its message size and partitions.
@@ -299,6 +321,13 @@ impl fmt::Display for Load {
 
 impl fmt::Display for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ×{}: {}", self.kind, self.nodes, self.workload())
+        let build = self.build_suffix();
+        write!(
+            f,
+            "{}{build} ×{}: {}",
+            self.kind,
+            self.nodes,
+            self.workload()
+        )
     }
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 
+use crate::builds::Build;
 use crate::clock::{Clock, Tally};
 use crate::disk;
 use crate::hark;
@@ -76,6 +77,14 @@ pub(crate) enum Start {
 }
 
 impl Programs {
+    /// Returns the absolute path of the program or jars that a run measures.
+    pub(crate) fn of(&self, run: &Run) -> Result<PathBuf> {
+        match run.build {
+            Build::Main => self.path(run.kind),
+            Build::Other(path) => Ok(path.canonicalize()?),
+        }
+    }
+
     /// Returns the absolute path of a system's program or jars.
     pub(crate) fn path(&self, kind: Kind) -> Result<PathBuf> {
         let (path, option) = match kind {
@@ -113,7 +122,7 @@ impl Start {
 impl System {
     /// Starts the run's system with its data in `dir`.
     pub(crate) async fn start(run: &Run, programs: &Programs, dir: &Path) -> Result<Self> {
-        let program = programs.path(run.kind)?;
+        let program = programs.of(run)?;
         // Keeps the write-back of the previous run out of this one.
         disk::sync(dir)?;
         Ok(match run.kind.is_hark() {

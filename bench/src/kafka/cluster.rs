@@ -1,5 +1,6 @@
 //! A cluster of Hark or Kafka nodes, administered through the Kafka protocol.
 
+use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
@@ -30,12 +31,16 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Disk space that a node without topics may keep, for its journal and metadata.
 const EMPTY_NODE_BYTES_MAX: u64 = 2 << 30;
+/// The frame of an ApiVersions request of version 0, without a client id.
+const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
 
 type Admin = AdminClient<DefaultClientContext>;
 
 /// The nodes, indexed by broker id.
 #[derive(Debug)]
 pub(super) struct Cluster {
+    /// The run under which the start time and memory are reported.
+    pub servers: Run,
     processes: Vec<Option<Process>>,
     commands: Vec<Command>,
     addresses: Vec<SocketAddr>,
@@ -55,7 +60,7 @@ impl Cluster {
     ) -> Result<(Self, Figures)> {
         let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
         let (addresses, peers) = free_addresses(run.nodes)?;
-        let program = programs.path(run.kind)?;
+        let program = programs.of(run)?;
         let commands = match run.kind.is_hark() {
             true => hark::commands(&program, scratch.path(), &addresses, &peers),
             false => apache::commands(&program, scratch.path(), &addresses, &peers)?,
@@ -65,6 +70,7 @@ impl Cluster {
         client.set("bootstrap.servers", bootstrap.join(","));
         client.set("allow.auto.create.topics", "false");
         let mut cluster = Self {
+            servers: *run,
             processes: commands.iter().map(|_| None).collect(),
             commands,
             addresses,
@@ -182,6 +188,23 @@ impl Cluster {
             leader_in_sync(&admin, &topic.name, &topic.run)
         })
         .await
+    }
+
+    /// Returns whether the first node serves the API with this key. librdkafka does not reveal that.
+    pub(super) fn has_api(&self, key: i16) -> Result<bool> {
+        let mut stream = std::net::TcpStream::connect(self.addresses.first().context("no node")?)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.write_all(&API_VERSIONS)?;
+        // The size, the correlation id, an error code, and the number of APIs.
+        let mut head = [0; 14];
+        stream.read_exact(&mut head).context("list the APIs")?;
+        let [.., high, low] = head;
+        // Each API has a key and two versions.
+        let mut apis = vec![0; 6 * usize::from(u16::from_be_bytes([high, low]))];
+        stream.read_exact(&mut apis).context("list the APIs")?;
+        Ok(apis
+            .chunks(6)
+            .any(|api| api.starts_with(&key.to_be_bytes())))
     }
 
     pub(super) fn kill(&mut self, id: usize) -> Result<()> {

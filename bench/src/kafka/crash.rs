@@ -11,11 +11,14 @@ use super::consumer::{BACKLOG, Consumer};
 use super::producer::{FAST_RETRIES, Producer};
 use super::topic::Topic;
 use crate::figure::{Figures, Metric};
+use crate::run::Run;
 
 const SEND_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Produces at a steady rate, and kills the leader halfway through.
-pub(super) async fn run(cluster: &mut Cluster, topic: &Topic, length: Duration) -> Result<Figures> {
+/// Produces to a new topic at a steady rate, and kills the leader halfway through.
+pub(super) async fn run(cluster: &mut Cluster, run: &Run, length: Duration) -> Result<Figures> {
+    cluster.start_missing_nodes().await?;
+    let topic = &cluster.create_topic(run).await?;
     let producer = topic
         .spawn(|topic| {
             let mut producer = Producer::connect(topic, &FAST_RETRIES)?;

@@ -14,28 +14,35 @@ use super::{WARM_COMPILER_SHARE, apache};
 use crate::figure::{self, Figures};
 use crate::meter::processor_time;
 use crate::plan::Plan;
-use crate::report::{Report, note};
+use crate::report::note;
 use crate::run::Load;
 
 /// The first tier alone compiles the client within seconds, and leaves the processor to the servers.
 const CLIENT_OPTIONS: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 const WARM_UP_STEP: Duration = Duration::from_secs(5);
+/// Keys of Kafka APIs.
+const END_TXN: i16 = 26;
+const SHARE_FETCH: i16 = 78;
 
 /// The client's process, which is killed on drop.
-struct Client {
+pub(super) struct Client {
     process: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
 }
 
-/// Warms up the client and the servers' code for this load, and measures its rounds.
-pub(super) async fn measure(
+/// Starts the client, and warms it up together with the servers' code for this load.
+pub(super) async fn warm_up(
     cluster: &Cluster,
     topic: &Topic,
     jars: &Path,
     plan: &Plan,
-    report: &mut Report,
-) -> Result<()> {
+) -> Result<Client> {
+    let api = match topic.run.load {
+        Load::Share => SHARE_FETCH,
+        _ => END_TXN,
+    };
+    topic.run.build.require(|| cluster.has_api(api))?;
     let mut client = Client::start(jars, cluster.dir(), topic)?;
     let (meter, began) = (&topic.meter, Instant::now());
     let limit = Duration::from_secs(plan.warm_up) * u32::from(topic.run.nodes);
@@ -51,20 +58,12 @@ pub(super) async fn measure(
         let compiler = meter.compiler_time().saturating_sub(compiler);
         let share = compiler.div_duration_f64(meter.cpu_time()?.since(cpu).servers);
         if share < WARM_COMPILER_SHARE || began.elapsed() >= limit {
-            break;
+            return Ok(client);
         }
     }
-    let mut rounds = 0;
-    while report.needs_round(&topic.run, rounds, plan.rounds) {
-        let figures;
-        (client, figures) = round(cluster, topic, client, plan.length).await?;
-        report.add(&topic.run, Ok(figures));
-        rounds += 1;
-    }
-    Ok(())
 }
 
-async fn round(
+pub(super) async fn round(
     cluster: &Cluster,
     topic: &Topic,
     mut client: Client,

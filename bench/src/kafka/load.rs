@@ -35,6 +35,7 @@ pub(super) fn prime(topic: &Topic) -> Result<()> {
 /// Produces as fast as the window allows.
 pub(super) fn produce(topic: &Topic, length: Duration) -> Result<Figures> {
     let before = topic.stored()?;
+    let written = topic.meter.disk_write_bytes()?;
     let mut pool = Pool::connect(topic, BATCH_BYTES)?;
     pool.initialise()?;
     let batch = pool.batch;
@@ -43,6 +44,9 @@ pub(super) fn produce(topic: &Topic, length: Duration) -> Result<Figures> {
     })?;
     pool.flush(|sent| tally.note(sent, batch))?;
     check_count(topic, before + pool.sent)?;
+    let written = topic.meter.disk_write_bytes()? - written;
+    let payload = pool.sent * u64::from(topic.run.size);
+    figures.push((Metric::WriteAmplification, written as f64 / payload as f64));
     figures.extend(figure::latency(&tally.times));
     Ok(figures)
 }

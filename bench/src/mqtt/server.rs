@@ -22,7 +22,8 @@ pub(super) async fn start(
     dir: &Path,
 ) -> Result<(Process, SocketAddr)> {
     let kind = run.kind;
-    let program = programs.path(kind)?;
+    let program = programs.of(run)?;
+    run.build.require(|| has_feature(&program, run.load))?;
     // Keeps the write-back of the previous run out of this one.
     disk::sync(dir)?;
     let (addresses, others) = free_addresses(1)?;
@@ -63,6 +64,17 @@ pub(crate) fn mosquitto_version(programs: &Programs) -> Result<String> {
     let mut lines = help.lines();
     let version = lines.find_map(|line| line.strip_prefix("mosquitto version "));
     Ok(version.context("Mosquitto prints no version")?.to_owned())
+}
+
+/// Returns whether the help of a build of Hark names the option or command that the load needs.
+fn has_feature(hark: &Path, load: Load) -> Result<bool> {
+    let (command, word) = match load {
+        Load::MqttLinger => ("serve", "--mqtt-linger"),
+        Load::MqttLogins => ("mqtt", "import"),
+        _ => ("serve", "--mqtt"),
+    };
+    let help = Command::new(hark).args([command, "--help"]).output();
+    Ok(String::from_utf8_lossy(&help.context("run hark")?.stdout).contains(word))
 }
 
 fn configured(program: &Path, dir: &Path, config: &str) -> Result<Command> {

@@ -205,7 +205,7 @@ mod tests {
                 |kind, value| (Run::servers(kind, 1).with_load(load), vec![(metric, value)]);
             let report = Report {
                 samples: vec![sample(Kind::HarkKafka, 2.0), sample(Kind::Kafka, 1.0)],
-                failures: Vec::new(),
+                ..Report::default()
             };
             // The legend has the other occurrence.
             assert_eq!(svg(&report).matches(class).count(), 2);

@@ -44,7 +44,11 @@ fn line(report: &Report, run: Run) -> String {
         Kind::Nats => "NATS, JetStream".to_owned(),
         kind => kind.to_string(),
     };
-    let mut cells = vec![run.nodes.to_string(), run.workload(), system];
+    let mut cells = vec![
+        run.nodes.to_string(),
+        run.workload(),
+        system + &run.build_suffix(),
+    ];
     cells.extend(COLUMNS.map(|metric| median_and_spread(report, run, metric).join(" ")));
     cells.push(verdict(report, run));
     format!("| {} |\n", cells.join(" | "))
@@ -90,6 +94,7 @@ mod tests {
         let report = Report {
             samples: vec![(run(Kind::Nats), overloaded), (run(Kind::Hark), healthy)],
             failures: vec![run(Kind::NatsCore)],
+            ..Report::default()
         };
         let text = markdown(&report).replace("| 1 | fan-out, 100 B, 10/s to 1000 subscribers ", "");
         let expected = "---|\n\

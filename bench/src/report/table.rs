@@ -1,6 +1,7 @@
 //! Formats the results as one Markdown table for each peer, and one for fan-out.
 
 use super::{Report, Row, fan_out};
+use crate::builds::Unsupported;
 use crate::figure::{Metric, number};
 use crate::run::{Peer, Run};
 
@@ -89,13 +90,16 @@ pub(super) fn median_and_spread(report: &Report, run: Run, metric: Metric) -> Ve
     parts
 }
 
-fn headline(report: &Report, run: Run, metric: Metric) -> String {
+pub(super) fn headline(report: &Report, run: Run, metric: Metric) -> String {
+    if report.unsupported.contains(&run) {
+        return Unsupported.to_string();
+    }
     let mut parts = median_and_spread(report, run, metric);
-    if let Some(lost) = report.summary(run, Metric::Lost) {
+    if let (Metric::Outage, Some(lost)) = (metric, report.summary(run, Metric::Lost)) {
         parts.push(format!("({} lost)", lost.total));
     }
     for fault in MQTT_FAULTS {
-        if let Some(count) = report.summary(run, fault) {
+        if let Some(count) = report.summary(run, fault).filter(|it| it.total > 0.0) {
             parts.push(format!("({} {})", count.total, fault.name()));
         }
     }
@@ -142,6 +146,7 @@ mod tests {
         let report = Report {
             samples: samples.map(sample).into(),
             failures: vec![run(Kind::KafkaSynced)],
+            ..Report::default()
         };
         let text = markdown(&report);
         let expected = "---|\n| 1 | produce, 100 B, 1 partition | 200/s ±10% | 400/s | (1 failed) | **0.50** \
@@ -159,7 +164,7 @@ mod tests {
                 (run(Kind::Nats), vec![(Metric::SetupTimeout, 60.0)]),
                 (run(Kind::Mosquitto), partial),
             ],
-            failures: Vec::new(),
+            ..Report::default()
         };
         let text = markdown(&report);
         for expected in [
