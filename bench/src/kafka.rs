@@ -12,6 +12,7 @@ mod java;
 mod load;
 mod pool;
 mod producer;
+pub(crate) mod readers;
 mod rounds;
 mod topic;
 
@@ -24,7 +25,7 @@ use hark_beside::in_turn;
 
 use self::cluster::Cluster;
 use crate::builds::Build;
-use crate::figure::{self, Metric};
+use crate::figure;
 use crate::plan::Plan;
 use crate::report::{Report, note};
 use crate::run::{Kind, Load, Run};
@@ -108,9 +109,8 @@ async fn measure_all(
         clusters.retain(|cluster| !report.failures.contains(&cluster.servers));
     }
     for cluster in &clusters {
-        let peak = cluster.meter().peak_resident_bytes();
-        let figures = peak.map(|bytes| vec![(Metric::PeakMemory, bytes as f64 / 1e6)]);
-        report.add(&cluster.servers, figures);
+        let peak = cluster.meter().peak_memory();
+        report.add(&cluster.servers, peak.map(|it| vec![it]));
     }
     // Crashes come last, because a restarted JVM is cold.
     for run in main.iter().filter(|run| run.load == Load::Crash) {

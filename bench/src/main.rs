@@ -22,6 +22,7 @@ mod nats;
 mod plan;
 mod process;
 mod queue;
+mod readers;
 mod reassembly;
 mod report;
 mod run;
@@ -102,7 +103,7 @@ async fn compare(args: &Args) -> Result<()> {
     let mut report = Report::default();
     let (kafka, others): (Vec<Run>, Vec<Run>) = runs
         .iter()
-        .partition(|run| run.kind.belongs_to(Peer::Kafka));
+        .partition(|run| run.kind.belongs_to(Peer::Kafka) && run.load != Load::Readers);
     kafka::compare(plan, &kafka, programs, dir, &mut report).await;
     compare_on_new_servers(args, &others, &mut report).await;
 
@@ -137,6 +138,10 @@ async fn compare_on_new_servers(args: &Args, runs: &[Run], report: &mut Report) 
             }
             let outcome = match run.load {
                 Load::FanOut => fan_out::run(run, programs, dir, plan.length).await,
+                Load::Readers if run.kind.belongs_to(Peer::Kafka) => {
+                    kafka::readers::run(run, programs, dir, plan).await
+                }
+                Load::Readers => readers::run(run, programs, dir).await,
                 load if load.is_mqtt() => mqtt::run(run, programs, dir, plan.length).await,
                 load if load.is_queue() => {
                     let backlog = backlogs.entry(*run).or_insert(queue::FIRST_BACKLOG);

@@ -11,8 +11,7 @@ use tokio::time::{sleep_until, timeout};
 
 use crate::clock::{Clock, Tally};
 use crate::figure::{self, Figures, Metric};
-use crate::meter::{CpuTime, Meter, processor_time};
-use crate::process::Process;
+use crate::meter::{CpuTime, processor_time};
 use crate::run::{Load, Run};
 use crate::system::{Programs, Start, System, until};
 use crate::{beside, load};
@@ -33,7 +32,7 @@ pub(crate) async fn run(
     for index in 0..load::publishers(run.load) {
         writers.push(system.writer(index).await?);
     }
-    let meter = Meter::new(system.processes().iter().map(Process::id).collect());
+    let meter = system.meter();
     let written = meter.disk_write_bytes()?;
     let (tallies, used) = match run.load {
         Load::Delivery => {

@@ -7,6 +7,8 @@ use anyhow::{Context as _, Result};
 use nix::time::ClockId;
 use nix::unistd::Pid;
 
+use crate::figure::Metric;
+
 /// A source of totals over the running servers of a cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct Meter {
@@ -51,8 +53,9 @@ impl Meter {
         Ok(self.sum("status", "VmRSS")? * 1024)
     }
 
-    pub(crate) fn peak_resident_bytes(&self) -> Result<u64> {
-        Ok(self.sum("status", "VmHWM")? * 1024)
+    pub(crate) fn peak_memory(&self) -> Result<(Metric, f64)> {
+        let bytes = self.sum("status", "VmHWM")? * 1024;
+        Ok((Metric::PeakMemory, bytes as f64 / 1e6))
     }
 
     /// Returns the bytes read from storage, which excludes hits in the page cache.

@@ -17,12 +17,12 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1, 3],
         value_parser = clap::value_parser!(u16).range(1..=5))]
     nodes: Vec<u16>,
-    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, fan-out, transactions, share, the queues, MQTT and the synced peers; 800 for mqtt-retained].
+    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, fan-out, transactions, share, the queues, MQTT and the synced peers; 1000 for readers; 800 for mqtt-retained].
     #[arg(long, value_name = "BYTES,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(20..=500_000))]
     sizes: Vec<u32>,
     /// Partition counts, or stream counts (up to 16) for NATS [default: 1,16,1000 to produce and consume; 16 for
-    /// transactions; 1,16 for share; 1 for batches and singles]. Other loads always use one.
+    /// transactions; 1,16 for share and readers; 1 for batches and singles]. Other loads always use one.
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(1..=10_000))]
     partitions: Vec<u32>,
@@ -124,6 +124,7 @@ impl Plan {
             || matches!(load, Load::Beside | Load::Crash | Load::FanOut)
             || matches!(kind, Kind::KafkaSynced | Kind::NatsSynced);
         let default: &[u32] = match load {
+            Load::Readers => &[1000],
             Load::MqttRetained => &[800],
             _ if has_one_size => &[100],
             _ => &[100, 1000],
@@ -135,7 +136,7 @@ impl Plan {
         match load {
             Load::Batches | Load::Singles => or_default(&self.partitions, &[1]),
             Load::Transactions => or_default(&self.partitions, &[16]),
-            Load::Share => or_default(&self.partitions, &[1, 16]),
+            Load::Share | Load::Readers => or_default(&self.partitions, &[1, 16]),
             _ if load.is_kafka_only() => or_default(&self.partitions, &[1, 16, 1000]),
             _ => &[1],
         }
@@ -172,15 +173,17 @@ fn is_supported(run: &Run) -> bool {
     let is_nats = matches!(run.kind, Kind::Nats | Kind::NatsSynced);
     run.kind.supports(run.load)
         && (run.load != Load::Crash || run.nodes >= NODES_TO_KILL_ONE)
-        && (!run.load.is_mqtt() || run.nodes == 1)
+        && (!run.load.is_mqtt() && run.load != Load::Readers || run.nodes == 1)
         && (!is_nats || run.partitions <= STREAMS_MAX)
+        // A reader of NATS follows one stream.
+        && (!is_nats || run.load != Load::Readers || run.partitions == 1)
 }
 
 /// Returns whether the default plan omits this combination.
 fn is_redundant(kind: Kind, load: Load) -> bool {
     match kind {
         Kind::Hark | Kind::HarkSocket if load == Load::FanOut => false,
-        Kind::Hark => Kind::HarkGrpc.supports(load),
+        Kind::Hark => load != Load::Readers && Kind::HarkGrpc.supports(load),
         Kind::HarkSocket => true,
         // Syncing changes neither reads nor failure detection. The topic's setting does not reach the coordinators' logs.
         Kind::KafkaSynced => {
@@ -227,6 +230,7 @@ mod tests {
             ("--loads consume-old", &Peer::ALL, 24),
             ("--loads crash", &Peer::ALL, 4),
             ("--loads fan-out", &Peer::ALL, 50),
+            ("--loads readers", &Peer::ALL, 7),
             ("--loads mqtt-fan-in", &Peer::ALL, 3),
             ("--loads mqtt-retained,mqtt-linger", &Peer::ALL, 4),
             ("--loads mqtt-trickle", &[Peer::Nats], 0),

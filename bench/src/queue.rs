@@ -101,7 +101,7 @@ async fn fill_and_drain(
 }
 
 /// Publishes at least `least` jobs, numbered from 0. Returns their number.
-async fn fill(system: &System, run: &Run, least: u64) -> Result<u64> {
+pub(crate) async fn fill(system: &System, run: &Run, least: u64) -> Result<u64> {
     let publishers = load::publishers(run.load) as u64;
     let per_turn = publishers * IN_FLIGHT as u64;
     let turns = least.div_ceil(per_turn);

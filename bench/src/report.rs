@@ -169,6 +169,7 @@ const fn headlines(load: Load) -> &'static [Metric] {
         Load::MqttRetained => &[Metric::ServerCpu],
         Load::MqttTrickle | Load::MqttLinger => &[Metric::DiskWrites],
         Load::Crash => &[Metric::Outage],
+        Load::Readers => &[Metric::Rate, Metric::PeakMemory],
         Load::Servers => &[Metric::Start, Metric::IdleMemory, Metric::PeakMemory],
         _ => &[Metric::Rate],
     }

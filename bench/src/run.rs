@@ -35,6 +35,8 @@ pub(crate) enum Load {
     Queue,
     /// 64 workers drain a work queue with takes of one job.
     QueueSingles,
+    /// 200 readers get the same backlog of 20,000 messages, or at most 20 MB. Needs one node.
+    Readers,
     /// One publisher on a fixed schedule, and many subscribers with a connection each.
     FanOut,
     /// 1,000 MQTT publishers with one message in flight each, and one subscriber. Needs one node.
@@ -165,6 +167,8 @@ impl Kind {
 
     pub(crate) const fn supports(self, load: Load) -> bool {
         match self {
+            // Not Apache Kafka, whose JVM is cold on new servers, and whose memory is a setting.
+            Self::HarkKafka | Self::HarkGrpc if matches!(load, Load::Readers) => true,
             Self::HarkKafka | Self::Kafka | Self::KafkaSynced => {
                 load.is_kafka_only() || matches!(load, Load::Delivery | Load::Crash)
             }
@@ -307,6 +311,7 @@ impl fmt::Display for Load {
             Self::Crash => "leader killed",
             Self::Queue => "work queue, takes of 100",
             Self::QueueSingles => "work queue, takes of 1",
+            Self::Readers => "200 readers of a backlog",
             Self::FanOut => "fan-out",
             Self::MqttFanIn => "MQTT, 1,000 publishers",
             Self::MqttFanOut => "MQTT, 1,000 subscribers",

@@ -12,6 +12,7 @@ use crate::clock::{Clock, Tally};
 use crate::disk;
 use crate::hark;
 use crate::message::Messages;
+use crate::meter::Meter;
 use crate::nats;
 use crate::process::Process;
 use crate::run::{Kind, Peer, Run};
@@ -231,6 +232,11 @@ impl System {
     /// Returns the total CPU time of all nodes so far.
     pub(crate) fn processor_time(&self) -> Result<Duration> {
         self.processes().iter().map(Process::processor_time).sum()
+    }
+
+    /// Returns a meter that works until a node is killed.
+    pub(crate) fn meter(&self) -> Meter {
+        Meter::new(self.processes().iter().map(Process::id).collect())
     }
 
     pub(crate) fn processes(&self) -> &[Process] {

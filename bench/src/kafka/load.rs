@@ -13,8 +13,9 @@ use crate::clock::{Clock, Tally};
 use crate::figure::{self, Figures, Metric};
 use crate::load::PAUSE;
 use crate::meter::CpuTime;
+use crate::readers::Checklist;
 
-const BATCH_BYTES: u32 = 250_000;
+pub(super) const BATCH_BYTES: u32 = 250_000;
 const BACKLOG_BATCHES: u64 = 1000;
 /// More than Kafka's `index.interval.bytes`.
 const PRIMING_BATCH_BYTES: u32 = 5000;
@@ -63,14 +64,13 @@ pub(super) fn fill(topic: &Topic) -> Result<Range<u64>> {
 pub(super) fn consume(topic: &Topic, offsets: Range<u64>) -> Result<Figures> {
     let consumer = Consumer::connect(topic, &BACKLOG)?;
     let count = (offsets.end - offsets.start) * u64::from(topic.run.partitions);
-    let (mut seen, mut first) = (vec![false; count.try_into()?], None);
+    let mut checklist = Checklist::new(count)?;
+    let mut first = None;
     let read_before = topic.meter.disk_read_bytes()?;
     let stopwatch = Stopwatch::start(topic)?;
     consumer.start(topic, offsets.start)?;
     for _ in 0..count {
-        let number = usize::try_from(consumer.next()?)?;
-        let was_seen = seen.get_mut(number).map(|it| std::mem::replace(it, true));
-        ensure!(was_seen == Some(false), "unexpected message {number}");
+        checklist.tick(consumer.next()?)?;
         first.get_or_insert_with(|| stopwatch.began.elapsed());
     }
     let mut figures = stopwatch.figures(count, stopwatch.began.elapsed())?;
@@ -141,7 +141,7 @@ impl<'a> Stopwatch<'a> {
         })
     }
 
-    fn figures(&self, messages: u64, took: Duration) -> Result<Figures> {
+    pub(super) fn figures(&self, messages: u64, took: Duration) -> Result<Figures> {
         self.figures_with_client(messages, took, Duration::ZERO)
     }
 
