@@ -30,8 +30,6 @@ step "A display subscribes at the site, and a sensor publishes. The hub reads th
 await '' "${DISPLAY_SESSION[@]}" -E
 run mosquitto_pub "${AT_SITE[@]}" -t plant/1/temp -m 21 -r
 await plant/1/temp=21 hark sub mqtt --from earliest --until end --key-separator = --server "$HUB"
-# A node that is killed right after it has learned of a topic needs its cluster to learn of it again.
-sleep 1
 
 step "The hub fails. The site still accepts messages"
 crash hub

@@ -245,8 +245,8 @@ impl AccessControl {
         Ok(Ok(()))
     }
 
-    /// A node persists the commit index only with the next entry that it stores. That takes one more entry on the
-    /// controller and two on its followers, so this proposes two no-ops. Earlier changes are committed even if they fail.
+    /// A follower learns of a commit with the next entry at the latest, and has stored that before the entry after it. So this
+    /// proposes two no-ops. Earlier changes are committed even if they fail.
     pub(super) async fn persist_commit_index(&self) {
         for _ in 0..2 {
             let version = VERSION_OF_USERS;

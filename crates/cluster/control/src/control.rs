@@ -140,14 +140,14 @@ impl Control {
         self.inner.has_leader_contact(timeout)
     }
 
-    /// Shuts down Raft, and flushes and closes the store.
+    /// Shuts down Raft, and closes the store.
     ///
-    /// Each step gets 5 s. Aborting one is as safe as a power failure: a pending write was never acknowledged, and
-    /// a stale commit index is corrected by the leader's next message.
+    /// Each step gets 5 s. Aborting one is as safe as a power failure: a pending write was never acknowledged.
     pub async fn close(&self) {
-        if tokio::time::timeout(CLOSE_TIMEOUT, self.end())
-            .await
-            .is_err()
+        if let Some(running) = self.inner.engine.get()
+            && tokio::time::timeout(CLOSE_TIMEOUT, running.raft.shutdown())
+                .await
+                .is_err()
         {
             tracing::warn!("Raft did not end in time; aborting its tasks");
         }
@@ -159,15 +159,6 @@ impl Control {
                 .is_err()
         {
             tracing::warn!("the control database did not close in time");
-        }
-    }
-
-    async fn end(&self) {
-        if let Some(running) = self.inner.engine.get() {
-            let _ = running.raft.shutdown().await;
-        }
-        if let Err(error) = self.inner.log.flush().await {
-            tracing::warn!(%error, "cannot persist the Raft commit index");
         }
     }
 

@@ -50,8 +50,6 @@ pub(crate) async fn run(inner: Weak<Inner>) {
         };
         inner.forget_stale_snapshot();
         inner.erase_withheld(&mut erased);
-        // Persist the commit index, so that a restart without a quorum still applies the committed entries.
-        inner.log.flush_soon();
         let Some(facts) = inner.facts() else {
             return;
         };

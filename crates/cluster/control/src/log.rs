@@ -7,6 +7,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -20,22 +21,26 @@ use crate::runtime::watch;
 use crate::writer::Writer;
 use crate::{Change, Key, SavedState, StoreError};
 
+/// The time for which a change of the catalog waits for its commit index to reach the disk.
+const COMMIT_WRITE_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// openraft's log storage. Clones share the state.
 #[derive(Debug, Clone)]
 pub(crate) struct LogStore {
     cache: Arc<Mutex<LogCache>>,
-    writer: Writer,
+    pub(crate) writer: Writer,
     /// The number of appends that the writer has finished.
     finished: watch::Sender<u64>,
+    /// The last commit index that the writer has finished.
+    written_commit: watch::Sender<Option<u64>>,
 }
 
 #[derive(Debug, Default)]
 struct LogCache {
     vote: Option<Vote>,
     committed: Option<Position>,
-    /// True if `committed` has not been submitted to the writer yet. It is written lazily, because after a crash the
-    /// leader supplies it again.
-    committed_dirty: bool,
+    /// The last commit index that was not written in time.
+    overdue_commit: Option<u64>,
     purged: Option<Position>,
     entries: BTreeMap<u64, Entry>,
     /// The number of appends submitted to the writer.
@@ -47,32 +52,34 @@ impl LogStore {
         let cache = LogCache {
             vote: read(saved, Key::Vote)?,
             committed: read(saved, Key::Committed)?.flatten(),
-            committed_dirty: false,
+            overdue_commit: None,
             purged: read(saved, Key::Purged)?,
             entries: read_entries(saved)?,
             submitted: 0,
         };
         cache.check()?;
         Ok(Self {
+            written_commit: watch::Sender::new(cache.committed.map(|it| it.index)),
             cache: Arc::new(Mutex::new(cache)),
             writer,
             finished: watch::Sender::new(0),
         })
     }
 
-    pub(crate) async fn flush(&self) -> Result<(), StoreError> {
-        let changes = Vec::from_iter(self.cache.lock().committed_change());
-        if changes.is_empty() {
-            return Ok(());
+    /// Waits until the commit index is on disk, so that a restart without a majority applies the same entries. A disk that
+    /// is full or hangs delays only the first call, because its node must still learn of failovers and deletions.
+    pub(crate) async fn until_commit_written(&self) {
+        if *self.written_commit.borrow() < self.cache.lock().overdue_commit {
+            return;
         }
-        self.writer.write(changes).await
-    }
-
-    pub(crate) fn flush_soon(&self) {
-        // Submit under the lock, so that an older index cannot overwrite a newer one.
-        let mut cache = self.cache.lock();
-        if let Some(change) = cache.committed_change() {
-            self.writer.submit(vec![change], Box::new(|_| {}));
+        let index = self.cache.lock().committed.map(|it| it.index);
+        let mut written = self.written_commit.subscribe();
+        let arrival = written.wait_for(|it| *it >= index);
+        if tokio::time::timeout(COMMIT_WRITE_TIMEOUT, arrival)
+            .await
+            .is_err()
+        {
+            self.cache.lock().overdue_commit = index;
         }
     }
 
@@ -85,11 +92,11 @@ impl LogStore {
         }
     }
 
-    /// Persists `change`, together with a dirty commit index.
     async fn write(&self, change: Change) -> io::Result<()> {
-        let mut changes = Vec::from_iter(self.cache.lock().committed_change());
-        changes.push(change);
-        self.writer.write(changes).await.map_err(io::Error::other)
+        self.writer
+            .write(vec![change])
+            .await
+            .map_err(io::Error::other)
     }
 }
 
@@ -97,11 +104,6 @@ impl LogCache {
     fn last(&self) -> Option<Position> {
         let entry = self.entries.last_key_value().map(|(_, entry)| entry.log_id);
         entry.or(self.purged)
-    }
-
-    fn committed_change(&mut self) -> Option<Change> {
-        std::mem::take(&mut self.committed_dirty)
-            .then(|| Change::Put(Key::Committed, sealed(&self.committed)))
     }
 
     /// Checks that the log has no gaps and starts right after the purged prefix.
@@ -159,9 +161,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<Position>) -> io::Result<()> {
-        let mut cache = self.cache.lock();
-        cache.committed_dirty |= cache.committed != committed;
-        cache.committed = committed;
+        self.cache.lock().committed = committed;
+        // A wait here would stop Raft's main loop, so the state machine waits instead.
+        let written = self.written_commit.clone();
+        let done = Box::new(move |_| written.send_replace(committed.map(|it| it.index)));
+        let change = Change::Put(Key::Committed, sealed(&committed));
+        self.writer.submit(vec![change], done);
         Ok(())
     }
 
@@ -176,7 +181,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         // Submit under the lock, so that appends reach the writer in order.
         let mut cache = self.cache.lock();
-        let mut changes = Vec::from_iter(cache.committed_change());
+        let mut changes = Vec::new();
         for entry in entries {
             changes.push(Change::Append(entry.index(), sealed(&entry)));
             cache.entries.insert(entry.index(), entry);
@@ -203,10 +208,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let mut cache = self.cache.lock();
             cache.purged = Some(upto);
             cache.entries = cache.entries.split_off(&(upto.index + 1));
-            let mut changes = Vec::from_iter(cache.committed_change());
-            changes.push(Change::Put(Key::Purged, sealed(&upto)));
-            changes.push(Change::PurgeTo(upto.index));
-            changes
+            vec![
+                Change::Put(Key::Purged, sealed(&upto)),
+                Change::PurgeTo(upto.index),
+            ]
         };
         self.writer.write(changes).await.map_err(io::Error::other)
     }

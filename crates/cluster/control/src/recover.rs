@@ -91,8 +91,8 @@ impl StoppedNode {
         let member = identity.member.filter(|_| !identity.founding);
         let member = member.ok_or(RecoverError::NeverJoined)?;
         let (writer, views) = (Writer::start(Arc::clone(&store), scope), Views::default());
-        let mut log = LogStore::new(&saved, writer.clone())?;
-        let mut machine = StateMachine::new(&saved, views.clone(), writer)?;
+        let mut log = LogStore::new(&saved, writer)?;
+        let mut machine = StateMachine::new(&saved, views.clone(), log.clone())?;
         let snapshot = views.catalog.borrow().clone();
         let (applied, _) = machine.applied_state().await.map_err(unusable)?;
         let begin = applied.map_or(0, |applied| applied.index + 1);

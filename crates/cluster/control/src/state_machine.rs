@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use crate::applied::AppliedState;
 use crate::dedup::DedupCache;
+use crate::log::LogStore;
 use crate::raft_types::{
     ApplyResult, Entry, Position, Proposal, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
@@ -31,7 +32,7 @@ pub(crate) struct StateMachine {
     membership: StoredMembership,
     current: CurrentSnapshot,
     views: Views,
-    writer: Writer,
+    log: LogStore,
 }
 
 fn check_version(version: u8) -> Result<(), StoreError> {
@@ -75,11 +76,7 @@ impl Views {
 }
 
 impl StateMachine {
-    pub(crate) fn new(
-        saved: &SavedState,
-        views: Views,
-        writer: Writer,
-    ) -> Result<Self, StoreError> {
+    pub(crate) fn new(saved: &SavedState, views: Views, log: LogStore) -> Result<Self, StoreError> {
         let mut machine = Self {
             catalog: Catalog::default(),
             dedup: DedupCache::default(),
@@ -87,7 +84,7 @@ impl StateMachine {
             membership: StoredMembership::default(),
             current: CurrentSnapshot::default(),
             views,
-            writer,
+            log,
         };
         if let Some(bytes) = saved.values.get(&Key::Snapshot) {
             let damaged = |_| StoreError::Damaged("the snapshot".to_owned());
@@ -183,6 +180,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             revisions.push(self.catalog.revision());
             answers.extend(responder.map(|responder| (responder, answer)));
         }
+        self.log.until_commit_written().await;
         self.publish(Some(&revisions));
         for (responder, answer) in answers {
             responder.send(answer);
@@ -196,7 +194,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             dedup: self.dedup.clone(),
             meta: self.meta(),
             current: self.current.clone(),
-            writer: self.writer.clone(),
+            writer: self.log.writer.clone(),
         }
     }
 
@@ -208,9 +206,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             meta: meta.clone(),
             snapshot: contents,
         };
-        let written = save(snapshot, &self.current, &self.writer);
+        save(snapshot, &self.current, &self.log.writer).await?;
         self.restore(meta, catalog, dedup);
-        written.await
+        Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {

@@ -55,6 +55,7 @@ impl Control {
         let views = Views::default();
         let boot = catalog::new_boot_id(draw(entropy), options.encryption);
         let boot = catalog::with_topic_memory(boot, options.topic_memory);
+        let log = LogStore::new(&saved, writer.clone())?;
         Ok(LoadedControl {
             observer: Observer {
                 identity: Arc::new(Mutex::new(identity)),
@@ -66,8 +67,8 @@ impl Control {
             },
             timings: options.timings,
             snapshot_after: options.snapshot_after,
-            log: LogStore::new(&saved, writer.clone())?,
-            machine: StateMachine::new(&saved, views.clone(), writer.clone())?,
+            machine: StateMachine::new(&saved, views.clone(), log.clone())?,
+            log,
             store,
             scope,
             views,

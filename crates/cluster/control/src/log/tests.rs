@@ -15,8 +15,8 @@ use crate::{SqliteStore, Store};
 async fn build(store: Arc<dyn Store>) -> (LogStore, StateMachine) {
     let saved = store.load().await.unwrap();
     let writer = Writer::start(store, &Scope::new(1));
-    let log = LogStore::new(&saved, writer.clone()).unwrap();
-    let machine = StateMachine::new(&saved, Views::default(), writer).unwrap();
+    let log = LogStore::new(&saved, writer).unwrap();
+    let machine = StateMachine::new(&saved, Views::default(), log.clone()).unwrap();
     (log, machine)
 }
 
@@ -170,4 +170,24 @@ async fn on_a_full_disk_changes_wait_for_room() {
     arrival.await.unwrap().unwrap();
     log.save_vote(&vote).await.unwrap();
     assert!(!log.writer.is_full() && disk.saved().log.len() == 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_delays_only_the_first_change_of_the_catalog() {
+    let disk = MemoryDisk::new();
+    disk.set_sync_time(SYNC);
+    let (mut log, _machine) = build(disk.open()).await;
+    let mut delay_of = async |index| {
+        let begin = tokio::time::Instant::now();
+        log.save_committed(Some(blank(index).log_id)).await.unwrap();
+        log.until_commit_written().await;
+        begin.elapsed()
+    };
+    assert_eq!(delay_of(0).await, SYNC);
+    disk.set_full(true);
+    assert_eq!(delay_of(1).await, COMMIT_WRITE_TIMEOUT);
+    assert_eq!(delay_of(2).await, Duration::ZERO);
+    disk.set_full(false);
+    tokio::time::sleep(SYNC * 100).await;
+    assert_eq!(delay_of(3).await, SYNC);
 }

@@ -157,7 +157,7 @@ async fn a_node_unknown_to_gossip_keeps_its_id_until_it_is_fenced() {
 
 #[tokio::test(start_paused = true)]
 async fn founding_survives_a_loss_of_power_at_every_step() {
-    for commits in 0..12 {
+    for commits in 0..18 {
         let mut world = World::new();
         let disk = MemoryDisk::new();
         disk.fail_after(commits);
@@ -180,7 +180,7 @@ async fn founding_survives_a_loss_of_power_at_every_step() {
 
 #[tokio::test(start_paused = true)]
 async fn joining_survives_a_loss_of_power_at_every_step() {
-    for commits in 0..8 {
+    for commits in 0..12 {
         let mut world = World::of(2).await;
         let disk = MemoryDisk::new();
         disk.fail_after(commits);

@@ -190,3 +190,30 @@ async fn a_lost_snapshot_delays_its_node_only_briefly() {
         })
         .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_killed_as_it_applies_a_change_restarts_with_it() {
+    // The leader, a follower and an edge node.
+    for (place, is_edge) in [(0, false), (1, false), (0, true)] {
+        let mut world = World::of(3).await;
+        world.edges.insert(4);
+        world.start(4).await.unwrap();
+        world.until_equal().await;
+        let leader = world.until_leader(10).await;
+        let id = if is_edge {
+            4
+        } else {
+            (leader - 1 + place) % 3 + 1
+        };
+        world.nodes[&id]
+            .disk
+            .set_sync_time(Duration::from_millis(20));
+        let proposer = world.control(leader).clone();
+        let proposal = tokio::spawn(async move { proposer.propose(topic(1)).await });
+        let mut view = world.control(id).watch();
+        drop(view.wait_for(|it| has_topic(it, 1)).await.unwrap());
+        (1..=4).for_each(|id| world.kill(id));
+        proposal.abort();
+        assert!(has_topic(&world.reopen(id).await.view(), 1), "node {id}");
+    }
+}
