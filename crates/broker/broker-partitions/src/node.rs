@@ -319,13 +319,12 @@ impl Node {
     }
 
     pub fn round_trip(&self, node: NodeId) -> Duration {
-        round_trip(&*self.cluster, node)
+        self.cluster.round_trip(node)
     }
 
     pub fn farthest(&self) -> Duration {
-        let nodes = self.cluster.overview().nodes;
-        let hubs = nodes.iter().filter(|node| !node.registered.is_edge());
-        let farthest = hubs.filter_map(|node| node.round_trip).max();
+        let catalog = self.cluster.catalog();
+        let farthest = catalog.hubs().map(|it| self.round_trip(it.id)).max();
         farthest.unwrap_or_default()
     }
 
@@ -361,12 +360,4 @@ pub async fn until_catalog_change(cluster: &dyn Cluster, limit: Duration) {
     let mut changes = cluster.changes();
     changes.mark_unchanged();
     let _ = timeout(limit, changes.changed()).await;
-}
-
-/// Returns the last measured round-trip time to a node, or zero.
-pub fn round_trip(cluster: &dyn Cluster, node: NodeId) -> Duration {
-    let overview = cluster.overview();
-    let known = overview.nodes.iter().find(|known| known.id == node);
-    let round_trip = known.and_then(|known| known.round_trip);
-    round_trip.unwrap_or_default()
 }

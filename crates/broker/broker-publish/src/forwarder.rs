@@ -14,7 +14,7 @@ use broker_api::Acks;
 use broker_api::error::{Outage, PublishError};
 use broker_partitions::node::budget::PeerPermit;
 use broker_partitions::node::counts::NodeCounters;
-use broker_partitions::node::{round_trip, until_catalog_change};
+use broker_partitions::node::until_catalog_change;
 use broker_partitions::replica::ids::marker::is_marked;
 use broker_partitions::replica::{AppendOutcome, is_deposed};
 use broker_remote::{RpcClient, RpcError, unexpected_response};
@@ -299,7 +299,7 @@ impl Forwarder {
                 state.is_none_or(|state| state.leader_epoch != partition.epoch)
             };
             let _ = changes.wait_for(is_it).await;
-            sleep(grace + round_trip(&*self.remote.cluster, leader)).await;
+            sleep(grace + self.remote.cluster.round_trip(leader)).await;
         };
         let response = tokio::select! {
             biased;

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::Outage;
-use broker_partitions::node::round_trip;
 use broker_partitions::revision::RevisionCounter;
 use catalog::Catalog;
 use model::{NodeId, PartitionId, TopicId};
@@ -72,7 +71,7 @@ impl RpcClient {
     }
 
     async fn check_suspect(&self, to: NodeId, request: &dyn ErasedRequest) -> Option<RpcError> {
-        let round_trip = round_trip(&*self.cluster, to);
+        let round_trip = self.cluster.round_trip(to);
         let Some((topic, partitions)) = self.leaderships(request) else {
             let ping = PING_TIMEOUT + round_trip * ROUND_TRIPS;
             // Wait before pinging: if the suspected node is alive, the call usually completes first.

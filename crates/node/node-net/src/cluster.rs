@@ -187,6 +187,13 @@ impl Cluster for NodeCluster {
         self.links.routes().relay_for(node).is_some()
     }
 
+    fn round_trip(&self, node: NodeId) -> Duration {
+        let catalog = self.control.view();
+        let node = catalog.node(node);
+        let round_trip = node.and_then(|it| self.observed(it, &self.seen()).2);
+        round_trip.unwrap_or_default()
+    }
+
     fn link_speed(&self, node: NodeId) -> environment::LinkSpeed {
         let speed = self.links.link_speed(node);
         environment::LinkSpeed {

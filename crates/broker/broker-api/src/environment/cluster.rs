@@ -36,6 +36,12 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         0
     }
 
+    /// Returns the last measured round-trip time to a node, or zero.
+    fn round_trip(&self, node: NodeId) -> Duration {
+        let _ = node;
+        Duration::ZERO
+    }
+
     /// Returns the further silence that lost packets cause on a very long link to a node.
     fn retransmission_time(&self, node: NodeId) -> Duration {
         let _ = node;
