@@ -9,7 +9,7 @@ use wire::Batch;
 use wire::cursor::Cursor;
 
 use super::{Isolation, ReadAllowance, Watermarks};
-use crate::error::FetchError;
+use crate::error::{FetchError, Outage};
 
 /// A long-polling read of one topic.
 #[derive(Debug, Clone)]
@@ -265,6 +265,14 @@ impl PollResponse {
         });
         let gaps = self.gaps.iter().map(|it| (it.partition, it.from));
         self.cursor.clone().before(records.chain(gaps))
+    }
+
+    /// Fails if the response has no records and some partition was unavailable.
+    pub fn unless_unavailable(self) -> Result<Self, FetchError> {
+        match self.records.is_empty() && !self.unavailable.is_empty() {
+            true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
+            false => Ok(self),
+        }
     }
 
     /// Returns the empty response for a topic that does not exist yet.

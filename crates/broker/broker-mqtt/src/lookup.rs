@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::error::{FetchError, Outage};
+use broker_api::error::FetchError;
 use broker_api::{
     Isolation, PollResponse, ReadAllowance, ReadMode, ReadPositions, ReadRequest, ReadStart, id_of,
     is_unresolved,
@@ -94,7 +94,7 @@ impl Mqtt {
     ) -> BoxFuture<'_, Result<PollResponse, Refusal>> {
         self.through_failover(move || {
             let request = request.clone();
-            Box::pin(async move { unless_unavailable(self.read.poll(request).await?) })
+            Box::pin(async move { self.read.poll(request).await?.unless_unavailable() })
         })
     }
 
@@ -310,13 +310,6 @@ impl Mqtt {
                 }
             }
         })
-    }
-}
-
-fn unless_unavailable(polled: PollResponse) -> Result<PollResponse, FetchError> {
-    match polled.records.is_empty() && !polled.unavailable.is_empty() {
-        true => Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout)),
-        false => Ok(polled),
     }
 }
 

@@ -135,10 +135,10 @@ impl Door {
         Box::pin(async move {
             let mut scan = KeyScan::new(filter, poll.max_records, poll.wait);
             loop {
-                let mut ids = self.client().readable_topics(&poll.topics);
-                if poll.wait < SHARED_WAIT_MIN || ids.len() > SHARED_TOPICS_MAX {
-                    ids = SortedMap::new();
-                }
+                let ids = (poll.wait >= SHARED_WAIT_MIN)
+                    .then(|| self.client().readable_topics(&poll.topics))
+                    .filter(|it| it.len() <= SHARED_TOPICS_MAX)
+                    .unwrap_or_default();
                 // It outlives the poll's own read, so that another reader starts the feeds.
                 let subscriber = KeySubscriber::new(self, ids.keys(), ReadOptions::of(&poll));
                 let shared = self.wait_in_feeds(&subscriber, ids, &mut poll, &scan);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
-use broker_api::error::{FetchError, Outage};
+use broker_api::error::FetchError;
 use broker_api::{PollResponse, ReadAllowance, ReadMode, ReadRequest, ReadStart};
 use broker_partitions::node::Node;
 use broker_partitions::topic::Topic;
@@ -183,9 +183,7 @@ impl ReadService {
         loop {
             let polled = self.poll_unordered(request.clone(), progress.cursor.clone());
             let (polled, cursor) = polled.await?;
-            if polled.records.is_empty() && !polled.unavailable.is_empty() {
-                return Err(FetchError::LeaderUnavailable(Outage::LeaderTimeout));
-            }
+            let polled = polled.unless_unavailable()?;
             progress.is_in_predecessor = polled.cursor.topic() != topic.id;
             if cursor == progress.cursor {
                 return Ok(());

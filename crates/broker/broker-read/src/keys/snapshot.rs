@@ -74,6 +74,7 @@ impl ReadService {
         let wait_until = deadline(request.wait);
         let until = deadline(request.wait.max(INDEXING_TIME));
         let mut max_records = request.max_records;
+        let mut freshness = Freshness::Current;
         loop {
             let unchanged = PollResponse {
                 cursor: cursor.clone(),
@@ -85,7 +86,7 @@ impl ReadService {
             if let Some(Snapshot::Skipping(_)) = next.snapshot()
                 && let Some(topic) = self.topics.by_name(&request.topic)
                 && (self
-                    .lock_keys(&topic, request.mode, Freshness::Current, until)
+                    .lock_keys(&topic, request.mode, freshness, until)
                     .await?)
                     .is_none()
             {
@@ -120,6 +121,8 @@ impl ReadService {
                 return Ok(polled);
             }
             cursor = polled.cursor;
+            // The first step has brought the index past the snapshot's end.
+            freshness = Freshness::Known;
             max_records = max_records.max(STEP_RECORDS_MAX.min(max_records * STEP_GROWTH));
         }
     }
