@@ -30,6 +30,7 @@ pub struct FaultyStore<S> {
     health: Mutex<Health>,
     space: Mutex<Option<DiskSpace>>,
     reads: AtomicUsize,
+    bytes_read: AtomicUsize,
     retentions: AtomicUsize,
     pub read_gate: Gate,
     pub creation_gate: Gate,
@@ -91,6 +92,7 @@ impl<S: Store> FaultyStore<S> {
             health: Mutex::new(Health::Ok),
             space: Mutex::default(),
             reads: AtomicUsize::new(0),
+            bytes_read: AtomicUsize::new(0),
             retentions: AtomicUsize::new(0),
             read_gate: Gate::default(),
             creation_gate: Gate::default(),
@@ -115,6 +117,10 @@ impl<S: Store> FaultyStore<S> {
         self.reads.load(Ordering::SeqCst)
     }
 
+    pub fn bytes_read(&self) -> usize {
+        self.bytes_read.load(Ordering::SeqCst)
+    }
+
     /// Returns the number of retention passes.
     pub fn retentions(&self) -> usize {
         self.retentions.load(Ordering::SeqCst)
@@ -125,7 +131,10 @@ impl<S: Store> Reader for FaultyStore<S> {
     fn read(&self, id: PartitionId, from: Offset, max: usize) -> Result<Vec<Batch>, ReadError> {
         self.reads.fetch_add(1, Ordering::SeqCst);
         self.read_gate.pass();
-        self.engine.read(id, from, max)
+        let batches = self.engine.read(id, from, max)?;
+        let bytes = batches.iter().map(|it| it.bytes().len()).sum();
+        self.bytes_read.fetch_add(bytes, Ordering::SeqCst);
+        Ok(batches)
     }
 }
 

@@ -7,7 +7,7 @@ use std::ops::Range;
 use broker_api::Delivered;
 use broker_api::error::{FetchError, StoreFailure, TopicRef};
 use bytes::Bytes;
-use model::{Offset, PartitionIndex, Record, Timestamp};
+use model::{Offset, PartitionIndex, Timestamp};
 use seglog::{ReadError, Store};
 use wire::{Batch, EpochStart};
 
@@ -55,7 +55,7 @@ pub fn last_of(
             return last_before(store, topic, replica, last);
         }
         let (partition, at) = (replica.id.index, batch.header().base_offset);
-        let found = last_match(&batch, partition, |offset, _| offset == last)?;
+        let found = last_match(&batch, partition, last..end, None)?;
         let why = "the batch ends too early".to_owned();
         return found
             .map(Some)
@@ -89,6 +89,16 @@ pub fn look_back(
 ) -> Result<SearchResult, FetchError> {
     let (start, before) = (replica.start().max(offsets.start), offsets.end);
     let (mut end, mut records, mut bytes) = (before.min(replica.stable_end()), FIRST_RECORDS, 0);
+    // An index of keys has named the record, unless the search begins at the log's end.
+    if start < before && before <= end {
+        let found = record_before(store, topic, replica, key, before)?;
+        if found.is_some() {
+            return Ok(SearchResult {
+                found,
+                before: None,
+            });
+        }
+    }
     while end > start && bytes < ROUND_BYTES {
         let from = Offset::new(end.get().saturating_sub(records));
         let from = from.unwrap_or(start).max(start);
@@ -105,6 +115,23 @@ pub fn look_back(
     Ok(SearchResult {
         found: None,
         before: (end > start).then_some(end),
+    })
+}
+
+/// Reads only one batch, and decodes only the record before `end`.
+fn record_before(
+    store: &dyn Store,
+    topic: &Topic,
+    replica: &Replica,
+    key: Option<&Bytes>,
+    end: Offset,
+) -> Result<Option<Delivered>, FetchError> {
+    let _pin = replica.pin_outcomes();
+    let at = Offset::new(end.get().saturating_sub(1)).unwrap_or_default();
+    let batch = batch_at(store, replica.id, at).map_err(|it| read_failed(it, topic, replica))?;
+    let batch = batch.filter(|it| replica.delivers(&it.header()));
+    batch.map_or(Ok(None), |it| {
+        last_match(&it, replica.id.index, at..end, key)
     })
 }
 
@@ -137,27 +164,29 @@ fn look_through(
         looked.first = looked.first.min(first).max(start);
         looked.bytes += header.size;
         if replica.delivers(&header) {
-            let found = last_match(&batch, index, |offset, record| {
-                (key.is_none() || record.key.as_ref() == key)
-                    && (start..range.end).contains(&offset)
-            })?;
+            let found = last_match(&batch, index, start..range.end, key)?;
             looked.found = found.or(looked.found);
         }
     }
     Ok(looked)
 }
 
+/// Returns the last record among `offsets` that has `key`, or any key if that is `None`.
 fn last_match(
     batch: &Batch,
     partition: PartitionIndex,
-    matches: impl Fn(Offset, &Record) -> bool,
+    offsets: Range<Offset>,
+    key: Option<&Bytes>,
 ) -> Result<Option<Delivered>, FetchError> {
     let at = batch.header().base_offset;
     let undecodable = |why: String| FetchError::Undecodable { partition, at, why };
     let mut found = None;
-    for item in compress::records(batch).map_err(|error| undecodable(error.to_string()))? {
+    let mut records = compress::records(batch).map_err(|error| undecodable(error.to_string()))?;
+    records.skip_to(offsets.start);
+    let count = offsets.end.since(offsets.start.max(at));
+    for item in records.take(usize::try_from(count).unwrap_or(usize::MAX)) {
         let (offset, record) = item.map_err(|error| undecodable(error.to_string()))?;
-        if matches(offset, &record) {
+        if offsets.contains(&offset) && (key.is_none() || record.key.as_ref() == key) {
             found = Some(Delivered {
                 partition,
                 offset,

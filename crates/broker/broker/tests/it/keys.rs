@@ -91,10 +91,10 @@ async fn a_lookup_reads_no_more_in_a_large_table_than_in_a_small_one() {
         let name = add_table(&node, &format!("table-{keys}")).await;
         set(&node, &name, 0..keys, 1).await;
         assert_eq!(get(&node, &name, 0).await, Some(1));
-        let before = store.reads();
+        let before = (store.reads(), store.bytes_read());
         assert_eq!(get(&node, &name, 1).await, Some(1));
         assert_eq!(get(&node, &name, keys).await, None);
-        costs.push(store.reads() - before);
+        costs.push((store.reads() - before.0, store.bytes_read() - before.1));
     }
     assert_eq!(costs[0], costs[1]);
     assert!((20_200 * 32..20_200 * 64).contains(&index_bytes(&node)));
