@@ -258,6 +258,7 @@ impl SessionProgress {
             PublishStage::Released => false,
         };
         let stages = earlier.outgoing.iter().map(|it| &it.stage);
+        let stages = stages.filter(|stage| self.outgoing.iter().all(|it| it.stage != **stage));
         let ids = common_ids().filter(|id| self.outgoing.iter().all(|it| it.id != *id));
         let adopted = stages.filter(is_stranded).cloned().zip(ids);
         let mut adopted = Vec::from_iter(adopted.map(|(stage, id)| InFlightPublish { id, stage }));

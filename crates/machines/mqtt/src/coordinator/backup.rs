@@ -49,6 +49,7 @@ impl Coordinator {
                     session.progress.set_cursor(topic, cursor);
                 }
             }
+            session.progress.adopt_stranded(&saved.progress);
             session.header.revision += 1;
             self.write(StateRecord::Session(client, session));
         }

@@ -187,6 +187,32 @@ fn a_restored_session_continues_in_the_new_links_within_their_ends() {
 }
 
 #[test]
+fn a_restore_gives_a_surviving_session_its_open_message_from_before_a_change_of_mode() {
+    let mut host = visited(connection(HUB, 1), 10, false, "a", 5);
+    let mut saved = host.session().unwrap().clone();
+    saved.progress.cursors = vec![(topic(), cursor(1, [7]))];
+    let restored = |link| (link_id(link), vec![cursor(link, [9]).positions()[0].1]);
+    let ids = RestoredTopicIds {
+        topics: [(topic(), link_id(2))].into(),
+        links: [(link_id(0), restored(2)), (link_id(1), restored(3))].into(),
+    };
+    ids.relocate(&mut saved);
+    for _ in 0..2 {
+        let reply = host.call(Request::Restore {
+            client: CLIENT.into(),
+            session: Box::new(saved.clone()),
+            topics: vec![topic()],
+        });
+        assert_eq!(reply, Reply::Done);
+        let progress = &host.session().unwrap().progress;
+        let open = progress.outgoing.iter().map(|it| &it.stage);
+        let wanted = &saved.progress.outgoing[0].stage;
+        assert_eq!(open.filter(|it| *it == wanted).count(), 1, "{progress:?}");
+        assert_eq!(progress.cursors, [(topic(), cursor(3, [7]))]);
+    }
+}
+
+#[test]
 fn a_copy_is_lost_once_the_cluster_has_published_its_will() {
     // The expiry, and whether the will is stored yet.
     for row @ (expiry, is_confirmed) in [(0, false), (0, true), (100, false), (100, true)] {
