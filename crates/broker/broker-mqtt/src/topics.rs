@@ -26,8 +26,6 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which a subscription waits until other nodes know that this one stores a gossip topic.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 const ALIGN_INTERVAL: Duration = Duration::from_secs(30);
-/// The time for which a topic that has lost its companion may be in the middle of its own deletion.
-const DELETION_TIME: Duration = Duration::from_secs(2);
 
 /// The routes, with the catalog that they are from.
 #[derive(Debug)]
@@ -144,7 +142,6 @@ impl Mqtt {
 
     /// Gives each companion the mode of its topic. One node of the cluster does it.
     pub(crate) async fn align_companions(&self) {
-        let mut with_companion = Vec::<TopicName>::new();
         loop {
             until_catalog_change(&*self.node.cluster, ALIGN_INTERVAL).await;
             sleep(RETRY_INTERVAL).await;
@@ -153,25 +150,13 @@ impl Mqtt {
             }
             let routes = self.routes();
             let claiming = routes.claims.iter().map(|(name, _)| name);
-            let names = Vec::from_iter(claiming.chain([&routes.default]));
-            // A deletion removes the companion before its topic. A new one would be left behind.
-            if with_companion
-                .iter()
-                .any(|it| self.companion(it).is_none() && self.topics.by_name(it).is_some())
-            {
-                sleep(DELETION_TIME).await;
-            }
-            for topic in Vec::from_iter(names.iter().filter_map(|it| self.topics.by_name(it))) {
+            let names = claiming.chain([&routes.default]);
+            for topic in Vec::from_iter(names.filter_map(|it| self.topics.by_name(it))) {
                 let _creating = self.creating.lock().await;
                 if let Err(error) = self.align_companion(&topic).await {
                     tracing::debug!(topic = %topic.name, %error, "could not adapt the topic for retained MQTT messages");
                 }
             }
-            with_companion = (names
-                .into_iter()
-                .filter(|it| self.companion(it).is_some())
-                .cloned())
-            .collect();
         }
     }
 
@@ -223,7 +208,7 @@ impl Mqtt {
                 },
                 ..new_topic(name.clone(), topic.mode())
             };
-            unless_exists(self.topics.create_topic(new, Permit::Node).await)?;
+            unless_exists(self.topics.create_companion(topic, new).await)?;
             return self.topics.find_topic(&name).await.map(drop);
         };
         if companion.mode() != topic.mode() {

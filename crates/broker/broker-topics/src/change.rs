@@ -26,7 +26,6 @@ use catalog::{
 use futures_util::future::BoxFuture;
 use model::{Mode, NodeId, Timestamp, TopicId, TopicName};
 use tokio::time::timeout;
-use wire::mqtt::{DEFAULT_TOPIC, RETAINED_SUFFIX};
 
 use super::Topics;
 use super::placement::overridden;
@@ -210,24 +209,11 @@ impl Topics {
             Ok(topic) => topic.id,
             Err(error) => (self.being_restored(name).filter(|_| chain.is_none())).ok_or(error)?,
         };
-        // The retained messages go first, so that no failure in between leaves them to the next topic of this name.
-        let companion = self.find_companion(name).await?.map(|it| it.id);
-        for id in companion.into_iter().chain([id]) {
-            self.agree(name, Command::DeleteTopic { id }, permit)
-                .await?;
+        if self.serves_mqtt(name) {
+            return self.delete_with_companion(name, id, permit).await;
         }
-        Ok(())
-    }
-
-    /// Returns the topic that holds the retained MQTT messages of this one.
-    pub async fn find_companion(&self, name: &TopicName) -> Result<Option<Arc<Topic>>, TopicError> {
-        if name.as_str() != DEFAULT_TOPIC && self.node.catalog().mqtt_claim_by_name(name).is_none()
-        {
-            return Ok(None);
-        }
-        self.refresh().await?;
-        let companion = format!("{name}{RETAINED_SUFFIX}").parse().ok();
-        Ok(companion.and_then(|it| self.by_name(&it)))
+        let deleted = self.agree(name, Command::DeleteTopic { id }, permit);
+        deleted.await.map(drop)
     }
 
     pub async fn configure_topic(

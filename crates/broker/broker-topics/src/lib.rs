@@ -5,6 +5,7 @@ mod budgets;
 pub mod chain;
 pub mod change;
 pub mod change_log;
+mod companion;
 mod configuration;
 mod expected;
 pub mod followed;

@@ -20,6 +20,7 @@ mod chaos;
 mod clocks;
 mod cluster;
 mod compaction;
+mod companions;
 mod deleted_users;
 mod deletions;
 mod drained;
