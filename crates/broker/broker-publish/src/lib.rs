@@ -40,6 +40,7 @@ use broker_partitions::partition::Partition;
 use broker_partitions::replica::ids::marker::{is_marked, unmark};
 use broker_partitions::replica::{AppendOutcome, Replica, is_deposed};
 use broker_partitions::topic::Topic;
+use broker_read::ReadService;
 use broker_remote::RpcClient;
 use broker_topics::Topics;
 use model::{PartitionId, PartitionIndex, TopicName};
@@ -69,6 +70,7 @@ pub struct PublishService {
     this: Weak<Self>,
     topics: Arc<Topics>,
     gossip: Arc<Gossip>,
+    read: Arc<ReadService>,
     pub(crate) producer_ids: ProducerIds,
     pub publishers: Publishers,
 }
@@ -79,12 +81,8 @@ enum AcceptedBatch<'a> {
 }
 
 impl PublishService {
-    pub fn new(
-        node: Arc<Node>,
-        remote: RpcClient,
-        topics: Arc<Topics>,
-        gossip: Arc<Gossip>,
-    ) -> Arc<Self> {
+    pub fn new(read: Arc<ReadService>) -> Arc<Self> {
+        let (node, remote) = (Arc::clone(&read.node), read.remote.clone());
         Arc::new_cyclic(|this| Self {
             this: this.clone(),
             lanes: Lanes::default(),
@@ -95,8 +93,9 @@ impl PublishService {
             forwarder: Forwarder::new(remote.clone(), node.counts.clone()),
             node,
             remote,
-            topics,
-            gossip,
+            topics: Arc::clone(&read.topics),
+            gossip: Arc::clone(&read.gossip),
+            read,
         })
     }
 

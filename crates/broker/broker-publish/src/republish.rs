@@ -1,7 +1,9 @@
 //! Republishes the records of an origin log to another topic.
 //!
 //! The batches and their producer id depend only on the log and the target. An attempt that is repeated after a failure or
-//! a crash therefore sends the same batches, and the target stores them once.
+//! a crash therefore sends the same batches, and the target stores them once. The values for a `compacted` topic are the exception.
+
+mod compacted;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,6 +11,7 @@ use std::sync::Arc;
 use broker_api::error::PublishError;
 use broker_partitions::log_reader::{BatchVisibility, LogReader};
 use broker_partitions::topic::Topic;
+use links::prelude::*;
 use model::{
     Delivered, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, Record, Sequence,
     Timestamp,
@@ -42,29 +45,33 @@ impl PublishService {
         seed: u64,
         target: &Arc<Topic>,
     ) -> Result<u64, PublishError> {
-        let own = match target.as_gossip() {
-            Some(target) => Some(self.gossip.begin_own_log(&target).await?),
-            None => None,
+        let (catalog, source) = (self.node.catalog(), range.log.topic);
+        // After a change by an earlier release, the successor cannot be read before the source has republished.
+        let compares_values = catalog.is_compacted(target.id)
+            && (catalog.succession(source).is_none() || catalog.is_continued(source));
+        let mut count = match compares_values {
+            true => {
+                self.republish_values(std::slice::from_ref(&range), target)
+                    .await?
+            }
+            false => 0,
         };
-        let batch_bytes = BATCH_BYTES.min(target.max_message_bytes() / 2);
         // Another batch size, or other skipped batches, move the batch boundaries, and so need their own producer id.
-        let seed = seed.wrapping_add((BATCH_BYTES - batch_bytes) as u64);
+        let seed = seed.wrapping_add((BATCH_BYTES - batch_bytes(target)) as u64);
+        let seed = if compares_values { !seed } else { seed };
         let seed = skipped
             .iter()
             .fold(seed, |seed, at| model::mix(seed ^ at.get()));
-        let mut batcher = Batcher {
-            own,
-            partition_count: target.partition_count().max(1),
-            batch_bytes,
-            id: ProducerId::drawn(overlay::draw(range.log, seed)),
-            partitions: SortedMap::new(),
-        };
-        let mut count = 0;
+        let id = ProducerId::drawn(overlay::draw(range.log, seed));
+        let mut batcher = self.batcher(target, id).await?;
         while let Some(mut batches) = self.next_batches(&mut range).await? {
             batches.retain(|it| !skipped.contains(&it.header().base_offset));
             for batch in &batches {
                 for item in compress::records(batch).map_err(PublishError::store_failed)? {
                     let (offset, record) = item.map_err(PublishError::store_failed)?;
+                    if compares_values && record.key.is_some() {
+                        continue;
+                    }
                     count += 1;
                     if let Some((index, batch)) = batcher.push(offset, &record)? {
                         self.append_again(target, index, batch).await?;
@@ -72,10 +79,24 @@ impl PublishService {
                 }
             }
         }
-        for (index, batch) in batcher.finish() {
+        for (index, batch) in batcher.flush() {
             self.append_again(target, index, batch).await?;
         }
         Ok(count)
+    }
+
+    async fn batcher(&self, target: &Arc<Topic>, id: ProducerId) -> Result<Batcher, PublishError> {
+        let own = match target.as_gossip() {
+            Some(target) => Some(self.gossip.begin_own_log(&target).await?),
+            None => None,
+        };
+        Ok(Batcher {
+            own,
+            partition_count: target.partition_count().max(1),
+            batch_bytes: batch_bytes(target),
+            id,
+            partitions: SortedMap::new(),
+        })
     }
 
     /// Removes the next records from a range, and returns them. Returns `None` once it is empty.
@@ -176,13 +197,19 @@ impl Batcher {
         Ok(full.map(|batch| (index, batch)))
     }
 
-    fn finish(self) -> Vec<(PartitionIndex, Batch)> {
-        let open = self.partitions.into_iter();
-        let batches = open.filter_map(|(index, (mut next, builder))| {
-            Some((index, numbered(self.id, &mut next, builder)?))
-        });
-        batches.collect()
+    /// Returns the open batches.
+    fn flush(&mut self) -> Vec<(PartitionIndex, Batch)> {
+        let mut batches = Vec::new();
+        for (index, (next, builder)) in &mut self.partitions {
+            let open = std::mem::replace(builder, BatchBuilder::new(Timestamp::default()));
+            batches.extend(numbered(self.id, next, open).map(|batch| (*index, batch)));
+        }
+        batches
     }
+}
+
+fn batch_bytes(target: &Topic) -> usize {
+    BATCH_BYTES.min(target.max_message_bytes() / 2)
 }
 
 fn numbered(id: ProducerId, next: &mut Sequence, builder: BatchBuilder) -> Option<Batch> {

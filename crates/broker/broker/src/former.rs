@@ -4,7 +4,6 @@
 //! each origin log. The node uploads the rest of every log that it has, also those of the lost hubs. `lost.rs` does the same
 //! in a cluster that has kept its ids.
 
-mod compacted;
 mod lost;
 
 use std::error::Error;
@@ -186,7 +185,8 @@ impl Services {
         target: &Arc<Topic>,
     ) -> Result<(), UploadError> {
         if self.node.catalog().is_compacted(target.id) {
-            return Ok(self.upload_newer_values(ranges, target).await?);
+            self.publish.republish_values(&ranges, target).await?;
+            return Ok(());
         }
         if target.needs_leaders() && ranges.iter().any(|it| own != Some(it.log.index)) {
             // Other sites would upload the same messages, and nothing would notice that.

@@ -108,8 +108,17 @@ impl Services {
             directory.clone(),
             data,
         );
-        let publish =
-            PublishService::new(node.clone(), remote.clone(), topics.clone(), gossip.clone());
+        let read = Arc::new(ReadService {
+            node: node.clone(),
+            remote: remote.clone(),
+            calls: SharedCalls::new(remote.clone()),
+            ahead: Arc::default(),
+            keys: KeyIndexes::default(),
+            topics: topics.clone(),
+            replication: replication.clone(),
+            gossip: gossip.clone(),
+        });
+        let publish = PublishService::new(read.clone());
         let switching = Arc::new(TopicSwitcher {
             node: node.clone(),
             topics: topics.clone(),
@@ -121,16 +130,6 @@ impl Services {
             remote: remote.clone(),
             topics: topics.clone(),
             publish: publish.clone(),
-        });
-        let read = Arc::new(ReadService {
-            node: node.clone(),
-            remote: remote.clone(),
-            calls: SharedCalls::new(remote.clone()),
-            ahead: Arc::default(),
-            keys: KeyIndexes::default(),
-            topics: topics.clone(),
-            replication: replication.clone(),
-            gossip: gossip.clone(),
         });
         let groups = Groups::new(read.clone(), publish.clone(), access.clone());
         let transactions = Transactions::new(
