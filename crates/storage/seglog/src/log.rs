@@ -9,11 +9,11 @@
 //! 3. [`Log::checkpoint_step`] syncs the segments and records their ends in a checkpoint. The journal files that the
 //!    checkpoint covers can then be reused.
 //!
-//! A fourth step, [`Log::make_journal_step`], adds files to the journal's ring ahead of need. Large appends skip
-//! the second step: the commit writes them straight to their segments (`in_place.rs`).
+//! Large appends are written once: [`Log::in_place_step`] puts them straight into their segments, while the commits of
+//! other partitions continue. [`Log::make_journal_step`] adds files to the journal's ring ahead of need.
 //!
-//! Lock order: `checkpointing`, `flushing`, `making`, `journal`, `queue`, `partitions`, one partition's state, then
-//! `garbage` or one segment's state. The first four are held across disk I/O, so readers and `append` never take them.
+//! Lock order: `writing_in_place`, `checkpointing`, `flushing`, `making`, `journal`, `queue`, `partitions`, one partition's
+//! state, then `garbage` or one segment's state. The first five are held across disk I/O, so readers and `append` never take them.
 //!
 //! Start with the steps in `commit.rs`, `flush.rs` and `checkpoint.rs`. `recover.rs` is crash recovery; `group.rs` and
 //! `stored.rs` define the formats.
@@ -95,10 +95,11 @@ pub struct Log {
     sealer: Option<Arc<Sealer>>,
     partitions: RwLock<SortedMap<PartitionId, Arc<Partition>>>,
     queue: Mutex<Queue>,
+    writing_in_place: Mutex<()>,
     /// The next journal file, while it is being preallocated.
     making: Mutex<Option<Preallocation>>,
-    /// A copy of [`Journal::bytes_due_ahead`], because a busy commit step nearly always holds the journal lock.
-    preallocation_due: AtomicU64,
+    /// A copy of [`Journal::is_file_ending`], because a busy commit step nearly always holds the journal lock.
+    is_file_ending: AtomicBool,
     /// The disk's free space at the last flush. Segments take less of it as it shrinks.
     free_bytes: AtomicU64,
     journal: Mutex<Journal>,

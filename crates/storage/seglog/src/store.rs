@@ -20,7 +20,8 @@ pub type AppendDone = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
 /// A storage engine, which stores partitions of batches and acknowledges them once they are durable.
 ///
 /// Every implementation gives these guarantees, which the conformance suite checks:
-/// - `done(Ok)` means that the batch survives a power cut. The callbacks of one partition run in order.
+/// - `done(Ok)` means that the batch survives a power cut. The callbacks of one partition run in order; other
+///   partitions may pass them.
 /// - A batch is readable from the moment that `done(Ok)` is called, and never before it is durable.
 /// - If one append fails, all queued appends of all partitions fail too, and their callbacks return before another
 ///   append is accepted. So a caller can safely roll back its next offset inside `done`.

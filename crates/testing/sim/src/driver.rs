@@ -99,7 +99,9 @@ impl Driver {
                 records,
                 value_bytes,
             } => self.append(slot, records, value_bytes),
-            Step::Commit => self.drive(Log::commit_step),
+            Step::Commit => self.drive(Log::append_step),
+            Step::WriteInPlace => self.drive(Log::in_place_step),
+            Step::WriteGroup => self.drive(Log::commit_step),
             Step::Flush => self.drive(Log::flush_step),
             Step::Checkpoint => self.drive(Log::checkpoint_step),
             Step::MakeJournal => self.drive(Log::make_journal_step),
@@ -224,7 +226,7 @@ impl Driver {
             return Ok(());
         };
         let waits = || self.history.lock().at(place).has_waiting();
-        while waits() && log.commit_step() == seglog::StepOutcome::Worked {}
+        while waits() && log.append_step() == seglog::StepOutcome::Worked {}
         if waits() {
             return Ok(());
         }

@@ -21,7 +21,7 @@ fn options() -> LogOptions {
         journal_file_bytes: JOURNAL_FILE_BYTES,
         journal_files_max: 4,
         group_commit_bytes: 6 * 1024,
-        in_place_from_bytes: 128,
+        in_place_from_bytes: 512,
         unflushed_bytes_max: 16 * 1024,
         send_from_bytes: 1024,
         idle_mark_after: Duration::from_millis(1),

@@ -47,7 +47,7 @@ impl Log {
     /// Commits as much of the queue as possible, and fails the rest.
     fn commit_rest(&self) {
         loop {
-            match self.commit_step() {
+            match self.append_step() {
                 StepOutcome::Worked => {}
                 StepOutcome::Blocked if self.run_background_steps() == StepOutcome::Worked => {}
                 _ => break,

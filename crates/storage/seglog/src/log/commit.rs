@@ -19,6 +19,14 @@ struct Limits {
 }
 
 impl Log {
+    /// Runs the in-place step and then the commit step, for an owner that has no thread for each.
+    pub fn append_step(&self) -> StepOutcome {
+        match (self.in_place_step(), self.commit_step()) {
+            (in_place, StepOutcome::Idle) => in_place,
+            (_, commit) => commit,
+        }
+    }
+
     /// Makes the next group durable and readable, and calls its `done` callbacks.
     ///
     /// Returns `Blocked` until a flush or a checkpoint has freed space.
@@ -41,15 +49,12 @@ impl Log {
             Ok(limits) => limits,
             Err(blocker) => return self.blocked_by(blocker),
         };
-        let mut items = self.queue.lock().take_group(limits.room, limits.frames);
+        let items = self.queue.lock().take_group(limits.room, limits.frames);
         if items.is_empty() {
-            // Another thread has rejected the queued changes in the meantime.
+            // The queued appends have grown into large runs in the meantime.
             return StepOutcome::Idle;
         }
-        match self.write_in_place(&mut items) {
-            Ok(()) => self.commit(&mut journal, items),
-            Err(reason) => self.fail_group(&journal, items, reason),
-        }
+        self.commit(&mut journal, items)
     }
 
     /// Writes an empty group after the last non-empty one, so that recovery can distinguish later corruption of that
@@ -127,9 +132,9 @@ impl Log {
         if written.begins_file && journal.is_checkpoint_due(self.covered()) {
             self.wakes.checkpoint.notify();
         }
-        self.preallocation_due
-            .store(journal.bytes_due_ahead(), Ordering::Relaxed);
-        if written.needs_next_file {
+        let is_ending = journal.is_file_ending();
+        let was_ending = self.is_file_ending.swap(is_ending, Ordering::Relaxed);
+        if written.needs_next_file || is_ending && !was_ending {
             self.wakes.journal.notify();
         }
         StepOutcome::Worked
@@ -146,18 +151,27 @@ impl Log {
             let repeated = appended
                 .last()
                 .is_some_and(|last| Arc::ptr_eq(last, &item.partition));
-            if matches!(item.change, Change::Append(_)) && !repeated {
+            if item.is_append() && !repeated {
                 appended.push(Arc::clone(&item.partition));
             }
             self.apply_change(written.sequence, &item.partition, item.change);
             dones.extend(item.done);
         }
-        let unflushed = self.backlog.lock().push(CommittedGroup {
+        // Under the backlog lock, because the in-place step may now flush these batches, and subtracts them there.
+        let mut backlog = self.backlog.lock();
+        for partition in &appended {
+            partition.queued.end_commit();
+            if partition.queued.is_large(self.options.in_place_from_bytes) {
+                self.wakes.in_place.notify();
+            }
+        }
+        let unflushed = backlog.push(CommittedGroup {
             sequence: written.sequence,
             end: written.end,
             bytes,
             partitions: appended,
         });
+        drop(backlog);
         for done in dones {
             done(Ok(()));
         }

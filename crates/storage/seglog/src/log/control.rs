@@ -237,7 +237,7 @@ impl Log {
             if let Some(result) = ticket.result() {
                 return result;
             }
-            let progress = match self.commit_step() {
+            let progress = match self.append_step() {
                 StepOutcome::Blocked => self.run_background_steps(),
                 progress => progress,
             };

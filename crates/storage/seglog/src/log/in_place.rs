@@ -1,6 +1,6 @@
-//! Writes large appends once: straight to their segments, instead of through the journal.
+//! The in-place step: writes large appends once, straight to their segments, instead of through the journal.
 //!
-//! A *run* is one partition's appends in a group. A large run is written beyond its segment's end and synced. Only then
+//! A large run is written beyond its segment's end and synced, while the commits of other partitions continue. Only then
 //! does the journal record the segment's new extent, so recovery needs no check of the run. A run without that entry
 //! was never acknowledged, and is truncated like any other data beyond the durable end.
 //!
@@ -9,60 +9,55 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use model::PartitionId;
-use sorted::SortedMap;
-
-use crate::{AppendDone, DiskFile};
+use crate::DiskFile;
 
 use super::flush::FlushState;
-use super::partition::Partition;
 use super::poison::Failure;
-use super::queue::{Change, Item};
+use super::queue::Run;
 use super::segment::{Extension, Segment};
-use super::stored::StoredBatch;
 use super::{Log, StepOutcome};
 
-/// The large runs of a group must total this many minimum runs, to make up for the additional round of syncs.
-const GROUP_RUNS_MIN: usize = 4;
-/// The largest flush backlog, in groups, that a commit writes ahead of its runs.
-const BACKLOG_GROUPS_MAX: usize = 2;
 const SYNCS_AT_ONCE: usize = 4;
 
 type ClaimedRun = (Extension, Arc<dyn DiskFile>);
 
-struct Run {
-    partition: Arc<Partition>,
-    batches: Vec<StoredBatch>,
-}
-
 impl Log {
-    /// Writes and syncs the large runs of a group, and replaces each by one [`Change::Extend`]. An error has poisoned
-    /// the log.
-    ///
-    /// The caller holds the journal lock, so the locks that precede it are only tried.
-    pub(super) fn write_in_place(&self, items: &mut Vec<Item>) -> Result<(), String> {
-        let runs = large_runs(items, self.options.in_place_from_bytes);
-        if runs.is_empty() {
-            return Ok(());
+    /// Writes and syncs the oldest large runs, and queues their extents for the next group.
+    pub fn in_place_step(&self) -> StepOutcome {
+        let _alone = self.writing_in_place.lock();
+        // Excludes other syncs of segments: of two concurrent syncs of a file, only one reports a writeback error. It also
+        // keeps the queue closed after a refusal of these runs, so that no flush writes to the same place.
+        let checkpointing = self.checkpointing.try_lock();
+        let queue = self.queue.lock();
+        let stops = queue.stops();
+        // The files stay open until they are synced.
+        let files_max = self.options.read_files_max();
+        let runs = queue.large_runs(self.options.group_commit_bytes, files_max);
+        drop(queue);
+        if runs.is_empty() || self.poison.is_set() {
+            return StepOutcome::Idle;
         }
         self.wants_extents.store(true, Ordering::Relaxed);
-        // Excludes other syncs of segments: of two concurrent syncs of a file, only one reports a writeback error.
-        let Some(_checkpointing) = self.checkpointing.try_lock() else {
-            return Ok(());
-        };
-        match self.write_runs(runs) {
-            Ok(extensions) => replace_runs(items, extensions),
+        let mut extensions = match checkpointing.as_ref().map(|_| self.write_runs(&runs)) {
+            Some(Ok(extensions)) => extensions,
             // The journal's space is already allocated.
-            Err(Failure::Full) => {}
-            Err(Failure::Fatal(reason)) => {
-                self.poison.set(reason.clone());
-                return Err(reason);
+            None | Some(Err(Failure::Full)) => Vec::new(),
+            Some(Err(Failure::Fatal(reason))) => return self.fail(reason),
+        };
+        let mut queue = self.queue.lock();
+        if queue.stops() == stops {
+            for run in runs.into_iter().rev() {
+                let extension = extensions.pop_if(|it| it.segment.partition == run.partition.id);
+                queue.finish_run(run, extension);
             }
         }
-        Ok(())
+        drop(queue);
+        self.wakes.commit.notify();
+        StepOutcome::Worked
     }
 
-    fn write_runs(&self, runs: Vec<Run>) -> Result<Vec<Extension>, Failure> {
+    /// Returns the extensions in the order of their runs.
+    fn write_runs(&self, runs: &[Run]) -> Result<Vec<Extension>, Failure> {
         let (extensions, files): (Vec<_>, Vec<_>) = self.claim_all(runs)?.into_iter().unzip();
         for (extension, file) in extensions.iter().zip(&files) {
             extension
@@ -74,29 +69,20 @@ impl Log {
         Ok(extensions)
     }
 
-    fn claim_all(&self, runs: Vec<Run>) -> Result<Vec<ClaimedRun>, Failure> {
-        let mut claimed = Vec::new();
-        let backlog = self.backlog.lock().bytes;
-        if !self.poison.is_set()
-            && backlog <= BACKLOG_GROUPS_MAX * self.options.group_commit_bytes
-            && let Some(mut flushing) = self.flushing.try_lock()
-        {
-            // The files stay open until they are synced.
-            for run in runs.into_iter().take(self.options.read_files_max()) {
-                claimed.extend(self.claim(&mut flushing, run)?);
-            }
-        }
-        Ok(claimed)
+    fn claim_all(&self, runs: &[Run]) -> Result<Vec<ClaimedRun>, Failure> {
+        let mut flushing = self.flushing.lock();
+        let claimed = runs.iter().map(|run| self.claim(&mut flushing, run));
+        claimed.filter_map(Result::transpose).collect()
     }
 
     /// Flushes the partition's earlier batches, and claims the end of its active segment. The flush step then has
-    /// nothing to write there until the next commit.
+    /// nothing to write there until the run is committed.
     fn claim(
         &self,
         flushing: &mut FlushState,
-        Run { partition, batches }: Run,
+        Run { partition, batches }: &Run,
     ) -> Result<Option<ClaimedRun>, Failure> {
-        if self.flush_partition(flushing, &partition, u64::MAX)? == StepOutcome::Blocked {
+        if self.flush_partition(flushing, partition, u64::MAX)? == StepOutcome::Blocked {
             return Ok(None);
         }
         let state = partition.state.lock();
@@ -105,8 +91,8 @@ impl Log {
         let Some(segment) = active.filter(|it| self.is_extensible(it, segment_bytes)) else {
             return Ok(None);
         };
-        let limit = self.allocation_limit(segment, &batches, segment_bytes);
-        let Some(extension) = Extension::claim(segment, batches, limit) else {
+        let limit = self.allocation_limit(segment, batches, segment_bytes);
+        let Some(extension) = Extension::claim(segment, batches.clone(), limit) else {
             return Ok(None);
         };
         drop(state);
@@ -122,51 +108,5 @@ impl Log {
             self.wakes.checkpoint.notify();
         }
         is_checkpointed
-    }
-}
-
-/// Returns the runs of at least `bytes_min` bytes, of the partitions that have no other change in the group.
-fn large_runs(items: &[Item], bytes_min: usize) -> Vec<Run> {
-    let total_min = bytes_min.saturating_mul(GROUP_RUNS_MIN);
-    if items.iter().map(Item::frame_bytes).sum::<usize>() < total_min {
-        return Vec::new();
-    }
-    let mut changes: SortedMap<PartitionId, Vec<&Item>> = SortedMap::new();
-    for item in items {
-        changes.entry(item.partition.id).or_default().push(item);
-    }
-    let mut total = 0;
-    let runs = changes.into_values().filter_map(|items| {
-        let bytes: usize = items.iter().map(|item| item.frame_bytes()).sum();
-        let partition = Arc::clone(&items.first().filter(|_| bytes >= bytes_min)?.partition);
-        let batches = items.iter().map(|item| match &item.change {
-            Change::Append(stored) => Some(stored.clone()),
-            _ => None,
-        });
-        let batches = batches.collect::<Option<_>>()?;
-        total += bytes;
-        Some(Run { partition, batches })
-    });
-    let runs = runs.collect();
-    if total >= total_min { runs } else { Vec::new() }
-}
-
-/// Replaces the appends of each extended partition by one item, which calls their callbacks in order.
-fn replace_runs(items: &mut Vec<Item>, extensions: Vec<Extension>) {
-    for extension in extensions {
-        let id = extension.segment.partition;
-        let run = items.extract_if(.., |item| item.partition.id == id);
-        let run: Vec<Item> = run.collect();
-        let Some(partition) = run.first().map(|item| Arc::clone(&item.partition)) else {
-            continue;
-        };
-        let dones: Vec<AppendDone> = run.into_iter().filter_map(|item| item.done).collect();
-        items.push(Item {
-            partition,
-            change: Change::Extend(extension),
-            done: Some(Box::new(move |result| {
-                dones.into_iter().for_each(|done| done(result.clone()));
-            })),
-        });
     }
 }

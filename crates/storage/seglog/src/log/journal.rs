@@ -34,6 +34,8 @@ const CHECKPOINT_SHARE: u64 = 16;
 
 /// The next file is preallocated once this fraction (1/n) of the current file is used.
 const AHEAD_SHARE: u64 = 4;
+/// It is completed once only this fraction (1/n) of the current file is left.
+const ENDING_SHARE: u64 = 4;
 
 static PADDING: [u8; GROUP_ALIGN as usize] = [0; GROUP_ALIGN as usize];
 
@@ -212,10 +214,9 @@ impl Journal {
         position >= self.file_bytes / AHEAD_SHARE
     }
 
-    /// Returns the part of the next file that should be ready by now, in bytes. It grows twice as fast as the journal,
-    /// so the file is complete when a quarter of the current one is left.
-    pub(super) const fn bytes_due_ahead(&self) -> u64 {
-        2 * self.position.saturating_sub(self.file_bytes / AHEAD_SHARE)
+    /// Returns true if so little of the current file is left that the next one must be ready.
+    pub(super) const fn is_file_ending(&self) -> bool {
+        self.file_bytes - self.position <= self.file_bytes / ENDING_SHARE
     }
 
     fn add(&mut self, made: RingFile) {

@@ -15,7 +15,7 @@ pub struct LogOptions {
     pub journal_files_max: usize,
     /// The maximum size of a group with more than one batch.
     pub group_commit_bytes: usize,
-    /// The size from which a partition's appends in a group may be written straight to its segment.
+    /// The size from which a partition's queued appends are written straight to its segment.
     pub in_place_from_bytes: usize,
     /// The maximum size of the flush backlog. Commits wait above it.
     pub unflushed_bytes_max: usize,

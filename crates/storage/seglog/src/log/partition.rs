@@ -10,7 +10,7 @@ use sorted::SortedMap;
 
 use crate::{AppendError, Bounds, PartitionSettings, StoreError};
 
-use super::queue::Change;
+use super::queue::{Change, QueuedAppends};
 use super::segment::{Extension, Segment};
 use super::stored::{StoredBatch, StoredHeader};
 
@@ -19,7 +19,8 @@ pub(super) const PARTITIONS_DIR: &str = "partitions";
 pub(super) struct Partition {
     pub(super) id: PartitionId,
     pub(super) state: Mutex<State>,
-    queued: QueuePosition,
+    pub(super) queued: QueuedAppends,
+    position: QueuePosition,
 }
 
 /// The partition's position in the commit queue. It is accessed only under the queue lock, so relaxed ordering
@@ -28,8 +29,6 @@ pub(super) struct Partition {
 struct QueuePosition {
     /// The offset after the last queued record.
     end: AtomicU64,
-    /// The offset after the last record handed to the journal.
-    taken: AtomicU64,
     dropping: AtomicBool,
     /// True while `set_end` runs, during which appends are rejected.
     closed: AtomicBool,
@@ -76,7 +75,8 @@ impl Partition {
         let partition = Self {
             id,
             state: Mutex::new(state),
-            queued: QueuePosition::default(),
+            queued: QueuedAppends::default(),
+            position: QueuePosition::default(),
         };
         partition.queue_from(flushed);
         partition
@@ -84,23 +84,23 @@ impl Partition {
 
     /// Sets the offset that the next append must have.
     pub(super) fn queue_from(&self, end: Offset) {
-        self.queued.end.store(end.get(), Ordering::Relaxed);
-        self.queued.taken.store(end.get(), Ordering::Relaxed);
+        self.position.end.store(end.get(), Ordering::Relaxed);
     }
 
     /// Checks that a batch continues the partition, and advances the queued end offset.
     pub(super) fn continue_queue(&self, header: &StoredHeader) -> Result<(), AppendError> {
-        if self.queued.dropping.load(Ordering::Relaxed) {
+        if self.position.dropping.load(Ordering::Relaxed) {
             return Err(AppendError::NoPartition);
         }
-        let expected = Offset::new(self.queued.end.load(Ordering::Relaxed)).unwrap_or(Offset::MAX);
-        if !header.follows(expected) || self.queued.closed.load(Ordering::Relaxed) {
+        let expected =
+            Offset::new(self.position.end.load(Ordering::Relaxed)).unwrap_or(Offset::MAX);
+        if !header.follows(expected) || self.position.closed.load(Ordering::Relaxed) {
             return Err(AppendError::OutOfOrder {
                 expected,
                 given: header.base,
             });
         }
-        self.queued
+        self.position
             .end
             .store(header.next().get(), Ordering::Relaxed);
         Ok(())
@@ -109,15 +109,15 @@ impl Partition {
     /// Rejects appends until [`Self::reopen_queue`]. Fails if appends are in flight.
     pub(super) fn close_queue(&self) -> Result<(), StoreError> {
         let (queued, durable) = (
-            self.queued.end.load(Ordering::Relaxed),
+            self.position.end.load(Ordering::Relaxed),
             self.state.lock().end,
         );
-        let was_closed = self.queued.closed.load(Ordering::Relaxed);
+        let was_closed = self.position.closed.load(Ordering::Relaxed);
         if !was_closed && queued != durable.get() {
             let message = "cannot truncate a partition while appends are in flight";
             return Err(StoreError::Invalid(message.to_owned()));
         }
-        self.queued.closed.store(true, Ordering::Relaxed);
+        self.position.closed.store(true, Ordering::Relaxed);
         Ok(())
     }
 
@@ -125,47 +125,27 @@ impl Partition {
     /// rejected until a retry of `set_end` succeeds.
     pub(super) fn reopen_queue(&self, is_durable: bool) {
         let end = self.state.lock().end;
-        if is_durable || end.get() == self.queued.end.load(Ordering::Relaxed) {
+        if is_durable || end.get() == self.position.end.load(Ordering::Relaxed) {
             self.queue_from(end);
-            self.queued.closed.store(false, Ordering::Relaxed);
+            self.position.closed.store(false, Ordering::Relaxed);
         }
     }
 
     /// Marks the partition as being dropped, which rejects appends. Returns false if it was already marked.
     pub(super) fn begin_drop(&self) -> bool {
-        !self.queued.dropping.swap(true, Ordering::Relaxed)
+        !self.position.dropping.swap(true, Ordering::Relaxed)
     }
 
     pub(super) fn is_dropping(&self) -> bool {
-        self.queued.dropping.load(Ordering::Relaxed)
+        self.position.dropping.load(Ordering::Relaxed)
     }
 
-    pub(super) fn taken(&self, change: &Change) {
-        if let Change::Append(stored) = change {
-            self.queued
-                .taken
-                .store(stored.header.next().get(), Ordering::Relaxed);
-        }
-    }
-
-    /// Reverts [`Self::taken`]. Call it for the changes in reverse order.
-    pub(super) fn put_back(&self, change: &Change) {
-        let base = match change {
-            Change::Append(stored) => stored.header.base,
-            Change::Extend(extension) => extension.base(),
-            Change::Create(_) | Change::Drop | Change::Start(_) => return,
-        };
-        self.queued.taken.store(base.get(), Ordering::Relaxed);
-    }
-
-    /// Undoes the queueing of a failed change, so that the next append must continue from the last journaled record.
+    /// Undoes the queueing of a failed change, so that the next append must continue from the last durable record. No
+    /// commit may be running.
     pub(super) fn roll_back(&self, change: &Change) {
         match change {
-            Change::Append(_) | Change::Extend(_) => {
-                let taken = self.queued.taken.load(Ordering::Relaxed);
-                self.queued.end.store(taken, Ordering::Relaxed);
-            }
-            Change::Drop => self.queued.dropping.store(false, Ordering::Relaxed),
+            Change::Append(_) | Change::Extend(_) => self.queue_from(self.state.lock().end),
+            Change::Drop => self.position.dropping.store(false, Ordering::Relaxed),
             Change::Create(_) | Change::Start(_) => {}
         }
     }

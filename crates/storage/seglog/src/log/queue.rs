@@ -1,4 +1,8 @@
 //! The commit queue: changes that wait for the next group.
+//!
+//! The changes leave in order, except that other partitions pass a large run, which waits for the in-place step.
+
+mod runs;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,6 +17,8 @@ use super::partition::Partition;
 use super::segment::Extension;
 use super::stored::StoredBatch;
 use super::{Log, LogStore};
+
+pub(super) use runs::{QueuedAppends, Run};
 
 impl Appender for LogStore {
     fn append(
@@ -52,8 +58,12 @@ impl Log {
             change: Change::Append(stored),
             done: Some(done),
         });
+        let is_large = queue.items.back().is_some_and(|it| queue.is_in_run(it));
         drop(queue);
-        self.wakes.commit.notify();
+        match is_large {
+            true => self.wakes.in_place.notify(),
+            false => self.wakes.commit.notify(),
+        }
         Ok(())
     }
 }
@@ -90,6 +100,8 @@ impl Item {
 #[derive(Default)]
 pub(super) struct Queue {
     items: VecDeque<Item>,
+    /// The size from which a partition's queued appends are a large run.
+    run_bytes_min: usize,
     /// The error with which new changes are currently rejected.
     refusal: Option<AppendError>,
     /// The number of threads that are running the `done` callbacks of failed changes. New changes are rejected
@@ -107,6 +119,13 @@ pub(super) enum RejectScope {
 }
 
 impl Queue {
+    pub(super) fn new(run_bytes_min: usize) -> Self {
+        Self {
+            run_bytes_min,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn check_open(&self) -> Result<(), AppendError> {
         match &self.refusal {
             Some(reason) => Err(reason.clone()),
@@ -116,18 +135,19 @@ impl Queue {
     }
 
     pub(super) fn push(&mut self, item: Item) {
+        item.partition.queued.add(item.frame_bytes());
         self.items.push_back(item);
     }
 
     pub(super) fn first_frame_bytes(&self) -> Option<usize> {
-        self.items.front().map(Item::frame_bytes)
+        self.ready().next().map(Item::frame_bytes)
     }
 
     /// Removes the items of the next group: as many as fit into `room` and `frames_max`. The first item may exceed
     /// `frames_max`.
     pub(super) fn take_group(&mut self, room: u64, frames_max: usize) -> Vec<Item> {
         let (mut count, mut frames) = (0, 0);
-        for item in &self.items {
+        for item in self.ready() {
             let with_it = frames + item.frame_bytes();
             let over = with_it + (count + 1) * GROUP_ENTRY_BYTES > frames_max;
             if (count > 0 && over) || group_bytes(count + 1, with_it) > room {
@@ -135,16 +155,42 @@ impl Queue {
             }
             (count, frames) = (count + 1, with_it);
         }
-        let taken: Vec<Item> = self.items.drain(..count).collect();
-        for item in &taken {
-            item.partition.taken(&item.change);
+        let taken = self.remove(count, |queue, item| !queue.is_in_run(item));
+        for item in taken.iter().filter(|item| item.is_append()) {
+            item.partition.queued.begin_commit(item.frame_bytes());
         }
         taken
     }
 
+    /// Returns the changes that a group may take. The drop of a partition waits for its run, and holds up all later changes.
+    fn ready(&self) -> impl Iterator<Item = &Item> {
+        let waits = |item: &Item| {
+            matches!(item.change, Change::Drop)
+                && item.partition.queued.is_large(self.run_bytes_min)
+        };
+        let items = self.items.iter().take_while(move |item| !waits(item));
+        items.filter(|item| !self.is_in_run(item))
+    }
+
+    /// Removes the first `count` selected items.
+    fn remove(&mut self, count: usize, selects: impl Fn(&Self, &Item) -> bool) -> Vec<Item> {
+        let mut removed = Vec::with_capacity(count);
+        let mut passed = Vec::new();
+        while removed.len() < count
+            && let Some(item) = self.items.pop_front()
+        {
+            match selects(self, &item) {
+                true => removed.push(item),
+                false => passed.push(item),
+            }
+        }
+        self.put_back(passed);
+        removed
+    }
+
+    /// Returns items to the front. The appends of a group must then be [refused](Self::begin_refusal).
     pub(super) fn put_back(&mut self, items: Vec<Item>) {
         for item in items.into_iter().rev() {
-            item.partition.put_back(&item.change);
             self.items.push_front(item);
         }
     }
@@ -161,7 +207,7 @@ impl Queue {
         }
     }
 
-    /// Returns how often the queue has been stopped, for detecting races in [`Self::resume`].
+    /// Returns how often the queue has been stopped, so that a caller can detect a refusal in between.
     pub(super) fn stops(&self) -> u64 {
         self.stops
     }
@@ -184,6 +230,7 @@ impl Queue {
         let (items, kept): (Vec<Item>, Vec<Item>) = self.items.drain(..).partition(out);
         self.items.extend(kept);
         for item in &items {
+            item.partition.queued.clear();
             item.partition.roll_back(&item.change);
         }
         items

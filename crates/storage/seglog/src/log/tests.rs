@@ -160,7 +160,7 @@ impl Rig {
 
     fn commit(&self) -> StepOutcome {
         while self.log.make_journal_step() == StepOutcome::Worked {}
-        self.log.commit_step()
+        self.log.append_step()
     }
 
     fn flush_and_save(&self) {

@@ -28,9 +28,8 @@ const SMALL_FLUSH_DELAY: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the checkpoint thread looks for changes.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
-/// Throttles preallocation: unless it is late, the pause after each piece is this multiple of its write time.
-const PREALLOCATION_PAUSE_FACTOR: u32 = 3;
-const PREALLOCATION_PAUSE_MAX: Duration = Duration::from_millis(20);
+/// Throttles preallocation: unless commits wait for it, the pause after each piece is this multiple of its write time.
+const PREALLOCATION_PAUSE_FACTOR: u32 = 15;
 const UNTIL_WOKEN: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
@@ -44,6 +43,7 @@ pub struct LogStore {
 #[derive(Debug, Default)]
 struct StopFlags {
     commit: AtomicBool,
+    in_place: AtomicBool,
     flush: AtomicBool,
     checkpoint: AtomicBool,
     journal: AtomicBool,
@@ -63,6 +63,7 @@ impl LogStore {
         };
         for (name, run) in [
             ("log-commit", run_commit as fn(&Log, &StopFlags)),
+            ("log-in-place", run_in_place),
             ("log-flush", run_flush),
             ("log-checkpoint", run_checkpoint),
             ("log-journal", run_journal),
@@ -191,6 +192,7 @@ impl Store for LogStore {
         self.log.refuse_new();
         let ends = [
             (&self.stopping.commit, &self.log.wakes.commit),
+            (&self.stopping.in_place, &self.log.wakes.in_place),
             (&self.stopping.flush, &self.log.wakes.flush),
             (&self.stopping.checkpoint, &self.log.wakes.checkpoint),
             (&self.stopping.journal, &self.log.wakes.journal),
@@ -259,6 +261,21 @@ fn mark_when_idle(log: &Log, seen: u64, delay: Duration) {
     }
 }
 
+fn run_in_place(log: &Log, stopping: &StopFlags) {
+    loop {
+        let seen = log.wakes.in_place.seen();
+        if stopping.in_place.load(Ordering::Acquire) {
+            return;
+        }
+        let started = Instant::now();
+        if log.in_place_step() == StepOutcome::Worked {
+            log.waits.wrote_in_place(started.elapsed());
+        } else {
+            log.wakes.in_place.wait(seen, UNTIL_WOKEN);
+        }
+    }
+}
+
 fn run_flush(log: &Log, stopping: &StopFlags) {
     let mut waiting_since: Option<Instant> = None;
     loop {
@@ -312,8 +329,8 @@ fn run_journal(log: &Log, stopping: &StopFlags) {
         let (progress, took) = (log.make_journal_step(), started.elapsed());
         let pause = match progress {
             StepOutcome::Worked if log.waits.is_blocked_by(Blocker::Journal) => continue,
-            StepOutcome::Worked if log.is_preallocation_late() => continue,
-            StepOutcome::Worked => PREALLOCATION_PAUSE_MAX.min(took * PREALLOCATION_PAUSE_FACTOR),
+            StepOutcome::Worked if log.is_making_first_file() => continue,
+            StepOutcome::Worked => took * PREALLOCATION_PAUSE_FACTOR,
             _ => UNTIL_WOKEN,
         };
         log.wakes.journal.wait(seen, pause);

@@ -1,6 +1,6 @@
 //! Measures the time that commits spend waiting, to explain slow publishes.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
@@ -61,6 +61,10 @@ impl WaitCounts {
         }
     }
 
+    pub(super) fn wrote_in_place(&self, took: Duration) {
+        self.0.lock().waits.disk.note(took);
+    }
+
     pub(super) fn all(&self) -> AppendWaits {
         self.0.lock().waits
     }
@@ -68,8 +72,6 @@ impl WaitCounts {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

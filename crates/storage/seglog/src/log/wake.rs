@@ -7,6 +7,7 @@ use parking_lot::{Condvar, Mutex};
 #[derive(Debug, Default)]
 pub(super) struct Wakes {
     pub(super) commit: Wake,
+    pub(super) in_place: Wake,
     pub(super) flush: Wake,
     pub(super) checkpoint: Wake,
     pub(super) journal: Wake,

@@ -1,4 +1,7 @@
 //! Preallocates the next journal file in the background, so that commits do not wait for it to be zero-filled.
+//!
+//! A journal that fills faster than the zeros are written gets the rest of the file without them. Its groups are then large,
+//! and gain less from the zeros than those would cost.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -14,7 +17,9 @@ use super::{JOURNAL_DIR, RingFile, path};
 const UNFINISHED: &str = "journal/unfinished";
 
 /// A file is written and synced in this many pieces, so that it never delays the journal's sync for long.
-const PIECES: u64 = 32;
+const PIECES: u64 = 128;
+/// The same for the first file, which delays no sync.
+const FIRST_FILE_PIECES: u64 = 8;
 
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 
@@ -22,11 +27,12 @@ pub(in super::super) struct Preallocation {
     number: u32,
     file: Box<dyn DiskFile>,
     written: u64,
+    is_first: bool,
 }
 
 enum PreallocationStep {
     Piece(Preallocation),
-    /// The file is zero-filled, and its name is durable.
+    /// The file has its full size, and its name is durable.
     Done(RingFile),
 }
 
@@ -40,13 +46,16 @@ impl Log {
         }
         let bytes = self.options.journal_file_bytes;
         let next = if let Some(begun) = making.take() {
-            begun.write_piece(&*self.disk, bytes)
+            let is_late = self.is_file_ending.load(Ordering::Relaxed);
+            begun.advance(&*self.disk, bytes, is_late)
         } else {
-            let missing = self.journal.lock().missing(self.covered());
-            let Some(number) = missing else {
+            let mut journal = self.journal.lock();
+            let Some(number) = journal.missing(self.covered()) else {
                 return StepOutcome::Idle;
             };
-            Preallocation::begin(&*self.disk, number, bytes)
+            let is_first = journal.file_count() == 0;
+            drop(journal);
+            Preallocation::begin(&*self.disk, number, bytes, is_first)
         };
         match next {
             Ok(PreallocationStep::Piece(begun)) => *making = Some(begun),
@@ -66,15 +75,18 @@ impl Log {
         StepOutcome::Worked
     }
 
-    /// Returns true if the journal is filling so fast that a pause could leave the next file unfinished.
-    pub(in super::super) fn is_preallocation_late(&self) -> bool {
-        let written = self.making.lock().as_ref().map(|it| it.written);
-        written.is_some_and(|written| written < self.preallocation_due.load(Ordering::Relaxed))
+    pub(in super::super) fn is_making_first_file(&self) -> bool {
+        self.making.lock().as_ref().is_some_and(|it| it.is_first)
     }
 }
 
 impl Preallocation {
-    fn begin(disk: &dyn Disk, number: u32, bytes: u64) -> Result<PreallocationStep, Failure> {
+    fn begin(
+        disk: &dyn Disk,
+        number: u32,
+        bytes: u64,
+        is_first: bool,
+    ) -> Result<PreallocationStep, Failure> {
         remove_unfinished(disk).map_err(|error| failed(&error))?;
         let file = disk.create(UNFINISHED).map_err(|error| failed(&error))?;
         file.expect_rewrites();
@@ -82,6 +94,7 @@ impl Preallocation {
             number,
             file,
             written: 0,
+            is_first,
         };
         match begun.file.reserve(bytes) {
             Ok(()) => Ok(PreallocationStep::Piece(begun)),
@@ -89,16 +102,31 @@ impl Preallocation {
         }
     }
 
-    /// Writes one piece. The rename comes last, so a file with its final name is always complete.
-    fn write_piece(mut self, disk: &dyn Disk, bytes: u64) -> Result<PreallocationStep, Failure> {
+    /// Writes one piece, or skips all others if the file is late. The rename comes last, so a file with its final name is
+    /// always complete.
+    fn advance(
+        mut self,
+        disk: &dyn Disk,
+        bytes: u64,
+        is_late: bool,
+    ) -> Result<PreallocationStep, Failure> {
         let fatal = |error: io::Error| Failure::fatal("cannot create a journal file", error);
-        let piece = (bytes / PIECES).next_multiple_of(GROUP_ALIGN);
-        let piece = piece.min(bytes - self.written);
-        if let Err(error) = write_zeros(&*self.file, self.written, piece) {
-            return self.give_up(disk, &error);
+        let pieces = if self.is_first {
+            FIRST_FILE_PIECES
+        } else {
+            PIECES
+        };
+        let piece = (bytes / pieces).next_multiple_of(GROUP_ALIGN);
+        let end = bytes.min(self.written + piece);
+        let grown = match is_late {
+            true => self.file.set_len(bytes).map(|()| bytes),
+            false => write_zeros(&*self.file, self.written, end - self.written).map(|()| end),
+        };
+        match grown {
+            Ok(end) => self.written = end,
+            Err(error) => return self.give_up(disk, &error),
         }
         self.file.sync_data().map_err(fatal)?;
-        self.written += piece;
         if self.written < bytes {
             return Ok(PreallocationStep::Piece(self));
         }

@@ -4,8 +4,6 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use model::Offset;
-
 use crate::DiskFile;
 
 use super::super::stored::StoredBatch;
@@ -45,10 +43,6 @@ impl Extension {
             batches,
             segment_bytes,
         })
-    }
-
-    pub(in super::super) const fn base(&self) -> Offset {
-        self.before.end
     }
 
     /// Writes the batches to the page cache, where followers and consumers will find them. Writeback starts after

@@ -1,6 +1,7 @@
 //! Large appends, which are written straight to their segments.
 
 mod faults;
+mod overtaking;
 
 use super::*;
 
@@ -87,13 +88,11 @@ fn a_truncated_run_does_not_return_after_a_crash() {
 fn retention_and_compaction_spare_a_segment_while_a_run_is_written() {
     let rig = rig();
     rig.queue(0, 1, LARGE).unwrap();
-    let mut items = rig.log.queue.lock().take_group(u64::MAX, usize::MAX);
-    rig.log.write_in_place(&mut items).unwrap();
+    assert_eq!(rig.log.in_place_step(), StepOutcome::Worked);
     assert_eq!(rig.end(), 1, "the run is not readable yet");
     rig.log.retain(&aged_and_ending(1, 1));
     assert!(rig.log.finished(partition(0)).unwrap().is_empty());
-    let written = rig.log.journal.lock().write(&items).unwrap();
-    rig.log.apply(&written, items);
+    assert_eq!(rig.log.commit_step(), StepOutcome::Worked);
     assert_eq!(rig.log.finished(partition(0)).unwrap().len(), 1);
     rig.check_records(0..2, LARGE);
 }

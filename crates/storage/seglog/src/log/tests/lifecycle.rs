@@ -310,3 +310,22 @@ fn a_checkpoint_by_another_thread_is_not_taken_for_a_full_disk() {
         });
     }
 }
+
+#[test]
+fn only_a_journal_file_that_is_prepared_in_time_is_filled_with_zeros() {
+    for (groups, zeros) in [(2, 32 * 1024), (5, 0)] {
+        let rig = Rig::new();
+        for base in 0..groups {
+            rig.queue(0, base, 10).unwrap();
+            assert_eq!(rig.log.commit_step(), StepOutcome::Worked);
+        }
+        let before = rig.disk.op_count();
+        while rig.log.make_journal_step() == StepOutcome::Worked {}
+        let ops = rig.disk.ops_since(before).into_iter();
+        let written = ops.filter(|op| op.kind == OpKind::Write).map(|op| op.len);
+        assert_eq!(written.sum::<u64>(), zeros);
+        rig.acked();
+        rig.append(groups..10, 10);
+        rig.crash(Crash::LoseAll).check_records(0..10, 10);
+    }
+}

@@ -89,7 +89,7 @@ impl SimStore {
     /// Runs one commit step and frees journal space if it was blocked. Returns `None` after the process has exited.
     pub(super) fn commit(&self) -> Option<StepOutcome> {
         let log = self.log()?;
-        let progress = log.commit_step();
+        let progress = log.append_step();
         if progress == StepOutcome::Blocked {
             log.flush_step();
             log.checkpoint_step();

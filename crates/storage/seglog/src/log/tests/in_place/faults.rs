@@ -18,7 +18,7 @@ fn a_group_with_a_run_is_atomic_wherever_the_power_fails() {
         rig.queue(0, 2, LARGE).unwrap();
         rig.queue(1, 0, 400).unwrap();
         rig.disk.crash_at(rig.disk.op_count() + step);
-        rig.log.commit_step();
+        rig.log.append_step();
         let is_acked = rig.acked() == [Ok(()), Ok(())];
         for (crash, seed) in Crash::ALL.into_iter().cycle().zip(0..64) {
             let after = Rig::on(rig.disk.crash(crash, seed)).crash(Crash::LoseAll);
@@ -60,14 +60,13 @@ fn a_failed_write_or_sync_of_a_run_stops_the_log() {
 fn a_checkpoint_between_a_run_and_its_entry_loses_nothing() {
     let rig = rig();
     rig.queue(0, 1, LARGE).unwrap();
-    let mut items = rig.log.queue.lock().take_group(u64::MAX, usize::MAX);
-    rig.log.write_in_place(&mut items).unwrap();
+    assert_eq!(rig.log.in_place_step(), StepOutcome::Worked);
     assert_eq!(
         rig.log.save(checkpoint::CheckpointMode::Always),
         StepOutcome::Worked
     );
     Rig::on(rig.disk.crash(Crash::KeepAll, 0)).check_records(0..1, LARGE);
-    rig.log.journal.lock().write(&items).unwrap();
+    assert_eq!(rig.log.commit_step(), StepOutcome::Worked);
     rig.crash(Crash::LoseAll).check_records(0..2, LARGE);
 }
 
@@ -79,7 +78,7 @@ fn a_run_that_a_full_disk_rejected_never_appears() {
         rig.disk.copy_all_files();
         rig.leave_room(free);
         rig.queue(0, 1, LARGE).unwrap();
-        rig.log.commit_step();
+        rig.log.append_step();
         if rig.acked() == [Ok(())] {
             rig.crash(Crash::LoseAll).check_records(0..2, LARGE);
             continue;
