@@ -115,6 +115,10 @@ impl RpcRequest for Request {
         }
     }
 
+    fn is_bulk(&self) -> bool {
+        self.size_hint() >= broker_remote::message::BULK_BYTES
+    }
+
     /// Outcomes are smaller than their batches.
     fn covers_response(&self) -> bool {
         !matches!(self, Self::Publishers { .. } | Self::StoredRuns { .. })

@@ -69,6 +69,7 @@ trait ErasedRequest: Send + Sync {
     fn encode(&self, revision: u64) -> Bytes;
     fn is_repeatable(&self) -> bool;
     fn destination(&self) -> Destination;
+    fn is_bulk(&self) -> bool;
     fn wait_mut(&mut self) -> Option<&mut Duration>;
 }
 
@@ -83,6 +84,10 @@ impl<R: RpcRequest> ErasedRequest for R {
 
     fn destination(&self) -> Destination {
         RpcRequest::destination(self)
+    }
+
+    fn is_bulk(&self) -> bool {
+        RpcRequest::is_bulk(self)
     }
 
     fn wait_mut(&mut self) -> Option<&mut Duration> {
@@ -195,9 +200,14 @@ impl RpcClient {
         let called = loop {
             let sent = Instant::now();
             self.counts.calls.sent.add(1);
+            let body = request.encode(revision);
+            let call = match request.is_bulk() && self.has_bulk_lane(to) {
+                true => self.cluster.call_in_bulk(to, body, timeout),
+                false => self.cluster.call(to, body, timeout),
+            };
             let called = tokio::select! {
                 biased;
-                called = self.cluster.call(to, request.encode(revision), timeout) => Ok(called),
+                called = call => Ok(called),
                 error = self.until_failed_over(to, request) => Err(error),
             };
             if !matches!(called, Ok(Ok(_))) {

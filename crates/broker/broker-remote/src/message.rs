@@ -29,6 +29,9 @@ use wire::codec::{Coded, DecodeError, DecodeFault};
 
 use super::codec::{Reader, RpcFormat, Writer};
 
+/// The size from which records travel apart from small messages.
+pub const BULK_BYTES: usize = 128 * 1024;
+
 const VERSION: u8 = 1;
 /// The capacity of a message's buffer, in addition to its size hint.
 const BUFFER_BYTES: usize = 256;
@@ -43,6 +46,11 @@ pub trait RpcRequest: Coded<RpcFormat> + Debug + Send + Sync {
 
     fn destination(&self) -> Destination {
         Destination::Node
+    }
+
+    /// Returns true if the request or its response has [`BULK_BYTES`] or more. Later calls may then pass it.
+    fn is_bulk(&self) -> bool {
+        false
     }
 
     /// Returns the wait of a repeatable long poll, which is shortened when it is resent.

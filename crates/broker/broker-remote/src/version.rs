@@ -48,6 +48,8 @@ pub const VERSION_OF_UPLOADS: u8 = 21;
 pub const VERSION_OF_CONNECTION_INFO: u8 = 21;
 /// Adds topics that stamp their records with the publisher.
 pub const VERSION_OF_STAMPS: u8 = 21;
+/// Adds the connection and the replication fetch for large transfers. They raise no version.
+pub const VERSION_OF_BULK: u8 = 21;
 /// Adds quotas, and the requests to coordinators that name their user. Those requests raise no version.
 pub const VERSION_OF_QUOTAS: u8 = catalog::VERSION_OF_QUOTAS;
 
@@ -110,6 +112,15 @@ impl RpcClient {
         let is_known = catalog.version() >= VERSION_OF_QUOTAS
             || (catalog.nodes_older_than(VERSION_OF_QUOTAS)).all(|it| it.id != node);
         is_known.then_some(user)
+    }
+
+    /// Returns true if this node and `to` are hubs, and all hubs support bulk transfers. Any of them may have to relay one.
+    pub fn has_bulk_lane(&self, to: model::NodeId) -> bool {
+        let catalog = self.cluster.catalog();
+        let mut older = catalog.nodes_older_than(VERSION_OF_BULK);
+        !catalog.is_edge(self.cluster.me())
+            && !catalog.is_edge(to)
+            && older.all(|it| catalog.is_edge(it.id))
     }
 
     fn raise_version(&self, version: u8) -> BoxFuture<'_, Result<(), TopicError>> {

@@ -1,8 +1,9 @@
 //! The follower side of replication.
 //!
-//! For each leader, a follower runs two fetch loops ("lanes") with one request in flight each: one for in-sync
-//! replicas, and one for replicas that are catching up. The batches of all partitions in a response are written
-//! together, so one sync makes them durable and the next request acknowledges them all.
+//! For each leader, a follower has two sessions: one for in-sync replicas, and one for replicas that are catching up. Each
+//! has a fetch loop ("lane") with one request in flight. The batches of all partitions in a response are written together,
+//! so one sync makes them durable and the next request acknowledges them all. While in-sync replicas get large updates, their
+//! session has a second lane for those.
 
 mod extents;
 mod lanes;
@@ -18,7 +19,7 @@ use broker_remote::PartitionEpoch;
 use model::{LeaderEpoch, NodeId, Offset};
 use seglog::StoreError;
 use sorted::{SortedMap, SortedSet};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use wire::Batch;
 
@@ -54,6 +55,15 @@ impl FollowerReplica {
     }
 }
 
+#[derive(Debug, Clone, Copy)]
+struct Session<'a> {
+    leader: NodeId,
+    id: FetchSessionId,
+    list: &'a LaneReplicas,
+    /// Notified when the leader has a large update, and no bulk fetch.
+    wants_bulk: &'a Notify,
+}
+
 #[derive(Debug, Default)]
 struct AppliedResponse {
     /// The session indexes of the replicas that may have changed.
@@ -70,11 +80,22 @@ impl Replication {
     ) -> String {
         loop {
             let number = u64::from_ne_bytes(self.node.random_bytes()) | 1;
-            let (session, count) = (FetchSessionId { lane, number }, list.all().len());
+            let lane = match lane {
+                FetchLane::Live if self.remote.has_bulk_lane(leader) => FetchLane::Small,
+                lane => lane,
+            };
+            let session = Session {
+                leader,
+                id: FetchSessionId { lane, number },
+                list,
+                wants_bulk: &Notify::new(),
+            };
+            let count = list.all().len();
             let ended = tokio::select! {
                 biased;
-                ended = self.fetch_in_session(leader, session, list, count) => ended,
-                ended = self.extend_session(leader, session, list, count) => ended,
+                ended = self.begin_session(session, count) => ended,
+                ended = self.fetch_bulk(session) => ended,
+                ended = self.extend_session(session, count) => ended,
             };
             if let Err(why) = ended {
                 return why;
@@ -83,13 +104,8 @@ impl Replication {
     }
 
     /// Adds the replicas from the index `first` on to a running session, as they appear. Ends only with an error.
-    async fn extend_session(
-        &self,
-        leader: NodeId,
-        session: FetchSessionId,
-        list: &LaneReplicas,
-        mut first: usize,
-    ) -> Result<(), String> {
+    async fn extend_session(&self, session: Session<'_>, mut first: usize) -> Result<(), String> {
+        let Session { leader, list, .. } = session;
         loop {
             let replicas = Arc::new(list.added_from(first).await);
             self.until_written(&replicas).await;
@@ -99,7 +115,7 @@ impl Replication {
             let place = u32::try_from(first).map_err(|error| error.to_string())?;
             // The session's first fetch may still be on its way. If the session is lost, its next fetch finds out.
             let request = || Request::Extend {
-                session,
+                session: session.id,
                 first: place,
                 replicas: listed(&replicas, &extents),
             };
@@ -114,17 +130,30 @@ impl Replication {
         }
     }
 
-    /// Runs one fetch session, which begins with `count` replicas. Returns `Ok` when the leader no longer knows it.
-    async fn fetch_in_session(
-        &self,
-        leader: NodeId,
-        session: FetchSessionId,
-        list: &LaneReplicas,
-        count: usize,
-    ) -> Result<(), String> {
-        let lane = session.lane;
+    /// Runs the main lane of a session, which begins with `count` replicas. Returns `Ok` when the leader no longer knows it.
+    async fn begin_session(&self, session: Session<'_>, count: usize) -> Result<(), String> {
+        let list = session.list;
         self.until_written(&list.all()).await;
-        let mut changed: SortedSet<usize> = (0..count).collect();
+        self.fetch_in_lane(session, (0..count).collect()).await
+    }
+
+    /// Runs the bulk lane whenever the leader asks for it. Ends only with an error.
+    async fn fetch_bulk(&self, mut session: Session<'_>) -> Result<(), String> {
+        session.id.lane = FetchLane::Bulk;
+        loop {
+            session.wants_bulk.notified().await;
+            Box::pin(self.fetch_in_lane(session, SortedSet::new())).await?;
+        }
+    }
+
+    /// Fetches until the leader no longer knows the session, or the bulk lane is idle. The first request lists `changed`.
+    async fn fetch_in_lane(
+        &self,
+        session: Session<'_>,
+        mut changed: SortedSet<usize>,
+    ) -> Result<(), String> {
+        let Session { leader, list, .. } = session;
+        let lane = session.id.lane;
         let (mut begins, mut backlogs) = (true, SortedMap::new());
         let mut reported_starts = SortedMap::new();
         loop {
@@ -137,23 +166,32 @@ impl Replication {
             let asked = Instant::now();
             let bytes_max = self.node.cluster.link_speed(leader).receive_bytes;
             let bytes_max = match lane {
-                FetchLane::Live => bytes_max,
                 FetchLane::CatchUp => bytes_max.min(self.node.rebuild.transfer_bytes_max()),
+                FetchLane::Live | FetchLane::Small | FetchLane::Bulk => bytes_max,
             };
             let request = Request::Follow {
-                session,
+                session: session.id,
                 replicas,
                 changed: changed_replicas,
                 max_bytes: RESPONSE_BYTES.min(bytes_max.try_into().unwrap_or(u32::MAX)),
                 wait: WAIT,
             };
             let answer = self.call_in_session(leader, request, WAIT);
-            let Some(parts) = self.or_check_alive(leader, answer).await? else {
+            let Some(mut parts) = self.or_check_alive(leader, answer).await? else {
                 return Ok(());
             };
             if parts.is_empty() {
+                if lane == FetchLane::Bulk {
+                    return Ok(());
+                }
                 // A leader that is stopping does not hold a fetch.
                 sleep_until(asked + QUICK_RETRY_INTERVAL).await;
+            }
+            if parts
+                .pop_if(|it| it.next == FollowerAction::FetchBulk)
+                .is_some()
+            {
+                session.wants_bulk.notify_one();
             }
             let replicas = &list.all();
             if lane == FetchLane::CatchUp {
@@ -247,6 +285,7 @@ impl Replication {
         let replica = Arc::clone(&copy.replica);
         let (start, epoch) = (part.start, copy.epoch);
         match part.next {
+            FollowerAction::FetchBulk => Err("a request for a bulk fetch is misplaced".to_owned()),
             FollowerAction::Batches(batches) => {
                 let catches_up = lane == FetchLane::CatchUp;
                 // The batches may not be enough to rebuild the producer table.

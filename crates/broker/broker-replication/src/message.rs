@@ -10,7 +10,7 @@ use model::{LeaderEpoch, Offset, PartitionId, TopicId};
 use replica::{LogEnd, LogMatch};
 use wire::Batch;
 
-/// A sequence of incremental fetches. The leader keeps the latest session per follower and lane.
+/// A sequence of incremental fetches. The leader keeps a follower's latest session for each [`FetchLane::session`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchSessionId {
     pub lane: FetchLane,
@@ -18,12 +18,17 @@ pub struct FetchSessionId {
     pub number: u64,
 }
 
-/// A class of replicas with its own session, so that lagging replicas do not delay in-sync ones.
+/// A loop of fetches with one request in flight, so that neither lagging replicas nor large batches delay other commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FetchLane {
+    /// In-sync replicas, with all their updates. Used while a hub runs release 0.3.0.
     Live,
     /// Replicas outside the ISR.
     CatchUp,
+    /// In-sync replicas, without their large updates.
+    Small,
+    /// The large updates of the session of [`Self::Small`].
+    Bulk,
 }
 
 /// A follower's replica of one partition, with its durable state.
@@ -32,6 +37,16 @@ pub struct FollowedReplica {
     pub topic: TopicId,
     pub partition: PartitionEpoch,
     pub extent: FollowerLog,
+}
+
+impl FetchLane {
+    /// Returns the lane that stands for this one's replicas.
+    pub const fn session(self) -> Self {
+        match self {
+            Self::Live | Self::Small | Self::Bulk => Self::Live,
+            Self::CatchUp => Self::CatchUp,
+        }
+    }
 }
 
 impl FollowedReplica {
@@ -80,6 +95,9 @@ pub enum FollowerAction {
     Restart {
         at: Offset,
     },
+    /// A large update waits, so the follower fetches in [`FetchLane::Bulk`] until a response is empty. This is the last
+    /// part of its response, and its other fields mean nothing.
+    FetchBulk,
 }
 
 impl FollowerLog {
@@ -113,10 +131,10 @@ impl FollowerAction {
 
 wire::coded! { RpcFormat:
     struct FetchSessionId { lane, number }
-    enum FetchLane { 0 => Live, 1 => CatchUp }
+    enum FetchLane { 0 => Live, 1 => CatchUp, 2 => Small, 3 => Bulk }
     struct FollowedReplica { topic, partition, extent }
     struct FollowerLog { start, end, last_epoch }
     struct ChangedReplica { place, extent }
     struct ReplicaUpdate { place, start, committed, next }
-    enum FollowerAction { 0 => Batches(batches), 1 => Diverges { end, epoch }, 2 => Restart { at } }
+    enum FollowerAction { 0 => Batches(batches), 1 => Diverges { end, epoch }, 2 => Restart { at }, 3 => FetchBulk }
 }

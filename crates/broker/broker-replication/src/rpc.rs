@@ -16,7 +16,7 @@ use model::{NodeId, Offset, PartitionIndex, TopicId};
 
 use crate::Replication;
 use crate::message::{
-    ChangedReplica, FetchSessionId, FollowedReplica, FollowerAction, ReplicaUpdate,
+    ChangedReplica, FetchLane, FetchSessionId, FollowedReplica, FollowerAction, ReplicaUpdate,
 };
 
 #[derive(Debug)]
@@ -109,6 +109,11 @@ impl RpcRequest for Request {
     /// A follower repeats its fetch itself, in a new session.
     fn is_repeatable(&self) -> bool {
         !matches!(self, Self::Follow { .. })
+    }
+
+    fn is_bulk(&self) -> bool {
+        let is_bulk = |lane| matches!(lane, FetchLane::Bulk | FetchLane::CatchUp);
+        matches!(self, Self::Follow { session, .. } if is_bulk(session.lane))
     }
 
     /// Followers are served during shutdown, so that accepted batches can still be committed.

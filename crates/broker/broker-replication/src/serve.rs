@@ -2,7 +2,11 @@
 //!
 //! A follower has one request in flight per lane. Each request carries the durable end offsets of its replicas, which
 //! acknowledge the previous response.
+//!
+//! The small lane passes a replica with a large update to the bulk lane, and gets it back when that update is acknowledged.
+//! So a replica is in one response at a time.
 
+mod entry;
 mod session;
 
 use std::sync::Arc;
@@ -12,21 +16,46 @@ use broker_api::deadline;
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::replica::{Replica, bytes_of};
 use broker_remote::PartitionEpoch;
+use broker_remote::message::BULK_BYTES;
 use model::limits::{FETCH_BYTES_MAX, PEER_FETCH_WAIT_MAX};
 use model::{NodeId, TopicId};
 use seglog::{ReadError, Store};
-use tokio::time::sleep_until;
+use tokio::time::{Instant, sleep_until};
 
+use self::session::FetchSession;
 pub(crate) use self::session::Followers;
-use self::session::{FetchSession, SessionReplicas};
 use super::Replication;
 use crate::message::{
-    ChangedReplica, FetchSessionId, FollowedReplica, FollowerAction, FollowerLog, ReplicaUpdate,
+    ChangedReplica, FetchLane, FetchSessionId, FollowedReplica, FollowerAction, FollowerLog,
+    ReplicaUpdate,
 };
+
+/// The limits of one fetch.
+#[derive(Debug, Clone, Copy)]
+struct Fetch {
+    lane: FetchLane,
+    max_bytes: usize,
+    deadline: Instant,
+}
 
 struct StoreRead {
     fits: bool,
     next: Option<FollowerAction>,
+}
+
+impl Fetch {
+    /// Returns the size from which an update is left to the bulk lane. It is smaller on a slow link.
+    fn bulk_bytes(self) -> usize {
+        match self.lane {
+            FetchLane::Small => BULK_BYTES.min(self.max_bytes / 2).max(1),
+            FetchLane::Live | FetchLane::CatchUp | FetchLane::Bulk => usize::MAX,
+        }
+    }
+
+    /// Returns the bytes to read for one replica. If they end below [`Self::bulk_bytes`], the next batch alone is large.
+    fn replica_bytes(self, left: usize) -> usize {
+        left.min(self.bulk_bytes().saturating_mul(2))
+    }
 }
 
 impl Replication {
@@ -44,14 +73,22 @@ impl Replication {
         let follower = self
             .followers
             .session(from, session, copies, self.node.now())?;
-        let max_bytes = (max_bytes as usize).min(FETCH_BYTES_MAX);
+        let fetch = Fetch {
+            lane: session.lane,
+            max_bytes: (max_bytes as usize).min(FETCH_BYTES_MAX),
+            deadline: deadline(wait.min(PEER_FETCH_WAIT_MAX)),
+        };
         // If the call is cancelled, the follower's process may have ended.
         let mut watch = DisconnectGuard {
             replication: self,
             follower: Some(from),
         };
-        let updates = self.until_update(&follower, moved, max_bytes, wait, memory);
-        let updates = updates.await;
+        let now = self.node.now();
+        follower.copies.lock().acknowledge(fetch.lane, moved, now);
+        let updates = match fetch.lane {
+            FetchLane::Bulk => self.until_bulk_update(&follower, fetch, memory).await,
+            _ => self.until_update(&follower, fetch, memory).await,
+        };
         watch.follower = None;
         Some(updates)
     }
@@ -59,38 +96,61 @@ impl Replication {
     async fn until_update(
         self: &Arc<Self>,
         follower: &FetchSession,
-        moved: &[ChangedReplica],
-        max_bytes: usize,
-        wait: Duration,
+        fetch: Fetch,
         memory: &mut ResponseMemory,
     ) -> Vec<ReplicaUpdate> {
-        let deadline = deadline(wait.min(PEER_FETCH_WAIT_MAX));
-        let mut copies = follower.copies.lock().await;
-        copies.acknowledge(moved, self.node.now());
         let mut is_late = false;
         loop {
             // Created before the check, so that no notification is missed.
             let written = self.topics.shared.written.notified();
-            copies.take_added(follower);
-            copies.find(|asked| self.led_in(asked.topic, asked.partition));
-            let updates = copies.with_updates();
-            if !updates.is_empty() {
-                memory.take(&self.node.budget, max_bytes).await;
-                let node = follower.signal.follower;
-                let mut parts = self.next_parts(&mut copies, node, updates, max_bytes).await;
-                if !parts.is_empty() {
+            let updates = follower.with_updates(|asked| self.led_in(asked.topic, asked.partition));
+            let mut parts = self.next_parts(follower, fetch, updates, memory).await;
+            let are_all_asleep = {
+                let mut copies = follower.copies.lock();
+                let call = copies.call_for_bulk(&follower.has_bulk);
+                if !parts.is_empty() || call.is_some() || is_late || self.node.is_closed() {
                     parts.extend(copies.commits());
+                    parts.extend(call);
                     return parts;
                 }
-            }
-            if is_late || self.node.is_closed() {
-                return copies.commits();
-            }
+                copies.are_all_asleep()
+            };
+            memory.release();
             tokio::select! {
                 biased;
                 () = follower.signal.wake.notified() => {}
-                () = written, if !copies.are_all_asleep() => {}
-                () = sleep_until(deadline) => is_late = true,
+                () = written, if !are_all_asleep => {}
+                () = sleep_until(fetch.deadline) => is_late = true,
+            }
+        }
+    }
+
+    /// Waits for the replicas that the small lane passes on. An empty response ends the follower's bulk fetches.
+    async fn until_bulk_update(
+        self: &Arc<Self>,
+        follower: &FetchSession,
+        fetch: Fetch,
+        memory: &mut ResponseMemory,
+    ) -> Vec<ReplicaUpdate> {
+        let mut is_late = false;
+        loop {
+            let updates = follower.copies.lock().bulk_updates();
+            let parts = self
+                .next_parts(follower, fetch, updates.clone(), memory)
+                .await;
+            if !parts.is_empty() {
+                return parts;
+            }
+            let ends = is_late || self.node.is_closed();
+            follower.copies.lock().leave_bulk(&updates, ends);
+            memory.release();
+            if ends {
+                return parts;
+            }
+            tokio::select! {
+                biased;
+                () = follower.has_bulk.notified() => {}
+                () = sleep_until(fetch.deadline) => is_late = true,
             }
         }
     }
@@ -103,24 +163,31 @@ impl Replication {
         partition.replica().filter(|_| is_it)
     }
 
-    /// Builds the updates for the replicas at the session indexes `news`, up to `max_bytes`.
+    /// Builds the updates for the replicas at these session indexes. The other lane leaves them alone meanwhile.
     async fn next_parts(
         self: &Arc<Self>,
-        copies: &mut SessionReplicas,
-        node: NodeId,
+        follower: &FetchSession,
+        fetch: Fetch,
         updates: Vec<usize>,
-        max_bytes: usize,
+        memory: &mut ResponseMemory,
     ) -> Vec<ReplicaUpdate> {
-        let (mut parts, mut to_read, mut left) = (Vec::new(), Vec::new(), max_bytes);
+        if updates.is_empty() {
+            return Vec::new();
+        }
+        memory.take(&self.node.budget, fetch.max_bytes).await;
+        let (mut parts, mut to_read) = (Vec::new(), Vec::new());
+        let mut left = fetch.max_bytes;
         for place in updates {
-            let Some(entry) = copies.all.get_mut(place) else {
+            let mut copies = follower.copies.lock();
+            let Some(entry) = copies.all.get(place) else {
                 continue;
             };
-            match entry.kept_in_memory(left) {
+            match entry.kept_in_memory(fetch.replica_bytes(left)) {
                 Some(batches) if batches.is_empty() && !entry.has_new_start() => {}
                 Some(batches) => {
-                    left = left.saturating_sub(bytes_of(&batches));
-                    parts.extend(entry.part(place, FollowerAction::Batches(batches)));
+                    let part = copies.part(place, FollowerAction::Batches(batches), fetch);
+                    left = left.saturating_sub(part.as_ref().map_or(0, ReplicaUpdate::bytes));
+                    parts.extend(part);
                 }
                 None => to_read.extend(entry.reading(place)),
             }
@@ -128,10 +195,18 @@ impl Replication {
         if to_read.is_empty() || left == 0 {
             return parts;
         }
+        let node = follower.signal.follower;
         let read = self.node.on_disk(move |store| {
             let mut found = Vec::with_capacity(to_read.len());
             for (place, partition, extent, fits) in to_read {
-                let read = read(store, node, &partition, extent, fits, left);
+                let read = read(
+                    store,
+                    node,
+                    &partition,
+                    extent,
+                    fits,
+                    fetch.replica_bytes(left),
+                );
                 if let Ok(read) = &read
                     && let Some(FollowerAction::Batches(batches)) = &read.next
                 {
@@ -142,6 +217,7 @@ impl Replication {
             found
         });
         let (now, found) = (self.node.now(), read.await.unwrap_or_default());
+        let mut copies = follower.copies.lock();
         for (place, read) in found {
             let Some(entry) = copies.all.get_mut(place) else {
                 continue;
@@ -150,7 +226,8 @@ impl Replication {
                 // A later fetch reads the repaired records.
                 self.repair_soon(entry.asked.id(), *at);
             }
-            parts.extend(entry.found(place, node, read, now));
+            let next = entry.found(node, read, now);
+            parts.extend(next.and_then(|next| copies.part(place, next, fetch)));
         }
         parts
     }

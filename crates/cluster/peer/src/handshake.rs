@@ -75,7 +75,7 @@ impl Session {
     pub(crate) fn keep_alive(&self, timings: &PeerTimings) -> Option<Duration> {
         self.has_edge().then_some(match self.lane {
             Lane::Callback => timings.callback_keep_alive,
-            Lane::Control | Lane::Data => timings.edge_keep_alive,
+            Lane::Control | Lane::Data | Lane::Bulk => timings.edge_keep_alive,
         })
     }
 }

@@ -65,7 +65,7 @@ impl Server {
     fn budget(&self, lane: Lane) -> Arc<Semaphore> {
         Arc::clone(match lane {
             Lane::Control => &self.control_budget,
-            Lane::Data | Lane::Callback => &self.data_budget,
+            Lane::Data | Lane::Callback | Lane::Bulk => &self.data_budget,
         })
     }
 

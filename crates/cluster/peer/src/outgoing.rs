@@ -128,7 +128,7 @@ impl Outgoing {
     fn links_to(&self, address: &str) -> impl Iterator<Item = Arc<Link>> {
         let links = self.links.lock();
         let of_lane = |lane| links.get(&(address.to_owned(), lane)).cloned();
-        [Lane::Control, Lane::Data]
+        [Lane::Control, Lane::Data, Lane::Bulk]
             .map(of_lane)
             .into_iter()
             .flatten()

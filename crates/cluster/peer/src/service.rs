@@ -21,6 +21,8 @@ numbered! {
         Relay = 7,
         /// The second hop of a relayed call, sent on that call's lane. Earlier releases reject it.
         Passed = 8,
+        /// The same as [`Self::Broker`], for large requests and responses. Release 0.3.0 rejects it.
+        Bulk = 9,
     }
 }
 
@@ -28,6 +30,7 @@ impl Service {
     pub const fn lane(self) -> Lane {
         match self {
             Self::Broker => Lane::Data,
+            Self::Bulk => Lane::Bulk,
             Self::Discover
             | Self::Join
             | Self::Control
@@ -46,11 +49,11 @@ impl Service {
     pub const fn is_open_to_edge_nodes(self) -> bool {
         match self {
             Self::Discover | Self::Join | Self::Control | Self::Broker | Self::Ping => true,
-            Self::MemberSync | Self::Relay | Self::Passed => false,
+            Self::MemberSync | Self::Relay | Self::Passed | Self::Bulk => false,
         }
     }
 
-    /// Returns whether the service may be called on `lane`. Pings and relayed calls may use either lane.
+    /// Returns whether the service may be called on `lane`. Pings and relayed calls may use any lane.
     pub(crate) fn travels_on(self, lane: Lane) -> bool {
         matches!(self, Self::Ping | Self::Relay | Self::Passed)
             || [self.lane(), Lane::Callback].contains(&lane)
@@ -63,9 +66,11 @@ numbered! {
     pub enum Lane {
         /// Small, latency-sensitive messages.
         Control = 0,
-        /// Bulk record traffic.
+        /// Records and consumer groups.
         Data = 1,
         /// All calls to an edge node. That node dials, and the roles are swapped after the handshake.
         Callback = 2,
+        /// Large transfers of records between hubs, which small ones must not wait for.
+        Bulk = 3,
     }
 }

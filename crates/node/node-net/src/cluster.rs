@@ -55,6 +55,21 @@ pub struct ClusterHealth {
     pub majority_lost: Option<Vec<NodeId>>,
 }
 
+impl NodeCluster {
+    fn call_service(
+        &self,
+        to: NodeId,
+        service: Service,
+        request: Bytes,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        Box::pin(async move {
+            let response = self.links.call(to, service, request, deadline).await;
+            response.map_err(|error| call_error(&error))
+        })
+    }
+}
+
 impl Cluster for NodeCluster {
     fn me(&self) -> NodeId {
         self.me
@@ -174,13 +189,16 @@ impl Cluster for NodeCluster {
         request: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, CallError>> {
-        Box::pin(async move {
-            let response = self
-                .links
-                .call(to, Service::Broker, request, deadline)
-                .await;
-            response.map_err(|error| call_error(&error))
-        })
+        self.call_service(to, Service::Broker, request, deadline)
+    }
+
+    fn call_in_bulk(
+        &self,
+        to: NodeId,
+        request: Bytes,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        self.call_service(to, Service::Bulk, request, deadline)
     }
 
     fn is_relayed(&self, node: NodeId) -> bool {

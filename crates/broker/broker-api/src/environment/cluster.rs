@@ -84,6 +84,15 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         request: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, CallError>>;
+    /// Calls a hub like [`Self::call`], on a connection for large transfers.
+    fn call_in_bulk(
+        &self,
+        to: NodeId,
+        request: Bytes,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        self.call(to, request, deadline)
+    }
     /// Returns true if calls to a node go through a third node, because the direct link is cut.
     fn is_relayed(&self, node: NodeId) -> bool {
         let _ = node;

@@ -2,21 +2,21 @@
 //!
 //! A fetch looks only at the replicas that are awake, so its cost does not grow with the number of idle partitions.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_partitions::replica::Replica;
-use broker_partitions::replica::idle::{SessionSignal, SleepingReplica};
+use broker_partitions::replica::idle::SessionSignal;
+use broker_partitions::replica::{Replica, bytes_of};
 use model::{Instant, NodeId, Offset};
 use parking_lot::Mutex;
-use seglog::ReadError;
 use sorted::{SortedMap, SortedSet};
-use wire::Batch;
+use tokio::sync::Notify;
 
-use super::StoreRead;
+use super::Fetch;
+use super::entry::SessionReplica;
 use crate::message::{
-    ChangedReplica, FetchLane, FetchSessionId, FollowedReplica, FollowerAction, FollowerLog,
-    ReplicaUpdate,
+    ChangedReplica, FetchLane, FetchSessionId, FollowedReplica, FollowerAction, ReplicaUpdate,
 };
 
 /// The interval at which fetches refresh the follower's liveness for unchanged replicas.
@@ -38,12 +38,28 @@ pub(super) struct FetchSession {
     number: u64,
     /// The number of replicas, and those that no fetch has seen yet.
     added: Mutex<(usize, Vec<FollowedReplica>)>,
-    pub(super) copies: tokio::sync::Mutex<SessionReplicas>,
+    pub(super) copies: Mutex<SessionReplicas>,
+    /// Wakes the fetch of the bulk lane.
+    pub(super) has_bulk: Notify,
+}
+
+impl FetchSession {
+    /// Returns the indexes of the replicas with updates for the main lane. `led_for` finds a replica that this node leads.
+    pub(super) fn with_updates(
+        &self,
+        led_for: impl Fn(&FollowedReplica) -> Option<Arc<Replica>>,
+    ) -> Vec<usize> {
+        let added = std::mem::take(&mut self.added.lock().1);
+        let mut copies = self.copies.lock();
+        copies.add(added);
+        copies.find(led_for);
+        copies.with_updates()
+    }
 }
 
 impl Sessions {
     fn get(&self, node: NodeId, session: FetchSessionId) -> Option<&Arc<FetchSession>> {
-        let (known, _) = self.latest.get(&(node, session.lane))?;
+        let (known, _) = self.latest.get(&(node, session.lane.session()))?;
         (known.number == session.number).then_some(known)
     }
 }
@@ -68,10 +84,13 @@ impl Followers {
         let follower = Arc::new(FetchSession {
             number: session.number,
             added: Mutex::new((copies.len(), Vec::new())),
-            copies: tokio::sync::Mutex::new(SessionReplicas {
+            has_bulk: Notify::new(),
+            copies: Mutex::new(SessionReplicas {
                 awake: (0..copies.len()).collect(),
                 all: copies.into_iter().map(SessionReplica::new).collect(),
                 uncommitted: SortedSet::new(),
+                bulk: VecDeque::new(),
+                fetches_bulk: false,
                 signal: Arc::clone(&signal),
                 refreshed: None,
                 turn: 0,
@@ -79,7 +98,10 @@ impl Followers {
             signal,
         });
         let latest = (Arc::clone(&follower), None);
-        if let Some((replaced, _)) = sessions.latest.insert((node, session.lane), latest) {
+        if let Some((replaced, _)) = sessions
+            .latest
+            .insert((node, session.lane.session()), latest)
+        {
             replaced.signal.close();
             sessions.has_replaced = true;
         }
@@ -127,6 +149,10 @@ pub(super) struct SessionReplicas {
     awake: SortedSet<usize>,
     /// The indexes of the replicas that have records beyond the high watermark last sent.
     uncommitted: SortedSet<usize>,
+    /// The indexes of the replicas that belong to the bulk lane, oldest first.
+    bulk: VecDeque<usize>,
+    /// True from the request for bulk fetches until their empty response.
+    fetches_bulk: bool,
     signal: Arc<SessionSignal>,
     /// The last time that a fetch renewed the heartbeat of every awake replica, including those that it did not list.
     refreshed: Option<Instant>,
@@ -134,37 +160,26 @@ pub(super) struct SessionReplicas {
     turn: usize,
 }
 
-/// The leader's view of one replica of the follower.
-#[derive(Debug)]
-pub(super) struct SessionReplica {
-    pub(super) asked: FollowedReplica,
-    /// The local replica, while this node leads it in the requested epoch.
-    replica: Option<Arc<Replica>>,
-    /// True once the follower's log is known to be a prefix of the leader's.
-    fits: bool,
-    /// True if reading the leader's log failed during this request.
-    is_unreadable: bool,
-    /// The start offset and high watermark last sent to the follower.
-    last_sent: (Offset, Offset),
-}
-
 impl SessionReplicas {
-    pub(super) fn take_added(&mut self, session: &FetchSession) {
-        let added = std::mem::take(&mut session.added.lock().1);
+    fn add(&mut self, added: Vec<FollowedReplica>) {
         self.awake
             .extend(self.all.len()..self.all.len() + added.len());
         self.all.extend(added.into_iter().map(SessionReplica::new));
     }
 
-    pub(super) fn acknowledge(&mut self, moved: &[ChangedReplica], now: Instant) {
+    pub(super) fn acknowledge(&mut self, lane: FetchLane, moved: &[ChangedReplica], now: Instant) {
         let node = self.signal.follower;
-        self.turn = self.turn.wrapping_add(1);
         for ChangedReplica { place, extent } in moved {
             if let Some(entry) = self.all.get_mut(*place as usize) {
                 entry.asked.extent = *extent;
                 entry.acknowledge(node, now);
             }
         }
+        if lane == FetchLane::Bulk {
+            let served = Vec::from_iter(moved.iter().map(|it| it.place as usize));
+            return self.leave_bulk(&served, false);
+        }
+        self.turn = self.turn.wrapping_add(1);
         self.signal.note_fetch(now);
         let is_due = self
             .refreshed
@@ -181,7 +196,7 @@ impl SessionReplicas {
     }
 
     /// Resolves each entry to the local replica that this node now leads, if any.
-    pub(super) fn find(&mut self, led_for: impl Fn(&FollowedReplica) -> Option<Arc<Replica>>) {
+    fn find(&mut self, led_for: impl Fn(&FollowedReplica) -> Option<Arc<Replica>>) {
         self.for_awake(|entry| {
             let epoch = entry.asked.partition.epoch;
             let known = entry.replica.as_ref();
@@ -193,12 +208,15 @@ impl SessionReplicas {
     }
 
     /// Returns the session indexes of the replicas that have updates, rotated for fairness. Puts those without any to sleep.
-    pub(super) fn with_updates(&mut self) -> Vec<usize> {
+    fn with_updates(&mut self) -> Vec<usize> {
         let mut updates = Vec::new();
         self.awake.retain(|place| {
             let Some(entry) = self.all.get(*place) else {
                 return false;
             };
+            if entry.is_bulk {
+                return true;
+            }
             if entry.fits && entry.last_sent.1 < entry.asked.extent.end {
                 self.uncommitted.insert(*place);
             }
@@ -218,12 +236,62 @@ impl SessionReplicas {
             let Some(entry) = self.all.get_mut(*place).filter(|it| it.fits) else {
                 return false;
             };
-            if entry.replica.as_ref().map(|it| it.end()) > Some(entry.last_sent.1) {
+            let committed = entry.replica.as_ref().map(|it| it.end());
+            if !entry.is_bulk && committed > Some(entry.last_sent.1) {
                 parts.extend(entry.part(*place, FollowerAction::Batches(Vec::new())));
             }
             entry.last_sent.1 < entry.asked.extent.end
         });
         parts
+    }
+
+    /// Returns the update of a replica, unless it is so large that the replica moves to the bulk lane.
+    pub(super) fn part(
+        &mut self,
+        place: usize,
+        next: FollowerAction,
+        fetch: Fetch,
+    ) -> Option<ReplicaUpdate> {
+        let entry = self.all.get_mut(place)?;
+        if matches!(&next, FollowerAction::Batches(it) if bytes_of(it) >= fetch.bulk_bytes()) {
+            entry.is_bulk = true;
+            self.bulk.push_back(place);
+            return None;
+        }
+        entry.part(place, next)
+    }
+
+    /// Wakes the bulk lane if it has replicas. Returns the request for bulk fetches if the follower makes none.
+    pub(super) fn call_for_bulk(&mut self, has_bulk: &Notify) -> Option<ReplicaUpdate> {
+        if self.bulk.is_empty() {
+            return None;
+        }
+        has_bulk.notify_one();
+        (!std::mem::replace(&mut self.fetches_bulk, true)).then_some(ReplicaUpdate {
+            place: 0,
+            start: Offset::ZERO,
+            committed: Offset::ZERO,
+            next: FollowerAction::FetchBulk,
+        })
+    }
+
+    pub(super) fn bulk_updates(&self) -> Vec<usize> {
+        self.bulk.iter().copied().collect()
+    }
+
+    /// Returns replicas to the small lane. With `ends`, the follower stops its bulk fetches.
+    pub(super) fn leave_bulk(&mut self, places: &[usize], ends: bool) {
+        self.fetches_bulk &= !ends;
+        if !self.bulk.is_empty() {
+            self.signal.wake.notify_one();
+        }
+        for place in places {
+            if let Some(entry) = self.all.get_mut(*place) {
+                entry.is_bulk = false;
+            }
+        }
+        self.bulk
+            .retain(|place| self.all.get(*place).is_some_and(|it| it.is_bulk));
     }
 
     pub(super) fn are_all_asleep(&self) -> bool {
@@ -237,127 +305,5 @@ impl SessionReplicas {
                 visit(entry);
             }
         }
-    }
-}
-
-impl SessionReplica {
-    fn new(asked: FollowedReplica) -> Self {
-        Self {
-            last_sent: (asked.extent.start, Offset::ZERO),
-            asked,
-            replica: None,
-            fits: false,
-            is_unreadable: false,
-        }
-    }
-
-    fn acknowledge(&self, node: NodeId, now: Instant) {
-        let Some(partition) = self.replica.as_ref().filter(|_| self.fits) else {
-            return;
-        };
-        let FollowerLog { start, end, .. } = self.asked.extent;
-        partition.follower_synced((node, self.asked.partition.epoch), start..end, now);
-    }
-
-    fn sleep(&self, session: &Arc<SessionSignal>, place: usize) -> bool {
-        let replica = self.replica.as_ref().filter(|_| self.fits);
-        replica.is_some_and(|it| {
-            it.sleep(SleepingReplica {
-                session: Arc::clone(session),
-                place,
-                epoch: self.asked.partition.epoch,
-                start: self.asked.extent.start,
-                end: self.asked.extent.end,
-                leader_start: self.last_sent.0,
-            })
-        })
-    }
-
-    fn has_update(&self) -> bool {
-        let Some(replica) = self.replica.as_ref().filter(|_| !self.is_unreadable) else {
-            return false;
-        };
-        let end = self.asked.extent.end;
-        !self.fits || end < replica.start() || end < replica.offered_end() || self.has_new_start()
-    }
-
-    /// Returns true if the leader has deleted records that the follower may still have.
-    pub(super) fn has_new_start(&self) -> bool {
-        let replica = self.replica.as_ref();
-        replica.is_some_and(|replica| replica.start() > self.last_sent.0)
-    }
-
-    /// Returns the next batches, or `None` if that needs the store.
-    pub(super) fn kept_in_memory(&self, bytes_max: usize) -> Option<Vec<Batch>> {
-        let replica = self.replica.as_ref().filter(|_| self.fits)?;
-        let end = self.asked.extent.end;
-        if end < replica.start() {
-            return None;
-        }
-        if end >= replica.offered_end() || bytes_max == 0 {
-            return Some(Vec::new());
-        }
-        let mut kept = Vec::new();
-        if end < replica.synced_end() {
-            kept = replica.cache.tail.batches(end, bytes_max)?;
-            kept.first().filter(|it| it.header().base_offset == end)?;
-        }
-        let next = kept.last().map(Batch::next_offset);
-        replica.add_unsynced(&mut kept, next.unwrap_or(end), bytes_max);
-        Some(kept)
-    }
-
-    pub(super) fn reading(&self, place: usize) -> Option<(usize, Arc<Replica>, FollowerLog, bool)> {
-        let replica = Arc::clone(self.replica.as_ref()?);
-        Some((place, replica, self.asked.extent, self.fits))
-    }
-
-    pub(super) fn found(
-        &mut self,
-        place: usize,
-        node: NodeId,
-        read: Result<StoreRead, ReadError>,
-        now: Instant,
-    ) -> Option<ReplicaUpdate> {
-        match read {
-            Ok(StoreRead { fits, next }) => {
-                let is_new = fits && !self.fits;
-                self.fits = fits;
-                if is_new {
-                    self.acknowledge(node, now);
-                }
-                let updates = self
-                    .has_new_start()
-                    .then(|| FollowerAction::Batches(Vec::new()));
-                self.part(place, next.or(updates)?)
-            }
-            // The topic was deleted.
-            Err(ReadError::NoPartition) => {
-                (self.replica, self.is_unreadable) = (None, true);
-                None
-            }
-            Err(error) => {
-                let partition = self.asked.partition.index;
-                tracing::warn!(topic = %self.asked.topic, %partition, %node, %error, "could not read the log for a follower");
-                self.is_unreadable = true;
-                None
-            }
-        }
-    }
-
-    pub(super) fn part(&mut self, place: usize, next: FollowerAction) -> Option<ReplicaUpdate> {
-        // Checked after the read: batches of a later epoch may not continue the follower's log.
-        let epoch = self.asked.partition.epoch;
-        let replica = self
-            .replica
-            .as_ref()
-            .filter(|it| it.leader_epoch() == epoch)?;
-        self.last_sent = (replica.start(), replica.end());
-        Some(ReplicaUpdate {
-            place: u32::try_from(place).ok()?,
-            start: self.last_sent.0,
-            committed: self.last_sent.1,
-            next,
-        })
     }
 }

@@ -1,6 +1,7 @@
 //! Replicated partitions: an acknowledged record is on all in-sync replicas, and survives the leader's failure.
 
 mod balance;
+mod bulk;
 mod classic_groups;
 mod damaged;
 mod deposed;

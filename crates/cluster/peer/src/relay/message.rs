@@ -40,7 +40,7 @@ pub struct ForwardedCall {
 fn is_relayable(service: Service) -> bool {
     matches!(
         service,
-        Service::Control | Service::Broker | Service::MemberSync | Service::Ping
+        Service::Control | Service::Broker | Service::Bulk | Service::MemberSync | Service::Ping
     )
 }
 

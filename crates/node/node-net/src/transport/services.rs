@@ -72,7 +72,7 @@ impl Services for Router {
                 }
                 (Service::Join, _) => self.join.on_join(from, body).await,
                 (Service::Control, Some(node)) => self.consensus(node, from.claim.boot, body).await,
-                (Service::Broker, Some(node)) => {
+                (Service::Broker | Service::Bulk, Some(node)) => {
                     match self.broker.clone().await {
                         Ok((broker, _)) => broker.answer(node, body).await,
                         // Startup has failed, and the process is about to exit.

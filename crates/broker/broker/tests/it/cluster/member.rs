@@ -20,6 +20,8 @@ use super::{Hub, take_fault};
 const CLOCK_REQUESTS: [u8; 2] = [14, 30];
 /// The request kinds that forward client requests: appends, reads and group requests.
 const CLIENT_REQUESTS: [u8; 9] = [1, 2, 3, 4, 5, 6, 7, 8, 80];
+/// A bulk call has its own connection, so others wait only for one of its packets.
+const PACKET_BYTES: usize = 1500;
 
 #[derive(Debug)]
 pub(super) struct Member {
@@ -30,6 +32,52 @@ pub(super) struct Member {
 impl Member {
     fn is_cut(&self) -> bool {
         self.hub.state.lock().cut.contains(&self.me)
+    }
+
+    /// Calls a node. On a slow link, other messages can pass after every `slice_bytes`.
+    fn carry(
+        &self,
+        to: NodeId,
+        request: Bytes,
+        deadline: Duration,
+        slice_bytes: usize,
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        Box::pin(async move {
+            // The request kind is byte 9, after the version and the revision.
+            let is_among = |kinds: &[u8]| request.get(9).is_some_and(|it| kinds.contains(it));
+            if !is_among(&CLOCK_REQUESTS) {
+                self.hub.state.lock().calls += 1;
+            }
+            let is_for_client = is_among(&CLIENT_REQUESTS);
+            let broker = self.hub.state.lock().reached(self.me, to)?;
+            if self.hub.state.lock().mute.contains(&to) {
+                sleep(deadline).await;
+                return Err(CallError::TimedOut);
+            }
+            self.hub
+                .cross_link(self.me, to, request.len(), slice_bytes)
+                .await;
+            let answer = timeout(deadline, async {
+                let answer = broker.rpc().answer(self.me, request).await;
+                if self.hub.state.lock().paused.contains(&to) {
+                    pending::<()>().await;
+                }
+                self.hub.send(to, answer).await
+            });
+            let answer = answer.await;
+            let bytes = answer.as_ref().map_or(0, Bytes::len);
+            self.hub.cross_link(to, self.me, bytes, slice_bytes).await;
+            if self.hub.state.lock().reached(self.me, to).is_err() {
+                return Err(CallError::Broken("cut off during the call".to_owned()));
+            }
+            if is_for_client && take_fault(&mut self.hub.state.lock().lost_answers, to) {
+                return Err(CallError::Broken("the answer is lost".to_owned()));
+            }
+            if is_for_client && take_fault(&mut self.hub.state.lock().rerouted_answers, to) {
+                return Err(CallError::Rerouted);
+            }
+            answer.map_err(|_| CallError::TimedOut)
+        })
     }
 
     /// Never completes if this node is in the minority.
@@ -102,40 +150,16 @@ impl Cluster for Member {
         request: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, CallError>> {
-        Box::pin(async move {
-            // The request kind is byte 9, after the version and the revision.
-            let is_among = |kinds: &[u8]| request.get(9).is_some_and(|it| kinds.contains(it));
-            if !is_among(&CLOCK_REQUESTS) {
-                self.hub.state.lock().calls += 1;
-            }
-            let is_for_client = is_among(&CLIENT_REQUESTS);
-            let broker = self.hub.state.lock().reached(self.me, to)?;
-            if self.hub.state.lock().mute.contains(&to) {
-                sleep(deadline).await;
-                return Err(CallError::TimedOut);
-            }
-            self.hub.cross_link(self.me, to, request.len()).await;
-            let answer = timeout(deadline, async {
-                let answer = broker.rpc().answer(self.me, request).await;
-                if self.hub.state.lock().paused.contains(&to) {
-                    pending::<()>().await;
-                }
-                self.hub.send(to, answer).await
-            });
-            let answer = answer.await;
-            let bytes = answer.as_ref().map_or(0, Bytes::len);
-            self.hub.cross_link(to, self.me, bytes).await;
-            if self.hub.state.lock().reached(self.me, to).is_err() {
-                return Err(CallError::Broken("cut off during the call".to_owned()));
-            }
-            if is_for_client && take_fault(&mut self.hub.state.lock().lost_answers, to) {
-                return Err(CallError::Broken("the answer is lost".to_owned()));
-            }
-            if is_for_client && take_fault(&mut self.hub.state.lock().rerouted_answers, to) {
-                return Err(CallError::Rerouted);
-            }
-            answer.map_err(|_| CallError::TimedOut)
-        })
+        self.carry(to, request, deadline, usize::MAX)
+    }
+
+    fn call_in_bulk(
+        &self,
+        to: NodeId,
+        request: Bytes,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        self.carry(to, request, deadline, PACKET_BYTES)
     }
 
     fn answers(&self, node: NodeId, _: Duration) -> BoxFuture<'_, bool> {

@@ -38,8 +38,14 @@ impl Hub {
         })
     }
 
-    /// Waits until a message and all earlier ones have crossed the link.
-    pub(super) async fn cross_link(&self, from: NodeId, to: NodeId, bytes: usize) {
+    /// Waits until a message has crossed the link. Each slice of it queues behind the earlier messages.
+    pub(super) async fn cross_link(
+        &self,
+        from: NodeId,
+        to: NodeId,
+        mut bytes: usize,
+        slice_bytes: usize,
+    ) {
         {
             let traffic = &mut self.state.lock().traffic;
             traffic.entry(from).or_default().0 += bytes;
@@ -48,12 +54,16 @@ impl Hub {
         let Some(throttle) = self.throttle_between(from, to) else {
             return;
         };
-        let _turn = match from == throttle.node {
-            true => throttle.upstream.lock().await,
-            false => throttle.downstream.lock().await,
-        };
-        let seconds = bytes as f64 / throttle.bytes_per_second as f64;
-        sleep(Duration::from_secs_f64(seconds)).await;
+        while bytes > 0 {
+            let _turn = match from == throttle.node {
+                true => throttle.upstream.lock().await,
+                false => throttle.downstream.lock().await,
+            };
+            let slice = bytes.min(slice_bytes);
+            bytes -= slice;
+            let seconds = slice as f64 / throttle.bytes_per_second as f64;
+            sleep(Duration::from_secs_f64(seconds)).await;
+        }
     }
 
     fn throttle_between(&self, from: NodeId, to: NodeId) -> Option<Arc<Throttle>> {

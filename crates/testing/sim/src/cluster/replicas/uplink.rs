@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use broker::environment::LinkSpeed;
-use model::Instant;
+use model::{Instant, Mode};
 
 use super::super::links::Machine;
 use super::world::State;
+
+/// The limit of one machine's responses, so that some of its simulated batches are replicated as bulk.
+const SMALL_RESPONSE_BYTES: usize = 512;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Uplink {
@@ -40,7 +43,14 @@ impl State {
 
     pub(super) fn link_speed(&self, one: Machine, other: Machine) -> LinkSpeed {
         let uplink = self.uplink.filter(|it| [one, other].contains(&it.machine));
-        uplink.map_or(LinkSpeed::UNLIMITED, |it| LinkSpeed {
+        let fast = match (self.mode, one) {
+            (Mode::Leader, 1) => LinkSpeed {
+                receive_bytes: SMALL_RESPONSE_BYTES,
+                ..LinkSpeed::UNLIMITED
+            },
+            _ => LinkSpeed::UNLIMITED,
+        };
+        uplink.map_or(fast, |it| LinkSpeed {
             send_bytes: it.bytes_per_second / 2,
             receive_bytes: it.bytes_per_second / 2,
             is_slow: true,

@@ -1,0 +1,89 @@
+//! Large batches are replicated apart from the small messages of other partitions.
+
+use tokio::time::{Instant, sleep};
+
+use super::*;
+
+const BYTES_PER_SECOND: usize = 125_000;
+/// Takes more than a second on the slow link.
+const LARGE_BYTES: usize = 150_000;
+
+#[tokio::test(start_paused = true)]
+async fn a_small_message_overtakes_a_large_batch_on_a_slow_link() {
+    for is_forwarded in [false, true] {
+        let (hub, nodes) = Hub::with_options(2, options()).await;
+        let new = NewTopic {
+            partitions: Some(4),
+            replication_factor: Some(2),
+            ..NewTopic::named(topic("t"))
+        };
+        let created = nodes[0].create(new).await;
+        until_applied(&nodes).await;
+        let is_led_by_0 = |index: &u32| {
+            let id = PartitionId {
+                topic: created.id,
+                index: PartitionIndex(*index),
+            };
+            hub.catalog().partition(id).unwrap().leader == Some(NodeId(0))
+        };
+        let led = Vec::from_iter((0..4).filter(is_led_by_0));
+        let through = &nodes[usize::from(is_forwarded)];
+        let send = |index, text: &str| through.spawn_send(&created.name, index, &[text]);
+        send(led[1], "first").await.unwrap().unwrap();
+        hub.throttle(NodeId(0), BYTES_PER_SECOND);
+
+        let large = send(led[0], &"x".repeat(LARGE_BYTES));
+        let mut passed = 0;
+        while !large.is_finished() {
+            let sent = Instant::now();
+            let receipts = send(led[1], "small").await.unwrap().unwrap();
+            assert_eq!(receipts[0].copies, 2);
+            let took = sent.elapsed();
+            assert!(
+                took < Duration::from_millis(100),
+                "{took:?}, {is_forwarded}"
+            );
+            passed += 1;
+            sleep(Duration::from_millis(100)).await;
+        }
+        assert!(passed >= 6, "{passed}");
+        assert_eq!(large.await.unwrap().unwrap()[0].copies, 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_and_large_batches_of_a_partition_keep_their_order_without_waiting_for_a_timer() {
+    let it = Replicas::new(3, Some(3), options()).await;
+    let large = "x".repeat(LARGE_BYTES);
+    let texts = ["a", &large, &large, "b", &large, "c"];
+    it.send(it.leader(), "first").await.unwrap();
+    // The longer pause ends the followers' bulk fetches.
+    for pause in [Duration::ZERO, Duration::from_secs(1)] {
+        for text in texts {
+            let sent = Instant::now();
+            assert_eq!(it.send(it.leader(), text).await.unwrap().copies, 3);
+            assert!(sent.elapsed() < Duration::from_millis(20));
+            sleep(pause).await;
+        }
+    }
+    let leader = it.node(it.leader());
+    let sending = texts.map(|text| leader.spawn_send(&it.name, 0, &[text]));
+    for sent in join_all(sending).await {
+        assert_eq!(sent.unwrap().unwrap()[0].copies, 3);
+    }
+    it.until_converged().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_follower_makes_no_bulk_fetches() {
+    let it = Replicas::new(3, Some(3), options()).await;
+    let mut idle_calls = Vec::new();
+    for bytes in [1, LARGE_BYTES] {
+        it.send(it.leader(), &"x".repeat(bytes)).await.unwrap();
+        sleep(Duration::from_secs(5)).await;
+        let before = it.hub.calls();
+        sleep(Duration::from_secs(30)).await;
+        idle_calls.push(it.hub.calls() - before);
+    }
+    assert!(idle_calls[1] <= idle_calls[0] * 11 / 10, "{idle_calls:?}");
+}
