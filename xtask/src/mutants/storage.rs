@@ -11,6 +11,7 @@ const TAIL: &str = "storage/seglog/src/log/recover/tail.rs";
 const FLUSH: &str = "storage/seglog/src/log/flush.rs";
 const IN_PLACE: &str = "storage/seglog/src/log/in_place.rs";
 const QUEUE: &str = "storage/seglog/src/log/queue.rs";
+const RUNS: &str = "storage/seglog/src/log/queue/runs.rs";
 const REPLACE: &str = "storage/seglog/src/log/replace.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
@@ -91,6 +92,22 @@ pub(super) const MUTANTS: &[Mutant] = &[
         replace: "row.flushed != segment.extent.end",
         caught_by: &["S1", "S2", "S3"],
         why: "a checkpoint seems to be older than all groups after it",
+    },
+    Mutant {
+        name: "drop-passes-its-run",
+        file: QUEUE,
+        find: ".take_while(move |item| !waits(item))",
+        replace: ".filter(move |item| waits(item) || true)",
+        caught_by: &["S2", "S3", "S5", "S6"],
+        why: "only appends seem to need their order",
+    },
+    Mutant {
+        name: "run-leaves-its-appends-queued",
+        file: RUNS,
+        find: "self.remove(batches.len(), is_own)",
+        replace: "self.remove(batches.len().min(1), is_own)",
+        caught_by: &["S1", "S2", "S3", "S5"],
+        why: "most runs have a single batch",
     },
     Mutant {
         name: "journal-name-not-synced",
