@@ -14,14 +14,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "acks-are-not-stored",
         file: "machines/queue/src/queue/storage.rs",
-        find: "changes.add_closed(number);",
+        find: "changes.add_closed(numbers.clone());",
         replace: "",
         caught_by: &["Q2"],
         why: "a write lists the changed messages, and an acknowledged one is no longer among the open ones",
     },
     Mutant {
         name: "lease-frees-the-key",
-        file: "machines/queue/src/open.rs",
+        file: "machines/queue/src/open/index.rs",
         find: "MessageState::Leased => Some((key, Rank::Leased, number)),",
         replace: "MessageState::Leased => None,",
         caught_by: &["Q3"],
@@ -29,7 +29,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "retry-delay-frees-the-key",
-        file: "machines/queue/src/open.rs",
+        file: "machines/queue/src/open/index.rs",
         find: "MessageState::Ready | MessageState::Blocked | MessageState::Waiting => { Some((key, Rank::Queued, number)) }",
         replace: "MessageState::Waiting => None, MessageState::Ready | MessageState::Blocked => Some((key, Rank::Queued, number)),",
         caught_by: &["Q4"],

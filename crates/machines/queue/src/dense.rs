@@ -31,7 +31,6 @@ pub struct DenseMap<K: DenseKey, V> {
 #[derive(Debug)]
 pub(crate) struct DenseSet<K: DenseKey> {
     blocks: SortedMap<BlockId<K>, u64>,
-    len: usize,
 }
 
 type BlockId<K> = (<K as DenseKey>::Prefix, u64);
@@ -142,19 +141,13 @@ impl<K: DenseKey, V> DenseMap<K, V> {
 }
 
 impl<K: DenseKey> DenseSet<K> {
-    pub(crate) const fn len(&self) -> usize {
-        self.len
-    }
-
     pub(crate) const fn is_empty(&self) -> bool {
-        self.len == 0
+        self.blocks.is_empty()
     }
 
     pub(crate) fn insert(&mut self, key: K) {
         let (id, bit) = locate(key);
-        let bits = self.blocks.entry(id).or_default();
-        self.len += usize::from(*bits & bit == 0);
-        *bits |= bit;
+        *self.blocks.entry(id).or_default() |= bit;
     }
 
     /// Returns true if the set had the key.
@@ -165,7 +158,6 @@ impl<K: DenseKey> DenseSet<K> {
             Entry::Occupied(bits) if bits.get() & bit != 0 => *bits.into_mut() &= !bit,
             _ => return false,
         }
-        self.len -= 1;
         true
     }
 
@@ -195,7 +187,7 @@ impl<K: DenseKey, V> Default for DenseMap<K, V> {
 impl<K: DenseKey> Default for DenseSet<K> {
     fn default() -> Self {
         let blocks = SortedMap::new();
-        Self { blocks, len: 0 }
+        Self { blocks }
     }
 }
 
@@ -330,7 +322,7 @@ mod tests {
                     prop_assert_eq!(map.remove(key), tree.remove(&key));
                 }
                 prop_assert_eq!(map.get(other), tree.get(&other));
-                prop_assert_eq!((map.len(), set.len()), (tree.len(), tree.len()));
+                prop_assert_eq!((map.len(), set.is_empty()), (tree.len(), tree.is_empty()));
                 let first = tree.keys().next().copied();
                 prop_assert_eq!((map.first_key(), set.first()), (first, first));
                 let range = key.min(other)..=key.max(other);

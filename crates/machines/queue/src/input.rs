@@ -162,6 +162,9 @@ pub struct PartitionSelection {
     pub partitions: SortedSet<PartitionIndex>,
     /// A take exceeds this size only with its first message.
     pub max_bytes: usize,
+    /// The number of messages up to which a take may exceed its `max`, to get a whole [batch](crate::Queue::mark_batch). It
+    /// splits a batch only if it has nothing else. With 0, it ignores batches.
+    pub max_with_batch: usize,
 }
 
 impl PartitionSelection {

@@ -38,6 +38,14 @@ pub enum LeaseError {
 }
 
 impl Lease {
+    /// Returns the lease of a later message in the same run.
+    #[must_use]
+    #[inline]
+    pub const fn after(self, count: usize) -> Self {
+        let number = self.number.after(count);
+        Self { number, ..self }
+    }
+
     /// Prevents a mistyped lease from naming another message.
     const fn checksum(&self) -> u64 {
         mix(mix(self.queue ^ mix(self.number.0)) ^ self.serial as u64) >> 40

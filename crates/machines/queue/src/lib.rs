@@ -22,6 +22,8 @@
 //! key belongs to a worker, so nothing is ever rebalanced. A busy key does not fill the queue: its further messages are
 //! [parked](ParkingPolicy), and read again when their turn is near.
 //!
+//! **Runs.** Consecutive messages that no key holds back share one status, so takes and acks cost little for each message.
+//!
 //! **Share groups.** A take can [select](PartitionSelection) partitions, because Kafka's clients ask each node only for
 //! those that it leads. [`Members`] and [`ShareGroupConfig`] hold the rest of a share group.
 //!

@@ -67,6 +67,19 @@ pub(crate) struct Holder {
     pub(crate) user: Option<Arc<str>>,
 }
 
+impl MessageNumber {
+    #[must_use]
+    #[inline]
+    pub const fn after(self, count: usize) -> Self {
+        Self(self.0.saturating_add(count as u64))
+    }
+
+    /// Returns 0 unless `earlier` is lower.
+    pub(crate) fn since(self, earlier: Self) -> usize {
+        usize::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(usize::MAX)
+    }
+}
+
 impl KeyHash {
     pub fn of(key: &[u8]) -> Self {
         let word = |chunk: &[u8]| chunk.iter().fold(0, |it, byte| it << 8 | u64::from(*byte));

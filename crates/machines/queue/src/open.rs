@@ -3,90 +3,53 @@
 //! This module alone enforces the order of keys. The unfinished messages of a key form a *line*: leased ones first, then
 //! the others by age. Only the head of a line can be ready. `Ready` and `Blocked` thus follow from the other states, and
 //! a switch between them needs no write.
+//!
+//! Messages are kept in [runs](Run), so that a take or an ack of a thousand costs about as much as one of a single message.
 
+mod index;
 mod lanes;
 mod parked;
 mod positions;
+mod run;
 
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::{Range, RangeInclusive};
 
 use model::{Instant, Offset, PartitionId};
 use sorted::{SortedMap, SortedSet};
 
+use self::index::{Index, Rank};
 use self::lanes::{Lanes, Locks};
 pub(crate) use self::parked::BLOCK;
 pub use self::parked::{ParkedRange, ParkingPolicy};
 use self::positions::Positions;
-use crate::dense::DenseSet;
+pub(crate) use self::run::{Entry, Run};
 use crate::message::Status;
 use crate::{DenseMap, KeyHash, Message, MessageNumber, MessageState, StateCounts};
 
 const FIRST: MessageNumber = MessageNumber(0);
 const LAST: MessageNumber = MessageNumber(u64::MAX);
 
-#[derive(Debug)]
-pub(crate) struct Entry {
-    pub(crate) message: Message,
-    pub(crate) status: Status,
-    /// The end of the lease or retry delay. `None` for a lease that is not on disk yet.
-    pub(crate) deadline: Option<Instant>,
-    /// The partition of a redriven copy's original, once the host has reported it. Boxed, because it is rare.
-    pub(crate) origin: Option<Box<PartitionId>>,
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct OpenMessages {
-    entries: DenseMap<MessageNumber, Entry>,
+    /// By the number of their first message.
+    runs: DenseMap<MessageNumber, Run>,
+    /// The number of messages in `runs`.
+    len: usize,
     index: Index,
     positions: SortedMap<PartitionId, Positions>,
     /// The messages whose status changed, or that were closed, since [`Self::take_changed`].
-    changed: Vec<MessageNumber>,
+    changed: Vec<Range<MessageNumber>>,
     parked: SortedMap<MessageNumber, ParkedRange>,
     parked_keys: SortedSet<(KeyHash, MessageNumber)>,
     changed_ranges: SortedSet<MessageNumber>,
     unparked: Vec<MessageNumber>,
 }
 
-/// The indexes that depend on the status of a message.
-#[derive(Debug, Default)]
-struct Index {
-    key_order: bool,
-    counts: StateCounts,
-    /// The ready messages, without those that are `unreadable`.
-    ready: DenseSet<MessageNumber>,
-    /// The same messages as `ready`. `None` before the first selective take.
-    lanes: Option<Lanes>,
-    /// `None` unless the leases of a partition are limited.
-    locks: Option<Locks>,
-    has_new_ready: bool,
-    unreadable: SortedMap<PartitionId, Offset>,
-    ready_bytes: usize,
-    /// The sum of [`Status::heap_bytes`].
-    status_bytes: usize,
-    /// Empty without `key_order`.
-    lines: SortedSet<(KeyHash, Rank, MessageNumber)>,
-    /// The number of blocked messages of each key that has any. Parked messages count as blocked.
-    blocked: SortedMap<KeyHash, u64>,
-    /// The leased messages, by the take that holds them.
-    leased: DenseSet<(u64, MessageNumber)>,
-    /// The number of leased messages whose holder has a gateway.
-    session_leases: usize,
-    failed: SortedSet<MessageNumber>,
-    deadlines: DenseSet<(Instant, MessageNumber)>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
-    Leased,
-    Queued,
-}
-
 impl OpenMessages {
     /// Returns the number of open messages. A parked range counts as one.
     pub(crate) fn len(&self) -> usize {
-        self.entries.len() + self.parked.len()
+        self.len + self.parked.len()
     }
 
     pub(crate) const fn counts(&self) -> StateCounts {
@@ -94,7 +57,7 @@ impl OpenMessages {
     }
 
     pub(crate) const fn deliverable(&self) -> usize {
-        self.index.ready.len()
+        self.index.deliverable
     }
 
     pub(crate) fn counts_by_partition(&self) -> impl Iterator<Item = (PartitionId, usize)> {
@@ -109,24 +72,40 @@ impl OpenMessages {
         self.index.status_bytes
     }
 
-    pub(crate) fn get(&self, number: MessageNumber) -> Option<&Entry> {
-        self.entries.get(number)
+    pub(crate) fn get(&self, number: MessageNumber) -> Option<Entry<'_>> {
+        let (first, run) = self.run_of(number)?;
+        run.entry(number.since(first))
+    }
+
+    /// Returns the number of messages from this one to the end of its run. A closed message counts as one.
+    pub(crate) fn rest_of_run(&self, number: MessageNumber) -> usize {
+        self.run_of(number)
+            .map_or(1, |(first, run)| run.len() - number.since(first))
+    }
+
+    /// Returns the runs from the one that has the message `first`, or else follows it.
+    pub(crate) fn runs_since(
+        &self,
+        first: MessageNumber,
+    ) -> impl Iterator<Item = (MessageNumber, &Run)> {
+        let first = self.run_of(first).map_or(first, |(first, _)| first);
+        self.runs.range(first..=LAST)
     }
 
     pub(crate) fn since(
         &self,
-        first: MessageNumber,
-    ) -> impl Iterator<Item = (MessageNumber, &Entry)> {
-        self.entries.range(first..=LAST)
+        since: MessageNumber,
+    ) -> impl Iterator<Item = (MessageNumber, Entry<'_>)> {
+        self.runs_since(since)
+            .flat_map(move |(first, run)| run.entries(first, since))
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (MessageNumber, &Entry)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (MessageNumber, Entry<'_>)> {
         self.since(FIRST)
     }
 
-    pub(crate) fn first_ready(&self) -> Option<(MessageNumber, &Entry)> {
-        let number = self.index.ready.first()?;
-        Some((number, self.get(number)?))
+    pub(crate) fn first_ready(&self) -> Option<(MessageNumber, &Run)> {
+        self.run_of(self.index.ready.first()?)
     }
 
     pub(crate) fn failed(&self, first: MessageNumber) -> impl Iterator<Item = MessageNumber> {
@@ -138,7 +117,8 @@ impl OpenMessages {
         takes: RangeInclusive<u64>,
     ) -> impl Iterator<Item = MessageNumber> {
         let range = (*takes.start(), FIRST)..=(*takes.end(), LAST);
-        self.index.leased.range(range).map(|(_, number)| number)
+        let runs = self.index.leased.range(range);
+        runs.flat_map(|(_, first)| (0..self.rest_of_run(first)).map(move |it| first.after(it)))
     }
 
     /// Returns one message of each take that holds any.
@@ -183,7 +163,7 @@ impl OpenMessages {
         &self,
         partition: PartitionId,
         start: Offset,
-    ) -> impl Iterator<Item = &Entry> {
+    ) -> impl Iterator<Item = Entry<'_>> {
         let offsets = self.positions.get(&partition).into_iter();
         let offsets = offsets.flat_map(move |it| it.range(start..=Offset::MAX));
         offsets.filter_map(|number| self.get(number))
@@ -200,7 +180,7 @@ impl OpenMessages {
     }
 
     /// Returns the head of the longest line, and the number of messages behind it.
-    pub(crate) fn worst_blocker(&self) -> Option<(&Entry, u64)> {
+    pub(crate) fn worst_blocker(&self) -> Option<(Entry<'_>, u64)> {
         let (key, behind) = self.index.blocked.iter().max_by_key(|(_, count)| **count)?;
         let (_, _, head) = self
             .index
@@ -210,63 +190,109 @@ impl OpenMessages {
         Some((self.get(*head)?, *behind))
     }
 
-    pub(crate) fn insert(&mut self, number: MessageNumber, message: Message, status: Status) {
-        let offsets = self.positions.entry(message.partition).or_default();
-        offsets.insert(message.offset, number);
-        let deadline = None;
-        let entry = Entry {
-            message,
-            status,
-            deadline,
-            origin: None,
+    /// Returns the number of leading messages that can be opened as one run.
+    pub(crate) fn run_length(&self, messages: &[Message]) -> usize {
+        let may_join = |it: &Message| {
+            (it.key.is_none() || !self.index.key_order)
+                && !self.index.unreadable.contains_key(&it.partition)
         };
-        self.insert_entry(number, entry);
-    }
-
-    pub(crate) fn update(&mut self, number: MessageNumber, change: impl FnOnce(&mut Entry)) {
-        let Some(entry) = self.entries.get_mut(number) else {
-            return;
+        let follows = |a: &Message, b: &Message| {
+            a.partition == b.partition && a.offset.checked_add(1) == Some(b.offset) && may_join(b)
         };
-        self.index.remove(number, entry);
-        change(entry);
-        self.index.add(number, entry);
-        self.changed.push(number);
-        let key = entry.message.key;
-        self.advance_line(key);
-    }
-
-    /// Starts the full period of a lease or retry delay. Deadlines are not stored, so this needs no write.
-    pub(crate) fn start_timer(&mut self, number: MessageNumber, now: Instant) {
-        if let Some(entry) = self.entries.get_mut(number) {
-            let deadline = now.after(entry.status.period());
-            if let Some(earlier) = entry.deadline.replace(deadline) {
-                self.index.deadlines.remove((earlier, number));
-            }
-            self.index.deadlines.insert((deadline, number));
+        match messages.first().is_some_and(may_join) {
+            true => messages.chunk_by(follows).next().map_or(1, <[_]>::len),
+            false => 1,
         }
     }
 
-    pub(crate) fn remove(&mut self, number: MessageNumber) -> Option<Entry> {
-        let entry = self.entries.remove(number)?;
-        let Message {
-            partition, offset, ..
-        } = entry.message;
+    pub(crate) fn insert(&mut self, number: MessageNumber, message: Message, status: Status) {
+        self.insert_run(number, Run::new(message, &[], status));
+    }
+
+    pub(crate) fn insert_run(&mut self, first: MessageNumber, run: Run) {
+        let offsets = self.positions.entry(run.message.partition).or_default();
+        for (place, message) in run.messages().enumerate() {
+            offsets.insert(message.offset, first.after(place));
+        }
+        self.len += run.len();
+        self.index_run(first, run);
+    }
+
+    /// Makes messages a run that is a batch. Returns false unless they are part of one run.
+    pub(crate) fn mark_batch(&mut self, first: MessageNumber, count: usize) -> bool {
+        let is_in_run = self.rest_of_run(first) >= count;
+        if is_in_run {
+            self.isolate(first, count);
+            self.runs
+                .get_mut(first)
+                .into_iter()
+                .for_each(Run::mark_batch);
+        }
+        is_in_run
+    }
+
+    pub(crate) fn update(&mut self, number: MessageNumber, change: impl FnOnce(&mut Run)) {
+        self.update_run(number, 1, change);
+    }
+
+    /// Changes `count` messages of one run, which become a run of their own.
+    pub(crate) fn update_run(
+        &mut self,
+        first: MessageNumber,
+        count: usize,
+        change: impl FnOnce(&mut Run),
+    ) {
+        self.isolate(first, count);
+        let Some(run) = self.runs.get_mut(first) else {
+            return;
+        };
+        self.index.remove(first, run);
+        change(run);
+        self.index.add(first, run);
+        self.changed.push(first..first.after(count));
+        let key = run.message.key;
+        self.advance_line(key);
+    }
+
+    /// Starts the full period of the lease or retry delay of the run that begins at `first`. Deadlines are not stored, so this
+    /// needs no write.
+    pub(crate) fn start_timer(&mut self, first: MessageNumber, now: Instant) {
+        if let Some(run) = self.runs.get_mut(first) {
+            let deadline = now.after(run.status.period());
+            if let Some(earlier) = run.deadline.replace(deadline) {
+                self.index.deadlines.remove((earlier, first));
+            }
+            self.index.deadlines.insert((deadline, first));
+        }
+    }
+
+    /// Removes `count` messages of one run.
+    pub(crate) fn remove(&mut self, first: MessageNumber, count: usize) -> Option<Run> {
+        self.isolate(first, count);
+        let run = self.runs.remove(first)?;
+        let partition = run.message.partition;
         if let Some(offsets) = self.positions.get_mut(&partition) {
-            offsets.remove(offset, number);
+            for (place, message) in run.messages().enumerate() {
+                offsets.remove(message.offset, first.after(place));
+            }
             if offsets.is_empty() {
                 self.positions.remove(&partition);
             }
         }
-        self.index.remove(number, &entry);
-        self.changed.push(number);
-        self.advance_line(entry.message.key);
-        Some(entry)
+        self.len -= count;
+        self.index.remove(first, &run);
+        self.changed.push(first..first.after(count));
+        self.advance_line(run.message.key);
+        Some(run)
     }
 
     /// Applies the setting to all open messages. Leases stay, so a key may have several until they end.
     pub(crate) fn set_key_order(&mut self, key_order: bool) {
         if key_order == self.index.key_order {
             return;
+        }
+        for number in Vec::from_iter(self.iter().map(|(number, _)| number)) {
+            self.split_at(number);
         }
         self.index = Index {
             key_order,
@@ -278,26 +304,21 @@ impl OpenMessages {
         for (number, range) in &self.parked {
             self.index.add_parked(*number, range);
         }
-        for (number, entry) in core::mem::take(&mut self.entries).into_entries() {
-            self.insert_entry(number, entry);
+        for (number, run) in core::mem::take(&mut self.runs).into_entries() {
+            self.index_run(number, run);
         }
     }
 
     pub(crate) fn set_unreadable(&mut self, partition: PartitionId, from: Option<Offset>) {
+        let offsets = self.positions.get(&partition).into_iter();
+        let numbers = Vec::from_iter(offsets.flat_map(|it| it.range(Offset::ZERO..=Offset::MAX)));
+        numbers.iter().for_each(|it| self.split_at(*it));
         match from {
             Some(from) => self.index.unreadable.insert(partition, from),
             None => self.index.unreadable.remove(&partition),
         };
-        let offsets = self.positions.get(&partition).into_iter();
-        for number in offsets.flat_map(|it| it.range(Offset::ZERO..=Offset::MAX)) {
-            if let Some(entry) = self
-                .entries
-                .get(number)
-                .filter(|it| it.status.state == MessageState::Ready)
-            {
-                self.index.remove_state(number, entry);
-                self.index.add_state(number, entry);
-            }
+        for number in numbers {
+            self.switch(Some(number), MessageState::Ready, MessageState::Ready);
         }
     }
 
@@ -305,17 +326,50 @@ impl OpenMessages {
         !self.changed.is_empty()
     }
 
-    pub(crate) fn take_changed(&mut self) -> Vec<MessageNumber> {
+    /// Returns ascending ranges that do not touch. No run crosses their bounds.
+    pub(crate) fn take_changed(&mut self) -> Vec<Range<MessageNumber>> {
         let mut changed = core::mem::take(&mut self.changed);
-        changed.sort_unstable();
-        changed.dedup();
+        changed.sort_unstable_by_key(|it| it.start);
+        changed.dedup_by(|next, kept| {
+            let touches = next.start <= kept.end;
+            if touches {
+                kept.end = kept.end.max(next.end);
+            }
+            touches
+        });
         changed
     }
 
-    fn insert_entry(&mut self, number: MessageNumber, mut entry: Entry) {
-        let key = entry.message.key;
-        self.index.add(number, &mut entry);
-        self.entries.insert(number, entry);
+    /// Returns the run that has a message, with its first number.
+    pub(crate) fn run_of(&self, number: MessageNumber) -> Option<(MessageNumber, &Run)> {
+        let own = self.runs.get(number).map(|run| (number, run));
+        let found = own.or_else(|| self.runs.range(FIRST..=number).next_back());
+        found.filter(|(first, run)| number.since(*first) < run.len())
+    }
+
+    fn isolate(&mut self, first: MessageNumber, count: usize) {
+        if self.runs.get(first).is_none_or(|it| it.len() != count) {
+            self.split_at(first);
+            self.split_at(first.after(count));
+        }
+    }
+
+    /// Makes an open message the first of its run.
+    fn split_at(&mut self, number: MessageNumber) {
+        if let Some((first, _)) = self.run_of(number)
+            && first < number
+            && let Some(run) = self.runs.get_mut(first)
+            && let Some(later) = run.split_off(number.since(first))
+        {
+            self.index.add_split(number, &later);
+            self.runs.insert(number, later);
+        }
+    }
+
+    fn index_run(&mut self, first: MessageNumber, mut run: Run) {
+        let key = run.message.key;
+        self.index.add(first, &mut run);
+        self.runs.insert(first, run);
         self.advance_line(key);
     }
 
@@ -331,135 +385,12 @@ impl OpenMessages {
 
     fn switch(&mut self, number: Option<MessageNumber>, from: MessageState, to: MessageState) {
         if let Some(number) = number
-            && let Some(entry) = self.entries.get_mut(number)
-            && entry.status.state == from
+            && let Some(run) = self.runs.get_mut(number)
+            && run.status.state == from
         {
-            self.index.remove_state(number, entry);
-            entry.status.state = to;
-            self.index.add_state(number, entry);
-        }
-    }
-}
-
-impl Index {
-    /// Indexes a message. One that joins a line is blocked until [`OpenMessages::advance_line`] finds it at the head.
-    fn add(&mut self, number: MessageNumber, entry: &mut Entry) {
-        let place = self.place(number, entry);
-        if matches!(
-            entry.status.state,
-            MessageState::Ready | MessageState::Blocked
-        ) {
-            entry.status.state = place.map_or(MessageState::Ready, |_| MessageState::Blocked);
-        }
-        self.lines.extend(place);
-        self.status_bytes += entry.status.heap_bytes();
-        if let Some(at) = entry.deadline {
-            self.deadlines.insert((at, number));
-        }
-        self.add_state(number, entry);
-    }
-
-    fn remove(&mut self, number: MessageNumber, entry: &Entry) {
-        if let Some(place) = self.place(number, entry) {
-            self.lines.remove(&place);
-        }
-        if let Some(at) = entry.deadline {
-            self.deadlines.remove((at, number));
-        }
-        self.status_bytes -= entry.status.heap_bytes();
-        self.remove_state(number, entry);
-    }
-
-    fn add_parked(&mut self, number: MessageNumber, range: &ParkedRange) {
-        self.lines
-            .extend(self.key_order.then_some((range.key, Rank::Queued, number)));
-        self.counts.blocked += range.count;
-        self.block(range.key, range.count);
-    }
-
-    fn block(&mut self, key: KeyHash, count: u64) {
-        if count > 0 {
-            *self.blocked.entry(key).or_default() += count;
-        }
-    }
-
-    fn unblock(&mut self, key: KeyHash, count: u64) {
-        if let Some(blocked) = self.blocked.get_mut(&key) {
-            *blocked -= count;
-            if *blocked == 0 {
-                self.blocked.remove(&key);
-            }
-        }
-    }
-
-    /// Returns the place of a message in the line of its key, if it belongs in one.
-    fn place(
-        &self,
-        number: MessageNumber,
-        entry: &Entry,
-    ) -> Option<(KeyHash, Rank, MessageNumber)> {
-        let key = entry.message.key.filter(|_| self.key_order)?;
-        match entry.status.state {
-            MessageState::Leased => Some((key, Rank::Leased, number)),
-            MessageState::Ready | MessageState::Blocked | MessageState::Waiting => {
-                Some((key, Rank::Queued, number))
-            }
-            MessageState::Failed => None,
-        }
-    }
-
-    fn add_state(&mut self, number: MessageNumber, entry: &Entry) {
-        *self.counts.of_mut(entry.status.state) += 1;
-        match entry.status.state {
-            MessageState::Ready => {
-                let unreadable = self.unreadable.get(&entry.message.partition);
-                if unreadable.is_none_or(|from| entry.message.offset < *from) {
-                    self.ready.insert(number);
-                    self.ready_bytes += entry.message.bytes as usize;
-                    self.has_new_ready = true;
-                    self.lanes
-                        .iter_mut()
-                        .for_each(|it| it.insert(number, entry));
-                }
-            }
-            MessageState::Leased => {
-                self.leased.insert((entry.status.take(), number));
-                self.locks.iter_mut().for_each(|it| it.add(entry));
-                self.session_leases += usize::from(entry.status.gateway().is_some());
-            }
-            MessageState::Failed => drop(self.failed.insert(number)),
-            MessageState::Blocked => entry
-                .message
-                .key
-                .into_iter()
-                .for_each(|key| self.block(key, 1)),
-            MessageState::Waiting => {}
-        }
-    }
-
-    fn remove_state(&mut self, number: MessageNumber, entry: &Entry) {
-        *self.counts.of_mut(entry.status.state) -= 1;
-        match entry.status.state {
-            MessageState::Ready => {
-                if self.ready.remove(number) {
-                    self.ready_bytes -= entry.message.bytes as usize;
-                    self.lanes
-                        .iter_mut()
-                        .for_each(|it| it.remove(number, entry));
-                }
-            }
-            MessageState::Leased => {
-                self.leased.remove((entry.status.take(), number));
-                self.has_new_ready |= self.locks.as_mut().is_some_and(|it| it.remove(entry));
-                self.session_leases -= usize::from(entry.status.gateway().is_some());
-            }
-            MessageState::Failed => drop(self.failed.remove(&number)),
-            MessageState::Blocked => entry
-                .message
-                .key
-                .into_iter()
-                .for_each(|key| self.unblock(key, 1)),
-            MessageState::Waiting => {}
+            self.index.remove_state(number, run);
+            run.status.state = to;
+            self.index.add_state(number, run);
         }
     }
 }

@@ -29,7 +29,7 @@ use self::storage::Storage;
 pub(crate) use self::superseded::Superseded;
 use crate::loader::Stored;
 use crate::message::Status;
-use crate::open::OpenMessages;
+use crate::open::{OpenMessages, Run};
 use crate::record::{Definition, Source};
 use crate::{
     CallId, Error, Input, Lease, Message, MessageNumber, MessageState, Output, ParkingPolicy,
@@ -149,11 +149,7 @@ impl Queue {
             } if from == self.cursors.topic => {
                 self.move_cursor(to);
                 self.apply_floors(&mut messages);
-                for message in messages {
-                    if !self.open.park(&message, self.parking, &mut self.next) {
-                        self.open_one(message);
-                    }
-                }
+                self.open_found(&messages);
             }
             Input::Unparked {
                 range,
@@ -279,6 +275,20 @@ impl Queue {
         self.cursors.topic = to;
     }
 
+    fn open_found(&mut self, mut messages: &[Message]) {
+        while let Some(([first, rest @ ..], later)) =
+            messages.split_at_checked(self.open.run_length(messages))
+        {
+            // A message that can be parked is alone in its run.
+            if !self.open.park(first, self.parking, &mut self.next) {
+                let run = Run::new(*first, rest, Status::default());
+                self.open.insert_run(self.next, run);
+                self.next = self.next.after(1 + rest.len());
+            }
+            messages = later;
+        }
+    }
+
     fn open_one(&mut self, message: Message) {
         self.open.insert(self.next, message, Status::default());
         self.next.0 += 1;
@@ -286,8 +296,13 @@ impl Queue {
 
     /// Closes a message. Afterwards only its latest lease counts as acknowledged, and only if `is_acked`.
     fn close(&mut self, number: MessageNumber, is_acked: bool) {
-        if let Some(entry) = self.open.remove(number) {
-            self.superseded.close(number, entry.status.serial, is_acked);
+        self.close_run(number, 1, is_acked);
+    }
+
+    fn close_run(&mut self, first: MessageNumber, count: usize, is_acked: bool) {
+        if let Some(run) = self.open.remove(first, count) {
+            self.superseded
+                .close(first, count, run.status.serial, is_acked);
         }
     }
 
@@ -295,7 +310,7 @@ impl Queue {
     fn close_latest(&mut self, leases: &[Lease], is_in: impl Fn(MessageState) -> bool) -> u64 {
         let before = self.open.len();
         for lease in leases {
-            let status = self.open.get(lease.number).map(|it| &it.status);
+            let status = self.open.get(lease.number).map(|it| it.status);
             if status.is_some_and(|it| it.serial == lease.serial && is_in(it.state)) {
                 self.close(lease.number, false);
             }
@@ -319,7 +334,7 @@ impl Queue {
         matches: fn(&Status) -> bool,
     ) -> u64 {
         let matches =
-            |number: &MessageNumber| self.open.get(*number).is_some_and(|it| matches(&it.status));
+            |number: &MessageNumber| self.open.get(*number).is_some_and(|it| matches(it.status));
         let numbers = Vec::from_iter(self.open.before(partition, end).filter(matches));
         numbers.iter().for_each(|it| self.close(*it, false));
         numbers.len() as u64

@@ -3,7 +3,7 @@
 use model::{PartitionId, PartitionIndex};
 use sorted::SortedMap;
 
-use super::{Entry, OpenMessages};
+use super::{OpenMessages, Run};
 use crate::dense::DenseSet;
 use crate::{MessageNumber, PartitionSelection};
 
@@ -14,21 +14,21 @@ pub(super) struct Lanes(SortedMap<PartitionId, DenseSet<MessageNumber>>);
 /// The number of leases in each partition that has any, and its limit.
 #[derive(Debug)]
 pub(super) struct Locks {
-    max: u32,
-    held: SortedMap<PartitionIndex, u32>,
+    max: usize,
+    held: SortedMap<PartitionIndex, usize>,
 }
 
 impl Lanes {
-    pub(super) fn insert(&mut self, number: MessageNumber, entry: &Entry) {
-        self.0.entry(entry.lane()).or_default().insert(number);
+    pub(super) fn insert(&mut self, number: MessageNumber, run: &Run) {
+        self.0.entry(run.lane()).or_default().insert(number);
     }
 
-    pub(super) fn remove(&mut self, number: MessageNumber, entry: &Entry) {
-        if let Some(numbers) = self.0.get_mut(&entry.lane())
+    pub(super) fn remove(&mut self, number: MessageNumber, run: &Run) {
+        if let Some(numbers) = self.0.get_mut(&run.lane())
             && numbers.remove(number)
             && numbers.is_empty()
         {
-            self.0.remove(&entry.lane());
+            self.0.remove(&run.lane());
         }
     }
 }
@@ -41,20 +41,21 @@ impl Locks {
         }
     }
 
-    pub(super) fn add(&mut self, entry: &Entry) {
-        *self.held.entry(entry.lane().index).or_default() += 1;
+    pub(super) fn add(&mut self, run: &Run) {
+        *self.held.entry(run.lane().index).or_default() += run.len();
     }
 
     /// Returns true if the partition has dropped below its limit.
-    pub(super) fn remove(&mut self, entry: &Entry) -> bool {
-        let index = entry.lane().index;
+    pub(super) fn remove(&mut self, run: &Run) -> bool {
+        let index = run.lane().index;
         let before = self.held.remove(&index).unwrap_or(0);
-        self.held.extend((before > 1).then(|| (index, before - 1)));
-        before == self.max
+        let after = before.saturating_sub(run.len());
+        self.held.extend((after > 0).then_some((index, after)));
+        after < self.max && self.max <= before
     }
 }
 
-impl Entry {
+impl Run {
     /// Returns the partition by which takes select the message.
     fn lane(&self) -> PartitionId {
         self.origin
@@ -70,7 +71,7 @@ impl OpenMessages {
         if self.index.lanes.is_none() {
             let mut lanes = Lanes::default();
             for number in self.index.ready.iter() {
-                self.get(number).inspect(|it| lanes.insert(number, it));
+                self.runs.get(number).inspect(|it| lanes.insert(number, it));
             }
             self.index.lanes = Some(lanes);
         }
@@ -81,8 +82,13 @@ impl OpenMessages {
         self.index.has_new_ready = true;
         self.index.locks = max.map(|max| {
             let held = SortedMap::new();
+            let max = max as usize;
             let mut locks = Locks { max, held };
-            let leased = self.index.leased.iter().filter_map(|(_, it)| self.get(it));
+            let leased = self
+                .index
+                .leased
+                .iter()
+                .filter_map(|(_, it)| self.runs.get(it));
             leased.for_each(|it| locks.add(it));
             locks
         });
@@ -90,8 +96,12 @@ impl OpenMessages {
 
     /// Returns true if a selective take may lease another message of a partition.
     pub(crate) fn may_lock(&self, index: PartitionIndex) -> bool {
-        let locks = self.index.locks.as_ref();
-        locks.is_none_or(|it| it.held.get(&index).is_none_or(|held| *held < it.max))
+        self.free_locks(index) > 0
+    }
+
+    pub(crate) fn free_locks(&self, index: PartitionIndex) -> usize {
+        let free = |it: &Locks| it.max.saturating_sub(*it.held.get(&index).unwrap_or(&0));
+        self.index.locks.as_ref().map_or(usize::MAX, free)
     }
 
     /// Returns the selected partition that has the oldest ready message, among those below their limit.
@@ -101,9 +111,8 @@ impl OpenMessages {
         Some(*selected.min_by_key(|(_, numbers)| numbers.first())?.0)
     }
 
-    pub(crate) fn first_ready_in(&self, lane: PartitionId) -> Option<(MessageNumber, &Entry)> {
-        let number = self.index.lanes.as_ref()?.0.get(&lane)?.first()?;
-        Some((number, self.get(number)?))
+    pub(crate) fn first_ready_in(&self, lane: PartitionId) -> Option<(MessageNumber, &Run)> {
+        self.run_of(self.index.lanes.as_ref()?.0.get(&lane)?.first()?)
     }
 
     /// Returns true if a message has become ready since the last call.

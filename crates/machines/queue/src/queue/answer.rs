@@ -13,7 +13,17 @@ const EXPIRED: &str = "the lease expired";
 
 impl Queue {
     pub(super) fn answer_all(&mut self, leases: &[Lease], verdict: &Verdict) -> QueueReply {
-        let results: Vec<_> = leases.iter().map(|it| self.answer(*it, verdict)).collect();
+        let mut results = Vec::with_capacity(leases.len());
+        while let Some(rest @ [first, ..]) = leases.get(results.len()..) {
+            let most = match verdict {
+                Verdict::Ack | Verdict::Extend { .. } => self.open.rest_of_run(first.number),
+                Verdict::Nack { .. } | Verdict::Reject { .. } => 1,
+            };
+            let run = rest.iter().take(most).enumerate();
+            let count = run.take_while(|(at, it)| **it == first.after(*at)).count();
+            let result = self.answer(*first, count, verdict);
+            results.resize(results.len() + count, result);
+        }
         // An unknown lease may come from this coordinator's successor. Only a write proves that there is none.
         let is_unknown = |it: &_| matches!(it, Err(LeaseError::Invalid | LeaseError::Foreign));
         if results.iter().any(is_unknown) {
@@ -22,12 +32,13 @@ impl Queue {
         QueueReply::Answered(results)
     }
 
-    fn answer(&mut self, lease: Lease, verdict: &Verdict) -> Result<(), LeaseError> {
+    /// Answers for `count` messages of one run, from that of `lease` on. Only an ack or an extension may name several.
+    fn answer(&mut self, lease: Lease, count: usize, verdict: &Verdict) -> Result<(), LeaseError> {
         let number = lease.number;
         if lease.queue != self.definition.id {
             return Err(LeaseError::Foreign);
         }
-        let Some(status) = self.open.get(number).map(|it| &it.status) else {
+        let Some(status) = self.open.get(number).map(|it| it.status) else {
             return self.answer_closed(lease, verdict);
         };
         match lease.serial.cmp(&status.serial) {
@@ -46,8 +57,8 @@ impl Queue {
         match (verdict, status.state) {
             // A late ack counts until the message is delivered again.
             (Verdict::Ack, _) if !is_being_copied => {
-                self.close(number, true);
-                self.totals.acked += 1;
+                self.close_run(number, count, true);
+                self.totals.acked += count as u64;
             }
             (
                 Verdict::Nack {
@@ -69,7 +80,7 @@ impl Queue {
                 let duration = duration.unwrap_or_else(|| status.period());
                 // Always write, because a deposed coordinator must not confirm an extension.
                 self.open
-                    .update(number, |it| it.status.set_period(duration));
+                    .update_run(number, count, |it| it.status.set_period(duration));
                 self.open.start_timer(number, self.now);
             }
             (Verdict::Reject { reason }, MessageState::Leased) => self.fail(number, reason.clone()),
@@ -104,7 +115,7 @@ impl Queue {
     }
 
     pub(super) fn is_live(&self, lease: &Lease) -> bool {
-        let status = self.open.get(lease.number).map(|it| &it.status);
+        let status = self.open.get(lease.number).map(|it| it.status);
         status.is_some_and(|it| it.state == MessageState::Leased && it.serial == lease.serial)
             && !self.staged.contains_key(&lease.number)
     }
@@ -135,7 +146,7 @@ impl Queue {
     /// Fails a message that awaits a retry, if it has no attempt left.
     pub(super) fn fail_if_exhausted(&mut self, number: MessageNumber) {
         let max = self.definition.settings.max_attempts;
-        if let Some(status) = self.open.get(number).map(|it| &it.status)
+        if let Some(status) = self.open.get(number).map(|it| it.status)
             && status.attempts >= max
             && !matches!(status.state, MessageState::Leased | MessageState::Failed)
         {

@@ -48,7 +48,7 @@ impl Queue {
         let open = self
             .open
             .iter()
-            .map(|(number, it)| (number, (it.message, unleased(&it.status))));
+            .map(|(number, it)| (number, (*it.message, unleased(it.status))));
         SavedQueue {
             topic: self.definition.topic.clone(),
             settings: self.definition.settings.clone(),

@@ -85,7 +85,7 @@ impl Queue {
     ) -> impl Iterator<Item = (MessageNumber, &Message)> {
         self.open
             .since(first)
-            .map(|(number, it)| (number, &it.message))
+            .map(|(number, it)| (number, it.message))
     }
 
     pub fn open_count(&self) -> usize {
@@ -99,10 +99,8 @@ impl Queue {
 
     pub fn first_unleased(&self, partition: PartitionId) -> Option<Message> {
         let mut open = self.open.starting_at(partition, Offset::ZERO);
-        Some(
-            open.find(|it| it.status.state != MessageState::Leased)?
-                .message,
-        )
+        let found = open.find(|it| it.status.state != MessageState::Leased);
+        found.map(|it| *it.message)
     }
 
     pub fn last_open_before(&self, partition: PartitionId, end: Offset) -> Option<Offset> {
@@ -222,7 +220,7 @@ impl Queue {
                 .open
                 .worst_blocker()
                 .map(|(entry, blocked)| KeyBlocker {
-                    message: entry.message,
+                    message: *entry.message,
                     blocked,
                 }),
         }
@@ -266,11 +264,11 @@ impl Queue {
         marks
     }
 
-    fn describe(&self, number: MessageNumber, entry: &Entry) -> OpenMessage {
-        let status = &entry.status;
+    fn describe(&self, number: MessageNumber, entry: Entry<'_>) -> OpenMessage {
+        let status = entry.status;
         OpenMessage {
             lease: self.lease(number, status.serial),
-            message: entry.message,
+            message: *entry.message,
             state: status.state,
             attempts: status.attempts,
             consumer: status.holder.as_ref().map(|it| it.consumer.clone()),

@@ -55,6 +55,18 @@ impl Queue {
         wanted.filter(|it| self.open.may_lock(*it)).collect()
     }
 
+    /// Keeps `count` messages together that were just found, because the host has them as one stored batch. Returns the number
+    /// of the first, unless some were not opened or are ordered by key. The mark is not stored.
+    pub fn mark_batch(
+        &mut self,
+        partition: PartitionId,
+        base: Offset,
+        count: usize,
+    ) -> Option<MessageNumber> {
+        let first = self.numbers_at(partition, base).pop()?;
+        self.open.mark_batch(first, count).then_some(first)
+    }
+
     pub(super) fn share(&mut self, sharing: ShareGroupConfig) -> QueueReply {
         self.set_sharing(Some(sharing));
         self.storage.require_write();

@@ -70,7 +70,7 @@ impl Queue {
 
     /// Unlike a plain ack, this refuses a closed message: another transaction has published its results.
     fn check_stageable(&self, transaction: Transaction, lease: &Lease) -> Result<(), LeaseError> {
-        let status = self.open.get(lease.number).map(|it| &it.status);
+        let status = self.open.get(lease.number).map(|it| it.status);
         let is_newest = status.is_some_and(|it| {
             it.serial == lease.serial
                 && matches!(

@@ -5,6 +5,7 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::Range;
 use core::time::Duration;
 
 use model::Instant;
@@ -13,7 +14,8 @@ use wire::Cursor;
 use super::{Cursors, Queue};
 use crate::record::{Change, Changes, Source};
 use crate::{
-    CallId, Error, MessageNumber, MessageState, Output, QueueReply, Record, ShareGroupConfig,
+    CallId, Error, GrantedLease, MessageNumber, MessageState, Output, QueueReply, Record,
+    ShareGroupConfig,
 };
 
 /// A snapshot costs time for each open message, so the one after a failed write waits 1 ms for this many of them.
@@ -141,16 +143,25 @@ impl Queue {
     fn confirm(&mut self, replies: Vec<Reply>) {
         for (token, mut answer) in replies {
             if let QueueReply::Leased(grants) = &mut answer {
-                grants.retain(|it| self.is_live(&it.lease));
-                grants
-                    .iter()
-                    .for_each(|it| self.open.start_timer(it.lease.number, self.now));
+                // The grants have all messages of each run that they name, in order.
+                let (mut rest_of_run, mut is_live) = (0, false);
+                grants.retain(|GrantedLease { lease, .. }| {
+                    if rest_of_run == 0 {
+                        rest_of_run = self.open.rest_of_run(lease.number);
+                        is_live = self.is_live(lease);
+                        if is_live {
+                            self.open.start_timer(lease.number, self.now);
+                        }
+                    }
+                    rest_of_run -= 1;
+                    is_live
+                });
             }
             self.reply(token, Ok(answer));
         }
     }
 
-    fn next_write(&mut self, due: Due, mut changed: Vec<MessageNumber>) -> Vec<Record> {
+    fn next_write(&mut self, due: Due, mut changed: Vec<Range<MessageNumber>>) -> Vec<Record> {
         let is_snapshot = due == Due::Snapshot;
         let mut changes = Vec::new();
         let (mut ranges, mut unparked) = self.open.take_parking_changes();
@@ -161,8 +172,11 @@ impl Queue {
         if is_snapshot {
             self.storage.written_next = MessageNumber::default();
             self.storage.written_cursors = Cursors::default();
-            let delivered = self.open.iter().filter(|(_, it)| it.status.serial > 0);
-            changed = delivered.map(|(number, _)| number).collect();
+            let runs = self.open.runs_since(MessageNumber::default());
+            let delivered = runs.filter(|(_, it)| it.status.serial > 0);
+            changed = delivered
+                .map(|(first, it)| first..first.after(it.len()))
+                .collect();
             ranges = self.open.parked().keys().copied().collect();
             changes.extend(self.chosen.iter().map(|(id, at)| Change::Chosen(*id, *at)));
             changes.extend(self.floors.iter().map(|(id, at)| Change::Floor(*id, *at)));
@@ -187,9 +201,9 @@ impl Queue {
             .filter_map(|it| Some((it, self.open.get(it)?)));
         unparked
             .chain(self.open.since(written))
-            .for_each(|(number, it)| changes.add_opened(number, &it.message));
-        for number in changed {
-            self.add_state_of(number, &mut changes);
+            .for_each(|(number, it)| changes.add_opened(number, it.message));
+        for numbers in changed {
+            self.add_states(numbers, &mut changes);
         }
         for source in [Source::Topic, Source::FailedTopic] {
             let written = self.storage.written_cursors.of_mut(source);
@@ -199,22 +213,31 @@ impl Queue {
         Record::split(self.storage.write, is_snapshot, changes.list)
     }
 
-    fn add_state_of(&self, number: MessageNumber, changes: &mut Changes) {
-        let Some(entry) = self.open.get(number) else {
-            changes.add_closed(number);
-            changes.list.extend(self.superseded.entry(number));
-            return;
-        };
-        match entry.deadline {
-            Some(end) if entry.status.state == MessageState::Waiting => {
-                let mut status = entry.status.clone();
-                status.set_period(end.since(self.now));
-                changes.add_status(number, &status);
+    fn add_states(&self, numbers: Range<MessageNumber>, changes: &mut Changes) {
+        let mut next = numbers.start;
+        let runs = self.open.runs_since(next);
+        for (first, run) in runs.take_while(|(first, _)| *first < numbers.end) {
+            self.add_closed(next..first, changes);
+            next = first.after(run.len());
+            match run.deadline {
+                Some(end) if run.status.state == MessageState::Waiting => {
+                    let mut status = run.status.clone();
+                    status.set_period(end.since(self.now));
+                    changes.add_status(first..next, &status);
+                }
+                _ => changes.add_status(first..next, &run.status),
             }
-            _ => changes.add_status(number, &entry.status),
+            if let Some(transaction) = self.staged.get(&first) {
+                changes.list.push(Change::Staged(first, *transaction));
+            }
         }
-        if let Some(transaction) = self.staged.get(&number) {
-            changes.list.push(Change::Staged(number, *transaction));
+        self.add_closed(next..numbers.end, changes);
+    }
+
+    fn add_closed(&self, numbers: Range<MessageNumber>, changes: &mut Changes) {
+        if !numbers.is_empty() {
+            changes.add_closed(numbers.clone());
+            changes.list.extend(self.superseded.entries_in(numbers));
         }
     }
 }

@@ -4,6 +4,7 @@
 //! also keeps a *horizon*, up to which a missing entry proves nothing.
 
 use alloc::collections::VecDeque;
+use core::ops::Range;
 
 use sorted::SortedMap;
 
@@ -37,12 +38,19 @@ impl Superseded {
         }
     }
 
-    /// Records a closed message. Only its `latest` lease counts as acknowledged, and only if `is_acked`.
-    pub(super) fn close(&mut self, number: MessageNumber, latest: u32, is_acked: bool) {
+    /// Records closed messages. Only their `latest` lease counts as acknowledged, and only if `is_acked`.
+    pub(super) fn close(
+        &mut self,
+        first: MessageNumber,
+        count: usize,
+        latest: u32,
+        is_acked: bool,
+    ) {
         let valid = latest.saturating_add((!is_acked).into());
         // The horizon can pass a slow message right after its ack, which must still be repeatable.
         let highest = self.valid.keys().next_back().copied().max(self.horizon);
-        if valid > 1 || is_acked && Some(number) < highest {
+        let numbers = (0..count).map(|it| first.after(it));
+        for number in numbers.take_while(|it| valid > 1 || is_acked && Some(*it) < highest) {
             self.insert(number, valid);
         }
     }
@@ -66,7 +74,12 @@ impl Superseded {
         self.order.iter().filter_map(|it| self.entry(*it))
     }
 
-    pub(super) fn entry(&self, number: MessageNumber) -> Option<Change> {
+    pub(super) fn entries_in(&self, numbers: Range<MessageNumber>) -> impl Iterator<Item = Change> {
+        let entries = self.valid.range(numbers);
+        entries.map(|(number, valid)| Change::Superseded(*number, *valid))
+    }
+
+    fn entry(&self, number: MessageNumber) -> Option<Change> {
         Some(Change::Superseded(number, *self.valid.get(&number)?))
     }
 

@@ -10,10 +10,10 @@ use model::limits::TAKE_BYTES_MAX;
 
 use super::Queue;
 use crate::message::Holder;
-use crate::open::Entry;
+use crate::open::Run;
 use crate::{
-    CallId, GrantedLease, Lease, MessageNumber, MessageState, PartitionSelection, QueueReply,
-    TakeRequest,
+    CallId, GrantedLease, Lease, Message, MessageNumber, MessageState, PartitionSelection,
+    QueueReply, TakeRequest,
 };
 
 impl Queue {
@@ -23,12 +23,12 @@ impl Queue {
             let earlier = take.id..=take.id.saturating_add(u64::from(take.retries) - 1);
             let own: Vec<MessageNumber> = self.open.leased_to(earlier).collect();
             if !own.is_empty() {
-                let holder = take.holder();
-                return Some(QueueReply::Leased(
-                    own.into_iter()
-                        .filter_map(|it| self.reissue(it, &holder))
-                        .collect(),
-                ));
+                let (holder, mut grants) = (take.holder(), Vec::new());
+                for number in own {
+                    self.reissue(number, &holder);
+                    self.grant(number, &mut grants);
+                }
+                return Some(QueueReply::Leased(grants));
             }
         }
         if take.selection.is_some() {
@@ -97,12 +97,12 @@ impl Queue {
         found.map(|(token, _)| *token)
     }
 
-    /// Returns the next message for a take. A selective one stays in its `lane`, so that it gets runs of offsets.
+    /// Returns the next messages for a take. A selective one stays in its `lane`, so that it gets runs of offsets.
     fn next_ready(
         &self,
         take: &TakeRequest,
         lane: &mut Option<PartitionId>,
-    ) -> Option<(MessageNumber, &Entry)> {
+    ) -> Option<(MessageNumber, &Run)> {
         let Some(selection) = &take.selection else {
             return self.open.first_ready();
         };
@@ -117,35 +117,36 @@ impl Queue {
     fn lease_ready(&mut self, take: &TakeRequest) -> Vec<GrantedLease> {
         let duration = take.lease.unwrap_or(self.definition.settings.lease);
         let holder = take.holder();
-        let max_bytes = take
-            .selection
-            .as_ref()
-            .map_or(usize::MAX, |it| it.max_bytes);
-        let mut grants = Vec::with_capacity(take.max.min(self.open.deliverable()));
-        let (mut bytes, mut lane) = (0, None);
+        let selection = take.selection.as_ref();
+        let mut bytes_left =
+            selection.map_or(TAKE_BYTES_MAX, |it| it.max_bytes.min(TAKE_BYTES_MAX));
+        let (mut grants, mut lane) = (Vec::new(), None);
         while grants.len() < take.max
-            && let Some((number, entry)) = self.next_ready(take, &mut lane)
+            && let Some((first, run)) = self.next_ready(take, &mut lane)
         {
-            bytes += entry.message.bytes as usize;
-            let is_alone = self.is_last_retry(entry);
-            if (is_alone || bytes > max_bytes.min(TAKE_BYTES_MAX)) && !grants.is_empty() {
+            let locks = lane.map_or(usize::MAX, |it| self.open.free_locks(it.index));
+            let count = take.share_of(run, grants.len(), locks, &mut bytes_left);
+            let is_alone = self.is_last_retry(run);
+            if (is_alone || count == 0) && !grants.is_empty() {
                 break;
             }
-            self.open.update(number, |Entry { status, .. }| {
-                debug_assert_eq!(
-                    status.state,
-                    MessageState::Ready,
-                    "a message was leased twice"
-                );
-                status.state = MessageState::Leased;
-                status.attempts = status.attempts.saturating_add(1);
-                status.serial = status.serial.saturating_add(1);
-                status.set_period(duration);
-                status.holder = Some(Arc::clone(&holder));
-                status.has_expired = false;
-            });
-            grants.extend(self.grant(number));
-            if is_alone {
+            self.open
+                .update_run(first, count.max(1), |Run { status, .. }| {
+                    debug_assert_eq!(
+                        status.state,
+                        MessageState::Ready,
+                        "a message was leased twice"
+                    );
+                    status.state = MessageState::Leased;
+                    status.attempts = status.attempts.saturating_add(1);
+                    status.serial = status.serial.saturating_add(1);
+                    status.set_period(duration);
+                    status.holder = Some(Arc::clone(&holder));
+                    status.has_expired = false;
+                });
+            self.grant(first, &mut grants);
+            // The first message may exceed the limit on bytes, but no other may follow it.
+            if is_alone || count == 0 {
                 break;
             }
         }
@@ -154,36 +155,57 @@ impl Queue {
 
     /// Returns true if a message must be leased alone, because its earlier attempts may have failed for another one that
     /// crashed the worker.
-    fn is_last_retry(&self, entry: &Entry) -> bool {
-        let attempts = entry.status.attempts;
+    fn is_last_retry(&self, run: &Run) -> bool {
+        let attempts = run.status.attempts;
         attempts > 0 && attempts.saturating_add(1) >= self.definition.settings.max_attempts
     }
 
     /// Replaces a lease by a new one for the same attempt, so that the abandoned request cannot give the message back.
-    fn reissue(&mut self, number: MessageNumber, holder: &Arc<Holder>) -> Option<GrantedLease> {
-        self.open.update(number, |entry| {
-            debug_assert_eq!(entry.status.state, MessageState::Leased);
-            entry.status.serial = entry.status.serial.saturating_add(1);
-            entry.status.holder = Some(Arc::clone(holder));
-            entry.deadline = None;
+    fn reissue(&mut self, number: MessageNumber, holder: &Arc<Holder>) {
+        self.open.update(number, |run| {
+            debug_assert_eq!(run.status.state, MessageState::Leased);
+            run.status.serial = run.status.serial.saturating_add(1);
+            run.status.holder = Some(Arc::clone(holder));
+            run.deadline = None;
         });
-        self.grant(number)
     }
 
-    fn grant(&self, number: MessageNumber) -> Option<GrantedLease> {
-        let Entry {
-            message, status, ..
-        } = self.open.get(number)?;
-        Some(GrantedLease {
-            lease: self.lease(number, status.serial),
-            duration: status.period(),
-            message: *message,
-            attempt: status.attempts,
-        })
+    /// Adds the leases of the run that begins at `first`.
+    fn grant(&self, first: MessageNumber, grants: &mut Vec<GrantedLease>) {
+        let Some((_, run)) = self.open.run_of(first) else {
+            return;
+        };
+        let (lease, duration) = (self.lease(first, run.status.serial), run.status.period());
+        grants.reserve(run.len());
+        grants.extend(run.messages().enumerate().map(|(place, it)| GrantedLease {
+            lease: lease.after(place),
+            duration,
+            message: *it,
+            attempt: run.status.attempts,
+        }));
     }
 }
 
 impl TakeRequest {
+    /// Returns the number of a run's messages that the take gets, when it has `granted` others and may lock `locks` more.
+    fn share_of(&self, run: &Run, granted: usize, locks: usize, bytes_left: &mut usize) -> usize {
+        let selection = self.selection.as_ref().filter(|_| run.is_batch());
+        let max_with_batch = selection.map_or(0, |it| it.max_with_batch);
+        let is_whole = granted + run.len() <= max_with_batch
+            && run.len() <= locks
+            && run.bytes() <= *bytes_left;
+        let most = match is_whole {
+            true => run.len(),
+            false if max_with_batch > 0 && granted > 0 => 0,
+            false => (self.max - granted).min(locks),
+        };
+        let fits = |it: &&Message| {
+            let left = bytes_left.checked_sub(it.bytes as usize);
+            left.inspect(|left| *bytes_left = *left).is_some()
+        };
+        run.messages().take(most).take_while(fits).count()
+    }
+
     fn holder(&self) -> Arc<Holder> {
         Arc::new(Holder {
             consumer: Arc::clone(&self.consumer),

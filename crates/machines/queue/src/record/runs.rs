@@ -2,6 +2,7 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use model::{Offset, PartitionId, Timestamp};
 
@@ -66,25 +67,27 @@ impl Changes {
         }
     }
 
-    pub(crate) fn add_status(&mut self, number: MessageNumber, status: &Status) {
+    pub(crate) fn add_status(&mut self, numbers: Range<MessageNumber>, status: &Status) {
+        let added = NumberRun::of(numbers);
         match self.list.last_mut() {
-            Some(Change::StatusRun(run, same, _)) if run.end() == number && same == status => {
-                run.count += 1;
+            Some(Change::StatusRun(run, same, _)) if run.end() == added.first && same == status => {
+                run.count += added.count;
             }
             _ if self.has_runs => {
-                let run = NumberRun::of(number);
                 self.list
-                    .push(Change::StatusRun(run, status.clone(), status.gateway()));
+                    .push(Change::StatusRun(added, status.clone(), status.gateway()));
             }
-            _ => self.list.push(Change::Status(number, status.clone())),
+            _ => self
+                .list
+                .extend(added.each().map(|it| Change::Status(it, status.clone()))),
         }
     }
 
-    pub(crate) fn add_closed(&mut self, number: MessageNumber) {
-        match self.list.last_mut() {
-            Some(Change::ClosedRun(run)) if run.end() == number => run.count += 1,
-            _ if self.has_runs => self.list.push(Change::ClosedRun(NumberRun::of(number))),
-            _ => self.list.push(Change::Closed(number)),
+    pub(crate) fn add_closed(&mut self, numbers: Range<MessageNumber>) {
+        let added = NumberRun::of(numbers);
+        match self.has_runs {
+            true => self.list.push(Change::ClosedRun(added)),
+            false => self.list.extend(added.each().map(Change::Closed)),
         }
     }
 }
@@ -113,12 +116,19 @@ impl OpenedRun {
 }
 
 impl NumberRun {
-    pub(crate) const fn numbers(self) -> core::ops::Range<MessageNumber> {
+    pub(crate) const fn numbers(self) -> Range<MessageNumber> {
         self.first..self.end()
     }
 
-    const fn of(first: MessageNumber) -> Self {
-        Self { first, count: 1 }
+    const fn of(numbers: Range<MessageNumber>) -> Self {
+        Self {
+            first: numbers.start,
+            count: numbers.end.0 - numbers.start.0,
+        }
+    }
+
+    fn each(self) -> impl Iterator<Item = MessageNumber> {
+        (self.first.0..self.end().0).map(MessageNumber)
     }
 
     const fn end(self) -> MessageNumber {

@@ -24,6 +24,8 @@ struct History {
     /// The most messages of one publish, take or answer.
     batch: u64,
     keys: u64,
+    /// True to answer mostly for consecutive leases.
+    answers_runs: bool,
     /// The number of writes that were stored only in part.
     cuts: u64,
 }
@@ -34,6 +36,18 @@ proptest! {
     #[test]
     fn a_queue_behaves_like_its_reference_model(seed: u64) {
         let mut history = History::new(seed, 4);
+        (0..300).for_each(|_| history.step());
+        history.finish();
+    }
+
+    #[test]
+    fn runs_of_messages_behave_like_single_ones(seed: u64) {
+        let mut history = History::new(seed, 12);
+        (history.answers_runs, history.world.workers.has_key_order) = (true, false);
+        history.world.submit(Request::Configure(SettingsChange {
+            key_order: Some(Some(false)),
+            ..SettingsChange::default()
+        }));
         (0..300).for_each(|_| history.step());
         history.finish();
     }
@@ -79,6 +93,7 @@ impl History {
             keys: batch * (1 + rng.below(2)),
             rng,
             batch,
+            answers_runs: false,
             cuts: 0,
         }
     }
@@ -138,8 +153,13 @@ impl History {
         let count = self.count();
         let known = &self.world.workers.leases;
         let recent = &known[known.len().saturating_sub(2 * self.batch as usize)..];
-        let leases = (0..count).filter_map(|_| self.rng.pick(recent).copied());
-        let leases = leases.collect();
+        let leases = if self.answers_runs && self.rng.chance(80) {
+            let later = &recent[self.rng.index(recent.len() + 1)..];
+            later.iter().take(count).copied().collect()
+        } else {
+            let leases = (0..count).filter_map(|_| self.rng.pick(recent).copied());
+            leases.collect()
+        };
         let verdict = match self.rng.below(10) {
             0..4 => Verdict::Ack,
             4..8 => Verdict::Nack {

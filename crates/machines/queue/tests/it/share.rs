@@ -51,6 +51,7 @@ fn select(host: &mut Host, partitions: impl IntoIterator<Item = u32>, max: usize
         links: vec![PARTITION.topic],
         partitions: partitions.into_iter().map(PartitionIndex).collect(),
         max_bytes: 450,
+        max_with_batch: 0,
     };
     let token = host.submit(Request::Take(TakeRequest {
         selection: Some(Arc::new(selection)),

@@ -117,6 +117,7 @@ impl QueueService {
                 links: self.node.catalog().ids_of(current.id).into_iter().collect(),
                 partitions: topic.partitions,
                 max_bytes: fetch.max_bytes,
+                max_with_batch: 0,
             };
             let take = queue::TakeRequest {
                 id: id.random,

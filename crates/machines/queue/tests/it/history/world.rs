@@ -209,6 +209,8 @@ impl World {
             let count = views.iter().filter(|it| it.1 == state).count();
             assert_eq!(queue.counts().of(state), count as u64);
         }
+        assert_eq!(queue.deliverable() as u64, queue.counts().ready);
+        assert_eq!(queue.open_count(), views.len());
         let first = views.first().map(|it| it.0.number);
         let mark = first.or_else(|| Some(queue.next_number()));
         let marks = queue.done_before().into_values();

@@ -1,0 +1,130 @@
+//! Open messages with consecutive numbers and offsets, which share one status and one place in each index.
+//!
+//! Runs form when messages are found, and afterwards only split. A run of several messages is ready or leased, and none of
+//! them is in the line of a key.
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use core::iter::once;
+use core::mem;
+
+use model::{Instant, PartitionId};
+
+use crate::message::Status;
+use crate::{Message, MessageNumber};
+
+#[derive(Debug)]
+pub(crate) struct Run {
+    /// The first message.
+    pub(crate) message: Message,
+    /// Boxed, because with order by key most runs have one message.
+    rest: Option<Box<Rest>>,
+    pub(crate) status: Status,
+    /// The end of the lease or retry delay. `None` for a lease that is not on disk yet.
+    pub(crate) deadline: Option<Instant>,
+    /// The partition of a redriven copy's original, once the host has reported it. Boxed, because it is rare.
+    pub(crate) origin: Option<Box<PartitionId>>,
+}
+
+#[derive(Debug)]
+struct Rest {
+    /// Never empty. At least half of the capacity is used.
+    messages: VecDeque<Message>,
+    is_batch: bool,
+}
+
+/// One message of a run.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Entry<'a> {
+    pub(crate) message: &'a Message,
+    pub(crate) status: &'a Status,
+    pub(crate) deadline: Option<Instant>,
+}
+
+impl Run {
+    pub(crate) fn new(message: Message, rest: &[Message], status: Status) -> Self {
+        Self {
+            message,
+            rest: Rest::of(rest.to_vec().into()),
+            status,
+            deadline: None,
+            origin: None,
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        1 + self.rest.as_ref().map_or(0, |it| it.messages.len())
+    }
+
+    pub(crate) fn messages(&self) -> impl Iterator<Item = &Message> {
+        once(&self.message).chain(self.rest.iter().flat_map(|it| &it.messages))
+    }
+
+    /// Returns true if the messages are exactly those of a [stored batch](crate::Queue::mark_batch).
+    pub(crate) fn is_batch(&self) -> bool {
+        self.rest.as_ref().is_some_and(|it| it.is_batch)
+    }
+
+    pub(super) fn mark_batch(&mut self) {
+        self.rest.iter_mut().for_each(|it| it.is_batch = true);
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.messages().map(|it| it.bytes as usize).sum()
+    }
+
+    pub(super) fn entry(&self, place: usize) -> Option<Entry<'_>> {
+        let message = match place.checked_sub(1) {
+            Some(later) => self.rest.as_ref()?.messages.get(later)?,
+            None => &self.message,
+        };
+        Some(Entry {
+            message,
+            status: &self.status,
+            deadline: self.deadline,
+        })
+    }
+
+    /// Returns the messages from `since` on, of a run that begins at `first`.
+    pub(super) fn entries(
+        &self,
+        first: MessageNumber,
+        since: MessageNumber,
+    ) -> impl Iterator<Item = (MessageNumber, Entry<'_>)> {
+        let places = since.since(first)..self.len();
+        places.filter_map(move |place| Some((first.after(place), self.entry(place)?)))
+    }
+
+    /// Keeps the first `count` messages, which are at least one and not all, and returns the others. Copies the smaller part.
+    pub(super) fn split_off(&mut self, count: usize) -> Option<Self> {
+        let mut kept = self.rest.take()?.messages;
+        let mut later = match 2 * count <= kept.len() {
+            true => {
+                let front = kept.drain(..count - 1).collect();
+                mem::replace(&mut kept, front)
+            }
+            false => kept.split_off(count - 1),
+        };
+        self.rest = Rest::of(kept);
+        Some(Self {
+            message: later.pop_front()?,
+            rest: Rest::of(later),
+            status: self.status.clone(),
+            deadline: self.deadline,
+            origin: None,
+        })
+    }
+}
+
+impl Rest {
+    fn of(mut messages: VecDeque<Message>) -> Option<Box<Self>> {
+        if messages.is_empty() {
+            return None;
+        }
+        if 2 * messages.len() < messages.capacity() {
+            messages.shrink_to_fit();
+        }
+        let is_batch = false;
+        Some(Box::new(Self { messages, is_batch }))
+    }
+}
