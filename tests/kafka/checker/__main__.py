@@ -83,7 +83,7 @@ def quick_scenarios() -> Scenarios:
     scenarios["manual/exactly-once-loop"] = manual.exactly_once_loop
     for scenario in one_model.changes, one_model.mixed_group, one_model.kcat_and_curl, one_model.refusals:
         scenarios[f"hark/{name_of(scenario)}"] = scenario
-    for scenario in share_groups.with_http_worker, share_groups.through_changes:
+    for scenario in share_groups.with_http_worker, share_groups.stored_batches, share_groups.through_changes:
         scenarios[f"share/{name_of(scenario)}"] = scenario
     for name in share_groups.CLIENTS:
         scenarios[f"{name}/share"] = partial(share_groups.acknowledgements, client=name)

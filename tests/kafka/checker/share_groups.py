@@ -121,6 +121,27 @@ def all_values(consumers: Iterable[Job]) -> list[str]:
     return [value for consumer in consumers for value in consumer.values()]
 
 
+def stored_batches(world: World) -> None:
+    """Each client reads whole batches in each codec, and answers for single records in their middle."""
+    cluster = world.cluster
+    topic = cluster.create_topic("share.batches", 1)
+    for client in CLIENTS:
+        configure(world, cluster, f"{topic}.{client}", FROM_START, LONG_LOCKS, "share.delivery.count.limit=2")
+    consumers = [world.start(client, "share", topic, group=f"{topic}.{client}", explicit="true") for client in CLIENTS]
+    expected: list[tuple[str, int]] = []
+    for codec in "none", "gzip", "snappy", "lz4", "zstd", "none":
+        prefix = f"{codec}{len(expected)}"
+        released = messages(f"release-{prefix}", 2)
+        sent = messages(f"early-{prefix}", 80) + released + messages(f"reject-{prefix}", 2) + messages(f"late-{prefix}", 80)
+        world.start("confluent-kafka", "produce", topic, codec=codec, idempotent="true").send(sent).stop()
+        expected += [(it, 1) for it in values_of(sent)] + [(it, 2) for it in values_of(released)]
+        for consumer in consumers:
+            wait_for_deliveries(consumer, expected)
+    for client, consumer in zip(CLIENTS, consumers, strict=True):
+        wait_for_totals(cluster, f"{topic}.{client}", acked=6 * 160, failed=6 * 4)
+        consumer.stop()
+
+
 def through_changes(world: World) -> None:
     """Each client continues through changes of the partitions and the mode."""
     cluster = world.cluster

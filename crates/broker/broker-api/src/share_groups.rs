@@ -10,6 +10,7 @@ pub use queue::{
     ShareGroupConfig, ShareGroupConfigChange, ShareStart,
 };
 use sorted::SortedSet;
+use wire::Batch;
 
 use super::{Lease, LeasedRecord, QueueSettings, Verdict};
 
@@ -29,6 +30,9 @@ pub struct ShareFetch {
     pub topics: Vec<ShareFetchTopic>,
     /// 0 only answers. Clamped to `TAKE_RECORDS_MAX`.
     pub max_records: usize,
+    /// The number of records up to which a fetch may exceed `max_records`, to get a whole stored batch. With 0 it gets no
+    /// batches. Clamped to `POLL_RECORDS_MAX`.
+    pub max_with_batch: usize,
     pub max_bytes: usize,
     pub wait: Duration,
 }
@@ -53,7 +57,21 @@ pub struct ShareFetchOutcome {
 pub struct ShareTopicOutcome {
     /// The leases whose answers had no effect.
     pub refused: SortedSet<Lease>,
+    /// The leased records that are not in `batches`.
     pub records: Vec<LeasedRecord>,
+    pub batches: Vec<LeasedBatch>,
+}
+
+/// A batch whose records are all leased.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeasedBatch {
+    pub partition: PartitionIndex,
+    pub batch: Batch,
+    /// The lease of the first record. Those of the others [follow it](Lease::after).
+    pub lease: Lease,
+    pub duration: Duration,
+    /// Counts from 1.
+    pub attempt: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

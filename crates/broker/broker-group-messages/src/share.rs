@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use broker_api::{
-    ShareAssignment, ShareFetch, ShareFetchOutcome, ShareGateway, ShareGroupConfigChange,
-    ShareGroupDescription, ShareHeartbeat, ShareMemberError, ShareProgress, ShareSettings,
+    LeasedBatch, ShareAssignment, ShareFetch, ShareFetchOutcome, ShareGateway,
+    ShareGroupConfigChange, ShareGroupDescription, ShareHeartbeat, ShareMemberError, ShareProgress,
+    ShareSettings,
 };
 use broker_remote::codec::RpcFormat;
 use model::limits::POLL_TIMEOUT_MAX;
@@ -24,6 +25,8 @@ pub enum ShareRequest {
     },
     /// The gateway is the sender, unless it has not registered yet.
     Fetch(ShareFetch, TakeId, Option<ShareGateway>),
+    /// Also has `max_with_batch`, which the encoding of a fetch lacks.
+    FetchBatches(ShareFetch, TakeId, Option<ShareGateway>, usize),
     Describe {
         group: String,
     },
@@ -55,6 +58,8 @@ pub enum ShareResponse {
     Done,
     Assigned(Result<ShareAssignment, ShareMemberError>),
     Fetched(ShareFetchOutcome),
+    /// Also has the batches of each topic with a queue, which the encoding of an outcome lacks.
+    FetchedBatches(ShareFetchOutcome, Vec<Vec<LeasedBatch>>),
     Described(ShareGroupDescription),
     Progress(Vec<ShareProgress>),
     /// False if the group had no progress in the topic.
@@ -66,6 +71,7 @@ impl ShareRequest {
     pub fn group(&self) -> &str {
         match self {
             Self::Fetch(ShareFetch { group, .. }, ..)
+            | Self::FetchBatches(ShareFetch { group, .. }, ..)
             | Self::Heartbeat { group, .. }
             | Self::Leave { group, .. }
             | Self::Describe { group }
@@ -85,7 +91,7 @@ impl ShareRequest {
     }
 
     pub const fn prepare_retry(&mut self, waited: Duration) {
-        if let Self::Fetch(fetch, id, _) = self {
+        if let Self::Fetch(fetch, id, _) | Self::FetchBatches(fetch, id, ..) = self {
             fetch.wait = fetch.wait.saturating_sub(waited);
             id.retries += 1;
         }
@@ -93,7 +99,9 @@ impl ShareRequest {
 
     pub fn wait(&self) -> Duration {
         match self {
-            Self::Fetch(fetch, ..) => fetch.wait.min(POLL_TIMEOUT_MAX),
+            Self::Fetch(fetch, ..) | Self::FetchBatches(fetch, ..) => {
+                fetch.wait.min(POLL_TIMEOUT_MAX)
+            }
             _ => Duration::ZERO,
         }
     }
@@ -110,6 +118,7 @@ wire::coded! { RpcFormat:
         7 => Forget { group, topic },
         8 => Settings { group },
         9 => Configure { group, change },
+        10 => FetchBatches(fetch, id, gateway, max_with_batch),
     }
     enum ShareResponse {
         1 => Done,
@@ -119,5 +128,6 @@ wire::coded! { RpcFormat:
         5 => Progress(topics),
         6 => Forgotten(was_known),
         7 => Settings(settings),
+        8 => FetchedBatches(fetched, batches),
     }
 }

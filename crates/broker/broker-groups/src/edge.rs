@@ -123,7 +123,7 @@ fn check_share(edge: EdgeRights<'_>, request: &ShareRequest) -> Verdict {
             let topics = beat.topics.iter().flat_map(|it| it.iter());
             check_topics(edge, topics.filter(|it| !it.is_internal()))
         }
-        ShareRequest::Fetch(fetch, ..) => {
+        ShareRequest::Fetch(fetch, ..) | ShareRequest::FetchBatches(fetch, ..) => {
             check_topics(edge, fetch.topics.iter().map(|it| &it.name))
         }
         ShareRequest::Leave { .. }

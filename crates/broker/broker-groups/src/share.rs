@@ -5,9 +5,10 @@ use broker_api::{
     ShareFetch, ShareFetchOutcome, ShareGateway, ShareGroupSummary, SharePosition, ShareProgress,
 };
 use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::version::VERSION_OF_LEASED_BATCHES;
 use futures_util::future::BoxFuture;
 use groups::GroupName;
-use model::limits::TAKE_RECORDS_MAX;
+use model::limits::{POLL_RECORDS_MAX, TAKE_RECORDS_MAX};
 use model::{Offset, PartitionIndex};
 use sorted::SortedMap;
 
@@ -44,10 +45,22 @@ impl Groups {
             node: it.id,
             incarnation: it.incarnation,
         });
+        // During an upgrade, the coordinator may not know batches.
+        let has_batches =
+            (catalog.nodes_older_than(VERSION_OF_LEASED_BATCHES)).all(|it| it.is_edge());
         drop(catalog);
-        let request = ShareRequest::Fetch(fetch, id, gateway);
+        let max_with_batch = std::mem::take(&mut fetch.max_with_batch);
+        let request = match has_batches {
+            true => ShareRequest::FetchBatches(fetch, id, gateway, max_with_batch),
+            false => ShareRequest::Fetch(fetch, id, gateway),
+        };
         match self.call_share(request).await? {
             ShareResponse::Fetched(fetched) => Ok(fetched),
+            ShareResponse::FetchedBatches(mut fetched, batches) => {
+                let topics = fetched.topics.iter_mut().flatten().zip(batches);
+                topics.for_each(|(topic, batches)| topic.batches = batches);
+                Ok(fetched)
+            }
             _ => Err(wrong_response()),
         }
     }
@@ -74,6 +87,14 @@ impl Groups {
                         .fetch(coordinator, fetch, (id, gateway), memory)
                         .await?,
                 ),
+                ShareRequest::FetchBatches(mut fetch, id, gateway, max_with_batch) => {
+                    fetch.max_with_batch = max_with_batch.min(POLL_RECORDS_MAX);
+                    let fetched = queues.fetch(coordinator, fetch, (id, gateway), memory);
+                    let mut fetched = fetched.await?;
+                    let topics = fetched.topics.iter_mut().flatten();
+                    let batches = topics.map(|it| std::mem::take(&mut it.batches)).collect();
+                    ShareResponse::FetchedBatches(fetched, batches)
+                }
                 ShareRequest::Heartbeat { group, beat } => ShareResponse::Assigned(
                     Box::pin(queues.heartbeat(coordinator, &group, beat)).await?,
                 ),

@@ -10,8 +10,8 @@ use broker_partitions::replica::partial::{CachedPartialBatch, PartialBatch};
 use broker_partitions::replica::tail::DecodedBatch;
 use model::limits::{FETCH_BYTES_MAX, POLL_RECORDS_MAX};
 use model::{Offset, PartitionIndex, Record, Timestamp};
-use wire::Compression;
 use wire::cursor::Cursor;
+use wire::{Batch, Compression};
 
 use super::by_time::Amount;
 use super::output::{BatchSource, OutputPolicy, ScanOutput};
@@ -27,6 +27,10 @@ const RECORD_BYTES_GUESS: usize = 1024;
 const EXPANDED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The memory that a response may pin beyond its records before they are copied out.
 const HELD_BYTES_FREE: usize = 4 * 1024;
+/// Clients read the records of smaller batches faster from one new batch.
+const WHOLE_RECORDS_MIN: usize = 32;
+/// The size of the largest batch that is read whole, without compression.
+const WHOLE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 #[derive(Debug, Default)]
 pub struct Decoder {
@@ -34,10 +38,13 @@ pub struct Decoder {
     pub(super) max_records: usize,
     order: ReadOrder,
     prefers_runs: bool,
+    /// The records of the largest batch that is read whole.
+    batch_records_max: usize,
+    pub(super) whole: Vec<WholeBatch>,
     /// The remaining share of the current partition.
     records_left: usize,
     bytes_left: usize,
-    /// True once the response pins as much decompression memory as one read may.
+    /// True once the response pins as much decompression memory as one read may, or has no room for a whole batch.
     is_full: bool,
     /// The number of records before the latest refill of this pass.
     refilled_at: Option<usize>,
@@ -49,6 +56,16 @@ pub struct DecodedRecords {
     pub records: Vec<Delivered>,
     pub(super) gaps: Vec<Gap>,
     pub(super) bytes: usize,
+}
+
+/// A stored batch whose records are all in a response.
+#[derive(Debug)]
+pub struct WholeBatch {
+    /// The position of its first record in the response.
+    pub first: usize,
+    pub partition: PartitionIndex,
+    /// A copy that pins no read buffer.
+    pub batch: Batch,
 }
 
 impl ActiveRead<Decoder> {
@@ -114,7 +131,12 @@ impl ScanOutput for Decoder {
             return false;
         };
         let (before, held) = (self.size(), partial_batch.records.payload_len());
-        self.decode_records(span, partial_batch, BatchSource::Store(replica, version));
+        self.decode_records(
+            span,
+            partial_batch,
+            BatchSource::Store(replica, version),
+            false,
+        );
         self.detach_few(before, held);
         true
     }
@@ -133,7 +155,7 @@ impl ScanOutput for Decoder {
     /// Drops the records: a read that waits for a disk permit must not hold memory that running disk reads wait for.
     fn abort(scan: &mut Scan<Self>, positions: Vec<(PartitionIndex, Offset)>) {
         scan.output = Self::new(scan.output.max_records, scan.output.order)
-            .preferring_runs(scan.output.prefers_runs);
+            .preferring_runs(scan.output.prefers_runs, scan.output.batch_records_max);
         scan.positions = positions;
     }
 
@@ -184,7 +206,7 @@ impl ScanOutput for Decoder {
         FetchSize {
             max_bytes: (self.max_records * RECORD_BYTES_GUESS)
                 .clamp(READ_BYTES_MIN, FETCH_BYTES_MAX),
-            max_records: Some(self.max_records),
+            max_records: Some(self.max_records.max(self.batch_records_max)),
         }
     }
 
@@ -214,8 +236,10 @@ impl Decoder {
         }
     }
 
-    pub(super) fn preferring_runs(mut self, prefers_runs: bool) -> Self {
-        self.prefers_runs = prefers_runs && self.order == ReadOrder::Partition;
+    pub(super) fn preferring_runs(mut self, prefers_runs: bool, batch_records_max: usize) -> Self {
+        if self.order == ReadOrder::Partition {
+            (self.prefers_runs, self.batch_records_max) = (prefers_runs, batch_records_max);
+        }
         self
     }
 
@@ -243,7 +267,16 @@ impl Decoder {
             }
         };
         let expanded = decoded.bytes_beside(&records);
+        let (first, count) = (self.found.records.len(), header.record_count as usize);
+        let is_whole = span.next <= header.base_offset
+            && (WHOLE_RECORDS_MIN..=self.batch_records_max).contains(&count)
+            && records.payload_len() <= WHOLE_BYTES_MAX;
+        if is_whole && first + count > self.max_records.max(self.batch_records_max) {
+            self.is_full = true;
+            return 0;
+        }
         records.skip_to(span.next);
+        let gaps = self.found.gaps.len();
         let partial_batch = PartialBatch {
             base: header.base_offset,
             from: span.next.max(header.base_offset),
@@ -251,22 +284,36 @@ impl Decoder {
             is_detached: header.compression != Compression::None,
             records,
         };
-        self.decode_records(span, partial_batch, source);
+        self.decode_records(span, partial_batch, source, is_whole);
+        // A batch with a record that cannot be decoded stays on the node.
+        if is_whole && self.found.records.len() == first + count && self.found.gaps.len() == gaps {
+            // This copies the batch, because its buffer is shared.
+            let batch =
+                (decoded.batch().clone()).placed_at(header.base_offset, header.leader_epoch);
+            self.whole.push(WholeBatch {
+                first,
+                partition: span.partition,
+                batch: batch.without_signature(),
+            });
+        }
         self.is_full |= expanded > EXPANDED_BYTES_MAX;
         expanded
     }
 
-    /// Decodes until the partition's share is used up. Caches the rest of a batch from the store for the next read.
+    /// Decodes until the partition's share is used up, unless the batch `is_whole`. Caches the rest of a batch from the store for
+    /// the next read.
     fn decode_records(
         &mut self,
         span: &mut ScanRange<'_>,
         partial_batch: PartialBatch,
         source: BatchSource<'_>,
+        is_whole: bool,
     ) {
         let mut records = partial_batch.records.clone();
         let unread = records.size_hint().1.unwrap_or(0).saturating_sub(1);
-        self.found.records.reserve(unread.min(self.records_left));
-        while self.has_share() {
+        let share = if is_whole { unread } else { self.records_left };
+        self.found.records.reserve(unread.min(share));
+        while is_whole || self.has_share() {
             let (offset, record) = match records.next() {
                 Some(Ok(next)) => next,
                 Some(Err(error)) => {
@@ -275,7 +322,7 @@ impl Decoder {
                 None => return span.pass(partial_batch.last),
             };
             let size = record.size();
-            self.records_left -= 1;
+            self.records_left -= usize::from(!is_whole);
             self.bytes_left = self.bytes_left.saturating_sub(size);
             self.found.bytes += size;
             self.found.records.push(Delivered {

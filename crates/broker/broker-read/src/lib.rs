@@ -51,15 +51,15 @@ use broker_partitions::topic::Topic;
 use broker_remote::RpcClient;
 use broker_replication::Replication;
 use broker_topics::Topics;
-use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, FusedFuture};
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use links::prelude::*;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::ahead::AheadReader;
 pub use self::ahead::ReadAhead;
-pub use self::decode::{Decoder, detached};
+pub use self::decode::{Decoder, WholeBatch, detached};
 pub use self::fetches::FetchSize;
 pub use self::keys::{Freshness, IndexState, IndexedRead, KeyIndex, KeyIndexes, KeyTable};
 pub use self::output::ScanOutput;
@@ -137,11 +137,30 @@ impl ReadService {
         })
     }
 
-    pub fn poll(
+    pub fn poll(&self, request: ReadRequest) -> BoxFuture<'_, Result<PollResponse, FetchError>> {
+        Box::pin(self.decode(request, 0).map_ok(|(polled, _)| polled))
+    }
+
+    /// Like `poll`, but does not end inside a batch of up to `batch_records_max` records, and also returns such batches. They may
+    /// add that many records to the request's limit.
+    pub fn poll_with_batches(
+        &self,
+        request: ReadRequest,
+        batch_records_max: usize,
+    ) -> BoxFuture<'_, Result<(PollResponse, Vec<WholeBatch>), FetchError>> {
+        Box::pin(self.decode(request, batch_records_max))
+    }
+
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "an async function would hold the request twice"
+    )]
+    fn decode(
         &self,
         mut request: ReadRequest,
-    ) -> BoxFuture<'_, Result<PollResponse, FetchError>> {
-        Box::pin(async move {
+        batch_records_max: usize,
+    ) -> impl Future<Output = Result<(PollResponse, Vec<WholeBatch>), FetchError>> + Send {
+        async move {
             if let ReadPositions::Start {
                 start: ReadStart::Cursor(cursor),
                 partitions: None,
@@ -149,7 +168,8 @@ impl ReadService {
                 && cursor.snapshot().is_some()
             {
                 let cursor = cursor.clone();
-                return Box::pin(self.poll_snapshot(request, cursor)).await;
+                let polled = Box::pin(self.poll_snapshot(request, cursor)).await?;
+                return Ok((polled, Vec::new()));
             }
             let until = deadline(request.wait);
             // Forward only reads that may subscribe: the other node would subscribe to a gossip topic to serve it.
@@ -158,21 +178,22 @@ impl ReadService {
                 .filter(|node| *node != self.node.id() && request.mode == ReadMode::Subscribing)
                 && let Some(polled) = Box::pin(self.forward(node, &mut request, until)).await?
             {
-                return Ok(polled);
+                return Ok((polled, Vec::new()));
             }
             let output = |request: &ReadRequest| {
                 Decoder::new(request.max_records, request.order)
-                    .preferring_runs(request.prefers_runs)
+                    .preferring_runs(request.prefers_runs, batch_records_max)
             };
             let never = pin!(pending().fuse());
-            let Some(read) = self.run(&mut request, output, until, never).await? else {
-                return Ok(PollResponse::before_topic());
+            let Some(mut read) = self.run(&mut request, output, until, never).await? else {
+                return Ok((PollResponse::before_topic(), Vec::new()));
             };
             if !request.is_repeated {
                 self.count_delivery(Some(&read.scan.topic), read.scan.output.size());
             }
-            Ok(read.into_polled(request.positions.cursor()))
-        })
+            let whole = std::mem::take(&mut read.scan.output.whole);
+            Ok((read.into_polled(request.positions.cursor()), whole))
+        }
     }
 
     /// Runs the read loop for a group member. Not generic, so that the loop is compiled only in this crate.

@@ -46,6 +46,8 @@ pub const VERSION_OF_DURABLE_SUBSCRIPTIONS: u8 = 21;
 pub const VERSION_OF_UPLOADS: u8 = 21;
 /// Adds the requests that carry the address and the last disconnect of an MQTT connection. They raise no version.
 pub const VERSION_OF_CONNECTION_INFO: u8 = 21;
+/// Adds the share fetches that get stored batches. They raise no version.
+pub const VERSION_OF_LEASED_BATCHES: u8 = 21;
 /// Adds topics that stamp their records with the publisher.
 pub const VERSION_OF_STAMPS: u8 = 21;
 /// Adds the connection and the replication fetch for large transfers. They raise no version.

@@ -24,5 +24,8 @@ pub(crate) const CLIENT_ID_BYTES_MAX: usize = 1024;
 pub(crate) const SHARE_PARTITIONS_MAX: usize = 50_000;
 /// The unacknowledged records of a share session. At this number its fetches return none.
 pub(crate) const SHARE_LEASES_MAX: usize = 20_000;
+/// To get a whole batch, a share fetch may have this many times its number of records. So a consumer that lowers
+/// `max.poll.records` for slow jobs does not get thousands, and one with the default gets the largest usual batches.
+pub(crate) const SHARE_BATCH_FACTOR: usize = 20;
 /// The assigned partitions that one `ShareGroupDescribe` response lists. Every member has all partitions of its topics.
 pub const SHARE_PARTITIONS_DESCRIBED_MAX: u32 = 1_000_000;

@@ -1,7 +1,7 @@
 //! Share groups (KIP-932): the parts that their APIs have in common.
 //!
 //! Kafka's clients name a delivery by its partition and offset, and a queue names it by its lease. The `session` of a
-//! connection translates between the two, `exchange` serves a request with one call to the coordinator, and `records` builds
+//! connection translates between the two, `exchange` serves a request with one call to the coordinator, and `records` joins
 //! the batches of the response.
 
 mod call;

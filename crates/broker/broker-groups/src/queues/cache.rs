@@ -1,16 +1,26 @@
 //! The records that a queue has read ahead, so that their first delivery needs no second read.
 
 use model::Record;
-use queue::{DenseMap, MessageNumber};
+use queue::{DenseMap, GrantedLease, MessageNumber};
+use wire::Batch;
 
 const BYTES_MAX: usize = 4 << 20;
-/// The approximate memory of a cached record, apart from its contents.
+/// The approximate memory of a cached record or batch, apart from its contents.
 const OVERHEAD_BYTES: usize = 256;
 
 #[derive(Debug, Default)]
 pub(super) struct RecordCache {
-    records: DenseMap<MessageNumber, Record>,
+    /// By the number of their first message.
+    entries: DenseMap<MessageNumber, Cached>,
     bytes: usize,
+}
+
+/// A copy that pins no read buffer.
+#[derive(Debug)]
+pub(super) enum Cached {
+    Record(Record),
+    /// A stored batch, for a share consumer that leases all its records.
+    Batch(Box<Batch>),
 }
 
 impl RecordCache {
@@ -19,25 +29,24 @@ impl RecordCache {
     }
 
     pub(super) fn fits(record: &Record) -> bool {
-        cost(record) <= BYTES_MAX
+        record.size() + OVERHEAD_BYTES <= BYTES_MAX
     }
 
-    /// Stores a record, which must pin no read buffer. Evicts the oldest records: if a queue reads further, those
-    /// are blocked.
-    pub(super) fn insert(&mut self, number: MessageNumber, record: Record) {
-        self.bytes += cost(&record);
-        self.records.insert(number, record);
+    /// Evicts the oldest entries: if a queue reads further, those are blocked.
+    pub(super) fn insert(&mut self, number: MessageNumber, cached: Cached) {
+        self.bytes += cached.cost();
+        self.entries.insert(number, cached);
         while self.bytes > BYTES_MAX
-            && let Some(oldest) = self.records.first_key()
+            && let Some(oldest) = self.entries.first_key()
         {
             self.take(oldest);
         }
     }
 
-    pub(super) fn take(&mut self, number: MessageNumber) -> Option<Record> {
-        let record = self.records.remove(number)?;
-        self.bytes -= cost(&record);
-        Some(record)
+    pub(super) fn take(&mut self, number: MessageNumber) -> Option<Cached> {
+        let cached = self.entries.remove(number)?;
+        self.bytes -= cached.cost();
+        Some(cached)
     }
 
     pub(super) fn clear(&mut self) {
@@ -45,6 +54,21 @@ impl RecordCache {
     }
 }
 
-fn cost(record: &Record) -> usize {
-    record.size() + OVERHEAD_BYTES
+impl Cached {
+    fn cost(&self) -> usize {
+        OVERHEAD_BYTES
+            + match self {
+                Self::Record(record) => record.size(),
+                Self::Batch(batch) => batch.bytes().len(),
+            }
+    }
+}
+
+/// Returns true if the grants begin with all records of their first message's batch, in one attempt.
+pub(super) fn is_granted(batch: &Batch, grants: &[GrantedLease]) -> bool {
+    let Some(own @ [first, ..]) = grants.get(..batch.header().record_count as usize) else {
+        return false;
+    };
+    let mut own = own.iter().enumerate();
+    own.all(|(at, it)| it.lease == first.lease.after(at) && it.attempt == first.attempt)
 }

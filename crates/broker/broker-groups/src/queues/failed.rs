@@ -97,8 +97,8 @@ impl QueueHost {
             true => &Cursor::awaiting(),
             false => cursor,
         };
-        let mut polled = self
-            .poll(&failed, cursor, None, max, Duration::ZERO)
+        let (mut polled, _) = self
+            .poll(&failed, cursor, None, (max, 0), Duration::ZERO)
             .await?;
         let is_at_end = polled.cursor == *cursor;
         if is_at_end && !polled.unavailable.is_empty() {

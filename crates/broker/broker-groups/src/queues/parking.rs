@@ -13,6 +13,7 @@ use tasks::join_all;
 use tokio::time::sleep;
 
 use super::QueueHost;
+use super::cache::Cached;
 use super::host::HostState;
 use super::reader::message;
 
@@ -107,9 +108,8 @@ impl QueueHost {
             self.skip_shared_ranges(state);
             for (message, delivered) in found.iter().filter(|(_, it)| may_cache(&it.record)) {
                 for number in state.queue.numbers_at(id, message.offset) {
-                    state
-                        .cache
-                        .insert(number, broker_read::detached(&delivered.record));
+                    let record = broker_read::detached(&delivered.record);
+                    state.cache.insert(number, Cached::Record(record));
                 }
             }
         });

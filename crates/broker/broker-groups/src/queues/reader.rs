@@ -9,7 +9,7 @@ use broker_api::error::FetchError;
 use broker_api::{Delivered, Gap, PartitionOutage, PollResponse};
 use broker_partitions::node::tenants::on_behalf_of;
 use broker_partitions::revision::RevisionCounter;
-use broker_read::detached;
+use broker_read::{WholeBatch, detached};
 use model::limits::TAKE_RECORDS_MAX;
 use model::{Instant, PartitionId, PartitionIndex, Record, TopicId, TopicName};
 use queue::{Input, KeyHash, Message, ParkingPolicy};
@@ -17,11 +17,11 @@ use quota::Tenant;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
-use wire::Cursor;
 use wire::mqtt::check_name;
+use wire::{Batch, Cursor};
 
 use super::QueueHost;
-use super::cache::RecordCache;
+use super::cache::{Cached, RecordCache};
 use super::host::HostState;
 use super::key_filter::key_filter;
 
@@ -57,6 +57,8 @@ pub(super) struct ReaderState {
     /// The end of the latest read, if it found as many records as a read may.
     last_full_read: Option<Instant>,
     pub(super) running_takes: usize,
+    /// The records of the largest stored batch that the latest take would get whole.
+    pub(super) max_with_batch: usize,
     /// The time at which a take last began or ended, or at which the queue was loaded.
     pub(super) last_take: Instant,
     pub(super) has_had_take: bool,
@@ -73,6 +75,7 @@ struct PlannedRead {
     /// `None` for all.
     partitions: Option<Vec<PartitionIndex>>,
     max_records: usize,
+    batch_records_max: usize,
     /// The catch-up requests that this read serves, if any.
     catch_up: Option<u64>,
     parking: Option<ParkingPolicy>,
@@ -81,8 +84,10 @@ struct PlannedRead {
 /// The result of a read. It is prepared outside the queue's lock, which all takes and answers need.
 struct Found {
     messages: Vec<Message>,
-    /// Copies of the messages' records for the cache, unless they are too large or memory is short.
+    /// Copies of the messages' records for the cache, unless they are too large, memory is short, or they are in `batches`.
     records: Vec<Option<Record>>,
+    /// Copies of whole stored batches for the cache.
+    batches: Vec<(PartitionId, Box<Batch>)>,
     gaps: Vec<Gap>,
     unavailable: Vec<PartitionOutage>,
     cursor: Cursor,
@@ -97,6 +102,7 @@ impl ReaderState {
             catch_ups: 0,
             last_full_read: None,
             running_takes: 0,
+            max_with_batch: 0,
             last_take: now,
             has_had_take: false,
             gaps: Vec::new(),
@@ -130,7 +136,7 @@ impl QueueHost {
                 &read.topic,
                 &read.cursor,
                 partitions,
-                read.max_records,
+                (read.max_records, read.batch_records_max),
                 wait,
             );
             let mut polled = tokio::select! {
@@ -139,16 +145,19 @@ impl QueueHost {
                 () = wake, if read.catch_up.is_none() => continue,
             };
             let mut pause = RETRY_INTERVAL;
-            if let Ok(polled) = &mut polled
+            if let Ok((polled, batches)) = &mut polled
                 && read.partitions.is_some()
                 && !complete_cursor(polled, &read.cursor)
             {
+                batches.clear();
                 pause = CROWDED_INTERVAL;
             }
             let must_pause = polled.is_err()
                 || read.catch_up.is_none()
-                    && polled.as_ref().is_ok_and(|it| it.cursor == read.cursor);
-            let found = polled.map(|it| self.prepare(it));
+                    && polled
+                        .as_ref()
+                        .is_ok_and(|(it, _)| it.cursor == read.cursor);
+            let found = polled.map(|(it, batches)| self.prepare(it, batches));
             let has_passed_over = found
                 .as_ref()
                 .is_ok_and(|it| it.messages.is_empty() && it.cursor != read.cursor);
@@ -274,12 +283,28 @@ impl QueueHost {
             cursor: state.queue.cursor().clone(),
             partitions: starved.or_else(|| crowding.map(|it| it.others())),
             max_records,
+            batch_records_max: self.batch_records_max(state, max_records),
             catch_up,
             parking: self.wanted_parking(state),
         })
     }
 
-    fn prepare(&self, mut polled: PollResponse) -> Found {
+    /// Returns the records of the largest batch that the next take will probably lease whole. Any other take of a batch's records
+    /// has to read them again.
+    fn batch_records_max(&self, state: &HostState, max_records: usize) -> usize {
+        if max_records < TAKE_RECORDS_MAX
+            || state.queue.settings().key_order
+            || key_filter(self.name.as_str()).is_some()
+            || !self.has_cache_room()
+        {
+            return 0;
+        }
+        let locks = state.queue.sharing().and_then(|it| it.max_locks);
+        let max = (state.reader.max_with_batch).min(self.unreserved_room(state) / 4);
+        locks.map_or(max, |it| max.min(it as usize))
+    }
+
+    fn prepare(&self, mut polled: PollResponse, whole: Vec<WholeBatch>) -> Found {
         if let Some(filter) = key_filter(self.name.as_str()) {
             // The filter comes first, because it rejects most keys by their first bytes.
             let matches = |key: &[u8]| {
@@ -289,13 +314,25 @@ impl QueueHost {
                 .records
                 .retain(|it| it.record.key.as_deref().is_some_and(matches));
         }
-        let (topic, records) = (polled.cursor.topic(), polled.records.iter());
+        let (topic, all) = (polled.cursor.topic(), polled.records.iter());
         let may_cache = self.may_cache();
+        let copy = |it: &Delivered| may_cache(&it.record).then(|| detached(&it.record));
+        let (mut records, mut batches) = (Vec::with_capacity(all.len()), Vec::new());
+        for WholeBatch {
+            first,
+            partition: index,
+            batch,
+        } in whole
+        {
+            records.extend(all.clone().take(first).skip(records.len()).map(copy));
+            records.resize_with(first + batch.header().record_count as usize, || None);
+            batches.push((PartitionId { topic, index }, Box::new(batch)));
+        }
+        records.extend(all.clone().skip(records.len()).map(copy));
         Found {
-            messages: records.clone().map(|it| message(topic, it)).collect(),
-            records: records
-                .map(|it| may_cache(&it.record).then(|| detached(&it.record)))
-                .collect(),
+            messages: all.map(|it| message(topic, it)).collect(),
+            records,
+            batches,
             gaps: polled.gaps,
             unavailable: polled.unavailable,
             cursor: polled.cursor,
@@ -304,8 +341,12 @@ impl QueueHost {
 
     /// Returns the test for the records of one read.
     pub(super) fn may_cache(&self) -> impl Fn(&Record) -> bool {
-        let has_room = self.services.node.budget.queues.unreserved() > CACHE_HEADROOM_BYTES;
+        let has_room = self.has_cache_room();
         move |record| has_room && RecordCache::fits(record)
+    }
+
+    fn has_cache_room(&self) -> bool {
+        self.services.node.budget.queues.unreserved() > CACHE_HEADROOM_BYTES
     }
 
     fn on_read(&self, state: &mut HostState, read: PlannedRead, found: Result<Found, FetchError>) {
@@ -332,7 +373,14 @@ impl QueueHost {
         let mut records = found.messages.iter().zip(found.records);
         for (number, opened) in state.queue.positions_since(first) {
             if let Some((_, Some(record))) = records.find(|(it, _)| *it == opened) {
-                state.cache.insert(number, record);
+                state.cache.insert(number, Cached::Record(record));
+            }
+        }
+        for (partition, batch) in found.batches {
+            let header = batch.header();
+            let count = header.record_count as usize;
+            if let Some(first) = state.queue.mark_batch(partition, header.base_offset, count) {
+                state.cache.insert(first, Cached::Batch(batch));
             }
         }
         if is_at_end || state.queue.deliverable() > 0 {

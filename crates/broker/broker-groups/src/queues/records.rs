@@ -6,7 +6,7 @@ use broker_api::error::FetchError;
 use broker_api::{
     Delivered, PollResponse, ReadAllowance, ReadOrder, ReadPositions, ReadRequest, ReadStart,
 };
-use broker_read::detached;
+use broker_read::{WholeBatch, detached};
 use model::limits::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use model::{Offset, PartitionId, PartitionIndex, Record, TopicId, TopicName};
 use queue::{Input, Message};
@@ -29,15 +29,16 @@ pub(super) enum Lookup {
 }
 
 impl QueueHost {
-    /// Reads some or all partitions at a cursor, without counting the records as delivered.
+    /// Reads some or all partitions at a cursor, without counting the records as delivered. Also returns the stored batches
+    /// of up to `batch_records_max` records that it has [read whole](broker_read::ReadService::poll_with_batches).
     pub(super) async fn poll(
         &self,
         topic: &TopicName,
         cursor: &Cursor,
         partitions: Option<Vec<PartitionIndex>>,
-        max_records: usize,
+        (max_records, batch_records_max): (usize, usize),
         wait: Duration,
-    ) -> Result<PollResponse, FetchError> {
+    ) -> Result<(PollResponse, Vec<WholeBatch>), FetchError> {
         let is_partial = partitions.is_some();
         let (key_order, is_draining) = {
             let state = self.state.lock();
@@ -60,17 +61,17 @@ impl QueueHost {
             prefers_runs: is_draining && !key_order,
             ..ReadRequest::new(topic.clone(), positions, wait)
         };
-        let polled = Box::pin(self.services.read.poll(request)).await;
-        match polled {
+        let read = &self.services.read;
+        match read.poll_with_batches(request, batch_records_max).await {
             // The read has finished these partitions, and the topic has fewer now.
             Err(FetchError::Partition { .. })
-                if is_partial
-                    && let Some(cursor) = self.services.read.advance(cursor.topic(), &[]) =>
+                if is_partial && let Some(cursor) = read.advance(cursor.topic(), &[]) =>
             {
-                Ok(PollResponse {
+                let polled = PollResponse {
                     cursor,
                     ..PollResponse::before_topic()
-                })
+                };
+                Ok((polled, Vec::new()))
             }
             polled => polled,
         }
@@ -85,8 +86,14 @@ impl QueueHost {
         count: usize,
     ) -> Result<(PollResponse, Offset), FetchError> {
         let cursor = Cursor::new(id.topic, [(id.index, from)]);
-        let read = self.poll(name, &cursor, Some(vec![id.index]), count, Duration::ZERO);
-        let polled = read.await?;
+        let read = self.poll(
+            name,
+            &cursor,
+            Some(vec![id.index]),
+            (count, 0),
+            Duration::ZERO,
+        );
+        let (polled, _) = read.await?;
         if polled.cursor.topic() != id.topic {
             // The read has left a finished predecessor, so no record of the partition is left.
             return Ok((PollResponse::before_topic(), Offset::MAX));

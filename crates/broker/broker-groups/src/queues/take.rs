@@ -4,12 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::GroupError;
-use broker_api::{Delivered, LeaseRequest, LeaseResponse, LeaseResult, LeasedRecord};
+use broker_api::{Delivered, LeaseRequest, LeaseResponse, LeaseResult, LeasedBatch, LeasedRecord};
 use broker_partitions::node::budget::ResponseMemory;
-use queue::{CallId, GrantedLease, Input, Lease, LeaseError, QueueReply, Request, Verdict};
+use model::Record;
+use queue::{
+    CallId, GrantedLease, Input, Lease, LeaseError, PartitionSelection, QueueReply, Request,
+    Verdict,
+};
 use tokio::time::{Instant, timeout_at};
 
 use super::QueueHost;
+use super::cache::{Cached, is_granted};
 use super::host::{HostState, PendingReply, converted, stored_reply, undelivered};
 use super::records::Lookup;
 use crate::message::queues::TakeId;
@@ -68,7 +73,7 @@ impl QueueHost {
         loop {
             running.receive(until).await?;
             let has_grants = !running.grants.is_empty();
-            taken.records = running.deliver(memory).await;
+            (taken.records, _) = running.deliver(None, memory).await;
             // Messages without records do not end the take at its deadline, because others may be ready behind them.
             let end = if has_grants {
                 until + SHORT_WAIT
@@ -101,6 +106,7 @@ impl QueueHost {
         self.update(|state| {
             let is_first = !state.reader.has_workers(self.services.node.now());
             let running = self.register_take(state);
+            state.reader.max_with_batch = 0;
             let must_catch_up = !take.skips_catch_up
                 && (is_first || take.wait < SHORT_WAIT)
                 && state.queue.deliverable() < take.max_records;
@@ -186,30 +192,31 @@ impl RunningTake<'_> {
         Ok(())
     }
 
-    /// Attaches the records to the leases. Closes the messages whose records are gone, and defers unreadable ones.
-    pub(super) async fn deliver(&mut self, memory: &mut ResponseMemory) -> Vec<LeasedRecord> {
+    /// Attaches the records to the leases. Closes the messages whose records are gone, and defers unreadable ones. Only a take
+    /// with a `selection` gets batches.
+    pub(super) async fn deliver(
+        &mut self,
+        selection: Option<&PartitionSelection>,
+        memory: &mut ResponseMemory,
+    ) -> (Vec<LeasedRecord>, Vec<LeasedBatch>) {
         let host = self.host;
         if self.grants.is_empty() {
-            return Vec::new();
+            return (Vec::new(), Vec::new());
         }
-        let grants = || self.grants.iter();
-        let bytes = grants()
-            .map(|it| it.message.bytes as usize + RECORD_OVERHEAD_BYTES)
-            .sum();
+        let sizes = self.grants.iter().map(|it| it.message.bytes as usize);
+        let bytes = sizes.sum::<usize>() + self.grants.len() * RECORD_OVERHEAD_BYTES;
         memory.take(&host.services.node.budget, bytes).await;
-        let cached: Vec<_> = {
-            let cache = &mut host.state.lock().cache;
-            grants().map(|it| cache.take(it.lease.number)).collect()
-        };
-        let misses = grants().zip(&cached).filter(|(_, record)| record.is_none());
+        let (singles, batches) = self.take_cached(selection);
+        let misses = singles.iter().filter(|(_, record)| record.is_none());
         let misses: Vec<_> = misses.map(|(grant, _)| grant.message).collect();
         let mut read = match misses.is_empty() {
             true => Vec::new().into_iter(),
             false => Box::pin(host.look_up(&misses)).await.into_iter(),
         };
+        self.grants = Vec::new();
         let (mut records, mut missing, mut unreadable) =
-            (Vec::with_capacity(cached.len()), Vec::new(), Vec::new());
-        for (grant, cached) in std::mem::take(&mut self.grants).into_iter().zip(cached) {
+            (Vec::with_capacity(singles.len()), Vec::new(), Vec::new());
+        for (grant, cached) in singles {
             let (partition, offset) = (grant.message.partition.index, grant.message.offset);
             let cached = cached.map(|record| {
                 Lookup::Found(Delivered {
@@ -236,7 +243,40 @@ impl RunningTake<'_> {
                 host.handle(state, undelivered(&unreadable));
             });
         }
-        records
+        (records, batches)
+    }
+
+    /// Returns the grants outside whole batches, each with its record if that is cached, and those batches.
+    fn take_cached(
+        &self,
+        selection: Option<&PartitionSelection>,
+    ) -> (Vec<(GrantedLease, Option<Record>)>, Vec<LeasedBatch>) {
+        let selection = selection.filter(|it| it.max_with_batch > 0);
+        let cache = &mut self.host.state.lock().cache;
+        let (mut singles, mut batches, mut done) = (Vec::new(), Vec::new(), 0);
+        while let Some(rest @ [grant, ..]) = self.grants.get(done..) {
+            let partition = grant.message.partition.index;
+            match cache.take(grant.lease.number) {
+                Some(Cached::Batch(batch))
+                    if selection.is_some_and(|it| it.partitions.contains(&partition))
+                        && is_granted(&batch, rest) =>
+                {
+                    done += batch.header().record_count as usize;
+                    batches.push(LeasedBatch {
+                        partition,
+                        batch: *batch,
+                        lease: grant.lease,
+                        duration: grant.duration,
+                        attempt: grant.attempt,
+                    });
+                    continue;
+                }
+                Some(Cached::Record(record)) => singles.push((*grant, Some(record))),
+                Some(Cached::Batch(_)) | None => singles.push((*grant, None)),
+            }
+            done += 1;
+        }
+        (singles, batches)
     }
 }
 

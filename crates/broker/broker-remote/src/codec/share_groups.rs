@@ -1,10 +1,10 @@
 //! The encoding of the API's types for share groups.
 
 use broker_api::{
-    AssignedTopic, ShareAssignment, ShareFetch, ShareFetchOutcome, ShareFetchTopic, ShareGateway,
-    ShareGroupConfig, ShareGroupConfigChange, ShareGroupDescription, ShareHeartbeat, ShareMember,
-    ShareMemberError, ShareMemberIdentity, SharePosition, ShareProgress, ShareSettings, ShareStart,
-    ShareTopicOutcome,
+    AssignedTopic, LeasedBatch, ShareAssignment, ShareFetch, ShareFetchOutcome, ShareFetchTopic,
+    ShareGateway, ShareGroupConfig, ShareGroupConfigChange, ShareGroupDescription, ShareHeartbeat,
+    ShareMember, ShareMemberError, ShareMemberIdentity, SharePosition, ShareProgress,
+    ShareSettings, ShareStart, ShareTopicOutcome,
 };
 
 use super::RpcFormat;
@@ -15,11 +15,12 @@ wire::coded! { RpcFormat:
     enum ShareMemberError { 1 => Unknown, 2 => Fenced, 3 => GroupFull }
     struct ShareAssignment { epoch, topics, interval }
     struct AssignedTopic { name, id, partitions }
-    struct ShareFetch { group, member, topics, max_records, max_bytes, wait }
+    struct ShareFetch { group, member, topics, max_records, max_bytes, wait; max_with_batch: 0 }
     struct ShareGateway { node, incarnation }
     struct ShareFetchTopic { name, partitions, answers }
     struct ShareFetchOutcome { topics, lease }
-    struct ShareTopicOutcome { refused, records }
+    struct ShareTopicOutcome { refused, records; batches: Vec::new() }
+    struct LeasedBatch { partition, batch, lease, duration, attempt }
     struct ShareGroupDescription { epoch, members }
     struct ShareMember { identity, epoch, topics, assignment }
     struct ShareProgress { name, id, partitions }

@@ -25,6 +25,7 @@ use crate::cluster::Hub;
 use crate::fixtures::{frequent_retention, keyed, peek, replicated_topic, time};
 use crate::growth::definition;
 use crate::node::{Engine, Node, on_both_engines, open_store};
+use crate::queues::share_batches::{create_unordered, drain};
 use crate::queues::share_groups::{client, fetch, heartbeat};
 
 const KEYS: u32 = 40;
@@ -135,6 +136,28 @@ async fn a_share_group_passes_over_the_records_that_compaction_removed(engine: E
     check(&all, 2_000);
     let progress = member.share_progress("q").await.unwrap();
     assert_eq!(progress[0].partitions[0].lag, Some(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_share_consumer_gets_no_record_that_compaction_removed_from_a_batch() {
+    let (node, name) = compacted(Engine::Log).await;
+    // Only the offset 60 has a key that comes again.
+    let key = |it| format!("key {}", if it == 60 { 0 } else { KEYS + it });
+    for numbers in [0..50, 50..100, 100..150] {
+        let records = numbers.map(|it| keyed(&key(it), "1"));
+        node.submit(Publish::new(&name, records.collect())).await;
+    }
+    write(&node, &name, 0..2_000).await;
+    let is_gone = |all: &Vec<Delivered>| all.iter().all(|it| it.offset.get() != 60);
+    until(async || read(&node, &name).await, is_gone).await;
+    create_unordered(&node).await;
+    let drained = drain(&node).await;
+    assert!(!drained.batches.is_empty());
+    let mut offsets = drained.records;
+    offsets.extend(drained.batches.into_iter().flatten());
+    offsets.retain(|it| *it < 150);
+    offsets.sort_unstable();
+    assert_eq!(offsets, Vec::from_iter((0..60).chain(61..150)));
 }
 
 async fn compaction_keeps_the_newest_record_of_each_key(engine: Engine) {

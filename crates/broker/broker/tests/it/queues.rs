@@ -6,6 +6,7 @@ mod consumption;
 mod failed;
 mod independence;
 mod rights;
+pub(crate) mod share_batches;
 pub(crate) mod share_groups;
 
 use std::sync::Arc;

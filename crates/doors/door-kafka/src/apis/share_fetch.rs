@@ -1,7 +1,8 @@
 //! ShareFetch, versions 1 and 2.
 //!
 //! - Any node serves any partition, through the group's coordinator. None redirects.
-//! - A response has at most the requested number of records in either acquire mode, at most 1,000, and those of one topic.
+//! - A response has the records of one topic, and at most 1,000. To end with a whole batch it may have up to 10,000: within the
+//!   requested number in the acquire mode `record_limit`, and otherwise within 20 times that.
 //! - A fetch returns with the first record, whatever its minimum of bytes.
 //! - A connection has one share session.
 //! - A node that is cut off from the majority disconnects.
@@ -51,6 +52,7 @@ fn parse(
     cx: &Context,
     AnyShareFetchRequest {
         request,
+        has_record_limit,
         is_renewal,
     }: AnyShareFetchRequest,
 ) -> Exchange {
@@ -71,6 +73,7 @@ fn parse(
             } else {
                 size(request.max_records)
             },
+            has_record_limit,
             max_bytes: size(request.max_bytes).min(cx.door.share().bytes()),
             wait: Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)),
         }),
@@ -95,7 +98,7 @@ fn parse(
 }
 
 fn row(index: i32, row: Row) -> PartitionData {
-    let (records, acquired) = records::encode(&row.records);
+    let (records, acquired) = records::encode(&row.batches);
     let (code, message) = status(&row.fetch_error.map_or(Ok(()), Err));
     let (ack_code, ack_message) = status(&row.ack_error.map_or(Ok(()), Err));
     PartitionData::default()

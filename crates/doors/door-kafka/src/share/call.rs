@@ -12,6 +12,7 @@ use super::session::{Ack, AckKind, SharePartition, ShareSession, partitions_of};
 pub(super) struct Call {
     pub(super) topics: Vec<(AssignedTopic, Vec<Ack>)>,
     pub(super) max_records: usize,
+    pub(super) max_with_batch: usize,
     pub(super) max_bytes: usize,
     pub(super) wait: Duration,
     /// False if the request only acknowledges.
@@ -33,6 +34,7 @@ impl Call {
             member: session.member.clone(),
             topics: topics.collect(),
             max_records: self.max_records,
+            max_with_batch: self.max_with_batch,
             max_bytes: self.max_bytes,
             wait: self.wait,
         }
@@ -56,7 +58,7 @@ impl Call {
 fn answers(acks: &[Ack]) -> Vec<(Verdict, Vec<Lease>)> {
     let mut by_kind = SortedMap::<AckKind, Vec<Lease>>::new();
     for ack in acks {
-        by_kind.entry(ack.kind).or_default().push(ack.lease);
+        by_kind.entry(ack.kind).or_default().extend(ack.leases());
     }
     let answers = by_kind.into_iter();
     answers

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::{
-    AssignedTopic, Client, FetchError, GroupError, LeasedRecord, Outage, ShareFetch,
+    AssignedTopic, Client, FetchError, GroupError, LeasedBatch, Outage, ShareFetch,
     ShareFetchOutcome, TopicKey,
 };
 use kafka_protocol::ResponseError;
@@ -17,10 +17,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::call::Call;
 use super::group_error;
+use super::records::batches_of;
 use super::session::{
     Ack, AckKind, AckRange, SharePartition, ShareSession, check_ranges, not_held, partitions_of,
 };
 use crate::error::{KafkaError, invalid_request};
+use crate::limits::SHARE_BATCH_FACTOR;
 use crate::session::{Context, Session};
 
 const OPENING_EPOCH: i32 = 0;
@@ -47,6 +49,7 @@ pub(crate) struct Exchange {
 pub(crate) struct FetchOptions {
     pub(crate) forgotten: Vec<SharePartition>,
     pub(crate) max_records: usize,
+    pub(crate) has_record_limit: bool,
     pub(crate) max_bytes: usize,
     pub(crate) wait: Duration,
 }
@@ -63,7 +66,7 @@ pub(crate) struct Row {
     pub(crate) ack_error: Option<KafkaError>,
     pub(crate) fetch_error: Option<KafkaError>,
     /// Sorted by offset.
-    pub(crate) records: Vec<LeasedRecord>,
+    pub(crate) batches: Vec<LeasedBatch>,
 }
 
 /// Serves a request. An error concerns the whole request.
@@ -92,7 +95,7 @@ pub(crate) async fn exchange(cx: &Context, request: Exchange) -> Result<Exchange
     if is_closing {
         release_all(cx.client(), slot.take()).await;
     } else if let Some(options) = options
-        && done.rows.values().all(|it| it.records.is_empty())
+        && done.rows.values().all(|it| it.batches.is_empty())
     {
         let has_failed = outcome.is_err() || done.rows.values().any(|it| it.fetch_error.is_some());
         disconnect_if_cut_off(cx, session, has_failed);
@@ -182,7 +185,7 @@ async fn enter<'a>(
     Ok(session)
 }
 
-fn find_acks(session: &ShareSession, request: &Exchange, done: &mut Exchanged) -> Vec<Ack> {
+fn find_acks(session: &mut ShareSession, request: &Exchange, done: &mut Exchanged) -> Vec<Ack> {
     let mut acks = Vec::new();
     for (partition, ranges) in &request.named {
         let found = check_ranges(ranges, request.may_renew)
@@ -210,8 +213,9 @@ fn add_moved(
                 .is_empty()
     };
     let moved = SortedSet::from_iter(forgotten.iter().filter(is_moved));
-    let answered = SortedSet::from_iter(acks.iter().map(|it| it.lease));
+    let answered = SortedSet::from_iter(acks.iter().flat_map(Ack::leases));
     let releases = session.releases(|it| moved.contains(it));
+    let releases = releases.flat_map(|it| (0..it.count).map(move |place| it.part(place, 1)));
     acks.extend(releases.filter(|it| !answered.contains(&it.lease)));
 }
 
@@ -224,8 +228,14 @@ fn plan(
     done: &mut Exchanged,
 ) -> Call {
     let wanted = options.map_or(0, |it| it.max_records.min(TAKE_RECORDS_MAX));
+    let max_with_batch = options.map_or(0, |it| match it.has_record_limit {
+        true => it.max_records,
+        false => it.max_records.saturating_mul(SHARE_BATCH_FACTOR),
+    });
+    let room = session.room(Instant::now(), wanted);
     let mut call = Call {
-        max_records: session.room(Instant::now(), wanted),
+        max_records: room.min(wanted),
+        max_with_batch: room.min(max_with_batch),
         max_bytes: options.map_or(0, |it| it.max_bytes),
         wait: options.map_or(Duration::ZERO, |it| it.wait),
         topics: Vec::new(),
@@ -393,44 +403,32 @@ impl Exchanged {
         for ((AssignedTopic { id, .. }, acks), topic) in topics.into_iter().zip(response.topics) {
             let Some(topic) = topic else { continue };
             for ack in &acks {
-                let is_refused = topic.refused.contains(&ack.lease);
-                let is_renewed = ack.kind == AckKind::Renew && !is_refused;
+                let refused = match topic.refused.is_empty() {
+                    true => 0,
+                    false => ack.leases().filter(|it| topic.refused.contains(it)).count(),
+                };
+                let is_renewed = ack.kind == AckKind::Renew && refused < ack.count;
                 // A record whose renewal was refused can still be acknowledged, if its lock has not expired.
                 if ack.kind != AckKind::Renew || is_renewed {
                     session.settle(ack, is_renewed.then(|| now + response.lease));
                 }
-                if is_refused {
+                if refused > 0 {
                     self.row(ack.partition)
                         .ack_error
                         .get_or_insert_with(not_held);
                 }
             }
-            self.add_records(session, id, topic.records, now);
-        }
-    }
-
-    fn add_records(
-        &mut self,
-        session: &mut ShareSession,
-        topic: TopicId,
-        records: Vec<LeasedRecord>,
-        now: Instant,
-    ) {
-        // Records come in runs of one partition, which are sorted unless some are delivered again.
-        let mut records = records.into_iter();
-        while let Some(index) = records.as_slice().first().map(|it| it.delivered.partition) {
-            let run = records
-                .as_slice()
-                .iter()
-                .take_while(|it| it.delivered.partition == index);
-            let (count, row) = (run.count(), self.row((topic, index)));
-            row.records.extend(records.by_ref().take(count));
-        }
-        for (_, row) in self.rows.range_mut(partitions_of(topic)) {
-            row.records.order_by_key(|it| it.delivered.offset);
-            // Only repeated redrives open a position twice. The second lease expires.
-            row.records.dedup_by_key(|it| it.delivered.offset);
-            session.hold(topic, &row.records, now);
+            for batch in batches_of(&topic.records).chain(topic.batches) {
+                self.row((id, batch.partition)).batches.push(batch);
+            }
+            for (_, Row { batches, .. }) in self.rows.range_mut(partitions_of(id)) {
+                batches.order_by_key(|it| it.batch.header().base_offset);
+                // Only redrives open a position twice. The second lease expires.
+                batches.dedup_by(|next, kept| {
+                    next.batch.header().base_offset < kept.batch.next_offset()
+                });
+                batches.iter().for_each(|it| session.hold(id, it, now));
+            }
         }
     }
 

@@ -16,6 +16,8 @@ const WITHOUT_LAG: i16 = 0;
 
 pub(crate) struct AnyShareFetchRequest {
     pub(crate) request: ShareFetchRequest,
+    /// True if the fetch must not exceed its number of records (KIP-1206).
+    pub(crate) has_record_limit: bool,
     pub(crate) is_renewal: bool,
 }
 
@@ -43,7 +45,7 @@ pub struct AnyShareOffsetsResponse {
 
 impl Decodable for AnyShareFetchRequest {
     fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> Result<Self> {
-        let (mut request, mut is_renewal) = (ShareFetchRequest::default(), false);
+        let mut request = ShareFetchRequest::default();
         request.group_id = get_text(buf)?.map(Into::into);
         request.member_id = get_text(buf)?;
         for field in [
@@ -56,15 +58,13 @@ impl Decodable for AnyShareFetchRequest {
         ] {
             *field = buf.try_get_i32().map_err(|_| NotEnoughBytesError)?;
         }
-        if version > WITHOUT_RENEWALS {
-            // The acquire mode makes no difference, because a fetch never exceeds its number of records.
-            get_byte(buf)?;
-            is_renewal = get_byte(buf)? != 0;
-        }
+        let has_record_limit = version > WITHOUT_RENEWALS && get_byte(buf)? != 0;
+        let is_renewal = version > WITHOUT_RENEWALS && get_byte(buf)? != 0;
         request.topics = get_array(buf)?;
         request.forgotten_topics_data = get_array(buf)?;
         Ok(Self {
             request,
+            has_record_limit,
             is_renewal,
         })
     }

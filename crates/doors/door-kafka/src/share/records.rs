@@ -1,11 +1,12 @@
-//! Builds the batches of a `ShareFetch` response from leased records.
+//! Builds the records of a `ShareFetch` response.
 //!
-//! The stored batches are not sent, because one job would cost the transfer of its whole batch.
+//! A response holds exactly the records that it acquires. A stored batch is sent only if all its records are leased. Otherwise
+//! they get a new batch, because one job would cost the transfer of all the others.
 
-use broker::LeasedRecord;
+use broker::{LeasedBatch, LeasedRecord};
 use bytes::{BufMut as _, Bytes};
 use kafka_protocol::messages::share_fetch_response::AcquiredRecords;
-use model::{LeaderEpoch, Offset, Timestamp};
+use model::{LeaderEpoch, Timestamp};
 use wire::BatchBuilder;
 
 /// The size of a batch's base offset and length, which the leader epoch follows.
@@ -13,49 +14,57 @@ const LEADER_EPOCH_AT: usize = 12;
 /// The approximate size of a record's lengths and deltas.
 const RECORD_OVERHEAD_BYTES: usize = 16;
 
-/// Encodes sorted records at their offsets, as one batch for each run of offsets. Also returns their delivery counts.
+/// Builds a batch for each run of records whose offsets and leases are consecutive.
 ///
 /// Leaves out a record that exceeds a batch without compression. Its lock then expires, until it has failed.
-pub(crate) fn encode(records: &[LeasedRecord]) -> (Bytes, Vec<AcquiredRecords>) {
-    let size = |run: &[LeasedRecord]| {
-        let sizes = run
-            .iter()
-            .map(|it| it.delivered.record.size() + RECORD_OVERHEAD_BYTES);
-        sizes.sum::<usize>()
-    };
-    let (mut bytes, mut acquired) = (Vec::with_capacity(size(records)), Vec::new());
+pub(super) fn batches_of(records: &[LeasedRecord]) -> impl Iterator<Item = LeasedBatch> {
     let follows = |a: &LeasedRecord, b: &LeasedRecord| {
         a.delivered.offset.checked_add(1) == Some(b.delivered.offset)
+            && a.delivered.partition == b.delivered.partition
+            && (a.lease.after(1), a.attempt, a.duration) == (b.lease, b.attempt, b.duration)
     };
-    for run in records.chunk_by(follows) {
-        let mut builder = BatchBuilder::with_capacity(Timestamp::default(), size(run), usize::MAX);
-        let pushed = run
-            .iter()
-            .take_while(|it| builder.push(&it.delivered.record).is_ok());
-        pushed.for_each(|it| acquire(&mut acquired, it));
-        let base = run.first().map_or(Offset::ZERO, |it| it.delivered.offset);
-        if let Some(batch) = builder.build() {
-            let batch = batch.placed_at(base, LeaderEpoch(0));
-            let (head, rest) = batch.bytes().split_at(LEADER_EPOCH_AT);
-            bytes.put_slice(head);
-            bytes.put_i32(-1);
-            bytes.put_slice(rest.split_at(size_of::<i32>()).1);
-        }
+    records.chunk_by(follows).filter_map(|run| {
+        let records = || run.iter().map(|it| &it.delivered.record);
+        let size = records().map(|it| it.size() + RECORD_OVERHEAD_BYTES).sum();
+        let mut builder = BatchBuilder::with_capacity(Timestamp::default(), size, usize::MAX);
+        let _ = records().try_for_each(|it| builder.push(it));
+        let first = run.first()?;
+        Some(LeasedBatch {
+            partition: first.delivered.partition,
+            batch: (builder.build()?).placed_at(first.delivered.offset, LeaderEpoch(0)),
+            lease: first.lease,
+            duration: first.duration,
+            attempt: first.attempt,
+        })
+    })
+}
+
+/// Joins sorted batches. Also returns their delivery counts.
+pub(crate) fn encode(batches: &[LeasedBatch]) -> (Bytes, Vec<AcquiredRecords>) {
+    let size = batches.iter().map(|it| it.batch.bytes().len()).sum();
+    let (mut bytes, mut acquired) = (Vec::with_capacity(size), Vec::new());
+    for leased in batches {
+        let (head, rest) = leased.batch.bytes().split_at(LEADER_EPOCH_AT);
+        bytes.put_slice(head);
+        bytes.put_i32(-1);
+        bytes.put_slice(rest.split_at(size_of::<i32>()).1);
+        acquire(&mut acquired, leased);
     }
     (bytes.into(), acquired)
 }
 
-fn acquire(acquired: &mut Vec<AcquiredRecords>, record: &LeasedRecord) {
-    let offset = record.delivered.offset.to_wire();
-    let count = i16::try_from(record.attempt).unwrap_or(i16::MAX);
+fn acquire(acquired: &mut Vec<AcquiredRecords>, leased: &LeasedBatch) {
+    let header = leased.batch.header();
+    let (first, last) = (header.base_offset.to_wire(), header.last_offset.to_wire());
+    let count = i16::try_from(leased.attempt).unwrap_or(i16::MAX);
     match acquired.last_mut() {
-        Some(last) if last.last_offset == offset - 1 && last.delivery_count == count => {
-            last.last_offset = offset;
+        Some(before) if before.last_offset == first - 1 && before.delivery_count == count => {
+            before.last_offset = last;
         }
         _ => acquired.push(
             AcquiredRecords::default()
-                .with_first_offset(offset)
-                .with_last_offset(offset)
+                .with_first_offset(first)
+                .with_last_offset(last)
                 .with_delivery_count(count),
         ),
     }

@@ -1,20 +1,19 @@
 //! The share session of a connection: the partitions that its member fetches, and the leases that it holds.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
-use broker::{Lease, LeasedRecord, QueueSettings, Verdict};
+use broker::{Lease, LeasedBatch, QueueSettings, Verdict};
 use kafka_protocol::ResponseError;
 use memory::PoolShare;
 use model::{Offset, PartitionIndex, TopicId};
-use queue::DenseMap;
-use sorted::SortedSet;
+use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
 use crate::error::{KafkaError, invalid_request};
 use crate::limits::{SHARE_LEASES_MAX, SHARE_PARTITIONS_MAX};
 
-/// The approximate memory of a partition or a lease in a session.
+/// The approximate memory of a partition or a lease in a session. A client can split a range into single leases.
 const ENTRY_BYTES: usize = 160;
 /// The partitions, and the leases, that a session may have even when the node's budget is used up.
 const ENTRIES_MIN: usize = 32;
@@ -28,6 +27,7 @@ const REJECT: i8 = 3;
 const RENEW: i8 = 4;
 
 pub(crate) type SharePartition = (TopicId, PartitionIndex);
+type Position = (SharePartition, Offset);
 
 #[derive(Debug)]
 pub(crate) struct ShareSession {
@@ -40,14 +40,19 @@ pub(crate) struct ShareSession {
     pub(super) lease: Duration,
     /// True if the node had no majority at the last check.
     pub(super) was_cut_off: bool,
-    leases: DenseMap<(SharePartition, Offset), HeldLease>,
+    /// By their first position. No two overlap.
+    held: SortedMap<Position, HeldRange>,
+    /// The number of leases in `held`.
+    leases: usize,
     next_cleanup: Instant,
     memory: PoolShare,
 }
 
+/// Records with consecutive offsets and leases.
 #[derive(Debug, Clone, Copy)]
-struct HeldLease {
+struct HeldRange {
     lease: Lease,
+    count: usize,
     end: Instant,
 }
 
@@ -67,11 +72,13 @@ pub(super) enum AckKind {
     Renew,
 }
 
+/// One answer for records with consecutive offsets and leases.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ack {
     pub(super) partition: SharePartition,
     pub(super) offset: Offset,
     pub(super) lease: Lease,
+    pub(super) count: usize,
     pub(super) kind: AckKind,
 }
 
@@ -84,7 +91,8 @@ impl ShareSession {
             partitions: SortedSet::new(),
             lease: QueueSettings::of_share_group().lease,
             was_cut_off: false,
-            leases: DenseMap::default(),
+            held: SortedMap::new(),
+            leases: 0,
             next_cleanup: Instant::now() + EXPIRY_GRACE,
             memory,
         }
@@ -111,11 +119,12 @@ impl ShareSession {
         fits
     }
 
-    /// Returns the number of further leases that the session may hold. Forgets those that the client has let expire.
+    /// Returns the number of further leases that the session may hold. Forgets those that the client has let expire, at once
+    /// if there is no room for the `wanted` ones.
     pub(super) fn room(&mut self, now: Instant, wanted: usize) -> usize {
         let room = |this: &Self| {
-            let allowed = this.allowed(this.leases.len()).min(SHARE_LEASES_MAX);
-            allowed.saturating_sub(this.leases.len()).min(wanted)
+            let allowed = this.allowed(this.leases).min(SHARE_LEASES_MAX);
+            allowed.saturating_sub(this.leases)
         };
         let is_short = room(self) < wanted;
         if is_short || now >= self.next_cleanup {
@@ -124,10 +133,8 @@ impl ShareSession {
             } else {
                 EXPIRY_GRACE
             };
-            let expired = self.leases.iter().filter(|(_, it)| now >= it.end + grace);
-            for key in Vec::from_iter(expired.map(|(key, _)| key)) {
-                self.leases.remove(key);
-            }
+            self.held.retain(|_, it| now < it.end + grace);
+            self.leases = self.held.values().map(|it| it.count).sum();
             self.next_cleanup = now + EXPIRY_GRACE;
             self.account();
         }
@@ -136,25 +143,23 @@ impl ShareSession {
 
     /// Adds the leases that valid ranges acknowledge to `acks`. Fails if they name a record that the session does not hold.
     pub(super) fn find_acks(
-        &self,
+        &mut self,
         partition: SharePartition,
         ranges: &[AckRange],
         acks: &mut Vec<Ack>,
     ) -> Result<(), KafkaError> {
         let mut is_complete = true;
         for range in ranges {
-            let key = |at| (partition, Offset::from_wire(at).unwrap_or(Offset::MAX));
+            let first = Offset::from_wire(range.first).unwrap_or(Offset::MAX);
+            let keys = self.isolate(partition, first..first.saturating_add(range.length()));
             let mut found = 0;
-            acks.reserve(range.length().min(self.leases.len() as u64) as usize);
-            for ((_, offset), held) in self.leases.range(key(range.first)..=key(range.last)) {
-                let code = range.type_at(offset.to_wire());
-                found += u64::from(code != GAP);
-                acks.push(Ack {
-                    partition,
-                    offset,
-                    lease: held.lease,
-                    kind: AckKind::of(code),
-                });
+            for (key, held) in self.held.range(keys) {
+                let mut place = 0;
+                for (code, count) in range.types_of(key.1.since(first), held.count) {
+                    found += if code == GAP { 0 } else { count as u64 };
+                    acks.push(held.ack(*key, AckKind::of(code)).part(place, count));
+                    place += count;
+                }
             }
             is_complete &= found == range.records();
         }
@@ -166,37 +171,60 @@ impl ShareSession {
         &self,
         matches: impl Fn(&SharePartition) -> bool,
     ) -> impl Iterator<Item = Ack> {
-        let held = self
-            .leases
-            .iter()
-            .filter(move |((partition, _), _)| matches(partition));
-        held.map(|((partition, offset), held)| Ack {
-            partition,
-            offset,
-            lease: held.lease,
-            kind: AckKind::Release,
-        })
+        let held = self.held.iter().filter(move |(key, _)| matches(&key.0));
+        held.map(|(key, held)| held.ack(*key, AckKind::Release))
     }
 
-    /// Forgets a lease that the coordinator has answered for, unless it was renewed until `renewed`.
+    /// Forgets leases that the coordinator has answered for, unless they were renewed until `renewed`.
     pub(super) fn settle(&mut self, ack: &Ack, renewed: Option<Instant>) {
-        let key = (ack.partition, ack.offset);
+        let offsets = ack.offset..ack.offset.saturating_add(ack.count as u64);
+        let keys = self.isolate(ack.partition, offsets);
         match renewed {
-            Some(end) => self
-                .leases
-                .get_mut(key)
-                .into_iter()
-                .for_each(|it| it.end = end),
-            None => drop(self.leases.remove(key)),
+            Some(end) => self.held.range_mut(keys).for_each(|(_, it)| it.end = end),
+            None => self.forget(keys),
         }
     }
 
-    pub(super) fn hold(&mut self, topic: TopicId, records: &[LeasedRecord], now: Instant) {
-        for record in records {
-            let key = ((topic, record.delivered.partition), record.delivered.offset);
-            let (lease, end) = (record.lease, now + record.duration);
-            self.leases.insert(key, HeldLease { lease, end });
+    /// Replaces any earlier leases of the batch's records.
+    pub(super) fn hold(&mut self, topic: TopicId, leased: &LeasedBatch, now: Instant) {
+        let header = leased.batch.header();
+        let offsets = header.base_offset..header.next_offset();
+        let keys = self.isolate((topic, leased.partition), offsets);
+        let held = HeldRange {
+            lease: leased.lease,
+            count: header.record_count as usize,
+            end: now + leased.duration,
+        };
+        self.forget(keys.clone());
+        self.held.insert(keys.start, held);
+        self.leases += held.count;
+        self.account();
+    }
+
+    /// Splits the held ranges that cross the bounds of `offsets`, and returns the keys of those within.
+    fn isolate(&mut self, partition: SharePartition, offsets: Range<Offset>) -> Range<Position> {
+        for at in [offsets.start, offsets.end] {
+            let earlier = (partition, Offset::ZERO)..(partition, at);
+            let last = self.held.range_mut(earlier).next_back();
+            if let Some(((_, first), held)) = last
+                && at.since(*first) < held.count as u64
+            {
+                let kept = at.since(*first) as usize;
+                let later = HeldRange {
+                    lease: held.lease.after(kept),
+                    count: held.count - kept,
+                    end: held.end,
+                };
+                held.count = kept;
+                self.held.insert((partition, at), later);
+            }
         }
+        (partition, offsets.start)..(partition, offsets.end)
+    }
+
+    fn forget(&mut self, keys: Range<Position>) {
+        let forgotten = self.held.extract_if(keys, |_, _| true);
+        self.leases -= forgotten.map(|(_, it)| it.count).sum::<usize>();
         self.account();
     }
 
@@ -206,7 +234,7 @@ impl ShareSession {
     }
 
     fn account(&mut self) {
-        let entries = self.partitions.len() + self.leases.len();
+        let entries = self.partitions.len() + self.leases;
         self.memory.set(entries * ENTRY_BYTES);
     }
 }
@@ -257,11 +285,42 @@ impl AckRange {
         }
     }
 
-    fn type_at(&self, offset: i64) -> i8 {
-        let own = usize::try_from(offset - self.first)
-            .ok()
-            .and_then(|at| self.types.get(at));
-        own.or_else(|| self.types.first()).copied().unwrap_or(GAP)
+    /// Returns the types of `count` offsets after the first `skipped`, each with the number of offsets in a row that have it.
+    fn types_of(&self, skipped: u64, count: usize) -> Vec<(i8, usize)> {
+        if let [all] = *self.types {
+            return vec![(all, count)];
+        }
+        let own = self.types.get(skipped as usize..skipped as usize + count);
+        let runs = own.unwrap_or_default().chunk_by(PartialEq::eq);
+        runs.filter_map(|it| Some((*it.first()?, it.len())))
+            .collect()
+    }
+}
+
+impl HeldRange {
+    const fn ack(&self, (partition, offset): Position, kind: AckKind) -> Ack {
+        Ack {
+            partition,
+            offset,
+            lease: self.lease,
+            count: self.count,
+            kind,
+        }
+    }
+}
+
+impl Ack {
+    pub(super) fn leases(&self) -> impl Iterator<Item = Lease> {
+        (0..self.count).map(|place| self.lease.after(place))
+    }
+
+    pub(super) const fn part(self, place: usize, count: usize) -> Self {
+        Self {
+            offset: self.offset.saturating_add(place as u64),
+            lease: self.lease.after(place),
+            count,
+            ..self
+        }
     }
 }
 

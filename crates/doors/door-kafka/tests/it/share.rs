@@ -1,6 +1,7 @@
 //! Share groups: the fixture of a member, and its heartbeats.
 
 mod admin;
+mod batches;
 mod fetch;
 mod rights;
 mod topics;
@@ -23,7 +24,7 @@ use model::Record;
 use uuid::Uuid;
 use wire::Batch;
 
-use crate::server::{Connection, Server, text, topic};
+use crate::server::{Connection, Server, encode, text, topic};
 
 const GROUP_RESOURCE: i8 = 32;
 const ACCEPT: i8 = 1;
@@ -100,7 +101,7 @@ fn deliveries(response: &ShareFetchResponse) -> Vec<Delivery> {
             assert_eq!(bytes[12..16], [0xff; 4], "the leader epoch");
             bytes[12..16].fill(0);
             let batch = Batch::parse_first(&bytes.clone().into()).unwrap();
-            let records = batch.records_in(batch.payload()).map(Result::unwrap);
+            let records = compress::records(&batch).unwrap().map(Result::unwrap);
             offsets.extend(records.map(|(at, _): (_, Record)| at.to_wire()));
             bytes.drain(..batch.bytes().len());
         }
@@ -156,6 +157,20 @@ impl Member {
     async fn call(&mut self, max_records: i32, acks: &[Ack<'_>]) -> ShareFetchResponse {
         let request = self.request(max_records, acks);
         self.connection.call(1, &request).await
+    }
+
+    /// Sends a request in version 2, whose acquire mode and flag for renewals follow the batch size.
+    async fn call_version_2(
+        &mut self,
+        request: ShareFetchRequest,
+        added: [u8; 2],
+    ) -> ShareFetchResponse {
+        let mut frame = encode(1, 77, &request.with_batch_size(0x7777_7777)).to_vec();
+        let end = frame.windows(4).position(|it| it == [0x77; 4]).unwrap() + 4;
+        frame.splice(end..end, added);
+        frame[3] = 2;
+        self.connection.send_frame(&frame).await;
+        self.connection.receive(1, 77).await
     }
 
     async fn fetch(&mut self, max_records: i32) -> Vec<Delivery> {

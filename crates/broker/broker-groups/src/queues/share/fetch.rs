@@ -70,7 +70,11 @@ impl QueueService {
         // A fenced node may still reach the coordinator. Releasing its leases again and again would use up their attempts.
         let gateway = gateway.filter(|it| !is_gone(&self.node.catalog(), *it));
         for host in hosts.iter().flatten() {
-            host.renew_holder(&mut host.state.lock(), &fetch.member);
+            let mut state = host.state.lock();
+            host.renew_holder(&mut state, &fetch.member);
+            if fetch.max_records > 0 {
+                state.reader.max_with_batch = fetch.max_with_batch;
+            }
         }
         let parts = topics.into_iter().zip(&hosts).enumerate();
         let parts = parts.filter_map(|(place, (topic, host))| {
@@ -92,11 +96,12 @@ impl QueueService {
             taken = self.first_records(&mut parts, id, until, memory).await?;
         }
         for (part, refused) in parts.iter().zip(refused) {
-            let records = taken.take_if(|(place, _)| *place == part.place);
-            let records = records.map(|(_, records)| records).unwrap_or_default();
-            fetched.lease = records.first().map_or(fetched.lease, |it| it.duration);
+            let own = taken.take_if(|(place, _)| *place == part.place);
+            let own = own.map(|(_, own)| own).unwrap_or_default();
+            let of_batch = own.batches.first().map_or(fetched.lease, |it| it.duration);
+            fetched.lease = own.records.first().map_or(of_batch, |it| it.duration);
             if let Some(slot) = fetched.topics.get_mut(part.place) {
-                *slot = Some(ShareTopicOutcome { refused, records });
+                *slot = Some(ShareTopicOutcome { refused, ..own });
             }
         }
         Ok(fetched)
@@ -117,7 +122,7 @@ impl QueueService {
                 links: self.node.catalog().ids_of(current.id).into_iter().collect(),
                 partitions: topic.partitions,
                 max_bytes: fetch.max_bytes,
-                max_with_batch: 0,
+                max_with_batch: fetch.max_with_batch,
             };
             let take = queue::TakeRequest {
                 id: id.random,
@@ -148,7 +153,7 @@ impl QueueService {
         id: TakeId,
         until: Instant,
         memory: &mut ResponseMemory,
-    ) -> Result<Option<(usize, Vec<LeasedRecord>)>, GroupError> {
+    ) -> Result<Option<(usize, ShareTopicOutcome)>, GroupError> {
         if parts.iter().all(|it| it.take.is_none()) {
             sleep_until(until).await;
             return Ok(None);
@@ -161,13 +166,21 @@ impl QueueService {
                 .filter_map(|it| Some((it.running.take()?, &*it)));
             let won = Vec::from_iter(ended.filter(|(_, it)| Some(it.place) == winner)).pop();
             if let Some((mut running, part)) = won {
-                let records = part.selected(running.deliver(memory).await);
-                if !records.is_empty() {
-                    let sizes = records.iter().map(|it| it.delivered.record.size());
+                let (records, batches) = running.deliver(part.selection(), memory).await;
+                let records = part.selected(records);
+                if !records.is_empty() || !batches.is_empty() {
+                    let headers = batches.iter().map(|it| it.batch.header());
+                    let sizes = records.iter().map(|it| (1, it.delivered.record.size()));
+                    let sizes = sizes.chain(headers.map(|it| (it.record_count as usize, it.size)));
+                    let size = sizes.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
                     let topic = part.take.as_ref().map(|(_, chain)| &**chain.current());
-                    self.read
-                        .count_delivery(topic, (records.len(), sizes.sum()));
-                    return Ok(Some((part.place, records)));
+                    self.read.count_delivery(topic, size);
+                    let own = ShareTopicOutcome {
+                        refused: SortedSet::new(),
+                        records,
+                        batches,
+                    };
+                    return Ok(Some((part.place, own)));
                 }
                 memory.release();
             }

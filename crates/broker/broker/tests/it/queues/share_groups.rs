@@ -53,6 +53,7 @@ pub(crate) async fn fetch(client: &Client, name: &str, acks: &[LeasedRecord]) ->
             answers: vec![(Verdict::Ack, acks.iter().map(|it| it.lease).collect())],
         }],
         max_records: 1,
+        max_with_batch: 0,
         max_bytes: usize::MAX,
         wait: Duration::from_secs(5),
     };

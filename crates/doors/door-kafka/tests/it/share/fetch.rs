@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use broker::{LeaseRequest, NewTopic, Publish, ReadStart};
 use kafka_protocol::ResponseError::*;
+use kafka_protocol::messages::ShareAcknowledgeRequest;
 use kafka_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{ShareAcknowledgeRequest, ShareFetchResponse};
 use model::Record;
 use test_broker::until;
 use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::{ACCEPT, Ack, Member, REJECT, RELEASE, beat, configure, deliveries, failure, queue};
-use crate::server::{Server, encode, text};
+use crate::server::{Server, text};
 
 const RENEW: i8 = 4;
 
@@ -26,17 +26,10 @@ async fn with_records(count: usize) -> (Server, Member) {
     (server, member)
 }
 
-/// Sends a renewal of offset 0 in version 2, whose two new fields follow the batch size.
+/// Sends a renewal of offset 0.
 async fn renew(member: &mut Member) -> Option<kafka_protocol::ResponseError> {
-    let request = member
-        .request(0, &[(0, 0, 0, &[RENEW])])
-        .with_batch_size(0x7777_7777);
-    let mut frame = encode(1, 77, &request).to_vec();
-    let end = frame.windows(4).position(|it| it == [0x77; 4]).unwrap() + 4;
-    frame.splice(end..end, [0, 1]);
-    frame[3] = 2;
-    member.connection.send_frame(&frame).await;
-    let response: ShareFetchResponse = member.connection.receive(1, 77).await;
+    let request = member.request(0, &[(0, 0, 0, &[RENEW])]);
+    let response = member.call_version_2(request, [0, 1]).await;
     assert_eq!(response.acquisition_lock_timeout_ms, 30_000);
     failure(response.responses[0].partitions[0].acknowledge_error_code)
 }
