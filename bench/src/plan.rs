@@ -22,7 +22,7 @@ pub(crate) struct Plan {
         value_parser = clap::value_parser!(u32).range(20..=500_000))]
     sizes: Vec<u32>,
     /// Partition counts, or stream counts (up to 16) for NATS [default: 1,16,1000 to produce and consume; 16 for
-    /// transactions; 1,16 for share and readers; 1 for batches and singles]. Other loads always use one.
+    /// transactions; 1,16 for share; 1 for batches, singles and readers]. Other loads always use one.
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(1..=10_000))]
     partitions: Vec<u32>,
@@ -134,9 +134,9 @@ impl Plan {
 
     fn partitions_under(&self, load: Load) -> &[u32] {
         match load {
-            Load::Batches | Load::Singles => or_default(&self.partitions, &[1]),
+            Load::Batches | Load::Singles | Load::Readers => or_default(&self.partitions, &[1]),
             Load::Transactions => or_default(&self.partitions, &[16]),
-            Load::Share | Load::Readers => or_default(&self.partitions, &[1, 16]),
+            Load::Share => or_default(&self.partitions, &[1, 16]),
             _ if load.is_kafka_only() => or_default(&self.partitions, &[1, 16, 1000]),
             _ => &[1],
         }
@@ -230,7 +230,7 @@ mod tests {
             ("--loads consume-old", &Peer::ALL, 24),
             ("--loads crash", &Peer::ALL, 4),
             ("--loads fan-out", &Peer::ALL, 50),
-            ("--loads readers", &Peer::ALL, 7),
+            ("--loads readers", &Peer::ALL, 4),
             ("--loads mqtt-fan-in", &Peer::ALL, 3),
             ("--loads mqtt-retained,mqtt-linger", &Peer::ALL, 4),
             ("--loads mqtt-trickle", &[Peer::Nats], 0),

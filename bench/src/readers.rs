@@ -14,8 +14,8 @@ use crate::run::Run;
 use crate::system::{Programs, Start, System};
 
 pub(crate) const READERS: u64 = 200;
-const BACKLOG_BYTES: u64 = 20_000_000;
-const BACKLOG_MESSAGES_MAX: u64 = 20_000;
+const BACKLOG_BYTES: u64 = 10_000_000;
+const BACKLOG_MESSAGES_MAX: u64 = 10_000;
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The messages of a backlog that one reader has received.

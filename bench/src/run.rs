@@ -35,7 +35,7 @@ pub(crate) enum Load {
     Queue,
     /// 64 workers drain a work queue with takes of one job.
     QueueSingles,
-    /// 200 readers get the same backlog of 20,000 messages, or at most 20 MB. Needs one node.
+    /// 200 readers get the same backlog of 10,000 messages, or at most 10 MB. Needs one node.
     Readers,
     /// One publisher on a fixed schedule, and many subscribers with a connection each.
     FanOut,
