@@ -195,7 +195,7 @@ fn from_segment(
     let slack = if sequential { 0 } else { INDEX_SLACK_BYTES };
     let mut scan = segment
         .scan(&log.files, max_bytes + slack)?
-        .streaming(!is_recent);
+        .for_batches(!is_recent);
     if let Some(leftover) = log.files.take_leftover(segment, start) {
         scan = scan.with(start, leftover);
     }
@@ -250,6 +250,7 @@ fn collect(
     let (mut position, mut header) = (from, first);
     let mut batches = Vec::new();
     loop {
+        scan.size_step(&header, (from + max_bytes).saturating_sub(position));
         let frame = scan
             .frame(position, &header)?
             .and_then(|bytes| check(&header, &bytes));

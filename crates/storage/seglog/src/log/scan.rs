@@ -16,6 +16,10 @@ use super::stored::{STORED_HEADER_BYTES, Seed, StoredHeader, StoredHeaderBytes};
 /// The read size when searching for the next valid header after corruption.
 const SEARCH_BYTES: usize = 256 * 1024;
 
+/// The read size for small batches. Their checksums are verified while the bytes are still in the processor's cache.
+const STEP_BYTES: usize = 256 * 1024;
+/// A batch of at least this size is read alone, into a buffer of its own.
+const ALONE_FROM_BYTES: usize = 64 * 1024;
 /// Reads of at least this size may bypass the page cache.
 const STREAM_FROM_BYTES: usize = 1 << 20;
 /// The most read-ahead bytes to keep for the next read. A larger remainder is read from disk again.
@@ -58,10 +62,24 @@ impl Scan {
         }
     }
 
-    /// Lets large reads evict their pages from the page cache.
-    pub(super) const fn streaming(mut self, streams: bool) -> Self {
+    /// Prepares to read whole batches. If `streams`, a large read is made in one call, and evicts its pages from the page
+    /// cache. Any other is made in steps, of which the first finds a header.
+    pub(super) fn for_batches(mut self, streams: bool) -> Self {
         self.streams = streams && self.want >= STREAM_FROM_BYTES;
+        if !self.streams {
+            self.want = self.want.min(Self::HEADERS);
+        }
         self
+    }
+
+    /// Sizes the next step for the batch of `header`, from whose start the caller wants `left` bytes.
+    pub(super) fn size_step(&mut self, header: &StoredHeader, left: u64) {
+        if !self.streams {
+            self.want = match STORED_HEADER_BYTES + header.length as usize {
+                stored @ ALONE_FROM_BYTES.. => stored + STORED_HEADER_BYTES,
+                _ => STEP_BYTES.min(usize::try_from(left).unwrap_or(usize::MAX)),
+            };
+        }
     }
 
     pub(super) fn with(mut self, position: u64, bytes: Bytes) -> Self {

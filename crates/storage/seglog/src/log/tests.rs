@@ -5,6 +5,7 @@ mod damage;
 mod failure;
 mod in_place;
 mod lifecycle;
+mod reads;
 mod recovery;
 mod threads;
 
