@@ -14,6 +14,8 @@ const FIRST_FLEXIBLE_VERSION: i16 = 12;
 const LEADER_EPOCH_AT: usize = 12;
 /// A smaller batch is cheaper to copy than to write as a slice of its own.
 const SHARED_FROM_BYTES: usize = 8 * 1024;
+/// A batch of this size fills at least half of its buffer, because the log reads in steps of twice as much.
+const ALWAYS_SHARED_FROM_BYTES: usize = 128 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct FetchResponseWithBatches {
@@ -93,12 +95,15 @@ impl PartitionRecords {
             false => buf.put_u32(length),
         }
         // The memory budget counts only the response, so it must not keep a much larger buffer alive.
-        let may_share = self.bytes() >= self.read_bytes_max / 2;
+        let shared_from = match self.bytes() >= self.read_bytes_max / 2 {
+            true => SHARED_FROM_BYTES,
+            false => ALWAYS_SHARED_FROM_BYTES,
+        };
         for bytes in self.batches.iter().map(Batch::bytes) {
             buf.put_slice(bytes.get(..LEADER_EPOCH_AT).unwrap_or_default());
             buf.put_i32(-1);
             let rest = bytes.slice(LEADER_EPOCH_AT + size_of::<i32>()..);
-            match may_share && rest.len() >= SHARED_FROM_BYTES {
+            match rest.len() >= shared_from {
                 true => buf.put_shared_bytes(rest),
                 false => buf.put_slice(&rest),
             }
@@ -178,8 +183,15 @@ mod tests {
 
     #[test]
     fn a_batch_is_shared_only_if_it_fills_much_of_its_buffer() {
-        for (size, is_shared) in [(30_000, true), (9_000, false)] {
+        let rows = [
+            (30_000, 50_000, true),
+            (9_000, 50_000, false),
+            (100_000, 1 << 20, false),
+            (140_000, 1 << 20, true),
+        ];
+        for (size, read_bytes_max, is_shared) in rows {
             let (mut ours, _) = responses(&[&[&[size]]]);
+            ours.records[0].read_bytes_max = read_bytes_max;
             let mut encoded = SegmentedBuf::new();
             ours.encode(&mut encoded, 17).unwrap();
             let batch = ours.records.remove(0).batches.remove(0);
