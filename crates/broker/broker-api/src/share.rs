@@ -53,13 +53,13 @@ impl ReadAllowance {
         let readers = self.0.readers.load(Ordering::Relaxed).max(1);
         let mut fair = READ_AT_ONCE_BYTES / readers;
         if let Some(answers) = &self.0.answers {
-            fair = fair.min(answers.bytes_max() / (answers.keepers() + 1));
+            fair = fair.min(answers.bytes_max() / (answers.keepers() + readers));
             fair = fair.min(answers.prompt_bytes());
         }
         self.0.bytes.min(fair.max(HTTP_ANSWER_SHARE_MIN))
     }
 
-    /// Registers a read in progress until the guard is dropped.
+    /// Registers a read that runs or waits for the disk, until the guard is dropped.
     pub fn reading(&self) -> ReadAllowanceGuard {
         self.0.readers.fetch_add(1, Ordering::Relaxed);
         ReadAllowanceGuard(Arc::clone(&self.0))
@@ -96,7 +96,9 @@ mod tests {
         let keep = |_| answers.keep_now((), FETCH_BYTES_MAX / 2, Duration::ZERO);
         let kept: Vec<_> = (0..7).map(keep).collect();
         assert_eq!(share.bytes(), FETCH_BYTES_MAX / 2);
-        drop(kept);
+        let readers = [share.reading(), share.reading(), share.reading()];
+        assert_eq!(share.bytes(), 4 * FETCH_BYTES_MAX / 10);
+        drop((kept, readers));
         assert_eq!(share.bytes(), FETCH_BYTES_MAX);
     }
 }

@@ -1,15 +1,14 @@
 //! Reads and verifies the next batches of a reader that works through a backlog, while it processes the previous ones.
 //!
-//! A partition has one such read at a time. Only committed records are kept, and only briefly.
+//! A partition has one such read at a time. Only committed records are kept, and only briefly. A reader that finds all its
+//! batches here needs no blocking thread.
 
-use std::cell::RefCell;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_partitions::node::Node;
 use broker_partitions::replica::tail::cache_bytes_max;
 use broker_partitions::replica::{Replica, bytes_of};
-use broker_partitions::topic::Topic;
 use model::{Offset, PartitionId};
 use parking_lot::Mutex;
 use seglog::{ReadError, Reader};
@@ -17,130 +16,142 @@ use sorted::SortedMap;
 use tokio::time::sleep;
 use wire::Batch;
 
+use crate::output::OutputPolicy;
+
 /// A reader that takes less at a time gains little.
 const READ_BYTES_MIN: usize = 256 * 1024;
 const KEPT_FOR: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
-pub struct ReadAhead(Mutex<SortedMap<PartitionId, Entry>>);
-
-#[derive(Debug)]
-struct Entry {
-    from: Offset,
-    bytes_max: usize,
-    /// The version of the replica's caches before the read.
-    version: u64,
-    /// Empty while the read runs.
-    batches: Vec<Batch>,
-}
+pub struct ReadAhead(Mutex<SortedMap<PartitionId, Arc<NextRead>>>);
 
 /// A read that will probably be requested soon.
 #[derive(Debug)]
 pub(super) struct NextRead {
-    replica: Arc<Replica>,
+    id: PartitionId,
     from: Offset,
     bytes_max: usize,
+    /// The version of the replica's caches, and its committed end, before the read.
+    version: u64,
+    committed: Offset,
+    batches: OnceLock<Vec<Batch>>,
 }
 
-/// Reads one topic from the store or from what was read ahead, and notes the reads that should follow.
+/// The stored batches for one pass of a scan: those that were read ahead, and on a blocking thread all others.
 pub(super) struct AheadReader<'a> {
     pub(super) ahead: &'a ReadAhead,
-    pub(super) store: &'a dyn Reader,
-    pub(super) topic: Arc<Topic>,
-    pub(super) next: RefCell<Vec<NextRead>>,
+    /// `None` if the pass must not block.
+    pub(super) store: Option<&'a dyn Reader>,
+    /// The reads that should follow the pass.
+    pub(super) next: Vec<NextRead>,
 }
 
-impl Reader for AheadReader<'_> {
-    fn read(
-        &self,
-        id: PartitionId,
+impl AheadReader<'_> {
+    /// Works like [`Reader::read`]. Returns `None` if that needs a blocking thread, and this is none.
+    pub(super) fn read(
+        &mut self,
+        replica: &Replica,
         from: Offset,
-        max_bytes: usize,
-    ) -> Result<Vec<Batch>, ReadError> {
-        let Some(replica) = self.topic.replica(id.index) else {
-            return self.store.read(id, from, max_bytes);
-        };
-        let batches = match self.ahead.take(&replica, from, max_bytes) {
+        bytes_max: usize,
+        policy: &OutputPolicy,
+    ) -> Option<Result<Vec<Batch>, ReadError>> {
+        // A reader that decodes may block, and seldom takes all that was read.
+        if policy.decompresses {
+            return Some(self.store?.read(replica.id, from, bytes_max));
+        }
+        let batches = match self.take(replica, from, bytes_max) {
             Some(batches) => batches,
-            None => self.store.read(id, from, max_bytes)?,
+            None => match self.store?.read(replica.id, from, bytes_max) {
+                Ok(batches) => batches,
+                failed => return Some(failed),
+            },
         };
         let next = batches.last().map(Batch::next_offset);
         if let Some(from) = next.filter(|next| *next < replica.end())
             && bytes_of(&batches) >= READ_BYTES_MIN
         {
-            let bytes_max = max_bytes;
-            self.next.borrow_mut().push(NextRead {
-                replica,
+            self.next.push(NextRead {
+                id: replica.id,
                 from,
                 bytes_max,
+                version: replica.cache.partial.version(),
+                committed: replica.end(),
+                batches: OnceLock::new(),
             });
         }
-        Ok(batches)
+        Some(Ok(batches))
+    }
+
+    /// Returns what was read ahead from `from`, and forgets it. On a blocking thread, waits for a read that still runs.
+    fn take(&self, replica: &Replica, from: Offset, bytes_max: usize) -> Option<Vec<Batch>> {
+        let read = self.ahead.0.lock().get(&replica.id).cloned();
+        let read = read.filter(|it| it.from == from)?;
+        let batches = match self.store {
+            Some(store) => read.run(store),
+            None => read.batches.get()?,
+        };
+        self.ahead.remove(replica.id, from);
+        let is_usable = read.version == replica.cache.partial.version()
+            && replica.start() <= from
+            && (1..=bytes_max).contains(&bytes_of(batches));
+        is_usable.then(|| batches.clone())
     }
 }
 
 impl ReadAhead {
-    /// Starts a read, unless its partition has one or the memory is used up.
-    pub(super) fn start(self: &Arc<Self>, node: &Arc<Node>, next: NextRead) {
-        let NextRead {
-            replica,
-            from,
-            bytes_max,
-        } = next;
-        let (id, mut entries) = (replica.id, self.0.lock());
-        let reserved: usize = entries.values().map(|it| it.bytes_max).sum();
-        if entries.contains_key(&id) || reserved + bytes_max > cache_bytes_max() {
+    /// Starts the reads, one after the other on one thread. Leaves out those whose partition has one, or that find no memory.
+    pub(super) fn start(self: &Arc<Self>, node: &Arc<Node>, next: Vec<NextRead>) {
+        let reads = Vec::from_iter(next.into_iter().filter_map(|it| self.admit(it)));
+        if reads.is_empty() {
             return;
         }
-        let (version, committed) = (replica.cache.partial.version(), replica.end());
-        let batches = Vec::new();
-        entries.insert(
-            id,
-            Entry {
-                from,
-                bytes_max,
-                version,
-                batches,
-            },
-        );
+        let places = Vec::from_iter(reads.iter().map(|it| (it.id, it.from)));
         let (this, node) = (Arc::clone(self), Arc::clone(node));
         tasks::spawn(async move {
-            let kept = Arc::clone(&this);
-            let read = node.on_disk(move |store| {
-                // An error is left for the reader to find.
-                let mut batches = store.read(id, from, bytes_max).unwrap_or_default();
-                batches.retain(|it| it.header().last_offset < committed);
-                kept.fill(id, (from, version), batches);
+            let all = node.on_disk(move |store| {
+                for read in reads {
+                    read.run(store);
+                }
             });
-            drop(read.await);
+            drop(all.await);
             drop(node);
             sleep(KEPT_FOR).await;
-            this.remove(id, from);
+            for (id, from) in places {
+                this.remove(id, from);
+            }
         });
     }
 
-    /// Keeps the batches of a finished read, unless its reader has already arrived.
-    fn fill(&self, id: PartitionId, read: (Offset, u64), batches: Vec<Batch>) {
-        if let Some(entry) = self.0.lock().get_mut(&id)
-            && (entry.from, entry.version) == read
-            && bytes_of(&batches) <= entry.bytes_max
-        {
-            entry.batches = batches;
+    fn admit(&self, read: NextRead) -> Option<Arc<NextRead>> {
+        let mut reads = self.0.lock();
+        let reserved: usize = reads.values().map(|it| it.bytes_max).sum();
+        if reads.contains_key(&read.id) || reserved + read.bytes_max > cache_bytes_max() {
+            return None;
+        }
+        let read = Arc::new(read);
+        reads.insert(read.id, Arc::clone(&read));
+        Some(read)
+    }
+
+    fn remove(&self, id: PartitionId, from: Offset) {
+        let mut reads = self.0.lock();
+        if reads.get(&id).is_some_and(|it| it.from == from) {
+            reads.remove(&id);
         }
     }
+}
 
-    /// Returns what was read ahead from `from`. Ends that read in any case, because its reader has arrived.
-    fn take(&self, replica: &Replica, from: Offset, max_bytes: usize) -> Option<Vec<Batch>> {
-        let entry = self.remove(replica.id, from)?;
-        let is_usable = entry.version == replica.cache.partial.version()
-            && replica.start() <= from
-            && (1..=max_bytes).contains(&bytes_of(&entry.batches));
-        is_usable.then_some(entry.batches)
-    }
-
-    fn remove(&self, id: PartitionId, from: Offset) -> Option<Entry> {
-        let mut entries = self.0.lock();
-        entries.get(&id).filter(|it| it.from == from)?;
-        entries.remove(&id)
+impl NextRead {
+    /// Reads the batches, unless another thread has begun to. Returns none after an error, which is left for the reader to find.
+    fn run(&self, store: &dyn Reader) -> &Vec<Batch> {
+        self.batches.get_or_init(|| {
+            let read = store.read(self.id, self.from, self.bytes_max);
+            let mut batches = read.unwrap_or_default();
+            batches.retain(|it| it.header().last_offset < self.committed);
+            match bytes_of(&batches) <= self.bytes_max {
+                true => batches,
+                false => Vec::new(),
+            }
+        })
     }
 }

@@ -119,6 +119,16 @@ impl ScanOutput for Decoder {
             held += header.size;
         }
         self.detach_few(before, held);
+        // If the share would end inside the next large batch, leave all of it to the next read. Its rest would have to be copied.
+        let last = batches.last().map(|it| it.borrow().batch().header());
+        if matches!(source, BatchSource::Store(..))
+            && self.size() != before
+            && last.is_some_and(|it| {
+                it.record_count > 1 && it.size >= READ_BYTES_MIN && it.size > self.bytes_left
+            })
+        {
+            self.bytes_left = 0;
+        }
     }
 
     fn resume(&mut self, span: &mut ScanRange<'_>, replica: &Replica) -> bool {

@@ -42,7 +42,8 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, TopicRef};
 use broker_api::{
-    BatchesResponse, PollResponse, ReadMode, ReadPositions, ReadRequest, ReadStart, deadline,
+    BatchesResponse, PollResponse, ReadAllowance, ReadMode, ReadPositions, ReadRequest, ReadStart,
+    deadline,
 };
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
@@ -87,6 +88,8 @@ pub struct ReadService {
     pub remote: RpcClient,
     pub calls: Arc<SharedCalls>,
     pub ahead: Arc<ReadAhead>,
+    /// The byte limit that the reads of group members share, because their requests bring none from a door.
+    pub members: ReadAllowance,
     pub keys: KeyIndexes,
     pub topics: Arc<Topics>,
     pub replication: Arc<Replication>,
@@ -293,7 +296,7 @@ impl ReadService {
                         return Ok(read);
                     }
                 }
-                if read.scan.run(None, &|| self.node.time())? != ScanOutcome::All {
+                if self.scan_memory(&mut read.scan)? != ScanOutcome::All {
                     read = Box::pin(self.scan_store(read)).await?;
                 }
                 if read.scan.output.is_empty() {
@@ -389,35 +392,46 @@ impl ReadService {
         }
     }
 
+    /// Scans without blocking.
+    fn scan_memory<O: ScanOutput>(&self, scan: &mut Scan<O>) -> Result<ScanOutcome, FetchError> {
+        let _reading = scan.max_bytes.reading();
+        let mut reader = AheadReader {
+            ahead: &self.ahead,
+            store: None,
+            next: Vec::new(),
+        };
+        let scanned = scan.run(&mut reader, &|| self.node.time());
+        self.ahead.start(&self.node, reader.next);
+        scanned
+    }
+
     /// Scans on the blocking pool. Repairs damaged batches from other replicas where possible.
     async fn scan_store<O: ScanOutput>(
         &self,
         mut read: Box<ActiveRead<O>>,
     ) -> Result<Box<ActiveRead<O>>, FetchError> {
+        // No pool counts the batches until this task runs again, so the read shrinks those of others from its wait until then.
+        let _reading = read.scan.max_bytes.reading();
+        let member = (read.scan.purpose == ReadPurpose::Group).then(|| self.members.reading());
         loop {
             let turn = self.node.budget.begin_scan().await;
+            if member.is_some() {
+                let bytes = read.scan.max_bytes.bytes().min(self.members.bytes());
+                read.scan.max_bytes = ReadAllowance::new(bytes);
+            }
             let (now, ahead) = (self.node.time(), Arc::clone(&self.ahead));
             let scan = self.node.on_disk(move |store| {
                 let _turn = turn;
-                let reader = AheadReader {
+                let mut reader = AheadReader {
                     ahead: &ahead,
-                    store,
-                    topic: Arc::clone(&read.scan.topic),
-                    next: Default::default(),
+                    store: Some(store),
+                    next: Vec::new(),
                 };
-                (
-                    read.scan.run(Some(&reader), &|| now),
-                    reader.next.take(),
-                    read,
-                )
+                (read.scan.run(&mut reader, &|| now), reader.next, read)
             });
             let (scanned, next);
             (scanned, next, read) = scan.await?;
-            // A reader that decodes seldom takes all that was read.
-            if !O::POLICY.decompresses {
-                next.into_iter()
-                    .for_each(|it| self.ahead.start(&self.node, it));
-            }
+            self.ahead.start(&self.node, next);
             let ScanOutcome::Damaged(damaged) = scanned? else {
                 return Ok(read);
             };

@@ -17,12 +17,13 @@ use broker_partitions::topic::Topic;
 use broker_partitions::topic::lookup::read_failed;
 use broker_partitions::waiters::Waiter;
 use model::{Offset, PartitionIndex, Timestamp};
-use seglog::{ReadError, Reader};
+use seglog::ReadError;
 use sorted::{Order as _, SortedMap};
 use wire::cursor::Cursor;
 use wire::transaction::Marker;
 use wire::{Batch, BatchHeader, CompactedRange};
 
+use super::ahead::AheadReader;
 use super::output::{BatchSource, ScanOutput};
 
 /// The bytes of markers and aborted batches after which a pass ends, so that other readers get their turn at the disk.
@@ -126,13 +127,12 @@ impl<O: ScanOutput> Scan<O> {
         }
     }
 
-    /// Reads the partitions that have new records. Blocks only if `store` is given.
+    /// Reads the partitions that have new records. Blocks only if `reader` has a store.
     pub(super) fn run(
         &mut self,
-        store: Option<&dyn Reader>,
+        reader: &mut AheadReader<'_>,
         now: &dyn Fn() -> Timestamp,
     ) -> Result<ScanOutcome, FetchError> {
-        let _reading = self.max_bytes.reading();
         let (before, ready) = (self.positions.clone(), self.ready());
         let mut damaged = Vec::new();
         (self.skipped, self.ended_in_skipped) = (0, false);
@@ -149,7 +149,7 @@ impl<O: ScanOutput> Scan<O> {
             } else {
                 break;
             };
-            match self.read_partition(slot, position, store) {
+            match self.read_partition(slot, position, reader) {
                 Ok(()) => {}
                 Err(Stop::Failed(error)) => self.output.fail(slot, error)?,
                 Err(Stop::Damaged(at)) => damaged.push((position.0, at)),
@@ -281,7 +281,7 @@ impl<O: ScanOutput> Scan<O> {
         &mut self,
         slot: usize,
         (partition, next): (PartitionIndex, Offset),
-        store: Option<&dyn Reader>,
+        reader: &mut AheadReader<'_>,
     ) -> Result<(), Stop> {
         let (local, fetched) = (self.local(partition), self.fetched.get(&partition));
         let bounds = local
@@ -325,7 +325,7 @@ impl<O: ScanOutput> Scan<O> {
         }
         let may_repair = !self.beyond_repair.contains(&partition);
         let result = match (&local, fetched) {
-            (Some(local), _) => span.read_local(output, local, store, may_repair),
+            (Some(local), _) => span.read_local(output, local, reader, may_repair),
             (None, Some(part)) if output.wanted(&span).is_some() => span.read_fetched(output, part),
             (None, _) => Ok(()),
         };
@@ -401,7 +401,7 @@ impl ScanRange<'_> {
         &mut self,
         output: &mut O,
         replica: &Replica,
-        store: Option<&dyn Reader>,
+        reader: &mut AheadReader<'_>,
         may_repair: bool,
     ) -> Result<(), Stop> {
         let _pin = replica.pin_outcomes();
@@ -409,17 +409,16 @@ impl ScanRange<'_> {
             && let Some(bytes) = output.wanted(self)
         {
             let (before, tail) = (self.next, replica.cache.tail.from(self.next));
-            if O::POLICY.decompresses && store.is_none() && !tail.iter().all(|it| it.is_ready()) {
+            let must_be_ready = O::POLICY.decompresses && reader.store.is_none();
+            if must_be_ready && !tail.iter().all(|it| it.is_ready()) {
                 return Err(Stop::NeedsStore);
             }
             if !tail.is_empty() {
                 output.take(self, &tail, BatchSource::TailCache);
             } else if !output.resume(self, replica) {
                 let source = BatchSource::Store(replica, replica.cache.partial.version());
-                match store
-                    .ok_or(Stop::NeedsStore)?
-                    .read(replica.id, self.next, bytes)
-                {
+                let read = reader.read(replica, self.next, bytes, &O::POLICY);
+                match read.ok_or(Stop::NeedsStore)? {
                     Ok(batches) => {
                         let batches: Vec<_> = batches.into_iter().map(DecodedBatch::once).collect();
                         output.take(self, &batches, source);

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker_access::AccessControl;
-use broker_api::BrokerOptions;
 use broker_api::error::OpenError;
+use broker_api::{BrokerOptions, ReadAllowance};
 use broker_backup::Backups;
 use broker_gossip::Gossip;
 use broker_groups::{Groups, QueueClient};
@@ -113,6 +113,7 @@ impl Services {
             remote: remote.clone(),
             calls: SharedCalls::new(remote.clone()),
             ahead: Arc::default(),
+            members: ReadAllowance::default(),
             keys: KeyIndexes::default(),
             topics: topics.clone(),
             replication: replication.clone(),

@@ -18,6 +18,8 @@ use super::lines::TenantLines;
 use super::tenants::current_tenant;
 
 const DISK_READS_PER_BROWSE: usize = 8;
+/// The readers' scans that run at once. The allocator keeps several megabytes for each thread that decodes records.
+const SCANS_MAX: usize = 8;
 
 #[derive(Debug)]
 pub struct NodeBudget {
@@ -28,7 +30,7 @@ pub struct NodeBudget {
     /// One permit for each peer, which a response for a reader holds while it waits for `answers`.
     reader_queues: PerNode,
     pub(super) disk_reads: Arc<Semaphore>,
-    /// As many permits again. Readers queue here, so that other work on the disk waits only for a running read.
+    /// At most as many permits again. Readers queue here, so that other work on the disk waits only for a running read.
     scans: Arc<Semaphore>,
     scan_lines: TenantLines,
     /// One permit for each page that is being built, because a page holds the batches of several reads at once.
@@ -80,7 +82,7 @@ impl NodeBudget {
             local: Arc::new(Semaphore::new(plan.appends)),
             local_bytes: plan.appends,
             disk_reads: Arc::new(Semaphore::new(plan.disk_reads)),
-            scans: Arc::new(Semaphore::new(plan.disk_reads)),
+            scans: Arc::new(Semaphore::new(plan.disk_reads.min(SCANS_MAX))),
             scan_lines: TenantLines::default(),
             browses: Semaphore::new(plan.disk_reads.div_ceil(DISK_READS_PER_BROWSE)),
             lists: Arc::new(Semaphore::new(plan.groups / 2)),

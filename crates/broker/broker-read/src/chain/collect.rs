@@ -104,6 +104,14 @@ impl ResponseSize {
         false
     }
 
+    /// Ends a response that has used seven eighths of the node's share. A read for the rest would seldom fit, and would spoil
+    /// what was read ahead. The request's own limit is filled to the end, as in Kafka.
+    fn end_near_share(&self, share: usize) {
+        if share < self.limits.max_bytes && self.bytes.load(Relaxed) > share - share / 8 {
+            self.is_full.store(true, Relaxed);
+        }
+    }
+
     /// Limits the reads that yield nothing. Otherwise a request with small limits would load one batch of each partition.
     fn discard(&self, size: usize, max_bytes: usize) {
         if self.discarded.fetch_add(size, Relaxed) + size >= max_bytes {
@@ -189,6 +197,9 @@ impl ScanOutput for Collector {
         slot.is_closed |= is_nearly_full || span.next >= slot.stop;
         if slot.is_closed {
             self.size.end_wait();
+        }
+        if is_from_store {
+            self.size.end_near_share(self.max_bytes);
         }
     }
 

@@ -261,6 +261,46 @@ async fn several_topics_share_the_byte_limit() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_fetch_that_was_read_ahead_does_not_wait_for_the_disk_and_the_next_joins_its_read() {
+    const BATCH_BYTES: usize = 300_000;
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic("t", 1).await;
+    for _ in 0..3 {
+        node.send(&name, &[&"x".repeat(BATCH_BYTES)]).await;
+    }
+    let request = |from| ReadRequest {
+        max_bytes: ReadAllowance::new(BATCH_BYTES + 1_000),
+        ..fetch(&name, &[(0, from)])
+    };
+    let before = store.reads();
+    node.fetch(request(0)).await;
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    store.read_gate.close();
+    assert_eq!(bases(&node.fetch(request(1)).await[0]), [1]);
+    store.read_gate.until_blocked(1).await;
+    let last = node.spawn_fetch(request(2));
+    tokio::task::yield_now().await;
+    store.read_gate.open();
+    assert_eq!(bases(&last.await.unwrap()[0]), [2]);
+    assert_eq!(store.reads() - before, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_that_is_limited_by_bytes_does_not_end_inside_a_large_batch() {
+    let (node, _) = Node::in_memory().await;
+    let name = node.add_topic("t", 1).await;
+    let text = "x".repeat(10_000);
+    for _ in 0..4 {
+        node.send(&name, &[text.as_str(); 10]).await;
+    }
+    let request = ReadRequest {
+        max_bytes: ReadAllowance::new(250_000),
+        ..poll(&name, ReadStart::Earliest).into()
+    };
+    assert_eq!(node.api().poll(request).await.unwrap().records.len(), 20);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_backlog_is_read_ahead_once_and_a_deletion_still_holds() {
     const BATCH_BYTES: usize = 300_000;
     let (node, store) = Node::in_memory().await;

@@ -27,6 +27,26 @@ async fn byte_limits_bound_both_the_response_and_the_store_reads() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_response_near_the_share_of_the_node_reads_no_further_partition() {
+    let (_hub, nodes) = cluster(1, 4, 1).await;
+    let ClusterNode { broker, store, .. } = &nodes[0];
+    for (partition, bytes) in (0..).zip([100_000, 100_000, 1_000, 1_000]) {
+        append(broker, partition, &"x".repeat(bytes), 1).await;
+    }
+    let positions: Vec<_> = (0..4).map(|index| (index, Offset::ZERO)).collect();
+    // The request's own limit is filled to the end.
+    for (max_bytes, share, expected) in [(usize::MAX, 210_000, 2), (210_000, usize::MAX, 4)] {
+        let mut request = request(&positions, Duration::ZERO);
+        (request.max_bytes, request.share) = (max_bytes, ReadAllowance::new(share));
+        let reads = store.reads();
+        let parts = broker.read_chains(&request).await;
+        let served = parts.iter().flatten().filter(|it| !it.batches.is_empty());
+        assert_eq!(served.count(), expected);
+        assert_eq!(store.reads() - reads, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_full_response_has_the_bounds_of_partitions_on_other_nodes() {
     let (hub, nodes) = cluster(2, 1, 1).await;
     let other = &nodes[1 - led(&hub, 0).1].broker;
