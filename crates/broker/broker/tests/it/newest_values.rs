@@ -11,7 +11,7 @@ use wire::BatchBuilder;
 
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::fixtures::{keyed, texts, topic_in_mode};
+use crate::fixtures::{keyed, texts, three_replicas, topic_in_mode};
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -88,11 +88,11 @@ async fn with_table() -> (std::sync::Arc<Hub>, Vec<ClusterNode>, TopicName) {
     let hub = Hub::registered(3);
     let mut nodes = Vec::new();
     for id in 0..3 {
-        let mut options = options();
+        let mut options = three_replicas();
         options.memory.keys *= usize::from(id < 2);
         nodes.push(hub.start(NodeId(id), options).await);
     }
-    let new = topic_in_mode("t", Mode::Gossip, Some(3));
+    let new = topic_in_mode("t", Mode::Gossip, None);
     let name = nodes[0].create(new).await.name;
     nodes[0].set_compaction(&name, true).await.unwrap();
     until_applied(&nodes).await;
