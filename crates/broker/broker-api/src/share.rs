@@ -8,6 +8,7 @@ use model::limits::{FETCH_BYTES_MAX, HTTP_ANSWER_SHARE_MIN};
 
 /// The approximate total size of all concurrent reads.
 const READ_AT_ONCE_BYTES: usize = 4 * FETCH_BYTES_MAX;
+const CROWDED_BELOW_BYTES: usize = FETCH_BYTES_MAX / 4;
 
 /// A byte limit per read, up to [`FETCH_BYTES_MAX`], shared by all clones. It is evaluated on every scan, so it can
 /// change while a reader waits.
@@ -50,13 +51,22 @@ impl ReadAllowance {
 
     /// Returns the current limit, which shrinks with the number of concurrent reads.
     pub fn bytes(&self) -> usize {
+        self.0.bytes.min(self.fair().max(HTTP_ANSWER_SHARE_MIN))
+    }
+
+    /// Returns true if there are so many readers that the limit holds only a few large batches.
+    pub fn is_crowded(&self) -> bool {
+        self.fair() < CROWDED_BELOW_BYTES
+    }
+
+    fn fair(&self) -> usize {
         let readers = self.0.readers.load(Ordering::Relaxed).max(1);
         let mut fair = READ_AT_ONCE_BYTES / readers;
         if let Some(answers) = &self.0.answers {
             fair = fair.min(answers.bytes_max() / (answers.keepers() + readers));
             fair = fair.min(answers.prompt_bytes());
         }
-        self.0.bytes.min(fair.max(HTTP_ANSWER_SHARE_MIN))
+        fair
     }
 
     /// Registers a read that runs or waits for the disk, until the guard is dropped.

@@ -85,6 +85,10 @@ impl ActiveRead<Decoder> {
 impl ScanOutput for Decoder {
     const POLICY: OutputPolicy = OutputPolicy::RECORDS;
 
+    fn prefer_runs(&mut self) {
+        self.prefers_runs = self.order == ReadOrder::Partition;
+    }
+
     fn begin(&mut self, left: usize, max_bytes: usize) {
         let left = if self.prefers_runs { 1 } else { left };
         let records = self.max_records.saturating_sub(self.found.records.len());
@@ -128,6 +132,7 @@ impl ScanOutput for Decoder {
             })
         {
             self.bytes_left = 0;
+            self.is_full |= self.prefers_runs;
         }
     }
 

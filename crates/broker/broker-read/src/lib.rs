@@ -415,6 +415,10 @@ impl ReadService {
         let member = (read.scan.purpose == ReadPurpose::Group).then(|| self.members.reading());
         loop {
             let turn = self.node.budget.begin_scan().await;
+            // A share of each partition would load a batch of each. The cache cannot keep the rests of so many readers.
+            if read.scan.max_bytes.is_crowded() || member.is_some() && self.members.is_crowded() {
+                read.scan.output.prefer_runs();
+            }
             if member.is_some() {
                 let bytes = read.scan.max_bytes.bytes().min(self.members.bytes());
                 read.scan.max_bytes = ReadAllowance::new(bytes);

@@ -47,6 +47,8 @@ impl OutputPolicy {
 pub trait ScanOutput: Sized + Send + 'static {
     const POLICY: OutputPolicy;
 
+    /// Lets the first partition fill the response, if the order allows that.
+    fn prefer_runs(&mut self) {}
     /// Starts the next of `left` remaining partitions. `max_bytes` is the soft limit of the whole response.
     fn begin(&mut self, left: usize, max_bytes: usize);
     /// Returns the number of bytes to read next, or `None` if the partition has had its share.

@@ -301,6 +301,22 @@ async fn a_poll_that_is_limited_by_bytes_does_not_end_inside_a_large_batch() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn among_many_readers_a_poll_takes_whole_batches_of_one_partition() {
+    let (node, store) = Node::in_memory().await;
+    let name = node.add_topic("t", 4).await;
+    let text = "x".repeat(20_000);
+    for partition in [0, 1, 2, 3].repeat(3) {
+        let sent = node.send_to(&name, partition, &[text.as_str(); 10]).await;
+        sent.unwrap();
+    }
+    let request = ReadRequest::from(poll(&name, ReadStart::Earliest));
+    let _others = Vec::from_iter((0..100).map(|_| request.max_bytes.reading()));
+    let before = store.reads();
+    let records = node.api().poll(request).await.unwrap().records;
+    assert_eq!((records.len(), store.reads() - before), (20, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_backlog_is_read_ahead_once_and_a_deletion_still_holds() {
     const BATCH_BYTES: usize = 300_000;
     let (node, store) = Node::in_memory().await;
