@@ -52,8 +52,8 @@ pub(crate) fn svg(report: &Report) -> String {
             &rates,
         );
         let subject = match peer {
-            Peer::Kafka => "time and memory",
-            Peer::Nats | Peer::Mosquitto => "time",
+            Peer::Kafka | Peer::Nats => "time and memory",
+            Peer::Mosquitto => "time",
         };
         canvas.section(
             &format!("Hark ÷ {name}: {subject}, lower is better"),
