@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Broker, BrokerOptions, GroupPollRequest, NewTopic, ReadStart, TopicSettings};
+use broker::{
+    Acks, Broker, BrokerOptions, GroupPollRequest, NewTopic, Publish, ReadStart, TopicSettings,
+};
 use catalog::Command;
 use model::{Mode, NodeId, PartitionIndex, TopicId, TopicName};
 use seglog::Store as _;
@@ -13,7 +15,7 @@ use wire::cursor::Cursor;
 
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub};
-use crate::fixtures::{group_poll, message_limit, poll, producer_batch, texts, topic};
+use crate::fixtures::{group_poll, keyed, message_limit, poll, producer_batch, texts, topic};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -239,4 +241,23 @@ async fn merged_batches_fit_the_size_limit_of_the_target() {
     split.create(Mode::Leader, settings).await;
     split.heal();
     assert_eq!(split.read(0, ReadStart::Earliest, 100).await.0, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_merge_into_a_compacted_topic_replaces_no_newer_value() {
+    for mode in [Mode::Leader, Mode::Gossip] {
+        let split = Split::new().await;
+        let (name, first) = (&split.name, split.broker(0));
+        let records = vec![keyed("a", "replaced"), keyed("b", "kept")];
+        split.broker(3).submit(Publish::new(name, records)).await;
+        split.send(3, "no key").await;
+        split.create(mode, TopicSettings::default()).await;
+        first.set_compaction(name, true).await.unwrap();
+        let newer = vec![keyed("a", "newer")];
+        first.submit(Publish::new(name, newer)).await;
+        split.heal();
+        let (mut read, _) = split.read(0, ReadStart::Earliest, 3).await;
+        read.sort();
+        assert_eq!(read, ["kept", "newer", "no key"], "{mode:?}");
+    }
 }
