@@ -236,6 +236,8 @@ impl Part<'_> {
     async fn catch_up_if_idle(&self) {
         let now = self.host.services.node.now();
         if self.take.is_some() && !self.host.state.lock().reader.has_workers(now) {
+            // The reader may plan its next read before the take is submitted.
+            let _worker = self.host.update(|state| self.host.register_take(state));
             Box::pin(self.host.catch_up()).await;
         }
     }
