@@ -3,7 +3,7 @@
 //! | id | invariant | checked in |
 //! |---|---|---|
 //! | S1 | a record is acked only after its bytes were written and then synced | [`acks`] |
-//! | S2 | recovery yields a prefix of the appends that includes every acked record | [`recovery`] |
+//! | S2 | recovery yields a prefix of each partition that includes every acked record | [`recovery`] |
 //! | S3 | a torn tail is truncated silently; corruption is reported, never served or truncated | [`recovery`], `flip` |
 //! | S4 | nothing is acked after a failed write or sync, and a failed sync is not retried | [`acks`], `History` |
 //! | S5 | acks arrive in append order; rejecting an append rejects all queued appends | `History` |

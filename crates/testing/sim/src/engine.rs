@@ -12,6 +12,8 @@ pub(crate) use seglog::log::Log;
 /// Also an upper bound on the size of a commit group.
 pub(crate) const JOURNAL_FILE_BYTES: u64 = 16 * 1024;
 
+pub(crate) const IN_PLACE_FROM_BYTES: usize = 512;
+
 /// Low enough that segment files are constantly closed and reopened.
 pub(crate) const SEGMENT_FILES_OPEN_MAX: usize = 6;
 
@@ -21,7 +23,7 @@ fn options() -> LogOptions {
         journal_file_bytes: JOURNAL_FILE_BYTES,
         journal_files_max: 4,
         group_commit_bytes: 6 * 1024,
-        in_place_from_bytes: 512,
+        in_place_from_bytes: IN_PLACE_FROM_BYTES,
         unflushed_bytes_max: 16 * 1024,
         send_from_bytes: 1024,
         idle_mark_after: Duration::from_millis(1),

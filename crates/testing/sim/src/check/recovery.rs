@@ -155,7 +155,8 @@ pub(crate) fn holds_exactly(
     })
 }
 
-/// Checks that the surviving unacked appends are a prefix in append order, since group commits are serial.
+/// Checks that the surviving unacked appends are a prefix in append order, since group commits are serial. A large run
+/// is written apart from the groups, and keeps its order only within its partition.
 fn groups_come_in_order(found: &StoreContents, history: &History) -> Result<(), Violation> {
     let mut open: Vec<(u64, bool)> = Vec::new();
     for partition in &history.partitions {
@@ -166,7 +167,10 @@ fn groups_come_in_order(found: &StoreContents, history: &History) -> Result<(), 
             .entries
             .iter()
             .filter(|entry| !matches!(entry.outcome, Outcome::Acked | Outcome::Leaving));
-        open.extend(unacked.map(|entry| (entry.id, entry.end <= found.bounds.end)));
+        let bytes: usize = unacked.clone().map(|entry| entry.batch.bytes().len()).sum();
+        if bytes < engine::IN_PLACE_FROM_BYTES {
+            open.extend(unacked.map(|entry| (entry.id, entry.end <= found.bounds.end)));
+        }
     }
     open.sort_unstable();
     let hole = open.windows(2).find(|pair| !pair[0].1 && pair[1].1);
