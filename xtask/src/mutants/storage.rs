@@ -96,8 +96,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "drop-passes-its-run",
         file: QUEUE,
-        find: ".take_while(move |item| !waits(item))",
-        replace: ".filter(move |item| waits(item) || true)",
+        find: "for item in self.ready() {",
+        replace: "for item in self.items.iter().filter(|it| !self.is_in_run(it)) {",
         caught_by: &["S2", "S3", "S5", "S6"],
         why: "only appends seem to need their order",
     },
