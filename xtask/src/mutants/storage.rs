@@ -98,7 +98,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: QUEUE,
         find: "for item in self.ready() {",
         replace: "for item in self.items.iter().filter(|it| !self.is_in_run(it)) {",
-        caught_by: &["S2", "S3", "S5", "S6"],
+        caught_by: &["S5"],
         why: "only appends seem to need their order",
     },
     Mutant {

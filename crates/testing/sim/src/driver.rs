@@ -13,7 +13,7 @@ use wire::Batch;
 
 use crate::batch::BatchShape;
 use crate::check::recovery;
-use crate::check::{OrViolate, S2, S3, S8, Violation, ensure};
+use crate::check::{OrViolate, S2, S3, S5, S8, Violation, ensure};
 use crate::engine::{self, Log};
 use crate::history::{History, PartitionHistory, Presence};
 use crate::plan::{self, LONG_SLOT, SLOTS, Step};
@@ -188,6 +188,10 @@ impl Driver {
         };
         self.history.lock().at(place).presence = Presence::Leaving;
         if log.drop_partitions(&[id]).is_ok() {
+            let has_waiting = self.history.lock().at(place).has_waiting();
+            ensure(!has_waiting, S5, || {
+                format!("{id}: dropped before an earlier append")
+            })?;
             self.history.lock().at(place).presence = Presence::Gone;
             self.slots[slot] = None;
         }
