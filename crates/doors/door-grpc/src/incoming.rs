@@ -114,11 +114,14 @@ impl Incoming<'_> {
         bytes: usize,
     ) -> Result<Option<Messages>, GrpcError> {
         loop {
-            while self.has_room(bytes) && self.receive().now_or_never().is_some() {}
+            while self.has_room(bytes) && self.receive_untimed().now_or_never().is_some() {}
             let messages = self.take(count, bytes).await?;
             match self.end {
                 _ if !messages.all.is_empty() => return Ok(Some(messages)),
-                None => self.receive().await,
+                None => {
+                    let piece = self.reader.next().await;
+                    self.push(piece);
+                }
                 Some(Ok(())) if self.buffer.is_empty() => return Ok(None),
                 Some(Err(LimitError::BodyBroken)) => return Err(GrpcError::cancelled()),
                 Some(Ok(())) => return Err(GrpcError::new(ErrorCode::BodyIncomplete, TRUNCATED)),
@@ -133,8 +136,7 @@ impl Incoming<'_> {
     /// Receives until `bytes` are buffered or the body ends, ignoring the body timeout. Cancel safe.
     pub(crate) async fn receive_ahead(&mut self, bytes: usize) {
         while self.has_room(bytes) {
-            self.receive().await;
-            self.end.take_if(|end| *end == Err(LimitError::BodyTimeout));
+            self.receive_untimed().await;
         }
     }
 
@@ -166,8 +168,13 @@ impl Incoming<'_> {
         self.end.is_none() && self.buffer.len() < bytes
     }
 
-    async fn receive(&mut self) {
-        match self.reader.next().await {
+    async fn receive_untimed(&mut self) {
+        let piece = self.reader.next_untimed().await;
+        self.push(piece);
+    }
+
+    fn push(&mut self, piece: Result<Option<Bytes>, LimitError>) {
+        match piece {
             Ok(Some(piece)) => self.buffer.extend_from_slice(&piece),
             end => self.end = Some(end.map(drop)),
         }

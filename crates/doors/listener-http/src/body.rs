@@ -83,9 +83,15 @@ impl<'a> BodyReader<'a> {
         if self.waiting.is_none() {
             self.waiting = self.next_piece().await?;
         }
-        let bytes = self.waiting.as_ref().map_or(0, Bytes::len);
-        self.grow(bytes).await?;
-        Ok(self.waiting.take())
+        self.take_waiting().await
+    }
+
+    /// Like [`Self::next`], without the body timeout: a stream may be silent between its messages.
+    pub async fn next_untimed(&mut self) -> Result<Option<Bytes>, LimitError> {
+        if self.waiting.is_none() {
+            self.waiting = self.next_piece_untimed().await?;
+        }
+        self.take_waiting().await
     }
 
     /// Completes when other clients need the memory that this reader holds.
@@ -141,6 +147,12 @@ impl<'a> BodyReader<'a> {
         Ok(whole.into_bytes())
     }
 
+    async fn take_waiting(&mut self) -> Result<Option<Bytes>, LimitError> {
+        let bytes = self.waiting.as_ref().map_or(0, Bytes::len);
+        self.grow(bytes).await?;
+        Ok(self.waiting.take())
+    }
+
     async fn grow(&mut self, bytes: usize) -> Result<(), LimitError> {
         let timeout = self.budget.limits().memory_timeout;
         let grown = self.memory.grow(bytes, timeout).await;
@@ -149,13 +161,18 @@ impl<'a> BodyReader<'a> {
 
     async fn next_piece(&mut self) -> Result<Option<Bytes>, LimitError> {
         let timeout = self.budget.limits().body_timeout;
+        let piece = tokio::time::timeout(timeout, self.next_piece_untimed()).await;
+        piece.map_err(|_| LimitError::BodyTimeout)?
+    }
+
+    async fn next_piece_untimed(&mut self) -> Result<Option<Bytes>, LimitError> {
         loop {
             let frame = tokio::select! {
                 biased;
-                frame = tokio::time::timeout(timeout, self.body.frame()) => frame,
+                frame = self.body.frame() => frame,
                 () = self.memory.is_wanted() => return Err(LimitError::TooSlow),
             };
-            match frame.map_err(|_| LimitError::BodyTimeout)? {
+            match frame {
                 None => return Ok(None),
                 Some(Err(_)) => return Err(LimitError::BodyBroken),
                 Some(Ok(frame)) => {
