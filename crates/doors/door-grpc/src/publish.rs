@@ -10,6 +10,8 @@ use broker::{Acks, DeliveryTime};
 use bytes::{Bytes, BytesMut};
 use door::Door;
 use door::round::{self, Message, MessageReceipt, no_receipt};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use grpc_api::publish_response::Outcome;
 use grpc_api::{PublishRequest, PublishResponse};
 use listener::LimitError;
@@ -44,8 +46,13 @@ pub(crate) async fn stream(
     let wants_heartbeats = payload.wants_heartbeats;
     let mut incoming = payload.read(door.budget(), door.limits().body_bytes_max);
     let is_logged_in = || door.client().has_all_rights().map(drop);
-    let mut logged_out = pin!(door.client().until_denied(is_logged_in));
-    let mut closing = pin!(door.listener().closing());
+    let logged_out = door.client().until_denied(is_logged_in);
+    let closing = door.listener().closing().map(|()| LimitError::Closing);
+    // Unlike `select!`, this polls only the futures that were woken.
+    let mut interruptions = FuturesUnordered::from_iter([
+        closing.map(GrpcError::from).boxed(),
+        logged_out.map(GrpcError::from).boxed(),
+    ]);
     loop {
         let next = async {
             incoming.receive_ahead(1).await;
@@ -53,8 +60,7 @@ pub(crate) async fn stream(
         };
         let messages = tokio::select! {
             biased;
-            () = &mut closing => return Err(LimitError::Closing.into()),
-            denied = &mut logged_out => return Err(denied.into()),
+            Some(interruption) = interruptions.next() => return Err(interruption),
             messages = next => messages?,
             failed = send_heartbeats(&outgoing), if wants_heartbeats => return Err(failed),
         };

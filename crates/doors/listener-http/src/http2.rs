@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use h2::server::{Builder, SendResponse};
 use h2::{Ping, PingPong, Reason, RecvStream};
 use hyper::Request;
@@ -86,12 +86,21 @@ async fn run(
             ConnectionReuse::SingleRequest => requests.first(limits.header_timeout).await,
         }
     };
-    tokio::select! {
-        biased;
-        ended = server.serve() => return ended,
-        () = &mut dead => return server.abort().await,
-        () = connection.closing() => {}
-        () = is_spent => {}
+    let is_dead = {
+        // Unlike `select!`, this polls only the futures that were woken.
+        let mut ends = FuturesUnordered::from_iter([
+            dead.as_mut().map(|()| true).boxed(),
+            connection.closing().map(|()| false).boxed(),
+            is_spent.map(|()| false).boxed(),
+        ]);
+        tokio::select! {
+            biased;
+            ended = server.serve() => return ended,
+            Some(is_dead) = ends.next() => is_dead,
+        }
+    };
+    if is_dead {
+        return server.abort().await;
     }
     server.h2.graceful_shutdown();
     tokio::select! {
@@ -174,6 +183,9 @@ impl Server<'_> {
     /// Reads up to `FRAMES_PER_TURN` frames, then drains all new requests and body data from `h2`.
     fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
         self.meter.begin_turn();
+        // The uploads must not wake this task for data that it is about to drain: each frame would cost a second turn.
+        let mut no_waker = Context::from_waker(Waker::noop());
+        self.poll_uploads(&mut no_waker);
         while let Poll::Ready(accepted) = self.h2.poll_accept(cx) {
             let Some((request, mut respond)) = accepted.transpose()? else {
                 return Poll::Ready(Ok(()));
@@ -183,11 +195,16 @@ impl Server<'_> {
                 self.accept(request, respond);
             }
         }
-        while let Poll::Ready(Some(())) = self.uploads.poll_next_unpin(cx) {}
+        self.poll_uploads(&mut no_waker);
+        self.poll_uploads(cx);
         while !self.uploads.is_empty() && self.sweeps.poll_tick(cx).is_ready() {
             self.uploads.iter().for_each(Upload::check_linger);
         }
         Poll::Pending
+    }
+
+    fn poll_uploads(&mut self, cx: &mut Context<'_>) {
+        while let Poll::Ready(Some(())) = self.uploads.poll_next_unpin(cx) {}
     }
 
     fn accept(&mut self, request: Request<RecvStream>, respond: SendResponse<Chunk>) {

@@ -31,6 +31,8 @@ const CONNECTION_HEADERS: [&str; 5] = [
 pub(super) struct Chunk {
     bytes: Bytes,
     _guard: Arc<RequestGuard>,
+    /// Counts the unwritten chunks of one response.
+    _unwritten: Arc<()>,
 }
 
 /// Waits for the response and sends it. Stops when the client cancels the request.
@@ -81,9 +83,11 @@ async fn send_body(
     mut stream: SendStream<Chunk>,
     guard: &Arc<RequestGuard>,
 ) -> Result<(), h2::Error> {
+    let unwritten = Arc::new(());
     let chunk = |bytes| Chunk {
         bytes,
         _guard: Arc::clone(guard),
+        _unwritten: Arc::clone(&unwritten),
     };
     loop {
         let frame = tokio::select! {
@@ -100,7 +104,10 @@ async fn send_body(
             // Some clients limit the number of empty frames.
             Some(Ok(Ok(bytes))) if bytes.is_empty() => {}
             Some(Ok(Ok(bytes))) => {
-                wait_for_capacity(&mut stream).await?;
+                // One chunk may always wait in `h2`. Asking for capacity wakes this task even if there is some.
+                if Arc::strong_count(&unwritten) > 1 {
+                    wait_for_capacity(&mut stream).await?;
+                }
                 stream.send_data(chunk(bytes), body.is_end_stream())?;
                 if body.is_end_stream() {
                     return Ok(());
