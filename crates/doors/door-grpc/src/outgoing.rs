@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use axum_core::body::Body;
@@ -15,8 +16,9 @@ use hyper::Response;
 use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use listener::{LimitError, UNCOUNTED_BYTES};
-use system::panics::contain;
+use listener_http::BodyProducer;
 use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::TryRecvError;
 
 use crate::call::Deadline;
 use crate::error::{GrpcError, status_of, trailers};
@@ -28,6 +30,7 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
 pub(crate) type StreamingCall = BoxFuture<'static, Result<(), GrpcError>>;
 
 /// The sender of a streaming response. It buffers one message beyond the HTTP/2 window, and so applies backpressure.
+/// Only the call's own task may use it, because a send wakes nothing.
 #[derive(Debug)]
 pub struct Outgoing {
     door: Door,
@@ -53,7 +56,7 @@ pub(crate) async fn single(door: &Door, message: Bytes) -> Result<Response<Body>
     )))
 }
 
-/// Builds a streaming response. The call gets its own task, so that it progresses while the client is not reading.
+/// Builds a streaming response. The call runs as its [`BodyProducer`], so that it progresses while the client is not reading.
 pub(crate) fn streamed(
     door: &Door,
     calls: Arc<RequestCounter>,
@@ -66,7 +69,7 @@ pub(crate) fn streamed(
         door: door.clone(),
         frames: frames.clone(),
     });
-    tasks::spawn(contain(async move {
+    let producer = BodyProducer::new(Box::pin(async move {
         let ended = tokio::select! {
             biased;
             ended = deadline.limit(call) => ended,
@@ -80,8 +83,14 @@ pub(crate) fn streamed(
             .send(Frame::trailers(trailers(ended.as_ref().err())))
             .await;
     }));
-    let body = stream::poll_fn(move |cx| sent.poll_recv(cx).map(|it| it.map(Ok::<_, Infallible>)));
-    response(Body::new(StreamBody::new(body)))
+    let body = stream::poll_fn(move |_| match sent.try_recv() {
+        Ok(frame) => Poll::Ready(Some(Ok::<_, Infallible>(frame))),
+        Err(TryRecvError::Empty) => Poll::Pending,
+        Err(TryRecvError::Disconnected) => Poll::Ready(None),
+    });
+    let mut response = response(Body::new(StreamBody::new(body)));
+    response.extensions_mut().insert(producer);
+    response
 }
 
 impl Outgoing {

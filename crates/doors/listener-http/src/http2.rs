@@ -30,6 +30,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 pub use self::filter::FrameFilter;
 use self::requests::Requests;
 pub use self::requests::StreamingSlot;
+pub use self::response::BodyProducer;
 use self::response::Chunk;
 use self::transport::{FRAMES_PER_TURN, Meter, Transport};
 use self::upload::Upload;

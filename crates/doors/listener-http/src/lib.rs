@@ -20,6 +20,6 @@ pub mod websocket;
 pub use body::{BodyReader, ContentCoding, gunzip};
 pub use connection::Connection;
 pub use handler::Handler;
-pub use http2::{FrameFilter, StreamingSlot};
+pub use http2::{BodyProducer, FrameFilter, StreamingSlot};
 pub use protocol::Protocol;
 pub use service::{ConnectionReuse, HttpService};

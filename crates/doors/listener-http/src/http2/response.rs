@@ -1,12 +1,13 @@
 //! Sends the response to one request, within the client's flow-control windows.
 
+use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use axum_core::body::Body;
 use bytes::{Buf, Bytes};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
 use http_body_util::BodyExt as _;
@@ -14,7 +15,9 @@ use hyper::body::{Body as _, Frame};
 use hyper::header::{CONTENT_LENGTH, DATE, HeaderMap, HeaderValue};
 use hyper::{Method, Response};
 use model::Clock as _;
+use parking_lot::Mutex;
 use system::SystemClock;
+use tokio::task::coop::unconstrained;
 
 use super::requests::RequestGuard;
 
@@ -26,6 +29,13 @@ const CONNECTION_HEADERS: [&str; 5] = [
     "transfer-encoding",
     "upgrade",
 ];
+
+/// An extension of an HTTP/2 response: the future that produces its body, in the response's own task.
+///
+/// It is polled before each poll of the body, which therefore needs no waker. It also runs while the client is not reading, and
+/// must complete once the body is dropped.
+#[derive(Clone)]
+pub struct BodyProducer(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
 
 /// Data in `h2`'s send buffer. Its request counts as in progress until the data is written.
 pub(super) struct Chunk {
@@ -51,10 +61,18 @@ pub(super) async fn send(
         let (mut parts, body) = response.into_parts();
         complete_headers(&mut parts.headers, &body);
         let is_end = body.is_end_stream() || method == Method::HEAD;
-        let stream = respond.send_response(Response::from_parts(parts, ()), is_end)?;
-        match is_end {
-            true => Ok(()),
-            false => send_body(body, stream, &guard).await,
+        let producer = parts.extensions.remove().and_then(BodyProducer::take);
+        let stream = respond.send_response(Response::from_parts(parts, ()), is_end);
+        let sending = async {
+            match is_end {
+                true => stream.map(drop),
+                false => send_body(body, stream?, &guard).await,
+            }
+        };
+        match producer {
+            // A busy producer may use up the task's budget, but its frames must still be sent.
+            Some(producer) => join(producer, unconstrained(sending)).await.1,
+            None => sending.await,
         }
     };
     if let Err(error) = sent.await {
@@ -129,6 +147,22 @@ async fn wait_for_capacity(stream: &mut SendStream<Chunk>) -> Result<(), h2::Err
         granted.ok_or(Reason::CANCEL)??;
     }
     Ok(())
+}
+
+impl BodyProducer {
+    pub fn new(producer: BoxFuture<'static, ()>) -> Self {
+        Self(Arc::new(Mutex::new(Some(producer))))
+    }
+
+    fn take(self) -> Option<BoxFuture<'static, ()>> {
+        self.0.lock().take()
+    }
+}
+
+impl fmt::Debug for BodyProducer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BodyProducer").finish_non_exhaustive()
+    }
 }
 
 impl Buf for Chunk {

@@ -1,17 +1,21 @@
 //! Frame patterns of well-behaved HTTP/2 clients, written in one burst as a node sees them after a stall.
 
-use std::future::pending;
+use std::convert::Infallible;
+use std::future::{pending, poll_fn};
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use axum_core::body::Body;
 use futures_util::future::BoxFuture;
+use futures_util::stream;
 use http_body_util::BodyExt as _;
 use hyper::{HeaderMap, Request, Response};
 use listener::{LimitError, Limits};
-use listener_http::{Connection, Handler};
+use listener_http::{BodyProducer, Connection, Handler};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, DuplexStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use crate::DEADLINE;
@@ -27,6 +31,7 @@ const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
 /// `/hang` never responds, `/count` reads its body after `/go` was requested, and `/large` responds with 60 KB.
+/// `/echo` answers each chunk of its body, and counts as `/go` when it ends.
 #[derive(Default)]
 struct Routes(watch::Sender<bool>);
 
@@ -45,6 +50,7 @@ impl Handler for Routes {
                     let body = request.into_body().collect().await.unwrap();
                     body.to_bytes().len().to_string()
                 }
+                "/echo" => return echo(request.into_body(), go),
                 "/large" => "x".repeat(60_000),
                 _ => {
                     go.send_replace(true);
@@ -58,6 +64,32 @@ impl Handler for Routes {
     fn refuse(&self, why: LimitError, _: &HeaderMap) -> Response<Body> {
         Response::new(format!("{why:?}").into())
     }
+}
+
+/// Answers each chunk of the request with the number of times that its producer was polled since the last one.
+fn echo(mut request: Body, ended: watch::Sender<bool>) -> Response<Body> {
+    let (chunks, mut sent) = mpsc::unbounded_channel();
+    let producer = async move {
+        let mut closed = pin!(chunks.closed());
+        let mut polls = 0_u8;
+        poll_fn(|cx| {
+            polls += 1;
+            while let Poll::Ready(Some(Ok(_))) = pin!(request.frame()).poll(cx) {
+                chunks.send(vec![std::mem::take(&mut polls)]).unwrap();
+            }
+            closed.as_mut().poll(cx)
+        })
+        .await;
+        ended.send_replace(true);
+    };
+    let body = stream::poll_fn(move |_| match sent.try_recv() {
+        Ok(chunk) => Poll::Ready(Some(Ok::<_, Infallible>(chunk))),
+        Err(_) => Poll::Pending,
+    });
+    let mut response = Response::new(Body::from_stream(body));
+    let producer = BodyProducer::new(Box::pin(producer));
+    response.extensions_mut().insert(producer);
+    response
 }
 
 struct Client {
@@ -183,6 +215,20 @@ async fn tiny_and_empty_frames_wait_for_their_reader() {
         let is_count = frame.payload == FRAMES.to_string().as_bytes();
         assert_eq!(is_count, frame.stream != go);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_is_polled_once_for_each_message_and_completes_after_a_reset() {
+    let mut client = listen(Limits::default())();
+    let stream = client.open("/echo", 0);
+    client.push(DATA, 0, stream, b"first");
+    client.expect(DATA).await;
+    for _ in 0..10 {
+        client.push(DATA, 0, stream, b"next");
+        assert_eq!(client.expect(DATA).await.payload, [1]);
+    }
+    client.push(RESET, 0, stream, &8_u32.to_be_bytes());
+    assert_eq!(client.request("/count").await, "0");
 }
 
 #[tokio::test(start_paused = true)]
