@@ -11,6 +11,7 @@ mod commits;
 mod connection;
 pub mod convert;
 mod cut_off;
+mod encode;
 pub mod error;
 mod fetch_turn;
 pub mod limits;

@@ -9,6 +9,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut, NotEnoughBytesError};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 
+use crate::encode::put_length;
+
 /// The library's version of `ShareFetch` and `ShareAcknowledge`. The next one adds renewals (KIP-1222).
 const WITHOUT_RENEWALS: i16 = 1;
 /// The library's version of `DescribeShareGroupOffsets`. The next one adds the lag (KIP-1226).
@@ -210,15 +212,6 @@ fn get_text(buf: &mut impl ByteBuf) -> Result<Option<StrBytes>> {
 fn get_array<T: Decodable>(buf: &mut impl ByteBuf) -> Result<Vec<T>> {
     let items = 0..get_length(buf)?.unwrap_or(0);
     items.map(|_| T::decode(buf, WITHOUT_RENEWALS)).collect()
-}
-
-fn put_length(buf: &mut impl ByteBufMut, length: usize) {
-    let mut value = length + 1;
-    while value >= 0x80 {
-        buf.put_u8(value.to_le_bytes()[0] | 0x80);
-        value >>= 7;
-    }
-    buf.put_u8(value.to_le_bytes()[0]);
 }
 
 fn put_text(buf: &mut impl ByteBufMut, text: Option<&StrBytes>) {

@@ -4,13 +4,13 @@
 //! they get a new batch, because one job would cost the transfer of all the others.
 
 use broker::{LeasedBatch, LeasedRecord};
-use bytes::{BufMut as _, Bytes};
+use bytes::Bytes;
 use kafka_protocol::messages::share_fetch_response::AcquiredRecords;
 use model::{LeaderEpoch, Timestamp};
 use wire::BatchBuilder;
 
-/// The size of a batch's base offset and length, which the leader epoch follows.
-const LEADER_EPOCH_AT: usize = 12;
+use crate::encode::put_batch;
+
 /// The approximate size of a record's lengths and deltas.
 const RECORD_OVERHEAD_BYTES: usize = 16;
 
@@ -44,10 +44,7 @@ pub(crate) fn encode(batches: &[LeasedBatch]) -> (Bytes, Vec<AcquiredRecords>) {
     let size = batches.iter().map(|it| it.batch.bytes().len()).sum();
     let (mut bytes, mut acquired) = (Vec::with_capacity(size), Vec::new());
     for leased in batches {
-        let (head, rest) = leased.batch.bytes().split_at(LEADER_EPOCH_AT);
-        bytes.put_slice(head);
-        bytes.put_i32(-1);
-        bytes.put_slice(rest.split_at(size_of::<i32>()).1);
+        put_batch(&mut bytes, &leased.batch, usize::MAX);
         acquire(&mut acquired, leased);
     }
     (bytes.into(), acquired)

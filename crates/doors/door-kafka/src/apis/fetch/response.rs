@@ -9,9 +9,9 @@ use kafka_protocol::protocol::buf::ByteBufMut;
 use kafka_protocol::protocol::{Encodable, HeaderVersion};
 use wire::Batch;
 
+use crate::encode::{put_batch, put_length};
+
 const FIRST_FLEXIBLE_VERSION: i16 = 12;
-/// The size of a batch's base offset and length, which the leader epoch follows.
-const LEADER_EPOCH_AT: usize = 12;
 /// A smaller batch is cheaper to copy than to write as a slice of its own.
 const SHARED_FROM_BYTES: usize = 8 * 1024;
 /// A batch of this size fills at least half of its buffer, because the log reads in steps of twice as much.
@@ -86,37 +86,20 @@ impl PartitionRecords {
         self.batches.iter().map(|it| it.bytes().len()).sum()
     }
 
-    /// Clears the batches' leader epochs, which the checksum does not cover. Epochs start again in a successor, and
-    /// librdkafka never commits a position whose epoch is lower than that of its last commit.
     fn encode(&self, buf: &mut impl ByteBufMut, is_flexible: bool) {
-        let length = u32::try_from(self.bytes()).unwrap_or(u32::MAX);
         match is_flexible {
-            true => put_unsigned_varint(buf, length.saturating_add(1)),
-            false => buf.put_u32(length),
+            true => put_length(buf, self.bytes()),
+            false => buf.put_u32(u32::try_from(self.bytes()).unwrap_or(u32::MAX)),
         }
         // The memory budget counts only the response, so it must not keep a much larger buffer alive.
         let shared_from = match self.bytes() >= self.read_bytes_max / 2 {
             true => SHARED_FROM_BYTES,
             false => ALWAYS_SHARED_FROM_BYTES,
         };
-        for bytes in self.batches.iter().map(Batch::bytes) {
-            buf.put_slice(bytes.get(..LEADER_EPOCH_AT).unwrap_or_default());
-            buf.put_i32(-1);
-            let rest = bytes.slice(LEADER_EPOCH_AT + size_of::<i32>()..);
-            match rest.len() >= shared_from {
-                true => buf.put_shared_bytes(rest),
-                false => buf.put_slice(&rest),
-            }
+        for batch in &self.batches {
+            put_batch(buf, batch, shared_from);
         }
     }
-}
-
-fn put_unsigned_varint(buf: &mut impl ByteBufMut, mut value: u32) {
-    while value >= 0x80 {
-        buf.put_u8(value.to_le_bytes()[0] | 0x80);
-        value >>= 7;
-    }
-    buf.put_u8(value.to_le_bytes()[0]);
 }
 
 #[cfg(test)]

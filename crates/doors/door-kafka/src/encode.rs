@@ -1,0 +1,32 @@
+//! Writes the parts of responses that are not left to the protocol library.
+
+use kafka_protocol::protocol::buf::ByteBufMut;
+use wire::Batch;
+
+/// The size of a batch's base offset and length, which the leader epoch follows.
+const LEADER_EPOCH_AT: usize = 12;
+
+/// Appends a batch. Copies it, unless it has `shared_from` bytes and `buf` can share them.
+///
+/// Clears the leader epoch, which the checksum does not cover. Epochs start again in a successor, and librdkafka never
+/// commits a position whose epoch is lower than that of its last commit.
+pub(crate) fn put_batch(buf: &mut impl ByteBufMut, batch: &Batch, shared_from: usize) {
+    let bytes = batch.bytes();
+    buf.put_slice(bytes.get(..LEADER_EPOCH_AT).unwrap_or_default());
+    buf.put_i32(-1);
+    let rest = bytes.slice(LEADER_EPOCH_AT + size_of::<i32>()..);
+    match rest.len() >= shared_from {
+        true => buf.put_shared_bytes(rest),
+        false => buf.put_slice(&rest),
+    }
+}
+
+/// Appends the length of a compact string, array or sequence of bytes.
+pub(crate) fn put_length(buf: &mut impl ByteBufMut, length: usize) {
+    let mut value = length + 1;
+    while value >= 0x80 {
+        buf.put_u8(value.to_le_bytes()[0] | 0x80);
+        value >>= 7;
+    }
+    buf.put_u8(value.to_le_bytes()[0]);
+}
