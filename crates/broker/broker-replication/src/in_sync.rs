@@ -93,6 +93,7 @@ impl Replication {
         let must_leave_all = !self.node.can_write_state() || self.node.steps_aside();
         let mut interim_leaders = InterimLeaders::default();
         let is_fenced = |node| catalog.node(node).is_none_or(|node| node.fenced);
+        let is_receiving = |node| self.node.cluster.is_transferring(node);
         let sick = SickFollowers::reported(&self.watchdog);
         // Two slow nodes must not pass a partition back and forth.
         let is_unfit = |node| {
@@ -119,7 +120,7 @@ impl Replication {
             }
             let excluded = sick.excluded(&replica, &agreed);
             let is_out = |node| is_fenced(node) || excluded.contains(&node);
-            if let Some(isr) = replica.next_isr(now, grace, is_out) {
+            if let Some(isr) = replica.next_isr(now, grace, is_receiving, is_out) {
                 let change = change(replica.id, &agreed, isr, agreed.leader);
                 due.in_sync.push((replica, change));
             } else if let Some(next) =

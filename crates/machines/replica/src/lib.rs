@@ -35,6 +35,9 @@ use progress::Followers;
 
 /// The time that a follower may lag before it leaves the ISR (Kafka's `replica.lag.time.max.ms`).
 pub const LAG_TIME_MAX: Duration = Duration::from_secs(3);
+/// The further time that a member of the ISR may lag while records reach it over a slow link. The sum stays below the
+/// timeout of a publish, so that the other members can still commit a batch in time.
+const TRANSFER_GRACE: Duration = Duration::from_secs(6);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lag {
@@ -276,14 +279,16 @@ impl Replica {
     /// learns that the request was committed.
     ///
     /// A fenced node is left out (as in Kafka's KIP-841). A node that shuts down fences itself while it still fetches,
-    /// and commits would otherwise wait for it after it has exited. A member may lag for `grace` beyond [`LAG_TIME_MAX`].
+    /// and commits would otherwise wait for it after it has exited. A member may lag for `grace` beyond [`LAG_TIME_MAX`],
+    /// or for a few seconds if it still fetches and `is_receiving` a slow transfer.
     pub fn next_isr(
         &mut self,
         now: Instant,
         grace: Duration,
+        is_receiving: impl Fn(NodeId) -> bool,
         is_fenced: impl Fn(NodeId) -> bool,
     ) -> Option<Vec<NodeId>> {
-        let wanted = self.choose_isr(now, grace, is_fenced);
+        let wanted = self.choose_isr(now, grace, is_receiving, is_fenced);
         self.commit();
         wanted
     }
@@ -312,6 +317,7 @@ impl Replica {
         &mut self,
         now: Instant,
         grace: Duration,
+        is_receiving: impl Fn(NodeId) -> bool,
         is_fenced: impl Fn(NodeId) -> bool,
     ) -> Option<Vec<NodeId>> {
         let committed = self.committed;
@@ -319,6 +325,10 @@ impl Replica {
         let (mut wanted, mut joining) = (Vec::new(), Vec::new());
         for node in &term.replicas {
             let is_in = term.isr.contains(node);
+            let grace = match term.followers.lags_but_fetches(*node, now) && is_receiving(*node) {
+                true => grace.max(TRANSFER_GRACE),
+                false => grace,
+            };
             let lag_max = LAG_TIME_MAX + if is_in { grace } else { Duration::ZERO };
             let is_new = is_in && now.since(term.began) < lag_max;
             if *node != self.me && is_fenced(*node) {

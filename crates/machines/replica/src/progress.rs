@@ -7,7 +7,7 @@ use core::time::Duration;
 use model::{Instant, NodeId, Offset};
 use sorted::SortedMap;
 
-use crate::LAG_TIME_MAX;
+use crate::{LAG_TIME_MAX, TRANSFER_GRACE};
 
 /// The minimum time between two of the end offsets that are remembered for a follower that is behind.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
@@ -30,7 +30,7 @@ struct Follower {
     caught_up: Option<Instant>,
     /// The time of the last fetch, and the leader's end offset at that time.
     last_fetch: (Instant, Offset),
-    /// The same for some fetches within [`LAG_TIME_MAX`] whose end offset the follower has not reached, oldest first.
+    /// The same for some recent fetches whose end offset the follower has not reached, oldest first.
     unreached: VecDeque<(Instant, Offset)>,
     /// True if the follower must fetch again before it counts as keeping up.
     is_disqualified: bool,
@@ -61,7 +61,8 @@ impl Followers {
         follower.caught_up = follower.caught_up.max(reached.map(|(at, _)| *at).max());
 
         let unreached = &mut follower.unreached;
-        unreached.retain(|(at, sample)| end < *sample && now.since(*at) < LAG_TIME_MAX);
+        let kept_for = LAG_TIME_MAX + TRANSFER_GRACE;
+        unreached.retain(|(at, sample)| end < *sample && now.since(*at) < kept_for);
         let is_due = |(at, _): &(Instant, Offset)| now.since(*at) >= SAMPLE_INTERVAL;
         if end < own_end && unreached.back().is_none_or(is_due) {
             unreached.push_back(this_fetch);
@@ -117,6 +118,14 @@ impl Followers {
         let follower = self.current.get(&node).filter(|it| !it.is_disqualified);
         let caught_up = follower.and_then(|it| it.caught_up);
         caught_up.is_some_and(|at| now.since(at) < lag_max)
+    }
+
+    /// Returns true if the follower has fetched within [`LAG_TIME_MAX`], but was not caught up in that time.
+    pub(crate) fn lags_but_fetches(&self, node: NodeId, now: Instant) -> bool {
+        let is_recent = |at: Instant| now.since(at) < LAG_TIME_MAX;
+        let follower = self.current.get(&node);
+        follower
+            .is_some_and(|it| is_recent(it.last_fetch.0) && !it.caught_up.is_some_and(is_recent))
     }
 
     pub(crate) fn synced(&self, end: Offset) -> impl Iterator<Item = NodeId> {

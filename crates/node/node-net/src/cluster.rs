@@ -159,8 +159,7 @@ impl Cluster for NodeCluster {
 
     fn answers(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, bool> {
         // On a full link a ping is easily delayed or lost, but the transfer that fills it proves that the node runs.
-        let progress = self.links.peers().link_speed(node).since_slow_progress;
-        if progress.is_some_and(|it| it < PROGRESS_PROVES_LIFE) {
+        if self.is_transferring(node) {
             return Box::pin(async { true });
         }
         if self.links.is_edge_link(node) {
@@ -210,6 +209,11 @@ impl Cluster for NodeCluster {
         let node = catalog.node(node);
         let round_trip = node.and_then(|it| self.observed(it, &self.seen()).2);
         round_trip.unwrap_or_default()
+    }
+
+    fn is_transferring(&self, node: NodeId) -> bool {
+        let progress = self.links.peers().link_speed(node).since_slow_progress;
+        progress.is_some_and(|it| it < PROGRESS_PROVES_LIFE)
     }
 
     fn link_speed(&self, node: NodeId) -> environment::LinkSpeed {

@@ -102,6 +102,11 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         let _ = node;
         LinkSpeed::UNLIMITED
     }
+    /// Returns true if a slow transfer on the direct link to a node has just made progress.
+    fn is_transferring(&self, node: NodeId) -> bool {
+        let _ = node;
+        false
+    }
     fn overview(&self) -> ClusterOverview;
     /// Returns true if a majority of the voters is believed to be reachable.
     fn has_majority(&self) -> bool {

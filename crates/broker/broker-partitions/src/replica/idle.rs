@@ -204,6 +204,9 @@ mod tests {
             (session.take_woken(), unsettled.take()),
             (vec![7], [replica.id].into())
         );
-        assert_eq!(replica.next_isr(later, Duration::ZERO, |_| false), None);
+        assert_eq!(
+            replica.next_isr(later, Duration::ZERO, |_| false, |_| false),
+            None
+        );
     }
 }

@@ -296,9 +296,10 @@ impl Replica {
         &self,
         now: Instant,
         grace: Duration,
+        is_receiving: impl Fn(NodeId) -> bool,
         is_fenced: impl Fn(NodeId) -> bool,
     ) -> Option<Vec<NodeId>> {
-        self.update(|machine| machine.next_isr(now, grace, is_fenced))
+        self.update(|machine| machine.next_isr(now, grace, is_receiving, is_fenced))
     }
 
     pub fn isr_request_rejected(&self) {

@@ -228,7 +228,7 @@ impl Cluster {
         let node = self.nodes.get_mut(&id).unwrap();
         let isr = node
             .replica
-            .next_isr(now, Duration::ZERO, |_| false)
+            .next_isr(now, Duration::ZERO, |_| false, |_| false)
             .filter(|_| node.is_up);
         let is_current = node.view.epoch == self.agreed.epoch;
         if let Some(isr) = isr.filter(|_| is_current) {

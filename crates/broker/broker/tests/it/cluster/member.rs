@@ -180,6 +180,10 @@ impl Cluster for Member {
         self.hub.link_speed(self.me, node)
     }
 
+    fn is_transferring(&self, node: NodeId) -> bool {
+        self.hub.is_transferring(self.me, node)
+    }
+
     fn is_down(&self, node: NodeId) -> bool {
         let catalog = self.catalog();
         let state = self.hub.state.lock();

@@ -52,6 +52,51 @@ async fn a_small_message_overtakes_a_large_batch_on_a_slow_link() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn followers_stay_in_sync_while_a_batch_crosses_a_slow_link() {
+    for is_leader_slow in [false, true] {
+        let it = Replicas::new(3, Some(3), options()).await;
+        let leader = it.leader();
+        it.send(leader, "first").await.unwrap();
+        let slow = match is_leader_slow {
+            true => leader,
+            false => it.other_than(leader),
+        };
+        it.hub.throttle(slow, 2 * BYTES_PER_SECOND);
+        let (before, sent) = (it.state(), Instant::now());
+        let receipt = it.send(leader, &"x".repeat(900_000)).await.unwrap();
+        assert!(sent.elapsed() > Duration::from_secs(3));
+        assert_eq!(receipt.copies, 3);
+        sleep(TIMEOUT).await;
+        assert_eq!(it.state(), before);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_is_committed_without_a_follower_that_is_too_slow_or_receives_nothing() {
+    type Fault = fn(&Hub, NodeId);
+    let rows: [(Fault, u64); 3] = [
+        (|_, _| {}, 9),
+        (|hub, _| hub.stall_bulk(), 3),
+        (|hub, follower| hub.cut(follower, true), 3),
+    ];
+    for (fault, seconds) in rows {
+        let it = Replicas::new(3, Some(3), options()).await;
+        let (leader, follower) = (it.leader(), it.other_than(it.leader()));
+        it.send(leader, "first").await.unwrap();
+        it.hub.throttle(follower, BYTES_PER_SECOND / 2);
+        let sent = Instant::now();
+        let large = it
+            .node(leader)
+            .spawn_send(&it.name, 0, &[&"x".repeat(900_000)]);
+        sleep(Duration::from_millis(100)).await;
+        fault(&it.hub, follower);
+        assert_eq!(large.await.unwrap().unwrap()[0].copies, 2);
+        assert_eq!(sent.elapsed().as_secs_f64().round() as u64, seconds);
+        assert!(!it.in_sync().contains(&follower));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn small_and_large_batches_of_a_partition_keep_their_order_without_waiting_for_a_timer() {
     let it = Replicas::new(3, Some(3), options()).await;
     let large = "x".repeat(LARGE_BYTES);
