@@ -6,16 +6,16 @@
 //! session has a second lane for those.
 
 mod extents;
-mod lanes;
 mod pacing;
 mod producers;
+mod sources;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_partitions::replica::Replica;
 use broker_partitions::replica::ids::marker::is_marked;
-use broker_remote::PartitionEpoch;
+use broker_remote::{PartitionEpoch, unexpected};
 use model::{LeaderEpoch, NodeId, Offset};
 use seglog::StoreError;
 use sorted::{SortedMap, SortedSet};
@@ -24,10 +24,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use wire::Batch;
 
 use self::extents::{listed, moved};
-use self::lanes::LaneReplicas;
+use self::sources::ReplicaList;
 use super::Replication;
-use crate::message::{FetchLane, FetchSessionId, FollowerAction, ReplicaUpdate};
-use crate::rpc::Request;
+use crate::message::{FetchLane, FollowerAction, ReplicaUpdate, SessionKind};
+use crate::rpc::{Request, Response};
 
 const RESPONSE_BYTES: u32 = 4 << 20;
 const WAIT: Duration = Duration::from_millis(150);
@@ -58,8 +58,9 @@ impl FollowerReplica {
 #[derive(Debug, Clone, Copy)]
 struct Session<'a> {
     leader: NodeId,
-    id: FetchSessionId,
-    list: &'a LaneReplicas,
+    kind: SessionKind,
+    id: u64,
+    list: &'a ReplicaList,
     /// Notified when the leader has a large update, and no bulk fetch.
     wants_bulk: &'a Notify,
 }
@@ -75,18 +76,14 @@ impl Replication {
     async fn fetch_until_failure(
         &self,
         leader: NodeId,
-        lane: FetchLane,
-        list: &LaneReplicas,
+        kind: SessionKind,
+        list: &ReplicaList,
     ) -> String {
         loop {
-            let number = u64::from_ne_bytes(self.node.random_bytes()) | 1;
-            let lane = match lane {
-                FetchLane::Live if self.remote.has_bulk_lane(leader) => FetchLane::Small,
-                lane => lane,
-            };
             let session = Session {
                 leader,
-                id: FetchSessionId { lane, number },
+                kind,
+                id: u64::from_ne_bytes(self.node.random_bytes()) | 1,
                 list,
                 wants_bulk: &Notify::new(),
             };
@@ -115,16 +112,18 @@ impl Replication {
             let place = u32::try_from(first).map_err(|error| error.to_string())?;
             // The session's first fetch may still be on its way. If the session is lost, its next fetch finds out.
             let request = || Request::Extend {
+                kind: session.kind,
                 session: session.id,
                 first: place,
                 replicas: listed(&replicas, &extents),
             };
-            while self
-                .call_in_session(leader, request(), Duration::ZERO)
-                .await?
-                .is_none()
-            {
-                sleep(QUICK_RETRY_INTERVAL).await;
+            loop {
+                let response = self.call_in_session(leader, request(), Duration::ZERO);
+                match response.await {
+                    Ok(Response::Updates(_)) => break,
+                    Ok(Response::UnknownSession) => sleep(QUICK_RETRY_INTERVAL).await,
+                    other => return Err(unexpected(leader, other).to_string()),
+                }
             }
             first += replicas.len();
         }
@@ -134,15 +133,19 @@ impl Replication {
     async fn begin_session(&self, session: Session<'_>, count: usize) -> Result<(), String> {
         let list = session.list;
         self.until_written(&list.all()).await;
-        self.fetch_in_lane(session, (0..count).collect()).await
+        let lane = match session.kind {
+            SessionKind::InSync => FetchLane::All,
+            SessionKind::CatchUp => FetchLane::CatchUp,
+        };
+        self.fetch_in_lane(session, lane, (0..count).collect())
+            .await
     }
 
     /// Runs the bulk lane whenever the leader asks for it. Ends only with an error.
-    async fn fetch_bulk(&self, mut session: Session<'_>) -> Result<(), String> {
-        session.id.lane = FetchLane::Bulk;
+    async fn fetch_bulk(&self, session: Session<'_>) -> Result<(), String> {
         loop {
             session.wants_bulk.notified().await;
-            Box::pin(self.fetch_in_lane(session, SortedSet::new())).await?;
+            Box::pin(self.fetch_in_lane(session, FetchLane::Bulk, SortedSet::new())).await?;
         }
     }
 
@@ -150,10 +153,10 @@ impl Replication {
     async fn fetch_in_lane(
         &self,
         session: Session<'_>,
+        mut lane: FetchLane,
         mut changed: SortedSet<usize>,
     ) -> Result<(), String> {
         let Session { leader, list, .. } = session;
-        let lane = session.id.lane;
         let (mut begins, mut backlogs) = (true, SortedMap::new());
         let mut reported_starts = SortedMap::new();
         loop {
@@ -163,13 +166,17 @@ impl Replication {
                 true => (listed(&list.all(), &extents), Vec::new()),
                 false => (Vec::new(), moved(&extents)),
             };
+            // Checked for each fetch, because a rolling upgrade may end during the session.
+            if lane == FetchLane::All && self.remote.has_bulk_lane(leader) {
+                lane = FetchLane::Small;
+            }
             let asked = Instant::now();
-            let bytes_max = self.node.cluster.link_speed(leader).receive_bytes;
-            let bytes_max = match lane {
-                FetchLane::CatchUp => bytes_max.min(self.node.rebuild.transfer_bytes_max()),
-                FetchLane::Live | FetchLane::Small | FetchLane::Bulk => bytes_max,
-            };
+            let mut bytes_max = self.node.cluster.link_speed(leader).receive_bytes;
+            if lane == FetchLane::CatchUp {
+                bytes_max = bytes_max.min(self.node.rebuild.transfer_bytes_max());
+            }
             let request = Request::Follow {
+                lane,
                 session: session.id,
                 replicas,
                 changed: changed_replicas,
@@ -177,22 +184,21 @@ impl Replication {
                 wait: WAIT,
             };
             let answer = self.call_in_session(leader, request, WAIT);
-            let Some(mut parts) = self.or_check_alive(leader, answer).await? else {
-                return Ok(());
-            };
-            if parts.is_empty() {
-                if lane == FetchLane::Bulk {
-                    return Ok(());
+            let parts = match self.or_check_alive(leader, answer).await {
+                Ok(Response::Updates(parts)) if !parts.is_empty() => parts,
+                Ok(Response::Updates(_)) if lane == FetchLane::Bulk => return Ok(()),
+                Ok(Response::Updates(none)) => {
+                    // A leader that is stopping does not hold a fetch.
+                    sleep_until(asked + QUICK_RETRY_INTERVAL).await;
+                    none
                 }
-                // A leader that is stopping does not hold a fetch.
-                sleep_until(asked + QUICK_RETRY_INTERVAL).await;
-            }
-            if parts
-                .pop_if(|it| it.next == FollowerAction::FetchBulk)
-                .is_some()
-            {
-                session.wants_bulk.notify_one();
-            }
+                Ok(Response::FetchBulk(parts)) => {
+                    session.wants_bulk.notify_one();
+                    parts
+                }
+                Ok(Response::UnknownSession) => return Ok(()),
+                other => return Err(unexpected(leader, other).to_string()),
+            };
             let replicas = &list.all();
             if lane == FetchLane::CatchUp {
                 self.pace_rebuild(replicas, &parts, &mut backlogs).await;
@@ -285,7 +291,6 @@ impl Replication {
         let replica = Arc::clone(&copy.replica);
         let (start, epoch) = (part.start, copy.epoch);
         match part.next {
-            FollowerAction::FetchBulk => Err("a request for a bulk fetch is misplaced".to_owned()),
             FollowerAction::Batches(batches) => {
                 let catches_up = lane == FetchLane::CatchUp;
                 // The batches may not be enough to rebuild the producer table.

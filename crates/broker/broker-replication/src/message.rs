@@ -10,24 +10,24 @@ use model::{LeaderEpoch, Offset, PartitionId, TopicId};
 use replica::{LogEnd, LogMatch};
 use wire::Batch;
 
-/// A sequence of incremental fetches. The leader keeps a follower's latest session for each [`FetchLane::session`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FetchSessionId {
-    pub lane: FetchLane,
-    /// A random id.
-    pub number: u64,
+/// The replicas of a session, which is a sequence of incremental fetches with a random id. The leader keeps a follower's
+/// latest session of each kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SessionKind {
+    InSync,
+    CatchUp,
 }
 
 /// A loop of fetches with one request in flight, so that neither lagging replicas nor large batches delay other commits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FetchLane {
     /// In-sync replicas, with all their updates. Used while a hub runs release 0.3.0.
-    Live,
+    All,
     /// Replicas outside the ISR.
     CatchUp,
     /// In-sync replicas, without their large updates.
     Small,
-    /// The large updates of the session of [`Self::Small`].
+    /// The large updates of in-sync replicas.
     Bulk,
 }
 
@@ -40,11 +40,10 @@ pub struct FollowedReplica {
 }
 
 impl FetchLane {
-    /// Returns the lane that stands for this one's replicas.
-    pub const fn session(self) -> Self {
+    pub const fn session_kind(self) -> SessionKind {
         match self {
-            Self::Live | Self::Small | Self::Bulk => Self::Live,
-            Self::CatchUp => Self::CatchUp,
+            Self::All | Self::Small | Self::Bulk => SessionKind::InSync,
+            Self::CatchUp => SessionKind::CatchUp,
         }
     }
 }
@@ -95,9 +94,6 @@ pub enum FollowerAction {
     Restart {
         at: Offset,
     },
-    /// A large update waits, so the follower fetches in [`FetchLane::Bulk`] until a response is empty. This is the last
-    /// part of its response, and its other fields mean nothing.
-    FetchBulk,
 }
 
 impl FollowerLog {
@@ -130,11 +126,11 @@ impl FollowerAction {
 }
 
 wire::coded! { RpcFormat:
-    struct FetchSessionId { lane, number }
-    enum FetchLane { 0 => Live, 1 => CatchUp, 2 => Small, 3 => Bulk }
+    enum SessionKind { 0 => InSync, 1 => CatchUp }
+    enum FetchLane { 0 => All, 1 => CatchUp, 2 => Small, 3 => Bulk }
     struct FollowedReplica { topic, partition, extent }
     struct FollowerLog { start, end, last_epoch }
     struct ChangedReplica { place, extent }
     struct ReplicaUpdate { place, start, committed, next }
-    enum FollowerAction { 0 => Batches(batches), 1 => Diverges { end, epoch }, 2 => Restart { at }, 3 => FetchBulk }
+    enum FollowerAction { 0 => Batches(batches), 1 => Diverges { end, epoch }, 2 => Restart { at } }
 }

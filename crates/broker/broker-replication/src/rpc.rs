@@ -8,22 +8,24 @@ use broker_api::error::FetchError;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::{batches_size, fetched_size};
 use broker_remote::{
-    CALL_TIMEOUT, EdgeRefusal, EdgeRights, PartitionEpoch, Rejection, Reply, RpcCall, RpcHandler,
-    RpcRequest, unexpected,
+    CALL_TIMEOUT, EdgeRefusal, EdgeRights, PartitionEpoch, Rejection, Reply, RpcCall, RpcError,
+    RpcHandler, RpcRequest,
 };
 use bytes::Bytes;
 use model::{NodeId, Offset, PartitionIndex, TopicId};
 
 use crate::Replication;
 use crate::message::{
-    ChangedReplica, FetchLane, FetchSessionId, FollowedReplica, FollowerAction, ReplicaUpdate,
+    ChangedReplica, FetchLane, FollowedReplica, FollowerAction, ReplicaUpdate, SessionKind,
 };
+use crate::serve::Fetch;
 
 #[derive(Debug)]
 pub enum Request {
     /// A replication fetch, which long-polls for at most `wait`.
     Follow {
-        session: FetchSessionId,
+        lane: FetchLane,
+        session: u64,
         /// All replicas of the session in its first request, and empty afterwards.
         replicas: Vec<FollowedReplica>,
         changed: Vec<ChangedReplica>,
@@ -55,7 +57,8 @@ pub enum Request {
     },
     /// Adds replicas to a session, from the index `first` on. Their updates arrive with the session's fetches.
     Extend {
-        session: FetchSessionId,
+        kind: SessionKind,
+        session: u64,
         first: u32,
         replicas: Vec<FollowedReplica>,
     },
@@ -66,6 +69,8 @@ pub enum Response {
     FetchFailed(FetchError),
     /// One part for each replica of the session that has an update.
     Updates(Vec<ReplicaUpdate>),
+    /// The same, and a large update waits. The follower fetches in [`FetchLane::Bulk`] until a response there is empty.
+    FetchBulk(Vec<ReplicaUpdate>),
     /// The session is unknown, so the follower must start a new one.
     UnknownSession,
     /// A producer table, encoded as in `hark.db`, and the offset that it covers.
@@ -85,12 +90,12 @@ pub enum Response {
 
 wire::coded! { RpcFormat:
     enum Request {
-        9 => Follow { session, replicas, changed, max_bytes, wait },
+        9 => Follow { lane, session, replicas, changed, max_bytes, wait },
         190 => Repair { topic, partition, from, to },
         23 => Producers { topic, partition },
         135 => IdWindow { topic, partition },
         144 => HandOver { topic, partitions },
-        145 => Extend { session, first, replicas },
+        145 => Extend { kind, session, first, replicas },
     }
     enum Response {
         9 => FetchFailed(error),
@@ -99,6 +104,7 @@ wire::coded! { RpcFormat:
         23 => Producers { table, up_to },
         135 => IdWindow(start),
         144 => HandedOver,
+        146 => FetchBulk(updates),
         190 => Outcomes { part, aborted },
     }
 }
@@ -113,7 +119,7 @@ impl RpcRequest for Request {
 
     fn is_bulk(&self) -> bool {
         let is_bulk = |lane| matches!(lane, FetchLane::Bulk | FetchLane::CatchUp);
-        matches!(self, Self::Follow { session, .. } if is_bulk(session.lane))
+        matches!(self, Self::Follow { lane, .. } if is_bulk(*lane))
     }
 
     /// Followers are served during shutdown, so that accepted batches can still be committed.
@@ -128,7 +134,9 @@ impl RpcRequest for Request {
         };
         match response {
             Response::Outcomes { part, .. } => fetched_size(std::slice::from_ref(part)),
-            Response::Updates(updates) => updates.iter().map(size).sum(),
+            Response::Updates(updates) | Response::FetchBulk(updates) => {
+                updates.iter().map(size).sum()
+            }
             _ => 0,
         }
     }
@@ -159,24 +167,26 @@ impl RpcHandler for Replication {
             };
             Ok(match request {
                 Request::Follow {
+                    lane,
                     session,
                     replicas,
                     changed,
                     max_bytes,
                     wait,
                 } => {
-                    let listing = (replicas, changed.as_slice());
-                    let updates =
-                        self.serve_follow(caller, session, listing, max_bytes, wait, memory);
-                    updates
+                    let fetch = Fetch::new(lane, max_bytes, wait);
+                    self.serve_follow(caller, session, replicas, &changed, fetch, memory)
                         .await
-                        .map_or(Response::UnknownSession, Response::Updates)
                 }
                 Request::Extend {
+                    kind,
                     session,
                     first,
                     replicas,
-                } => match self.followers.extend(caller, session, first, replicas) {
+                } => match self
+                    .followers
+                    .extend((caller, kind), session, first, replicas)
+                {
                     true => Response::Updates(Vec::new()),
                     false => Response::UnknownSession,
                 },
@@ -207,20 +217,15 @@ impl RpcHandler for Replication {
 }
 
 impl Replication {
-    /// Sends a request of a fetch session, which long-polls for `wait`. Returns `None` if the leader does not know
-    /// the session.
+    /// Sends a request of a fetch session, which long-polls for `wait`.
     pub(crate) async fn call_in_session(
         &self,
         leader: NodeId,
         request: Request,
         wait: Duration,
-    ) -> Result<Option<Vec<ReplicaUpdate>>, String> {
+    ) -> Result<Response, RpcError> {
         let revision = self.node.cluster.catalog().revision();
         let limit = wait + CALL_TIMEOUT;
-        match self.remote.request(leader, revision, request, limit).await {
-            Ok(Response::Updates(updates)) => Ok(Some(updates)),
-            Ok(Response::UnknownSession) => Ok(None),
-            other => Err(unexpected(leader, other).to_string()),
-        }
+        self.remote.request(leader, revision, request, limit).await
     }
 }

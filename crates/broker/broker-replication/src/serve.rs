@@ -26,13 +26,13 @@ use self::session::FetchSession;
 pub(crate) use self::session::Followers;
 use super::Replication;
 use crate::message::{
-    ChangedReplica, FetchLane, FetchSessionId, FollowedReplica, FollowerAction, FollowerLog,
-    ReplicaUpdate,
+    ChangedReplica, FetchLane, FollowedReplica, FollowerAction, FollowerLog, ReplicaUpdate,
 };
+use crate::rpc::Response;
 
 /// The limits of one fetch.
 #[derive(Debug, Clone, Copy)]
-struct Fetch {
+pub(crate) struct Fetch {
     lane: FetchLane,
     max_bytes: usize,
     deadline: Instant,
@@ -44,11 +44,19 @@ struct StoreRead {
 }
 
 impl Fetch {
+    pub(crate) fn new(lane: FetchLane, max_bytes: u32, wait: Duration) -> Self {
+        Self {
+            lane,
+            max_bytes: (max_bytes as usize).min(FETCH_BYTES_MAX),
+            deadline: deadline(wait.min(PEER_FETCH_WAIT_MAX)),
+        }
+    }
+
     /// Returns the size from which an update is left to the bulk lane. It is smaller on a slow link.
     fn bulk_bytes(self) -> usize {
         match self.lane {
             FetchLane::Small => BULK_BYTES.min(self.max_bytes / 2).max(1),
-            FetchLane::Live | FetchLane::CatchUp | FetchLane::Bulk => usize::MAX,
+            FetchLane::All | FetchLane::CatchUp | FetchLane::Bulk => usize::MAX,
         }
     }
 
@@ -59,38 +67,33 @@ impl Fetch {
 }
 
 impl Replication {
-    /// Serves a replication fetch. Responds once any replica has an update, or after `wait`. Returns `None` if the
-    /// session is unknown.
+    /// Serves a replication fetch. Responds once any replica has an update, or at the deadline.
     pub(crate) async fn serve_follow(
         self: &Arc<Self>,
         from: NodeId,
-        session: FetchSessionId,
-        (copies, moved): (Vec<FollowedReplica>, &[ChangedReplica]),
-        max_bytes: u32,
-        wait: Duration,
+        session: u64,
+        copies: Vec<FollowedReplica>,
+        moved: &[ChangedReplica],
+        fetch: Fetch,
         memory: &mut ResponseMemory,
-    ) -> Option<Vec<ReplicaUpdate>> {
-        let follower = self
-            .followers
-            .session(from, session, copies, self.node.now())?;
-        let fetch = Fetch {
-            lane: session.lane,
-            max_bytes: (max_bytes as usize).min(FETCH_BYTES_MAX),
-            deadline: deadline(wait.min(PEER_FETCH_WAIT_MAX)),
+    ) -> Response {
+        let now = self.node.now();
+        let key = (from, fetch.lane.session_kind());
+        let Some(follower) = self.followers.session(key, session, copies, now) else {
+            return Response::UnknownSession;
         };
         // If the call is cancelled, the follower's process may have ended.
         let mut watch = DisconnectGuard {
             replication: self,
             follower: Some(from),
         };
-        let now = self.node.now();
         follower.copies.lock().acknowledge(fetch.lane, moved, now);
-        let updates = match fetch.lane {
+        let response = match fetch.lane {
             FetchLane::Bulk => self.until_bulk_update(&follower, fetch, memory).await,
             _ => self.until_update(&follower, fetch, memory).await,
         };
         watch.follower = None;
-        Some(updates)
+        response
     }
 
     async fn until_update(
@@ -98,7 +101,7 @@ impl Replication {
         follower: &FetchSession,
         fetch: Fetch,
         memory: &mut ResponseMemory,
-    ) -> Vec<ReplicaUpdate> {
+    ) -> Response {
         let mut is_late = false;
         loop {
             // Created before the check, so that no notification is missed.
@@ -107,11 +110,13 @@ impl Replication {
             let mut parts = self.next_parts(follower, fetch, updates, memory).await;
             let are_all_asleep = {
                 let mut copies = follower.copies.lock();
-                let call = copies.call_for_bulk(&follower.has_bulk);
-                if !parts.is_empty() || call.is_some() || is_late || self.node.is_closed() {
+                let needs_bulk_fetch = copies.wake_bulk_lane(&follower.has_bulk);
+                if !parts.is_empty() || needs_bulk_fetch || is_late || self.node.is_closed() {
                     parts.extend(copies.commits());
-                    parts.extend(call);
-                    return parts;
+                    return match needs_bulk_fetch {
+                        true => Response::FetchBulk(parts),
+                        false => Response::Updates(parts),
+                    };
                 }
                 copies.are_all_asleep()
             };
@@ -131,7 +136,7 @@ impl Replication {
         follower: &FetchSession,
         fetch: Fetch,
         memory: &mut ResponseMemory,
-    ) -> Vec<ReplicaUpdate> {
+    ) -> Response {
         let mut is_late = false;
         loop {
             let updates = follower.copies.lock().bulk_updates();
@@ -139,13 +144,13 @@ impl Replication {
                 .next_parts(follower, fetch, updates.clone(), memory)
                 .await;
             if !parts.is_empty() {
-                return parts;
+                return Response::Updates(parts);
             }
             let ends = is_late || self.node.is_closed();
             follower.copies.lock().leave_bulk(&updates, ends);
             memory.release();
             if ends {
-                return parts;
+                return Response::Updates(parts);
             }
             tokio::select! {
                 biased;

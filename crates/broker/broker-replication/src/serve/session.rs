@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker_partitions::replica::idle::SessionSignal;
 use broker_partitions::replica::{Replica, bytes_of};
-use model::{Instant, NodeId, Offset};
+use model::{Instant, NodeId};
 use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
@@ -16,11 +16,13 @@ use tokio::sync::Notify;
 use super::Fetch;
 use super::entry::SessionReplica;
 use crate::message::{
-    ChangedReplica, FetchLane, FetchSessionId, FollowedReplica, FollowerAction, ReplicaUpdate,
+    ChangedReplica, FetchLane, FollowedReplica, FollowerAction, ReplicaUpdate, SessionKind,
 };
 
 /// The interval at which fetches refresh the follower's liveness for unchanged replicas.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
+
+type SessionKey = (NodeId, SessionKind);
 
 #[derive(Debug, Default)]
 pub(crate) struct Followers(Mutex<Sessions>);
@@ -28,14 +30,14 @@ pub(crate) struct Followers(Mutex<Sessions>);
 #[derive(Debug, Default)]
 struct Sessions {
     /// Each with the last fetch after which it was reported as silent.
-    latest: SortedMap<(NodeId, FetchLane), (Arc<FetchSession>, Option<Instant>)>,
+    latest: SortedMap<SessionKey, (Arc<FetchSession>, Option<Instant>)>,
     has_replaced: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct FetchSession {
     pub(super) signal: Arc<SessionSignal>,
-    number: u64,
+    id: u64,
     /// The number of replicas, and those that no fetch has seen yet.
     added: Mutex<(usize, Vec<FollowedReplica>)>,
     pub(super) copies: Mutex<SessionReplicas>,
@@ -58,9 +60,9 @@ impl FetchSession {
 }
 
 impl Sessions {
-    fn get(&self, node: NodeId, session: FetchSessionId) -> Option<&Arc<FetchSession>> {
-        let (known, _) = self.latest.get(&(node, session.lane.session()))?;
-        (known.number == session.number).then_some(known)
+    fn get(&self, key: SessionKey, id: u64) -> Option<&Arc<FetchSession>> {
+        let (known, _) = self.latest.get(&key)?;
+        (known.id == id).then_some(known)
     }
 }
 
@@ -68,13 +70,13 @@ impl Followers {
     /// Returns the session of a request. Starts a new one if the request lists its replicas.
     pub(super) fn session(
         &self,
-        node: NodeId,
-        session: FetchSessionId,
+        key @ (node, _): SessionKey,
+        id: u64,
         copies: Vec<FollowedReplica>,
         now: Instant,
     ) -> Option<Arc<FetchSession>> {
         let mut sessions = self.0.lock();
-        if let Some(known) = sessions.get(node, session) {
+        if let Some(known) = sessions.get(key, id) {
             return Some(Arc::clone(known));
         }
         if copies.is_empty() {
@@ -82,7 +84,7 @@ impl Followers {
         }
         let signal = SessionSignal::new(node, now);
         let follower = Arc::new(FetchSession {
-            number: session.number,
+            id,
             added: Mutex::new((copies.len(), Vec::new())),
             has_bulk: Notify::new(),
             copies: Mutex::new(SessionReplicas {
@@ -98,10 +100,7 @@ impl Followers {
             signal,
         });
         let latest = (Arc::clone(&follower), None);
-        if let Some((replaced, _)) = sessions
-            .latest
-            .insert((node, session.lane.session()), latest)
-        {
+        if let Some((replaced, _)) = sessions.latest.insert(key, latest) {
             replaced.signal.close();
             sessions.has_replaced = true;
         }
@@ -111,13 +110,13 @@ impl Followers {
     /// Adds replicas to a session, unless an earlier attempt has. Returns false if the session is unknown.
     pub(crate) fn extend(
         &self,
-        node: NodeId,
-        session: FetchSessionId,
+        key: SessionKey,
+        id: u64,
         first: u32,
         replicas: Vec<FollowedReplica>,
     ) -> bool {
         let sessions = self.0.lock();
-        let Some(known) = sessions.get(node, session) else {
+        let Some(known) = sessions.get(key, id) else {
             return false;
         };
         let (count, unseen) = &mut *known.added.lock();
@@ -261,18 +260,13 @@ impl SessionReplicas {
         entry.part(place, next)
     }
 
-    /// Wakes the bulk lane if it has replicas. Returns the request for bulk fetches if the follower makes none.
-    pub(super) fn call_for_bulk(&mut self, has_bulk: &Notify) -> Option<ReplicaUpdate> {
+    /// Wakes the bulk lane if it has replicas. Returns true if the follower must be asked to fetch in it.
+    pub(super) fn wake_bulk_lane(&mut self, has_bulk: &Notify) -> bool {
         if self.bulk.is_empty() {
-            return None;
+            return false;
         }
         has_bulk.notify_one();
-        (!std::mem::replace(&mut self.fetches_bulk, true)).then_some(ReplicaUpdate {
-            place: 0,
-            start: Offset::ZERO,
-            committed: Offset::ZERO,
-            next: FollowerAction::FetchBulk,
-        })
+        !std::mem::replace(&mut self.fetches_bulk, true)
     }
 
     pub(super) fn bulk_updates(&self) -> Vec<usize> {

@@ -1,12 +1,25 @@
 //! Large batches are replicated apart from the small messages of other partitions.
 
+use catalog::Command;
+use model::TopicId;
 use tokio::time::{Instant, sleep};
 
 use super::*;
+use crate::fixtures::replicated_topic;
 
 const BYTES_PER_SECOND: usize = 125_000;
 /// Takes more than a second on the slow link.
 const LARGE_BYTES: usize = 150_000;
+
+/// Returns those of a topic's four partitions that node 0 leads.
+fn led_by_node_0(hub: &Hub, topic: TopicId) -> Vec<u32> {
+    let is_led = |index: &u32| {
+        let index = PartitionIndex(*index);
+        let id = PartitionId { topic, index };
+        hub.catalog().partition(id).unwrap().leader == Some(NodeId(0))
+    };
+    (0..4).filter(is_led).collect()
+}
 
 #[tokio::test(start_paused = true)]
 async fn a_small_message_overtakes_a_large_batch_on_a_slow_link() {
@@ -19,14 +32,7 @@ async fn a_small_message_overtakes_a_large_batch_on_a_slow_link() {
         };
         let created = nodes[0].create(new).await;
         until_applied(&nodes).await;
-        let is_led_by_0 = |index: &u32| {
-            let id = PartitionId {
-                topic: created.id,
-                index: PartitionIndex(*index),
-            };
-            hub.catalog().partition(id).unwrap().leader == Some(NodeId(0))
-        };
-        let led = Vec::from_iter((0..4).filter(is_led_by_0));
+        let led = led_by_node_0(&hub, created.id);
         let through = &nodes[usize::from(is_forwarded)];
         let send = |index, text: &str| through.spawn_send(&created.name, index, &[text]);
         send(led[1], "first").await.unwrap().unwrap();
@@ -49,6 +55,37 @@ async fn a_small_message_overtakes_a_large_batch_on_a_slow_link() {
         assert!(passed >= 6, "{passed}");
         assert_eq!(large.await.unwrap().unwrap()[0].copies, 2);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_bulk_lane_is_used_as_soon_as_no_hub_runs_an_older_release() {
+    let (hub, older) = (Hub::registered(2), NodeId(9));
+    hub.register_older(older);
+    hub.set_down(older, true);
+    let nodes = join_all([0, 1].map(|id| hub.start(NodeId(id), options()))).await;
+    let created = nodes[0].create(replicated_topic("t", 4, 2)).await;
+    until_applied(&nodes).await;
+    let led = led_by_node_0(&hub, created.id);
+    let send = |index, text: &str| nodes[0].spawn_send(&created.name, index, &[text]);
+    send(led[1], "first").await.unwrap().unwrap();
+    hub.throttle(NodeId(0), BYTES_PER_SECOND);
+    let overtakes = async || {
+        sleep(Duration::from_secs(1)).await;
+        let large = send(led[0], &"x".repeat(LARGE_BYTES));
+        sleep(Duration::from_millis(100)).await;
+        let sent = Instant::now();
+        assert_eq!(send(led[1], "small").await.unwrap().unwrap()[0].copies, 2);
+        let took = sent.elapsed();
+        large.await.unwrap().unwrap();
+        took < Duration::from_millis(100)
+    };
+    assert!(!overtakes().await);
+    let remove = Command::RemoveNode {
+        id: older,
+        lose_partitions: true,
+    };
+    hub.agree(&remove).unwrap();
+    assert!(overtakes().await);
 }
 
 #[tokio::test(start_paused = true)]

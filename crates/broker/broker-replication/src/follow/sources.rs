@@ -1,4 +1,4 @@
-//! Runs a task for each lane, and keeps its list of replicas current.
+//! Runs a task for each leader and kind of session, and keeps its list of replicas current.
 //!
 //! The replicas of a new topic join the running session, and those of a deleted one stay in it for a while. Any other change
 //! starts a new session, which lists all replicas.
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::{FULL_RETRY_INTERVAL, FollowerReplica, RETRY_INTERVAL};
 use crate::Replication;
-use crate::message::FetchLane;
+use crate::message::SessionKind;
 
 /// The minimum interval between two listings of all replicas, per replica. A few times the cost of listing one.
 const LIST_INTERVAL_PER_REPLICA: Duration = Duration::from_micros(10);
@@ -27,16 +27,16 @@ const DELETED_KEPT_PER_REPLICA: Duration = Duration::from_millis(1);
 /// A shorter interval is skipped, because it is below the timer's resolution.
 const LIST_INTERVAL_MIN: Duration = Duration::from_millis(2);
 
-type Source = (NodeId, FetchLane);
+type Source = (NodeId, SessionKind);
 
-/// The replicas of a lane, by their index in its sessions. The list only grows.
+/// The replicas of a source, by their index in its sessions. The list only grows.
 #[derive(Debug, Default)]
-pub(super) struct LaneReplicas {
+pub(super) struct ReplicaList {
     all: Mutex<Arc<Vec<FollowerReplica>>>,
     count: RevisionCounter,
 }
 
-impl LaneReplicas {
+impl ReplicaList {
     pub(super) fn all(&self) -> Arc<Vec<FollowerReplica>> {
         Arc::clone(&self.all.lock())
     }
@@ -73,7 +73,7 @@ impl Replication {
                 () = stopped.changed() => return tasks.shutdown().await,
                 changed = changes.changed() => changed,
                 Some(Ok(source)) = tasks.join_next() => {
-                    // The lane may have got new replicas while its task ended.
+                    // The source may have got new replicas while its task ended.
                     running.remove(&source);
                     None
                 }
@@ -81,8 +81,8 @@ impl Replication {
         }
     }
 
-    /// Fetches from one leader for as long as this lane has replicas.
-    async fn follow_leader(self: Arc<Self>, source @ (leader, lane): Source) -> Source {
+    /// Fetches from one leader for as long as this source has replicas.
+    async fn follow_leader(self: Arc<Self>, source @ (leader, kind): Source) -> Source {
         loop {
             let changes = self.topics.applied.followed.watcher();
             let topics = self.topics_to_follow(None);
@@ -93,7 +93,7 @@ impl Replication {
             if known.is_empty() {
                 return source;
             }
-            let (list, is_full) = (LaneReplicas::default(), self.node.headroom.is_reached());
+            let (list, is_full) = (ReplicaList::default(), self.node.headroom.is_reached());
             known
                 .values()
                 .for_each(|it| list.extend(writable(it, is_full)));
@@ -106,9 +106,9 @@ impl Replication {
                 biased;
                 () = self.until_outdated(source, changes, known, &list, is_full) => continue,
                 () = self.until_headroom_is_free(), if is_full => continue,
-                why = self.fetch_until_failure(leader, lane, &list) => why,
+                why = self.fetch_until_failure(leader, kind, &list) => why,
             };
-            tracing::debug!(%leader, catching_up = lane == FetchLane::CatchUp, why, "replication fetch failed");
+            tracing::debug!(%leader, catching_up = kind == SessionKind::CatchUp, why, "replication fetch failed");
             if self.node.can_write_state() {
                 self.watchdog.check_alive(leader).await;
                 let replicas = list.all();
@@ -119,13 +119,13 @@ impl Replication {
         }
     }
 
-    /// Adds the replicas of new topics to the list. Returns after any other change of the lane, but not too often.
+    /// Adds the replicas of new topics to the list. Returns after any other change of the source, but not too often.
     async fn until_outdated(
         &self,
         source: Source,
         mut changes: FollowedTopicWatcher<'_>,
         mut known: SortedMap<TopicId, Vec<FollowerReplica>>,
-        list: &LaneReplicas,
+        list: &ReplicaList,
         is_full: bool,
     ) {
         let (listed, mut due) = (Instant::now(), None);
@@ -196,17 +196,17 @@ impl Replication {
     }
 }
 
-/// Returns the leader, lane and epoch from which this node replicates a partition, if it is a follower.
+/// Returns the source and epoch from which this node replicates a partition, if it is a follower.
 fn source_of(partition: &Partition, me: NodeId) -> Option<(Source, LeaderEpoch)> {
     partition.with_agreed(|agreed| {
         let leader = agreed
             .leader
             .filter(|it| *it != me && agreed.is_held_by(me))?;
-        let lane = match agreed.isr.contains(&me) {
-            true => FetchLane::Live,
-            false => FetchLane::CatchUp,
+        let kind = match agreed.isr.contains(&me) {
+            true => SessionKind::InSync,
+            false => SessionKind::CatchUp,
         };
-        Some(((leader, lane), agreed.leader_epoch))
+        Some(((leader, kind), agreed.leader_epoch))
     })
 }
 
