@@ -52,17 +52,17 @@ impl Fetch {
         }
     }
 
-    /// Returns the size from which an update is left to the bulk lane. It is smaller on a slow link.
+    /// Returns the size from which an update is large. It is smaller on a slow link.
     fn bulk_bytes(self) -> usize {
-        match self.lane {
-            FetchLane::Small => BULK_BYTES.min(self.max_bytes / 2).max(1),
-            FetchLane::All | FetchLane::CatchUp | FetchLane::Bulk => usize::MAX,
-        }
+        BULK_BYTES.min(self.max_bytes / 2).max(1)
     }
 
     /// Returns the bytes to read for one replica. If they end below [`Self::bulk_bytes`], the next batch alone is large.
     fn replica_bytes(self, left: usize) -> usize {
-        left.min(self.bulk_bytes().saturating_mul(2))
+        match self.lane {
+            FetchLane::Small => left.min(self.bulk_bytes() * 2),
+            FetchLane::All | FetchLane::CatchUp | FetchLane::Bulk => left,
+        }
     }
 }
 
@@ -193,6 +193,10 @@ impl Replication {
                     let part = copies.part(place, FollowerAction::Batches(batches), fetch);
                     left = left.saturating_sub(part.as_ref().map_or(0, ReplicaUpdate::bytes));
                     parts.extend(part);
+                }
+                // Reading them only to learn their size would delay the small updates.
+                None if fetch.lane == FetchLane::Small && entry.fits && entry.was_large => {
+                    copies.enter_bulk(place);
                 }
                 None => to_read.extend(entry.reading(place)),
             }

@@ -23,6 +23,8 @@ pub(super) struct SessionReplica {
     pub(super) is_unreadable: bool,
     /// True while the replica belongs to the bulk lane.
     pub(super) is_bulk: bool,
+    /// True if the last batches that the follower was sent were large, so that the next ones probably are too.
+    pub(super) was_large: bool,
     /// The start offset and high watermark last sent to the follower.
     pub(super) last_sent: (Offset, Offset),
 }
@@ -36,6 +38,7 @@ impl SessionReplica {
             fits: false,
             is_unreadable: false,
             is_bulk: false,
+            was_large: false,
         }
     }
 

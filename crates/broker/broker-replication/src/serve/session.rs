@@ -252,12 +252,21 @@ impl SessionReplicas {
         fetch: Fetch,
     ) -> Option<ReplicaUpdate> {
         let entry = self.all.get_mut(place)?;
-        if matches!(&next, FollowerAction::Batches(it) if bytes_of(it) >= fetch.bulk_bytes()) {
-            entry.is_bulk = true;
-            self.bulk.push_back(place);
+        entry.was_large =
+            matches!(&next, FollowerAction::Batches(it) if bytes_of(it) >= fetch.bulk_bytes());
+        if entry.was_large && fetch.lane == FetchLane::Small {
+            self.enter_bulk(place);
             return None;
         }
         entry.part(place, next)
+    }
+
+    pub(super) fn enter_bulk(&mut self, place: usize) {
+        if let Some(entry) = self.all.get_mut(place) {
+            entry.is_bulk = true;
+            entry.was_large = false;
+            self.bulk.push_back(place);
+        }
     }
 
     /// Wakes the bulk lane if it has replicas. Returns true if the follower must be asked to fetch in it.

@@ -2,6 +2,7 @@
 
 use catalog::Command;
 use model::TopicId;
+use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
 use tokio::time::{Instant, sleep};
 
 use super::*;
@@ -154,6 +155,24 @@ async fn small_and_large_batches_of_a_partition_keep_their_order_without_waiting
         assert_eq!(sent.unwrap().unwrap()[0].copies, 3);
     }
     it.until_converged().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_batches_that_have_left_the_cache_are_read_once() {
+    const BATCHES: usize = 20;
+    let it = Replicas::new(2, Some(2), options()).await;
+    let leader = it.node(it.leader());
+    it.send(leader.id, "first").await.unwrap();
+    it.hub.throttle(leader.id, 4 * BYTES_PER_SECOND);
+    let (large, before) = ("x".repeat(LARGE_BYTES), leader.store.bytes_read());
+    let sending = (0..BATCHES).map(|_| leader.spawn_send(&it.name, 0, &[&large]));
+    for sent in join_all(sending).await {
+        assert_eq!(sent.unwrap().unwrap()[0].copies, 2);
+    }
+    let uncached = BATCHES - TAIL_CACHE_BYTES_PER_PARTITION_MAX / LARGE_BYTES;
+    let read = (leader.store.bytes_read() - before) / LARGE_BYTES;
+    // The first one is either still in memory, or read by both lanes.
+    assert!(read.abs_diff(uncached) <= 1, "{read} for {uncached}");
 }
 
 #[tokio::test(start_paused = true)]
