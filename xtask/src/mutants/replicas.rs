@@ -144,6 +144,20 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "a heartbeat confirms only the records that the follower had when it fell asleep",
     },
     Mutant {
+        name: "bulk-update-counts-once-it-is-sent",
+        file: "broker/broker-replication/src/serve/session.rs",
+        find: "entry.part(place, next)",
+        replace: "if let (FetchLane::Bulk, FollowerAction::Batches(sent)) = (fetch.lane, &next)
+            && let Some(last) = sent.last()
+        {
+            entry.asked.extent.end = last.next_offset();
+            entry.acknowledge(self.signal.follower, self.signal.last_fetch());
+        }
+        entry.part(place, next)",
+        caught_by: &["L1"],
+        why: "the small lane's fetches show that the follower is alive, but not that it has stored the large update",
+    },
+    Mutant {
         name: "group-commits-are-on-one-disk",
         file: "broker/broker-partitions/src/replica/append.rs",
         find: "(batch, Acks::All), budget",
