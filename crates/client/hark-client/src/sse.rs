@@ -26,8 +26,10 @@ pub struct Parser {
     waiting: BytesMut,
     /// The length of the prefix of `waiting` that is known to contain no newline.
     searched: usize,
+    /// The incomplete event.
     event: Event,
     has_data: bool,
+    last_id: String,
 }
 
 /// The error for a line that exceeds the limit.
@@ -49,6 +51,7 @@ impl Parser {
             searched: 0,
             event,
             has_data: false,
+            last_id: String::new(),
         }
     }
 
@@ -61,9 +64,9 @@ impl Parser {
         Ok(())
     }
 
-    /// Returns the most recent `id:` field, even if no event came with it.
+    /// Returns the id from which to resume the stream. An `id:` field counts once its event is complete, even without data.
     pub fn last_id(&self) -> &str {
-        &self.event.id
+        &self.last_id
     }
 
     /// Returns the next complete event.
@@ -115,6 +118,7 @@ impl Parser {
 
     /// Ends the current event at an empty line. An event without data is dropped.
     fn finish(&mut self) -> Option<Event> {
+        self.last_id.clone_from(&self.event.id);
         let next = Event {
             id: self.event.id.clone(),
             ..Event::default()
@@ -162,6 +166,20 @@ mod tests {
             }
             assert_eq!(events, expected(), "pieces of {size} bytes");
         }
+    }
+
+    #[test]
+    fn the_last_id_never_passes_an_incomplete_event() {
+        let (first, second) = ("id: 1\n\n", "id: 2\ndata: x\n\n");
+        let mut parser = Parser::default();
+        parser.push(first.as_bytes()).unwrap();
+        for byte in second.bytes() {
+            assert_eq!(parser.next_event(), None);
+            assert_eq!(parser.last_id(), "1");
+            parser.push(&[byte]).unwrap();
+        }
+        assert_eq!(parser.next_event().unwrap().data, "x");
+        assert_eq!(parser.last_id(), "2");
     }
 
     #[test]
