@@ -17,7 +17,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 pub(crate) use self::holders::Reclaimable;
 use self::holders::{Holders, Victim};
@@ -46,8 +46,9 @@ struct Account {
     pool: Arc<PoolState>,
     /// The bytes that the user holds. `None` without a user.
     held: Option<AtomicUsize>,
-    /// The FIFO queue of this user's waiters. The first one holds the lock, and has a place among the pool's [`Waiters`].
-    queue: tokio::sync::Mutex<()>,
+    /// The FIFO queue of this user's waiters. The first one holds the permit, and has a place among the pool's [`Waiters`].
+    /// Unlike a mutex, it can be tested without taking it, which would look like a waiter to another thread.
+    queue: Semaphore,
     /// Wakes the first one.
     wake: Notify,
 }
@@ -143,7 +144,7 @@ impl Pool {
             return Some(self.take_anyway(bytes));
         }
         let is_large = bytes > SMALL_BYTES;
-        if is_large && self.0.queue.try_lock().is_err() || self.must_yield(is_large) {
+        if is_large && self.0.queue.available_permits() == 0 || self.must_yield(is_large) {
             return None;
         }
         self.take_or_evict(bytes, own)
@@ -178,7 +179,7 @@ impl Pool {
 
     /// Waits behind the user's earlier reservations, and those of smaller users. Never evicts the holder `own`.
     pub(crate) async fn wait_for(&self, bytes: usize, own: Option<u64>) -> Reservation {
-        let _first_of_user = self.0.queue.lock().await;
+        let _first_of_user = self.0.queue.acquire().await;
         let mut place = Place::new(self);
         loop {
             if self.is_allowed(bytes) {
@@ -216,7 +217,7 @@ impl Pool {
         Self(Arc::new(Account {
             pool,
             held,
-            queue: tokio::sync::Mutex::default(),
+            queue: Semaphore::new(1),
             wake: Notify::new(),
         }))
     }

@@ -27,6 +27,17 @@ async fn a_reservation_that_does_not_fit_waits_and_times_out() {
 }
 
 #[test]
+fn threads_do_not_refuse_each_other_while_there_is_room() {
+    let pool = Pool::new(POOL_BYTES);
+    let take = || (0..50_000).for_each(|_| assert!(pool.take_now(MIB).is_some()));
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(take);
+        }
+    });
+}
+
+#[test]
 fn a_small_request_fits_in_a_full_pool() {
     let pool = Pool::new(16 * SMALL_BYTES);
     let _all = pool.take_now(usize::MAX).unwrap();
