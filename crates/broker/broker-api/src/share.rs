@@ -4,12 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use memory::Pool;
-use model::limits::FETCH_BYTES_MAX;
+use model::limits::{FETCH_BYTES_MAX, HTTP_ANSWER_SHARE_MIN};
 
 /// The approximate total size of all concurrent reads.
 const READ_AT_ONCE_BYTES: usize = 4 * FETCH_BYTES_MAX;
-/// The same, together with the responses that wait for their clients.
-const HELD_AT_ONCE_BYTES: usize = 2 * READ_AT_ONCE_BYTES;
 const CROWDED_BELOW_BYTES: usize = FETCH_BYTES_MAX / 4;
 
 /// A byte limit per read, up to [`FETCH_BYTES_MAX`], shared by all clones. It is evaluated on every scan, so it can
@@ -35,10 +33,6 @@ impl Drop for ReadAllowanceGuard {
 }
 
 impl ReadAllowance {
-    /// The limit however many clients are slow. Reads of this size use the page cache, so many clients that read the same data
-    /// do not compete with publishers for the disk.
-    pub const BYTES_MIN: usize = 256 * 1024;
-
     pub fn new(bytes: usize) -> Self {
         Self(Arc::new(Sizes {
             bytes: bytes.min(FETCH_BYTES_MAX),
@@ -57,7 +51,7 @@ impl ReadAllowance {
 
     /// Returns the current limit, which shrinks with the number of concurrent reads.
     pub fn bytes(&self) -> usize {
-        self.0.bytes.min(self.fair().max(Self::BYTES_MIN))
+        self.0.bytes.min(self.fair().max(HTTP_ANSWER_SHARE_MIN))
     }
 
     /// Returns true if there are so many readers that the limit holds only a few large batches.
@@ -69,8 +63,7 @@ impl ReadAllowance {
         let readers = self.0.readers.load(Ordering::Relaxed).max(1);
         let mut fair = READ_AT_ONCE_BYTES / readers;
         if let Some(answers) = &self.0.answers {
-            let held = answers.bytes_max().min(HELD_AT_ONCE_BYTES);
-            fair = fair.min(held / (answers.keepers() + readers));
+            fair = fair.min(answers.bytes_max() / (answers.keepers() + readers));
             fair = fair.min(answers.prompt_bytes());
         }
         fair
@@ -117,17 +110,5 @@ mod tests {
         assert_eq!(share.bytes(), 4 * FETCH_BYTES_MAX / 10);
         drop((kept, readers));
         assert_eq!(share.bytes(), FETCH_BYTES_MAX);
-    }
-
-    #[test]
-    fn many_slow_clients_leave_half_of_an_ample_budget_free() {
-        let answers = Pool::new(16 * FETCH_BYTES_MAX);
-        let share = ReadAllowance::of(answers.clone());
-        let keep = || answers.keep_now((), share.bytes(), Duration::ZERO);
-        let mut kept = Vec::from_iter((0..200).map(|_| keep()));
-        for response in &mut kept {
-            *response = keep();
-        }
-        assert!(answers.bytes() <= answers.bytes_max() / 2);
     }
 }

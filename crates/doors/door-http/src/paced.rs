@@ -23,6 +23,7 @@ use futures_util::stream;
 use http_api::{LastAnswer, PollAnswer, TakeAnswer};
 use listener::{PIECE_BYTES, UNCOUNTED_BYTES};
 use memory::Evictable;
+use model::limits::HTTP_ANSWER_SHARE_MIN;
 use model::{PartitionIndex, TopicId, TopicName};
 use serde::Serialize;
 use wire::Batch;
@@ -243,7 +244,7 @@ impl PacedResponse {
         let mut bytes = 0;
         let follows = |location: &Location| {
             let is_next = location.partition == first.partition && location.offset >= next;
-            let fits = bytes == 0 || bytes + location.bytes <= ReadAllowance::BYTES_MIN;
+            let fits = bytes == 0 || bytes + location.bytes <= HTTP_ANSWER_SHARE_MIN;
             next = location.offset.saturating_add(1);
             bytes += location.bytes;
             is_next && fits
@@ -401,7 +402,7 @@ impl Items {
 
 async fn read_items(door: &Door, poll: PollRequest, form: Form) -> Result<Vec<Item>, FetchError> {
     let request = ReadRequest {
-        max_bytes: ReadAllowance::new(ReadAllowance::BYTES_MIN),
+        max_bytes: ReadAllowance::new(HTTP_ANSWER_SHARE_MIN),
         is_repeated: true,
         // The request for a page may have forbidden subscribing.
         mode: match form {

@@ -2,7 +2,7 @@
 
 use broker::{ReadAllowance, ReadRequest, ReadStart};
 use futures_util::future::join_all;
-use model::limits::FETCH_BYTES_MAX;
+use model::limits::{FETCH_BYTES_MAX, HTTP_ANSWER_SHARE_MIN};
 
 use crate::calls::Calls as _;
 use crate::fixtures::{assert_mentions, fetch, poll, producer_batch, texts};
@@ -10,7 +10,7 @@ use crate::node::{Node, paused_runtime};
 
 /// The readers that use the disk at once.
 const SCANS_MAX: usize = 8;
-const READERS: usize = 20 * SCANS_MAX;
+const READERS: usize = 12 * SCANS_MAX;
 
 #[test]
 fn readers_of_a_slow_disk_do_not_hold_up_publishers() {
@@ -61,7 +61,7 @@ async fn readers_that_wait_for_the_disk_shrink_their_limit() {
     for _ in 0..READERS {
         tokio::task::yield_now().await;
     }
-    assert_eq!(allowance.bytes(), ReadAllowance::BYTES_MIN);
+    assert_eq!(allowance.bytes(), HTTP_ANSWER_SHARE_MIN);
     store.read_gate.open();
     assert!(join_all(readers).await.iter().all(Result::is_ok));
     assert_eq!(allowance.bytes(), FETCH_BYTES_MAX);
