@@ -1,5 +1,6 @@
 """Drives kafka-python."""
 
+import threading
 from contextlib import closing
 from functools import partial
 from typing import Any
@@ -8,6 +9,19 @@ from jobs import Job, connection_settings, serve
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType
 from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssignor
+from kafka.protocol.schemas.fields.struct import StructField
+
+
+def compile_one_decoder_at_a_time() -> None:
+    """Avoids a race in kafka-python 3.0.12: two threads that compile the same decoder can break it for the whole process."""
+    compile_decoder = StructField.compiled_decode_from
+    lock = threading.RLock()
+
+    def locked(*arguments: Any, **options: Any) -> Any:
+        with lock:
+            return compile_decoder(*arguments, **options)
+
+    StructField.compiled_decode_from = locked
 
 
 def produce(job: Job) -> None:
@@ -106,4 +120,5 @@ def delete(job: Job) -> None:
         admin.delete_topics([job.topic])
 
 
+compile_one_decoder_at_a_time()
 serve(produce, consume, read, transact, create, grow, configure, describe, delete)
