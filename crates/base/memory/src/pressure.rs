@@ -10,18 +10,11 @@ use std::time::Duration;
 use system::os::NATIVE;
 
 use crate::limit::{LimitSource, MemoryLimit};
-use crate::plan::{ALL, usable};
+use crate::plan::ALL;
 use crate::pool::{Pool, PoolRegistry};
 
 /// The usage, in percent of the limit, at which memory pressure begins.
 const PRESSURE_PERCENT: u64 = 60;
-/// Transparent huge pages need this limit, and this usage. A single live byte pins one of 2 MiB, which wastes 25 MiB in an
-/// idle node, and up to 100 MiB with many clients.
-const HUGE_PAGES_LIMIT_MIN: u64 = 1024 << 20;
-const HUGE_PAGES_USAGE_MIN: u64 = 32 << 20;
-/// They also need this much processor time since the last sample. In an idle process, the kernel would only turn freed
-/// memory back into huge pages.
-const HUGE_PAGES_WORK_MIN: Duration = Duration::from_millis(50);
 /// The sampling intervals below and above 50 % usage.
 const SLOW_INTERVAL: Duration = Duration::from_millis(500);
 const FAST_INTERVAL: Duration = Duration::from_millis(25);
@@ -37,17 +30,14 @@ pub(crate) fn add(pool: &Pool) {
     POOLS.add(pool);
 }
 
-/// Starts the thread that samples memory usage. It allows huge pages while a large node is busy.
+/// Starts the thread that samples memory usage, unless the limit is more than a node ever uses.
 pub fn watch(limit: MemoryLimit) {
+    if limit.bytes >= ALL {
+        return;
+    }
     let watch = move || {
-        let mut worked = Duration::ZERO;
         loop {
-            if usable(limit) >= HUGE_PAGES_LIMIT_MIN {
-                NATIVE.allow_huge_pages(wants_huge_pages(&mut worked));
-            }
-            // A node never uses more than `ALL`.
-            let taken = (limit.bytes < ALL).then(|| taken(limit.source)).flatten();
-            let taken = taken.unwrap_or(0) * 100 / limit.bytes.max(1);
+            let taken = taken(limit.source).unwrap_or(0) * 100 / limit.bytes.max(1);
             let is_under_pressure = taken >= PRESSURE_PERCENT;
             UNDER_PRESSURE.store(is_under_pressure, Ordering::Relaxed);
             if is_under_pressure {
@@ -64,13 +54,6 @@ pub fn watch(limit: MemoryLimit) {
     let _ = thread::Builder::new()
         .name("memory".to_owned())
         .spawn(watch);
-}
-
-/// `worked` holds the processor time of the process at the last call.
-fn wants_huge_pages(worked: &mut Duration) -> bool {
-    let total = NATIVE.process_time(std::process::id()).unwrap_or_default();
-    total.saturating_sub(std::mem::replace(worked, total)) >= HUGE_PAGES_WORK_MIN
-        && taken(LimitSource::Machine) >= Some(HUGE_PAGES_USAGE_MIN)
 }
 
 /// Returns the bytes that count against a limit of this kind.

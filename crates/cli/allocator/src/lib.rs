@@ -22,7 +22,7 @@ const RESTARTED: &str = "_HARK_RESTARTED";
 /// With at least this much memory, the process is not restarted to limit glibc's `malloc` arenas.
 const AMPLE_BYTES: u64 = 4 << 30;
 
-/// Sets whether new memory may use transparent huge pages. They pin 2 MiB each, so a node begins without them.
+/// Sets whether new memory may use transparent huge pages. A single live byte pins 2 MiB, so a node runs without them.
 pub fn allow_huge_pages(is_allowed: bool) {
     NATIVE.allow_huge_pages(is_allowed);
 }
