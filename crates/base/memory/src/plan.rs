@@ -133,7 +133,7 @@ impl MemoryPlan {
 }
 
 /// Returns the part of the limit that is available for data.
-pub(crate) const fn usable(limit: MemoryLimit) -> u64 {
+const fn usable(limit: MemoryLimit) -> u64 {
     match limit.source {
         LimitSource::AddressSpace | LimitSource::Data => limit.bytes.saturating_sub(MAPPED),
         _ => limit.bytes,
