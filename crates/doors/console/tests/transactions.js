@@ -42,6 +42,20 @@ scenario("an open transaction is named by its topic, group and queue, and is abo
 	await seesColumn(page, "Messages", "Message", ["later", "earlier"]);
 });
 
+scenario("the focus stays in the page if a refresh removes a button before its dialog closes", async (page) => {
+	await api("POST /admin/topics", { name: "raced", partitions: 1 });
+	await openTransaction("racer", "raced", [0]);
+	await page.route("**/admin/transactions/abort", async (route) => {
+		const response = await route.fetch();
+		await page.getByText("holds back the readers").waitFor({ state: "detached" });
+		await route.fulfill({ response });
+	});
+	await page.goto("/ui/#/topics/raced");
+	await press(page, "Abort racer");
+	await press(page, "Abort transaction");
+	await page.locator(".tabs:focus").waitFor();
+});
+
 scenario("a topic names only its oldest transactions, and offers to abort only a producer's open one", async (page) => {
 	await api("POST /admin/topics", { name: "busy" });
 	/** @type {[id: string, state: string, age_ms: number, topic: string][]} */

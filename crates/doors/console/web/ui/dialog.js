@@ -41,22 +41,32 @@ export function useModal(onEscape) {
 	useLayoutEffect(() => {
 		const dialog = ref.current;
 		const opener = document.activeElement;
+		// A refresh may remove the opener before the dialog closes.
+		const places = placesNear(opener);
 		dialog?.showModal();
 		/** @type {HTMLElement | null | undefined} */ (dialog?.querySelector(".field input"))?.focus();
 		return () => {
 			dialog?.close();
-			if (opener) keepFocusNear(opener);
+			if (opener) keepFocusNear(opener, places);
 		};
 	}, []);
 	return { ref, onClose: () => (onEscape ? ref.current?.isConnected && onEscape() : ref.current?.showModal()) };
 }
 
-/** A dialog's action may remove its button soon after. The focus then moves to the nearest content. @param {Element} opener */
-function keepFocusNear(opener) {
+/** Returns the content around an element, nearest first. @param {Element | null} element */
+function placesNear(element) {
 	/** @type {(Element | null)[]} */
 	const places = [];
-	for (let it = opener.parentElement; it?.matches("main *"); it = it.parentElement)
+	for (let it = element?.parentElement; it?.matches("main *"); it = it.parentElement)
 		places.push(it, it.nextElementSibling);
+	return places;
+}
+
+/**
+ * A dialog's action may remove its button. The focus then moves to the nearest content.
+ * @param {Element} opener @param {(Element | null)[]} places
+ */
+function keepFocusNear(opener, places) {
 	const observer = new MutationObserver(() => {
 		if (document.activeElement === opener) return;
 		observer.disconnect();
