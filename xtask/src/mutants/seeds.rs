@@ -36,6 +36,7 @@ pub(super) const KNOWN: &[(&str, &str)] = &[
     ("late-write-is-acknowledged", "replicas --seed 74 --seeds 1"),
     ("restarted-leader-keeps-its-epoch", "replicas --seed 20 --seeds 1"),
     ("group-commits-are-on-one-disk", "replicas --seed 14 --seeds 1"),
+    ("bulk-update-counts-once-it-is-sent", "replicas --seed 2 --seeds 1"),
     ("provisional-topics-are-forgotten-at-a-restart", "new-topics --seed 5 --seeds 1"),
     ("aborted-ranges-are-not-restored", "transactions --seed 3 --seeds 1"),
     ("markers-precede-the-decision", "transactions --seed 18 --seeds 1"),
