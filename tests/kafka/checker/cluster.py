@@ -1,6 +1,7 @@
 """A cluster of three Hark nodes."""
 
 import json
+import os
 import signal
 import subprocess
 import urllib.error
@@ -61,6 +62,9 @@ class Node:
 
     def signal(self, number: signal.Signals) -> None:
         self.process.send_signal(number)
+        if number == signal.SIGSTOP and self.process.returncode is None:
+            # On a busy machine, the threads of a process run on for many milliseconds.
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def get_bytes(self, target: str) -> bytes:
         if self.process.poll() is not None:

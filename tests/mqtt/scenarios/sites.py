@@ -199,8 +199,14 @@ def the_wills_of_an_isolated_node_spare_its_later_values(scene: Scene) -> None:
 def check_abandoned_connect(scene: Scene, mode: str) -> None:
     """A stalled node finds a CONNECT whose client has given up, and is connected to another node."""
     cluster = scene.own_cluster("--failure-timeout=30s", f"--default-mode={mode}")
-    stalled = cluster.nodes[1]
-    device = eventually(scene.persistent).subscribe(scene.name(), 2)
+    # A node answers soonest for the client ids that it coordinates itself.
+    for _ in range(12):
+        abandon_connect(scene, cluster.nodes[1])
+
+
+def abandon_connect(scene: Scene, stalled: Node) -> None:
+    device = eventually(scene.persistent)
+    device.subscribe(scene.name(device.id), 2)
     until("the cluster has the session", lambda: device.id in str(stalled.get("/admin/mqtt/sessions")))
     device = scene.resume(scene.resume(device, at=stalled.address))
     stalled.signal(signal.SIGSTOP)
@@ -209,7 +215,7 @@ def check_abandoned_connect(scene: Scene, mode: str) -> None:
     abandoned.stream.socket.shutdown(socket.SHUT_WR)
     stalled.signal(signal.SIGCONT)
     abandoned.until_closed()
-    device.publish(scene.name(), "still connected", 2)
+    device.publish(scene.name(device.id), "still connected", 2)
     device.expect_next("still connected")
 
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::Either;
 use quota::{Budget, Holding, Quota, Shortage, Tenant};
 use system::panics::contain;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -85,7 +85,7 @@ impl Listener {
             if service.lifetime_max().is_some() {
                 self.0.slots.until_ordinary_is_free().await;
             }
-            match port.accept().await {
+            match next_connection(port).await {
                 Ok((tcp, client)) => {
                     let admitted = self.admit(Transport::Plain(tcp), client, Arc::clone(&service));
                     if let Err((Transport::Plain(tcp), why)) = admitted {
@@ -302,6 +302,13 @@ impl Listener {
     }
 }
 
+/// Accepts a connection, and registers it anew, so that its readiness comes from the kernel. Tokio presumes that an accepted
+/// socket is readable. A wait for its first bytes would then end at once, and a first read would miss that the client has gone.
+async fn next_connection(port: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
+    let (tcp, client) = port.accept().await?;
+    Ok((TcpStream::from_std(tcp.into_std()?)?, client))
+}
+
 /// Serves a connection, or refuses it if it lacks required TLS. An `async fn` would keep the arguments in the task.
 fn dispatch(
     service: Arc<impl Service>,
@@ -352,7 +359,7 @@ fn spare_descriptor() -> Option<File> {
 
 async fn refuse_queued(port: &TcpListener, service: &impl Service, refuser: &mut Refuser) -> usize {
     for count in 0..REFUSED_AT_ONCE_MAX {
-        match timeout(RETRY_DELAY, port.accept()).await {
+        match timeout(RETRY_DELAY, next_connection(port)).await {
             Ok(Ok((stream, _))) => {
                 refuser
                     .refuse(stream, service, LimitError::Descriptors)
@@ -383,7 +390,17 @@ fn classify(error: &io::Error) -> AcceptFailure {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_silent_connection_is_not_readable() {
+        let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _client = std::net::TcpStream::connect(port.local_addr().unwrap()).unwrap();
+        let (tcp, _) = next_connection(&port).await.unwrap();
+        assert!(tcp.readable().now_or_never().is_none());
+    }
 
     #[test]
     fn accept_errors_are_classified_by_cause() {
