@@ -62,6 +62,10 @@ impl Mirror {
         self.marked.lock().contains_key(client)
     }
 
+    fn is_closed(&self, client: &ClientId, connection: ConnectionId) -> bool {
+        (self.marked.lock().get(client)).is_some_and(|it| it.closed == Some(connection))
+    }
+
     pub(crate) fn closed_numbers(&self) -> Vec<u64> {
         let marked = self.marked.lock();
         let closed = marked.values().filter_map(|it| it.closed);
@@ -189,6 +193,8 @@ impl Mqtt {
             Reply::Session(it) if it.header.connection.owner.node == self.node.id() => Some(it),
             _ => None,
         };
+        // A hand-over may have removed the mark, and then the local session, since the caller read it. That is not the session's end.
+        let closed = closed.filter(|it| self.mirror.is_closed(client, *it));
         if local.is_none() && closed.is_none() {
             return Ok(());
         }
