@@ -66,7 +66,10 @@ where
 fn filter(text: &str) -> Result<Targets, String> {
     let mut targets = Targets::new();
     if !text.contains("openraft") {
-        targets = targets.with_target("openraft", LevelFilter::ERROR);
+        // Its handle logs each call that meets a shutdown, although the caller gets that error too.
+        targets = targets
+            .with_target("openraft", LevelFilter::ERROR)
+            .with_target("openraft::raft::raft_inner", LevelFilter::OFF);
     }
     let words = text.split(',').map(str::trim);
     for word in words.filter(|word| !word.is_empty()) {
@@ -201,6 +204,8 @@ mod tests {
             ("info,broker=debug", "peer", Level::DEBUG, false),
             ("broker=", "broker", Level::TRACE, true),
             ("debug", "openraft::core", Level::WARN, false),
+            ("info", "openraft::core", Level::ERROR, true),
+            ("info", "openraft::raft::raft_inner", Level::ERROR, false),
             ("openraft=debug", "openraft::core", Level::DEBUG, true),
             ("warn,hark=debug", "node::serve", Level::DEBUG, true),
             ("node::cluster=", "node_net::cluster", Level::DEBUG, true),
