@@ -5,7 +5,6 @@
 
 use bytes::Bytes;
 use memmap2::MmapMut;
-use system::os::NATIVE;
 
 /// Buffers above this size are mapped.
 const LARGE_BYTES: usize = 4 << 20;
@@ -82,8 +81,6 @@ impl Output {
 
 fn mapped(first: &[u8], size: usize) -> Option<MmapMut> {
     let mut pages = MmapMut::map_anon(size).ok()?;
-    // Huge pages reduce the number of page faults.
-    NATIVE.prefer_huge_pages(&pages);
     pages.get_mut(..first.len())?.copy_from_slice(first);
     Some(pages)
 }

@@ -14,7 +14,6 @@ use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
-use memmap2::MmapMut;
 use model::Uptime;
 
 /// The best implementation for this operating system.
@@ -71,8 +70,6 @@ pub trait Platform: fmt::Debug + Send + Sync {
     fn lower_thread_priority(&self) {}
 
     fn allow_huge_pages(&self, _is_allowed: bool) {}
-
-    fn prefer_huge_pages(&self, _pages: &MmapMut) {}
 
     /// Returns the kernel's limit on open files for each process, where `RLIMIT_NOFILE` does not show it.
     fn open_files_max(&self) -> Option<u64>;

@@ -10,7 +10,6 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use memmap2::MmapMut;
 use model::Uptime;
 use rustix::fs::{Advice, FallocateFlags, IFlags, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
@@ -90,10 +89,6 @@ impl Platform for Linux {
     fn allow_huge_pages(&self, is_allowed: bool) {
         // Ignore errors: a kernel without huge page support may reject the call.
         let _ = rustix::thread::disable_transparent_huge_pages(!is_allowed);
-    }
-
-    fn prefer_huge_pages(&self, pages: &MmapMut) {
-        let _ = pages.advise(memmap2::Advice::HugePage);
     }
 
     fn open_files_max(&self) -> Option<u64> {
