@@ -7,7 +7,7 @@ from typing import Any
 
 import packets
 import processes
-from cluster import Cluster, Node
+from cluster import Cluster, Node, request
 from device import Device
 from packets import V311, Kind, Will
 from records import stored
@@ -141,6 +141,32 @@ def sessions_and_wills_move_between_gossip_nodes(scene: Scene) -> None:
     devices = [scene.persistent(at=first.address, will=Will(scene.name("status"))) for _ in range(10)]
     first.process.terminate()
     watcher.expect_next(*["gone"] * len(devices))
+
+
+@scenario(GROUP)
+def a_session_that_an_isolated_node_has_deleted_stays_deleted(scene: Scene) -> None:
+    """Its client returns before the cluster learns of the deletion."""
+    cluster = scene.own_cluster("--default-mode=gossip")
+    alone, *others = cluster.nodes
+
+    def expect_copy(*, online: bool, subscriptions: int) -> None:
+        copies = [(it["online"], it["subscription_count"]) for it in others[0].get("/admin/mqtt/sessions")["sessions"]]
+        expect(copies, [(online, subscriptions)], "the cluster's copy")
+
+    device = scene.persistent(at=alone.address).subscribe(scene.name())
+    device.disconnect()
+    eventually(lambda: expect_copy(online=False, subscriptions=1))
+    for node in others:
+        processes.kill(node.process)
+    # The cluster's copy is now older than either of the deleted sessions.
+    scene.resume(device, at=alone.address)
+    for _ in range(2):
+        request(alone.address, "/admin/mqtt/sessions/delete", {"client_id": device.id})
+        device = scene.persistent(device.id, at=alone.address)
+    for node in others:
+        node.start()
+    eventually(lambda: expect_copy(online=True, subscriptions=0))
+    device.ping()
 
 
 @scenario(GROUP)

@@ -48,6 +48,23 @@ pub(crate) struct Mirror {
 struct Mark {
     changes: u64,
     closed: Option<ConnectionId>,
+    /// The cluster must drop a deleted session before it gets the client's next one, or it merges the two.
+    deleted: Option<DeletedSession>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct DeletedSession {
+    connection: ConnectionId,
+    connected_at: Timestamp,
+}
+
+impl DeletedSession {
+    /// The cluster's copy may be from an earlier connection to the same node, which has uploaded nothing since.
+    fn covers(self, copy: &SessionHeader) -> bool {
+        copy.connection == self.connection
+            || (copy.connection.owner.node == self.connection.owner.node
+                && copy.connected_at < self.connected_at)
+    }
 }
 
 impl Mirror {
@@ -58,18 +75,32 @@ impl Mirror {
         self.wake.notify_one();
     }
 
+    /// Call it before the local log deletes the session, because the client may begin a new one at once.
+    pub(crate) fn mark_deleted(&self, client: &ClientId, header: &SessionHeader) {
+        let mut marked = self.marked.lock();
+        let mark = marked.entry(client.clone()).or_default();
+        mark.changes += 1;
+        mark.deleted = Some(DeletedSession {
+            connection: header.connection,
+            connected_at: header.connected_at,
+        });
+        self.wake.notify_one();
+    }
+
     pub(crate) fn is_marked(&self, client: &ClientId) -> bool {
         self.marked.lock().contains_key(client)
     }
 
-    fn is_closed(&self, client: &ClientId, connection: ConnectionId) -> bool {
-        (self.marked.lock().get(client)).is_some_and(|it| it.closed == Some(connection))
+    fn mark_of(&self, client: &ClientId) -> Option<Mark> {
+        self.marked.lock().get(client).copied()
     }
 
     pub(crate) fn closed_numbers(&self) -> Vec<u64> {
         let marked = self.marked.lock();
-        let closed = marked.values().filter_map(|it| it.closed);
-        closed.map(|it| it.number).collect()
+        let closed = marked
+            .values()
+            .flat_map(|it| [it.closed, it.deleted.map(|it| it.connection)]);
+        closed.flatten().map(|it| it.number).collect()
     }
 
     /// Leaves a session's end to the cluster. Deleting its copy could cancel a will that is being published.
@@ -105,7 +136,7 @@ impl Mqtt {
     }
 
     pub(crate) async fn upload_if_marked(&self, client: &ClientId) -> Result<(), Outage> {
-        let Some(mark) = self.mirror.marked.lock().get(client).copied() else {
+        let Some(mark) = self.mirror.mark_of(client) else {
             return Ok(());
         };
         // Until the will is published, the mark keeps the cluster from counting its connection as lost.
@@ -193,15 +224,21 @@ impl Mqtt {
             Reply::Session(it) if it.header.connection.owner.node == self.node.id() => Some(it),
             _ => None,
         };
+        let mark = self.mirror.mark_of(client).unwrap_or_default();
+        let deleted = mark.deleted.map(|it| it.connection);
+        let local = local.filter(|it| Some(it.header.connection) != deleted);
         // A hand-over may have removed the mark, and then the local session, since the caller read it. That is not the session's end.
-        let closed = closed.filter(|it| self.mirror.is_closed(client, *it));
-        if local.is_none() && closed.is_none() {
+        let closed = closed.filter(|it| mark.closed == Some(*it));
+        if local.is_none() && closed.is_none() && deleted.is_none() {
             return Ok(());
         }
         if !self.node.cluster.has_majority() {
             return Err(Outage::NoMajority);
         }
         self.prepare(index).await?;
+        if let Some(deleted) = mark.deleted {
+            self.delete_from_cluster(client, deleted).await?;
+        }
         match (local, closed) {
             (Some(session), _) => self.offer(client, session).await,
             (None, Some(id)) => {
@@ -212,6 +249,22 @@ impl Mqtt {
             }
             (None, None) => Ok(()),
         }
+    }
+
+    async fn delete_from_cluster(
+        &self,
+        client: &ClientId,
+        deleted: DeletedSession,
+    ) -> Result<(), Outage> {
+        let index = partition_of(client);
+        let export = Request::Export(client.clone());
+        if let Reply::Session(copy) = self.call_once(index, export).await?
+            && deleted.covers(&copy.header)
+        {
+            self.call_once(index, deletion(client, copy.header.connection))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Sends a copy to the cluster, and acts on its verdict.
