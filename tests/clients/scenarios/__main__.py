@@ -18,7 +18,9 @@ import waiting
 from scene import SCENARIOS, Outage, Scene
 from world import World, in_background
 
-MODULES = "sites recipes groups queues logins subscriptions publishing programs javascript outages"
+MODULES = "sites recipes groups queues logins subscriptions publishing programs javascript renewals outages"
+# This group has deadlines of a few seconds, so it does not share the drivers and the processors with the others.
+TIMED = "renewals"
 # These groups fail a node of the shared cluster, so they run after the others, one by one.
 OUTAGES = {"stopped": signal.SIGSTOP, "killed": signal.SIGKILL}
 AT_ONCE = 24
@@ -64,7 +66,9 @@ class Run:
 
     def all(self, names: list[str]) -> None:
         victim = self.world.cluster.nodes[-1]
-        self._together([it for it in names if it.partition("/")[0] not in OUTAGES], Outage([], lambda: None), AT_ONCE)
+        no_outage = Outage([], lambda: None)
+        self._together([it for it in names if it.partition("/")[0] not in (TIMED, *OUTAGES)], no_outage, AT_ONCE)
+        self._together([it for it in names if it.startswith(f"{TIMED}/")], no_outage, AT_ONCE)
         for group, number in OUTAGES.items():
             if members := [it for it in names if it.startswith(f"{group}/")]:
                 self.world.cluster.wait_until_healthy()

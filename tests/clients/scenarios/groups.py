@@ -28,18 +28,6 @@ def an_exception_commits_only_the_earlier_messages(scene: Scene) -> None:
         expect(job_numbers(member), expected, "the messages")
 
 
-@scenario("groups", also=["asyncio"])
-def a_handler_outlasts_the_session(scene: Scene) -> None:
-    topic, group = scene.topic(), scene.name()
-    scene.fill(topic, jobs(1, sleep_ms=7000) + jobs(1, 1))
-    members = [scene.start("consume", topic=topic, group=group, session_timeout_ms=4000)]
-    members[0].wait("message")
-    members.append(scene.start("consume", topic=topic, group=group, session_timeout_ms=4000))
-    members[0].wait("handled")
-    scene.wait_until_finished(group)
-    expect(sorted(job_numbers(*members)), [0, 1], "the messages of both members")
-
-
 @scenario("groups")
 def a_pattern_is_consumed(scene: Scene) -> None:
     prefix, group = scene.name(), scene.name()

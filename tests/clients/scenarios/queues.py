@@ -3,20 +3,8 @@
 import json
 
 from processes import free_address
-from scene import Scene, job_numbers, jobs, scenario
+from scene import Scene, jobs, scenario
 from waiting import eventually, expect, until
-
-
-@scenario("queues", "leader")
-@scenario("queues", "gossip", slow=True)
-def a_long_job_keeps_its_lease(scene: Scene) -> None:
-    topic, queue = scene.topic(), scene.name()
-    scene.fill(topic, jobs(1, sleep_ms=7000) + jobs(3, 1))
-    worker = scene.start("work", topic=topic, queue=queue, concurrency=2, lease_ms=4000)
-    worker.wait("handled", 4)
-    scene.wait_until_finished(queue)
-    expect(sorted(job_numbers(worker)), [0, 1, 2, 3], "the jobs")
-    expect(worker.events("handled")[0]["offset"], 1, "the first job to end")
 
 
 @scenario("queues", "leader")
