@@ -7,7 +7,7 @@ from functools import partial
 
 import packets
 import processes
-from cluster import Cluster, Node
+from cluster import Cluster, Node, request
 from device import Device
 from outages import resume_when_available
 from packets import Kind, Will
@@ -117,6 +117,13 @@ def check_restarts(scene: Scene, cluster: Cluster, edge: Node) -> None:
     def expect_wills(devices: list[Device]) -> None:
         expect({watcher.receive().text for _ in devices}, {it.id for it in devices}, "the wills")
 
+    def expect_withdrawn(devices: list[Device]) -> None:
+        """A node that is killed before it has withdrawn a published will leaves the cluster to publish it again."""
+        listed = {it["client_id"] for it in refuge.get("/admin/mqtt/sessions")["sessions"]}
+        for client in listed & {it.id for it in devices}:
+            description = request(refuge.address, "/admin/mqtt/sessions/describe", {"client_id": client})
+            expect(scene.name("status/") in description.decode(), False, f"the cluster has the will of {client}")
+
     def restart(node: Node, devices: list[Device]) -> None:
         """A clean start waits for the will of the previous connection."""
         node.start()
@@ -129,6 +136,7 @@ def check_restarts(scene: Scene, cluster: Cluster, edge: Node) -> None:
     processes.kill(edge.process)
     edge.start()
     expect_wills(early)
+    eventually(lambda: expect_withdrawn(early))
     eventually(lambda: edge.get_bytes("/readyz"))
 
     wills = {edge: leave_wills(edge), hub: leave_wills(hub)}
