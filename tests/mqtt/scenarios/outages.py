@@ -2,6 +2,7 @@
 
 import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
@@ -167,6 +168,38 @@ def a_session_that_an_isolated_node_has_deleted_stays_deleted(scene: Scene) -> N
         node.start()
     eventually(lambda: expect_copy(online=True, subscriptions=0))
     device.ping()
+
+
+@scenario(GROUP)
+def an_isolated_node_remembers_its_deletions_after_a_crash(scene: Scene) -> None:
+    """The sessions have wills, and several coordinators. Some clients return before the crash, some after it, and some never."""
+    cluster = scene.own_cluster("--default-mode=gossip")
+    alone, *others = cluster.nodes
+    status = scene.name("status")
+
+    def expect_copies(devices: list[Device], subscriptions: int) -> None:
+        copies = {it["client_id"]: it["subscription_count"] for it in others[0].get("/admin/mqtt/sessions")["sessions"]}
+        expect(copies, {it.id: subscriptions for it in devices}, "the cluster's copies")
+
+    devices = [scene.persistent(at=alone.address, will=Will(status)).subscribe(scene.name()) for _ in range(12)]
+    eventually(lambda: expect_copies(devices, 1))
+    for node in others:
+        processes.kill(node.process)
+    with ThreadPoolExecutor(len(devices)) as pool:
+        list(pool.map(lambda it: request(alone.address, "/admin/mqtt/sessions/delete", {"client_id": it.id}), devices))
+    for device in devices[:2]:
+        scene.persistent(device.id, at=alone.address).disconnect()
+    processes.kill(alone.process)
+    alone.start()
+    eventually(lambda: alone.get("/status"))
+    returned = [scene.persistent(it.id, at=alone.address) for it in devices[2:4]]
+    for node in others:
+        node.start()
+    eventually(lambda: expect_copies(devices[:4], 0))
+    for device in returned:
+        device.ping()
+    cluster.wait_until_healthy()
+    expect(stored(cluster, "mqtt", status), [], "the wills")
 
 
 @scenario(GROUP)

@@ -21,7 +21,7 @@ use mqtt::coordinator::{
     CallId, Input, Output, ROUND_INTERVAL, Reply, Request, SessionTable, StateRecord, WriteId,
 };
 use mqtt::presence::{Cause, ConnectionInfo};
-use mqtt::{ClientId, ConnectionId, NodeRun, SessionHeader};
+use mqtt::{ClientId, ConnectionId, NodeRun, SessionHeader, Tombstone};
 use parking_lot::Mutex;
 use quota::TenantRegistry as _;
 use sorted::SortedMap;
@@ -29,6 +29,7 @@ use tokio::sync::{Notify, Semaphore, SetOnce, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use crate::Mqtt;
+use crate::route::deletion;
 use crate::tracker::Tracker;
 
 /// The wall clock may be set during a longer sleep.
@@ -67,10 +68,9 @@ impl CoordinatedService<Coordinator> for Mqtt {
                 Coordinator::load(Arc::clone(&self.node), log, self.owner(), tracker).await?;
             self.coordinators.insert(index, &coordinator);
             if index == LOCAL_PARTITION {
-                coordinator.query(|it| {
-                    it.sessions(None)
-                        .for_each(|(client, _)| self.mirror.mark(client, None));
-                });
+                let mark = |client: &ClientId| self.mirror.mark(client, None);
+                coordinator.query(|it| it.sessions(None).for_each(|(client, _)| mark(client)));
+                coordinator.track(|it| it.tombstones.clients().for_each(mark));
             }
             let running = Arc::clone(&coordinator);
             let driver: CoordinatorTask = Box::pin(async move {
@@ -170,8 +170,16 @@ impl Coordinator {
 
     /// Submits a request. The receiver fails if the coordinator stops first.
     pub(crate) fn call(&self, request: Request, info: ConnectionInfo) -> oneshot::Receiver<Reply> {
+        self.submit(&mut self.machine.lock(), request, info)
+    }
+
+    fn submit(
+        &self,
+        machine: &mut Machine,
+        request: Request,
+        info: ConnectionInfo,
+    ) -> oneshot::Receiver<Reply> {
         let (answer, receiver) = oneshot::channel();
-        let machine = &mut *self.machine.lock();
         if !self.stopped.initialized() {
             machine.last_call += 1;
             let call = CallId(machine.last_call);
@@ -219,6 +227,33 @@ impl Coordinator {
             self.step(machine, Input::Restate(client.clone()), &Cause::default());
         }
         is_new
+    }
+
+    pub(crate) fn tombstone_of(&self, client: &str) -> Option<Tombstone> {
+        self.machine.lock().tracker.tombstones.get(client)
+    }
+
+    /// Replaces a connection's session with a tombstone, in one record. Returns false if there is no such session.
+    pub(crate) fn write_tombstone(&self, client: &ClientId, connection: ConnectionId) -> bool {
+        let machine = &mut *self.machine.lock();
+        let header = machine.coordinator.table().get(client).map(|it| &it.header);
+        let deleted = header.filter(|it| it.connection == connection);
+        let tombstone = deleted.map(Tombstone::of);
+        if tombstone.is_some() {
+            machine.tracker.tombstones.set(client, tombstone);
+            let request = deletion(client, connection);
+            drop(self.submit(machine, request, ConnectionInfo::default()));
+        }
+        tombstone.is_some()
+    }
+
+    /// Removes a tombstone, unless a later one has replaced it.
+    pub(crate) fn remove_tombstone(&self, client: &ClientId, tombstone: Tombstone) {
+        let machine = &mut *self.machine.lock();
+        if machine.tracker.tombstones.get(client) == Some(tombstone) {
+            machine.tracker.tombstones.set(client, None);
+            self.step(machine, Input::Restate(client.clone()), &Cause::default());
+        }
     }
 
     pub(crate) fn index(&self) -> PartitionIndex {
@@ -320,8 +355,12 @@ impl LogOwner for Coordinator {
 
     fn rewrite(&self) {
         let machine = self.machine.lock();
-        let records = machine.coordinator.table().live_records();
-        let mut values = records.map(|it| self.encode(&it, machine.tracker.restate(&it)));
+        let (table, tracker) = (machine.coordinator.table(), &machine.tracker);
+        // A tombstone travels with its client's present session, if there is one.
+        let deleted = (tracker.tombstones.clients()).filter(|it| table.get(it).is_none());
+        let ended = deleted.cloned().map(StateRecord::Ended);
+        let records = table.live_records().chain(ended);
+        let mut values = records.map(|it| self.encode(&it, Some(tracker.restate(&it))));
         self.log.rewrite(&mut values);
     }
 }

@@ -4,23 +4,23 @@
 //! that the cluster has it. So a copy without that will shows, even after a restart, that the cluster has published it.
 
 mod download;
+mod marks;
+mod tombstones;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_coordinator::LOCAL_PARTITION;
-use model::Timestamp;
+use model::{PartitionIndex, Timestamp};
 use mqtt::coordinator::{Disconnection, Reply, Request};
 use mqtt::{ClientId, ConnectionId, PacketIdState, SessionHeader, StoredSession};
-use parking_lot::Mutex;
-use sorted::SortedMap;
 use tasks::join_all;
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 pub(crate) use self::download::Download;
+pub(crate) use self::marks::Mirror;
 use crate::coordinator::Coordinator;
 use crate::registry::{Eviction, Handle};
 use crate::route::{RETRY_INTERVAL, deletion, partition_of};
@@ -34,82 +34,6 @@ const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
 const AWAITED_SUBSCRIPTIONS_MAX: usize = 100;
 /// The time in which a node publishes a delayed will, and withdraws the cluster's copy of it.
 const WILL_GRACE_SECONDS: u32 = 5;
-
-#[derive(Debug, Default)]
-pub(crate) struct Mirror {
-    /// The sessions that have changed. Each has its last closed connection, if the cluster may count that one as open.
-    marked: Mutex<SortedMap<ClientId, Mark>>,
-    wake: Notify,
-    /// Set at shutdown, when the cluster takes over the wills that are not published yet.
-    pub(crate) is_final: AtomicBool,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Mark {
-    changes: u64,
-    closed: Option<ConnectionId>,
-    /// The cluster must drop a deleted session before it gets the client's next one, or it merges the two.
-    deleted: Option<DeletedSession>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct DeletedSession {
-    connection: ConnectionId,
-    connected_at: Timestamp,
-}
-
-impl DeletedSession {
-    /// The cluster's copy may be from an earlier connection to the same node, which has uploaded nothing since.
-    fn covers(self, copy: &SessionHeader) -> bool {
-        copy.connection == self.connection
-            || (copy.connection.owner.node == self.connection.owner.node
-                && copy.connected_at < self.connected_at)
-    }
-}
-
-impl Mirror {
-    pub(crate) fn mark(&self, client: &ClientId, closed: Option<ConnectionId>) {
-        let mut marked = self.marked.lock();
-        let mark = marked.entry(client.clone()).or_default();
-        (mark.changes, mark.closed) = (mark.changes + 1, closed.or(mark.closed));
-        self.wake.notify_one();
-    }
-
-    /// Call it before the local log deletes the session, because the client may begin a new one at once.
-    pub(crate) fn mark_deleted(&self, client: &ClientId, header: &SessionHeader) {
-        let mut marked = self.marked.lock();
-        let mark = marked.entry(client.clone()).or_default();
-        mark.changes += 1;
-        mark.deleted = Some(DeletedSession {
-            connection: header.connection,
-            connected_at: header.connected_at,
-        });
-        self.wake.notify_one();
-    }
-
-    pub(crate) fn is_marked(&self, client: &ClientId) -> bool {
-        self.marked.lock().contains_key(client)
-    }
-
-    fn mark_of(&self, client: &ClientId) -> Option<Mark> {
-        self.marked.lock().get(client).copied()
-    }
-
-    pub(crate) fn closed_numbers(&self) -> Vec<u64> {
-        let marked = self.marked.lock();
-        let closed = marked
-            .values()
-            .flat_map(|it| [it.closed, it.deleted.map(|it| it.connection)]);
-        closed.flatten().map(|it| it.number).collect()
-    }
-
-    /// Leaves a session's end to the cluster. Deleting its copy could cancel a will that is being published.
-    fn forget_closed(&self, client: &ClientId) {
-        if let Some(mark) = self.marked.lock().get_mut(client) {
-            mark.closed = None;
-        }
-    }
-}
 
 impl Mqtt {
     pub(crate) async fn upload_sessions(&self) {
@@ -126,7 +50,7 @@ impl Mqtt {
 
     /// Returns false if an upload has failed.
     pub(crate) async fn upload_marked(&self) -> bool {
-        let clients = Vec::from_iter(self.mirror.marked.lock().keys().cloned());
+        let clients = self.mirror.clients();
         let mut is_complete = true;
         for some in clients.chunks(CONCURRENT_UPLOADS_MAX) {
             let uploads = join_all(some.iter().map(|it| self.upload_if_marked(it)));
@@ -144,10 +68,7 @@ impl Mqtt {
             return Ok(());
         }
         Box::pin(self.upload(client, mark.closed)).await?;
-        let mut marked = self.mirror.marked.lock();
-        if marked.get(client) == Some(&mark) {
-            marked.remove(client);
-        }
+        self.mirror.unmark(client, mark);
         Ok(())
     }
 
@@ -218,30 +139,18 @@ impl Mqtt {
         client: &ClientId,
         closed: Option<ConnectionId>,
     ) -> Result<(), Outage> {
-        let index = partition_of(client);
-        let export = Request::Export(client.clone());
-        let local = match self.call_once(LOCAL_PARTITION, export).await? {
-            Reply::Session(it) if it.header.connection.owner.node == self.node.id() => Some(it),
-            _ => None,
-        };
-        let mark = self.mirror.mark_of(client).unwrap_or_default();
-        let deleted = mark.deleted.map(|it| it.connection);
-        let local = local.filter(|it| Some(it.header.connection) != deleted);
+        let mut local = self.export_own(client).await?;
+        // The cluster must drop a deleted session before it gets the client's next one, or it merges the two.
+        while let Some(tombstone) = self.tombstone_of(client).await? {
+            self.upload_tombstone(client, tombstone).await?;
+            local = self.export_own(client).await?;
+        }
         // A hand-over may have removed the mark, and then the local session, since the caller read it. That is not the session's end.
-        let closed = closed.filter(|it| mark.closed == Some(*it));
-        if local.is_none() && closed.is_none() && deleted.is_none() {
-            return Ok(());
-        }
-        if !self.node.cluster.has_majority() {
-            return Err(Outage::NoMajority);
-        }
-        self.prepare(index).await?;
-        if let Some(deleted) = mark.deleted {
-            self.delete_from_cluster(client, deleted).await?;
-        }
-        match (local, closed) {
+        let marked = self.mirror.mark_of(client).and_then(|it| it.closed);
+        match (local, closed.filter(|it| marked == Some(*it))) {
             (Some(session), _) => self.offer(client, session).await,
             (None, Some(id)) => {
+                let index = self.prepare_upload(client).await?;
                 if self.call_once(index, deletion(client, id)).await? == Reply::Missing {
                     self.doubt_state(client);
                 }
@@ -251,20 +160,22 @@ impl Mqtt {
         }
     }
 
-    async fn delete_from_cluster(
-        &self,
-        client: &ClientId,
-        deleted: DeletedSession,
-    ) -> Result<(), Outage> {
-        let index = partition_of(client);
+    /// Returns a client's session in the local log, if its latest connection was to this node.
+    async fn export_own(&self, client: &ClientId) -> Result<Option<Box<StoredSession>>, Outage> {
         let export = Request::Export(client.clone());
-        if let Reply::Session(copy) = self.call_once(index, export).await?
-            && deleted.covers(&copy.header)
-        {
-            self.call_once(index, deletion(client, copy.header.connection))
-                .await?;
+        Ok(match self.call_once(LOCAL_PARTITION, export).await? {
+            Reply::Session(it) if it.header.connection.owner.node == self.node.id() => Some(it),
+            _ => None,
+        })
+    }
+
+    /// Returns the partition with the cluster's copy. Fails at once on an isolated node.
+    async fn prepare_upload(&self, client: &ClientId) -> Result<PartitionIndex, Outage> {
+        if !self.node.cluster.has_majority() {
+            return Err(Outage::NoMajority);
         }
-        Ok(())
+        let index = partition_of(client);
+        self.prepare(index).await.map(|()| index)
     }
 
     /// Sends a copy to the cluster, and acts on its verdict.
@@ -273,7 +184,8 @@ impl Mqtt {
         client: &ClientId,
         mut session: Box<StoredSession>,
     ) -> Result<(), Outage> {
-        let (id, index) = (session.header.connection, partition_of(client));
+        let index = self.prepare_upload(client).await?;
+        let id = session.header.connection;
         let handle = self.connections.get(id);
         match &handle {
             Some(handle) => handle.is_offered.store(true, SeqCst),
@@ -349,11 +261,15 @@ impl Mqtt {
         id: ConnectionId,
     ) -> Result<(), Outage> {
         if local.note_will_copied(client, id) {
-            // A reply waits for all earlier writes.
-            let export = Request::Export(client.clone());
-            self.call_once(LOCAL_PARTITION, export).await?;
+            self.wait_for_local_writes(client).await?;
         }
         Ok(())
+    }
+
+    async fn wait_for_local_writes(&self, client: &ClientId) -> Result<(), Outage> {
+        // A reply waits for all earlier writes.
+        let export = Request::Export(client.clone());
+        self.call_once(LOCAL_PARTITION, export).await.map(drop)
     }
 
     /// Drops the will of a closed connection, because the cluster has published it. Keeps one that must replace a later value.

@@ -1,6 +1,6 @@
-//! Follows the records of one coordinator: keeps the facts of its connections, and queues their events.
+//! Follows the records of one coordinator: keeps the facts of its connections and its tombstones, and queues their events.
 //!
-//! Both are stored in a header of the records, which release 0.3.0 ignores. So they raise no version, and a new coordinator
+//! All are stored in a header of the records, which release 0.3.0 ignores. So they raise no version, and a new coordinator
 //! knows which events its predecessor may not have published.
 
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use broker_coordinator::LOCAL_PARTITION;
 use broker_partitions::node::Node;
 use model::{Header, PartitionIndex, Record, Timestamp};
+use mqtt::Tombstones;
 use mqtt::coordinator::{StateRecord, WriteId};
 use mqtt::presence::{Annotation, Cause, ConnectionInfo, Event, EventQueue, Presence, Reason};
 
@@ -22,6 +23,7 @@ const ANNOTATION_HEADER: &[u8] = b"hark-connection";
 pub(crate) struct Tracker {
     pub(crate) presence: Presence,
     pub(crate) queue: EventQueue,
+    pub(crate) tombstones: Tombstones,
     node: Arc<Node>,
     activity: Arc<Activity>,
     events: Arc<Events>,
@@ -33,6 +35,7 @@ impl Tracker {
         Self {
             presence: Presence::default(),
             queue: EventQueue::new(service.event_bytes_max()),
+            tombstones: Tombstones::default(),
             node: Arc::clone(&service.node),
             activity: Arc::clone(&service.activity),
             events: Arc::clone(&service.events),
@@ -52,6 +55,7 @@ impl Tracker {
         if annotation.is_will_copied {
             self.presence.set_will_copied(record.client());
         }
+        self.tombstones.set(record.client(), annotation.tombstone);
         for mut event in change.ended.into_iter().chain(change.began) {
             event.is_repeated = true;
             if self.is_own(&event) {
@@ -85,12 +89,12 @@ impl Tracker {
     }
 
     /// Returns the header of a record that replaces the session's earlier ones.
-    pub(crate) fn restate(&self, record: &StateRecord) -> Option<Header> {
-        let StateRecord::Session(client, session) = record else {
-            return None;
+    pub(crate) fn restate(&self, record: &StateRecord) -> Header {
+        let info = match record {
+            StateRecord::Session(client, it) => self.presence.info_of(client, it.header.connection),
+            _ => ConnectionInfo::default(),
         };
-        let info = self.presence.info_of(client, session.header.connection);
-        Some(self.header(record, info, 0))
+        self.header(record, info, 0)
     }
 
     pub(crate) fn push(&mut self, write: WriteId, event: Event) {
@@ -101,7 +105,7 @@ impl Tracker {
     }
 
     pub(crate) const fn bytes(&self) -> usize {
-        self.presence.bytes() + self.queue.bytes()
+        self.presence.bytes() + self.queue.bytes() + self.tombstones.bytes()
     }
 
     /// Returns false for the cluster's copy of a local session, whose node reports all but its own death.
@@ -116,6 +120,7 @@ impl Tracker {
             info,
             unpublished,
             is_will_copied: self.presence.is_will_copied(record.client()),
+            tombstone: self.tombstones.get(record.client()),
         };
         Header {
             name: ANNOTATION_HEADER.into(),

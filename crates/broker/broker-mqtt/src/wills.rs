@@ -58,10 +58,16 @@ impl Mqtt {
             {
                 sleep(RETRY_INTERVAL).await;
             }
-            let header = coordinator.header_of(&due.client);
-            let Some(header) =
-                header.filter(|it| it.connection == due.connection && it.will.is_some())
-            else {
+            // After a restart, this node may coordinate the cluster's copy of a session that it has deleted.
+            let tombstone = match is_local {
+                true => None,
+                false => self.tombstone_of(&due.client).await.unwrap_or_default(),
+            };
+            let Some(header) = coordinator.header_of(&due.client).filter(|header| {
+                header.connection == due.connection
+                    && header.will.is_some()
+                    && !tombstone.is_some_and(|it| it.covers(header))
+            }) else {
                 return;
             };
             let Err(why) = Box::pin(self.store_will(due, &header)).await else {

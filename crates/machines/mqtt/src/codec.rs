@@ -25,7 +25,7 @@ use crate::{
     ClientId, ConnectionId, DeliveryOptions, Filter, InFlightPublish, Message, MessageId, NodeRun,
     PacketId, PacketIdState, Position, Properties, PublishIntent, PublishStage, Qos,
     RetainedReplay, SessionExpiry, SessionHeader, SessionProgress, SessionUpdate, StoredSession,
-    Subscription, SubscriptionChange, SubscriptionOptions, Will,
+    Subscription, SubscriptionChange, SubscriptionOptions, Tombstone, Will,
 };
 
 const VERSION: u8 = 1;
@@ -102,7 +102,8 @@ wire::coded! { SessionFormat:
     struct PublishIntent { packet, message, from }
     struct RetainedReplay { filter, topic, after }
 
-    struct Annotation { info, unpublished, is_will_copied }
+    struct Annotation { info, unpublished, is_will_copied, tombstone }
+    struct Tombstone { connection, connected_at, lineage }
     struct ConnectionInfo { endpoint, last_disconnect }
     struct Endpoint { address, protocol, keep_alive_seconds, is_local }
     enum Protocol { 3 => V31, 4 => V311, 5 => V5 }

@@ -93,6 +93,9 @@ impl Coordinator {
             }
             Input::Persisted(write) => self.persisted = self.persisted.max(write),
             Input::WillPublished(client, connection) => self.on_will_published(&client, connection),
+            Input::Restate(client) if self.table.get(&client).is_none() => {
+                self.write(StateRecord::Ended(client));
+            }
             Input::Restate(client) => self.change_header(&client, |_| {}),
             Input::Round { down } => self.on_round(&down),
             Input::Tick => {}

@@ -28,6 +28,7 @@ mod routes;
 pub mod session;
 mod stored;
 mod subscription;
+mod tombstone;
 
 pub use bytestring::ByteString;
 pub use wire::mqtt::{DEFAULT_TOPIC, Filter, NameError, SHARE_PREFIX, check_name};
@@ -53,6 +54,7 @@ pub use self::stored::{
 pub use self::subscription::{
     SharedSubscription, SharedSubscriptionError, StartCursors, Subscription, SubscriptionOptions,
 };
+pub use self::tombstone::{Tombstone, Tombstones};
 
 pub type ClientId = alloc::sync::Arc<str>;
 pub type PacketId = core::num::NonZeroU16;

@@ -17,7 +17,7 @@ pub use self::event::{Event, RefusalEvent, RefusedPacket};
 pub use self::queue::EventQueue;
 pub use self::reason::Reason;
 use crate::coordinator::{Request, StateRecord};
-use crate::{ClientId, ConnectionId, SessionHeader};
+use crate::{ClientId, ConnectionId, SessionHeader, Tombstone};
 
 /// The memory of one session's entry. It shares its texts with the session.
 const ENTRY_BYTES: usize = 224;
@@ -67,6 +67,8 @@ pub struct Annotation {
     pub unpublished: usize,
     /// True in a local log once the cluster has accepted the will of this connection.
     pub is_will_copied: bool,
+    /// In a local log, a deleted session of this client that the cluster may still have.
+    pub tombstone: Option<Tombstone>,
 }
 
 /// The input that made a coordinator write a record.

@@ -4,7 +4,6 @@
 use broker_api::error::{MqttError, Outage};
 use broker_coordinator::LOCAL_PARTITION;
 use futures_util::future::BoxFuture;
-use mqtt::coordinator::{Reply, Request};
 use mqtt::{ClientId, ConnectionId};
 use sorted::SortedSet;
 use tasks::join_all;
@@ -109,16 +108,7 @@ impl Mqtt {
         client: &ClientId,
         id: ConnectionId,
     ) -> Result<bool, Outage> {
-        let local = self.call_if_exists(LOCAL_PARTITION, Request::Export(client.clone()));
-        let was_local = match local.await? {
-            Reply::Session(session) if session.header.connection == id => {
-                self.mirror.mark_deleted(client, &session.header);
-                self.call_if_exists(LOCAL_PARTITION, deletion(client, id))
-                    .await?;
-                true
-            }
-            _ => false,
-        };
+        let was_local = self.replace_with_tombstone(client, id).await?;
         let index = partition_of(client);
         match self.call_if_exists(index, deletion(client, id)).await {
             Ok(_) => Ok(true),

@@ -9,9 +9,9 @@ use model::NodeId;
 use mqtt::coordinator::{Reply, Request};
 use mqtt::{ClientId, ConnectionId, PacketIdState, Refusal, SessionHeader, SessionProgress};
 
-use crate::Mqtt;
 use crate::connect::{check_awaited, other_user};
 use crate::registry::Eviction;
+use crate::{Mqtt, unavailable};
 
 #[derive(Debug, Default)]
 pub(crate) struct Download {
@@ -32,8 +32,12 @@ impl Mqtt {
     ) -> Result<Download, Refusal> {
         let export = || self.ask_cluster(client, Request::Export(client.clone()));
         let is_needless = |copy: &SessionHeader| !is_clean && self.has_locally(client, copy);
-        let Some(Reply::Session(mut copy)) = export().await else {
-            return Ok(Download::default());
+        let tombstone = self.tombstone_of(client).await.map_err(unavailable)?;
+        let mut copy = match export().await {
+            Some(Reply::Session(copy)) if !tombstone.is_some_and(|it| it.covers(&copy.header)) => {
+                copy
+            }
+            _ => return Ok(Download::default()),
         };
         if copy.header.is_closed_to(user, self.node.time()) {
             return Err(other_user());

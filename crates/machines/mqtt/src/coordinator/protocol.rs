@@ -26,7 +26,7 @@ pub enum Input {
     Persisted(WriteId),
     /// A will is stored, or was refused for good.
     WillPublished(ClientId, ConnectionId),
-    /// Writes a session's header again, so that the host can store a new annotation with it.
+    /// Writes a session's header or its end again, so that the host can store a new annotation with it.
     Restate(ClientId),
     /// Due every [`ROUND_INTERVAL`](super::ROUND_INTERVAL) while other nodes have connections. Names those that seem down.
     Round {

@@ -20,3 +20,4 @@ mod replayed;
 mod retained;
 mod session;
 mod simulation;
+mod tombstones;

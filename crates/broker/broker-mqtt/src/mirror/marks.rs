@@ -1,0 +1,65 @@
+//! The sessions of the local log that have changed since their last upload.
+
+use std::sync::atomic::AtomicBool;
+
+use mqtt::{ClientId, ConnectionId};
+use parking_lot::Mutex;
+use sorted::SortedMap;
+use tokio::sync::Notify;
+
+#[derive(Debug, Default)]
+pub(crate) struct Mirror {
+    marked: Mutex<SortedMap<ClientId, Mark>>,
+    pub(super) wake: Notify,
+    /// Set at shutdown, when the cluster takes over the wills that are not published yet.
+    pub(crate) is_final: AtomicBool,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Mark {
+    changes: u64,
+    /// The session's last closed connection, if the cluster may count it as open.
+    pub(super) closed: Option<ConnectionId>,
+}
+
+impl Mirror {
+    pub(crate) fn mark(&self, client: &ClientId, closed: Option<ConnectionId>) {
+        let mut marked = self.marked.lock();
+        let mark = marked.entry(client.clone()).or_default();
+        (mark.changes, mark.closed) = (mark.changes + 1, closed.or(mark.closed));
+        self.wake.notify_one();
+    }
+
+    pub(crate) fn is_marked(&self, client: &ClientId) -> bool {
+        self.marked.lock().contains_key(client)
+    }
+
+    pub(crate) fn closed_numbers(&self) -> Vec<u64> {
+        let marked = self.marked.lock();
+        let closed = marked.values().filter_map(|it| it.closed);
+        closed.map(|it| it.number).collect()
+    }
+
+    pub(super) fn clients(&self) -> Vec<ClientId> {
+        self.marked.lock().keys().cloned().collect()
+    }
+
+    pub(super) fn mark_of(&self, client: &ClientId) -> Option<Mark> {
+        self.marked.lock().get(client).copied()
+    }
+
+    /// Removes a mark, unless its session has changed again.
+    pub(super) fn unmark(&self, client: &ClientId, uploaded: Mark) {
+        let mut marked = self.marked.lock();
+        if marked.get(client) == Some(&uploaded) {
+            marked.remove(client);
+        }
+    }
+
+    /// Leaves a session's end to the cluster. Deleting its copy could cancel a will that is being published.
+    pub(super) fn forget_closed(&self, client: &ClientId) {
+        if let Some(mark) = self.marked.lock().get_mut(client) {
+            mark.closed = None;
+        }
+    }
+}
