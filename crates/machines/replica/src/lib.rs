@@ -257,6 +257,9 @@ impl Replica {
     }
 
     /// Returns the followers that commits wait for, and that have not fetched for at least `since`.
+    ///
+    /// Members of the ISR are left out if the others could not commit without them. They may only be overloaded, and
+    /// fencing them would turn a delay into refusals.
     pub fn silent(&self, now: Instant, since: Duration) -> Vec<NodeId> {
         let Some(term) = &self.term else {
             return Vec::new();
@@ -265,10 +268,10 @@ impl Replica {
             let last_fetch = term.followers.last_fetch(**node).unwrap_or(term.began);
             **node != self.me && now.since(last_fetch) >= since
         };
-        let is_counted = |node: &&NodeId| {
-            term.isr.contains(node)
-                || term.pending_isr.contains(node)
-                || term.joining.contains(node)
+        let can_spare = self.can_commit_with(term.isr.iter().filter(|it| !is_silent(it)).count());
+        let is_counted = |node: &&NodeId| match term.isr.contains(node) {
+            true => can_spare,
+            false => term.pending_isr.contains(node) || term.joining.contains(node),
         };
         let counted = term.replicas.iter().filter(is_counted);
         counted.filter(is_silent).copied().collect()

@@ -74,7 +74,7 @@ fn a_joining_follower_is_watched_and_commits_resume_once_it_is_fenced() {
     );
     assert_eq!(write(&mut leader, 12), 11);
     let silent = leader.silent(at(300), Duration::from_millis(300));
-    assert_eq!(silent, [IN_SYNC, JOINER]);
+    assert_eq!(silent, [JOINER]);
     leader.next_isr(at(500), Duration::ZERO, |_| false, |node| node == JOINER);
     assert_eq!(leader.committed(), offset(12));
 }

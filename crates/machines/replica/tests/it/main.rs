@@ -11,6 +11,7 @@ mod joining;
 mod late;
 mod log;
 mod required;
+mod silent;
 
 use cluster::Cluster;
 
