@@ -56,7 +56,7 @@ struct Args {
     /// Directory on the disk to measure; temporary directories are created in it.
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
-    /// Draw the ratios as an SVG chart, unless a run fails.
+    /// Draw the ratios as an SVG chart.
     #[arg(long, value_name = "FILE")]
     chart: Option<PathBuf>,
     #[command(flatten)]
@@ -114,15 +114,12 @@ async fn compare(args: &Args) -> Result<()> {
     std::io::stdout()
         .write_all(text.as_bytes())
         .context("print the result")?;
-    ensure!(
-        report.failures.is_empty(),
-        "failed runs: {}",
-        report.failures.len()
-    );
     if let Some(file) = &args.chart {
         std::fs::write(file, chart::svg(&report))
             .with_context(|| format!("write {}", file.display()))?;
     }
+    let failures = report.failures.len();
+    ensure!(failures == 0, "failed runs: {failures}");
     Ok(())
 }
 
