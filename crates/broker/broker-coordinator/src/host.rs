@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::fmt::Debug;
 use std::future::pending;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_api::error::Outage;
@@ -17,7 +17,7 @@ use parking_lot::RwLock;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::{StateLog, StateTopic};
 
@@ -26,6 +26,8 @@ pub const LOCAL_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
 
 /// The pause before a log is replayed again after a failure.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
+/// The longest time for which a node's first coordinator waits for the others.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of one log, in memory.
 pub trait Coordinator: Debug + Send + Sync + 'static {
@@ -72,6 +74,8 @@ pub struct CoordinatorHost<C> {
     running: RwLock<SortedMap<PartitionIndex, Arc<C>>>,
     /// Advances whenever a coordinator starts, and at shutdown.
     started: RevisionCounter,
+    /// The time at which the first coordinator started.
+    first_start: OnceLock<Instant>,
     /// Wakes [`Self::run`] for a new local log, which no change of the catalog announces.
     wanted: Notify,
 }
@@ -90,6 +94,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
             replication,
             running: RwLock::default(),
             started: RevisionCounter::default(),
+            first_start: OnceLock::new(),
             wanted: Notify::new(),
         })
     }
@@ -113,7 +118,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
         timeout: Duration,
         blocker: &(dyn Fn() -> Option<Outage> + Sync),
     ) -> Result<Arc<C>, NoCoordinatorReason> {
-        if let Some(coordinator) = self.get(index) {
+        if let Some(coordinator) = self.serving(index).await {
             return Ok(coordinator);
         }
         let (mut started, mut changes) = (self.started.watcher(), self.node.cluster.changes());
@@ -121,7 +126,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
         loop {
             started.mark_seen();
             changes.mark_unchanged();
-            if let Some(coordinator) = self.get(index) {
+            if let Some(coordinator) = self.serving(index).await {
                 return Ok(coordinator);
             }
             if self.node.is_closed() {
@@ -144,6 +149,17 @@ impl<C: Coordinator> CoordinatorHost<C> {
         }
     }
 
+    /// Returns a running coordinator. After the node's start, first waits for the others, because a quota counts what all hold.
+    async fn serving(&self, index: PartitionIndex) -> Option<Arc<C>> {
+        let until = *self.first_start.get()? + START_TIMEOUT;
+        if index != LOCAL_PARTITION && Instant::now() < until && self.get(index).is_some() {
+            let is_loaded = |it: &PartitionIndex| self.get(*it).is_some();
+            let is_over = || self.node.is_closed() || self.led_partitions().iter().all(is_loaded);
+            let _ = timeout_at(until, self.started.until(is_over)).await;
+        }
+        self.get(index)
+    }
+
     /// Returns the partitions of the topic that this node leads in its newest catalog.
     pub fn led_partitions(&self) -> Vec<PartitionIndex> {
         let catalog = self.node.catalog();
@@ -158,6 +174,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
     }
 
     pub fn insert(&self, index: PartitionIndex, coordinator: &Arc<C>) {
+        self.first_start.get_or_init(Instant::now);
         self.running.write().insert(index, Arc::clone(coordinator));
         self.started.advance();
     }

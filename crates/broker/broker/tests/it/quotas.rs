@@ -126,8 +126,6 @@ async fn a_quota_limits_only_its_user_also_after_a_restart() {
     }
 
     let node = node.reopen(Engine::Log).await;
-    // A coordinator counts its objects once it has loaded them. Paused time advances only after that.
-    sleep(Duration::from_secs(1)).await;
     let ann = log_in(&node, "ann").await;
     for quota in ALL {
         assert_eq!(flood(&ann, quota, "later", 1).await, 0, "{quota}");
