@@ -177,12 +177,8 @@ def an_isolated_node_remembers_its_deletions_after_a_crash(scene: Scene) -> None
     alone, *others = cluster.nodes
     status = scene.name("status")
 
-    def expect_copies(devices: list[Device], subscriptions: int) -> None:
-        copies = {it["client_id"]: it["subscription_count"] for it in others[0].get("/admin/mqtt/sessions")["sessions"]}
-        expect(copies, {it.id: subscriptions for it in devices}, "the cluster's copies")
-
     devices = [scene.persistent(at=alone.address, will=Will(status)).subscribe(scene.name()) for _ in range(12)]
-    eventually(lambda: expect_copies(devices, 1))
+    eventually(lambda: expect_copies(others[0], devices, 1))
     for node in others:
         processes.kill(node.process)
     with ThreadPoolExecutor(len(devices)) as pool:
@@ -195,11 +191,41 @@ def an_isolated_node_remembers_its_deletions_after_a_crash(scene: Scene) -> None
     returned = [scene.persistent(it.id, at=alone.address) for it in devices[2:4]]
     for node in others:
         node.start()
-    eventually(lambda: expect_copies(devices[:4], 0))
+    eventually(lambda: expect_copies(others[0], devices[:4], 0))
     for device in returned:
         device.ping()
     cluster.wait_until_healthy()
     expect(stored(cluster, "mqtt", status), [], "the wills")
+
+
+@scenario(GROUP)
+def a_session_that_its_client_ends_on_an_isolated_node_does_not_return(scene: Scene) -> None:
+    cluster = scene.own_cluster("--default-mode=gossip")
+    alone, *others = cluster.nodes
+    scene.address, status = alone.address, scene.name("status")
+    kept, cleaned, replaced, resumed, shortened = devices = [scene.persistent().subscribe(scene.name()) for _ in range(5)]
+    with_will = scene.persistent(will=Will(status, properties={"will_delay": 3600})).subscribe(scene.name())
+    eventually(lambda: expect_copies(others[0], [*devices, with_will], 1))
+    for node in others:
+        processes.kill(node.process)
+    shortened.disconnect(session_expiry=0)
+    scene.connect(replaced.id, session_expiry=3600).disconnect()
+    scene.resume(resumed, session_expiry=0).disconnect()
+    for device in cleaned, replaced, with_will:
+        scene.connect(device.id).disconnect()
+    processes.kill(alone.process)
+    for node in cluster.nodes:
+        node.start()
+    eventually(lambda: expect_copies(others[0], [kept], 1))
+    cluster.wait_until_healthy()
+    eventually(lambda: expect(stored(cluster, "mqtt", status), [(status, "gone")], "the wills"))
+
+
+def expect_copies(node: Node, devices: list[Device], subscriptions: int) -> None:
+    page = node.get("/admin/mqtt/sessions")
+    expect(page["unavailable"], [], "the unavailable coordinators")
+    copies = {it["client_id"]: it["subscription_count"] for it in page["sessions"]}
+    expect(copies, {it.id: subscriptions for it in devices}, "the cluster's copies")
 
 
 @scenario(GROUP)

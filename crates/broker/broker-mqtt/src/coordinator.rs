@@ -16,7 +16,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use memory::PoolShare;
-use model::{Header, PartitionIndex};
+use model::{Header, PartitionIndex, Timestamp};
 use mqtt::coordinator::{
     CallId, Input, Output, ROUND_INTERVAL, Reply, Request, SessionTable, StateRecord, WriteId,
 };
@@ -206,7 +206,7 @@ impl Coordinator {
     }
 
     pub(crate) fn header_of(&self, client: &str) -> Option<SessionHeader> {
-        self.query(|table| Some(table.get(client)?.header.clone()))
+        self.machine.lock().header_of(client).cloned()
     }
 
     /// Returns true if the cluster has accepted the will of a client's latest connection.
@@ -217,8 +217,7 @@ impl Coordinator {
     /// Writes to the log that the cluster has accepted a connection's will, unless it is due. Returns true after a write.
     pub(crate) fn note_will_copied(&self, client: &ClientId, connection: ConnectionId) -> bool {
         let machine = &mut *self.machine.lock();
-        let header = machine.coordinator.table().get(client).map(|it| &it.header);
-        let is_waiting = header.is_some_and(|it| {
+        let is_waiting = machine.header_of(client).is_some_and(|it| {
             it.connection == connection && it.will.is_some() && !it.is_will_due(self.node.time())
         });
         let is_new = is_waiting && !machine.tracker.presence.is_will_copied(client);
@@ -230,13 +229,15 @@ impl Coordinator {
     }
 
     pub(crate) fn tombstone_of(&self, client: &str) -> Option<Tombstone> {
-        self.machine.lock().tracker.tombstones.get(client)
+        let machine = self.machine.lock();
+        let tombstone = machine.tracker.tombstones.get(client);
+        tombstone.filter(|it| !it.awaits_will(machine.header_of(client)))
     }
 
     /// Replaces a connection's session with a tombstone, in one record. Returns false if there is no such session.
     pub(crate) fn write_tombstone(&self, client: &ClientId, connection: ConnectionId) -> bool {
         let machine = &mut *self.machine.lock();
-        let header = machine.coordinator.table().get(client).map(|it| &it.header);
+        let header = machine.header_of(client);
         let deleted = header.filter(|it| it.connection == connection);
         let tombstone = deleted.map(Tombstone::of);
         if tombstone.is_some() {
@@ -303,7 +304,7 @@ impl Coordinator {
         let timers =
             |it: &mqtt::coordinator::Coordinator| (it.deadline(), it.table().owners().count());
         let before = timers(&machine.coordinator);
-        machine.coordinator.handle(self.node.time(), input);
+        machine.handle(self.node.time(), input);
         while let Some(output) = machine.coordinator.poll() {
             match output {
                 Output::Persist(write, records) => {
@@ -337,6 +338,25 @@ impl Coordinator {
 }
 
 impl Machine {
+    /// Also notes the end of a local session, so that the record that ends it has the tombstone.
+    fn handle(&mut self, time: Timestamp, input: Input) {
+        let client = match &input {
+            Input::Request(_, request) if self.tracker.is_local => request.ending_client(),
+            _ => None,
+        };
+        let before = client.and_then(|it| Some((it.clone(), self.header_of(it)?.clone())));
+        self.coordinator.handle(time, input);
+        if let Some((client, before)) = before
+            && let Some(tombstone) = Tombstone::of_change(&before, self.header_of(&client))
+        {
+            self.tracker.add_tombstone(&client, tombstone);
+        }
+    }
+
+    fn header_of(&self, client: &str) -> Option<&SessionHeader> {
+        Some(&self.coordinator.table().get(client)?.header)
+    }
+
     fn count_memory(&mut self) {
         let bytes = self.coordinator.table().bytes() + self.tracker.bytes();
         self.memory.set(bytes);

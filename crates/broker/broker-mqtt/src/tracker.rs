@@ -9,25 +9,27 @@ use std::sync::atomic::Ordering::Relaxed;
 use broker_coordinator::LOCAL_PARTITION;
 use broker_partitions::node::Node;
 use model::{Header, PartitionIndex, Record, Timestamp};
-use mqtt::Tombstones;
 use mqtt::coordinator::{StateRecord, WriteId};
 use mqtt::presence::{Annotation, Cause, ConnectionInfo, Event, EventQueue, Presence, Reason};
+use mqtt::{ClientId, Tombstone, Tombstones};
 
 use crate::Mqtt;
 use crate::activity::Activity;
 use crate::events::{Events, are_wanted};
 
 const ANNOTATION_HEADER: &[u8] = b"hark-connection";
+/// Clients' tombstones take at most this fraction of the memory for sessions, because no quota counts them.
+const TOMBSTONE_MEMORY_DIVISOR: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct Tracker {
     pub(crate) presence: Presence,
     pub(crate) queue: EventQueue,
     pub(crate) tombstones: Tombstones,
+    pub(crate) is_local: bool,
     node: Arc<Node>,
     activity: Arc<Activity>,
     events: Arc<Events>,
-    is_local: bool,
 }
 
 impl Tracker {
@@ -36,10 +38,10 @@ impl Tracker {
             presence: Presence::default(),
             queue: EventQueue::new(service.event_bytes_max()),
             tombstones: Tombstones::default(),
+            is_local: index == LOCAL_PARTITION,
             node: Arc::clone(&service.node),
             activity: Arc::clone(&service.activity),
             events: Arc::clone(&service.events),
-            is_local: index == LOCAL_PARTITION,
         }
     }
 
@@ -101,6 +103,13 @@ impl Tracker {
         if are_wanted(&self.node) {
             let dropped = self.queue.push(write, event);
             self.events.dropped.fetch_add(dropped as u64, Relaxed);
+        }
+    }
+
+    /// Keeps the tombstone of a session that its client has ended, if there is room.
+    pub(crate) fn add_tombstone(&mut self, client: &ClientId, tombstone: Tombstone) {
+        if self.tombstones.bytes() < self.node.options.memory.sessions / TOMBSTONE_MEMORY_DIVISOR {
+            self.tombstones.set(client, Some(tombstone));
         }
     }
 

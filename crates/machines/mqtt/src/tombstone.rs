@@ -1,4 +1,4 @@
-//! The sessions that a node has deleted from its local log, while the cluster may still have copies of them.
+//! The sessions that a client or an operator has ended in a local log, while the cluster may still have copies of them.
 
 use model::Timestamp;
 use sorted::SortedMap;
@@ -29,6 +29,18 @@ impl Tombstone {
             connected_at: deleted.connected_at,
             lineage: deleted.lineage,
         }
+    }
+
+    /// Returns a tombstone if a client's request has ended a persistent session, or has made it end with its connection.
+    pub fn of_change(before: &SessionHeader, after: Option<&SessionHeader>) -> Option<Self> {
+        let continues =
+            after.is_some_and(|it| it.lineage == before.lineage && it.expiry.is_persistent());
+        (before.expiry.is_persistent() && !continues).then(|| Self::of(before))
+    }
+
+    /// Returns true while the local log keeps the ended session, which it does until the will is published.
+    pub fn awaits_will(self, local: Option<&SessionHeader>) -> bool {
+        local.is_some_and(|it| it.connection == self.connection)
     }
 
     /// Returns true for a copy of the deleted session, and for one of an earlier session that the same node has replaced.

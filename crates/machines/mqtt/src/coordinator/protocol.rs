@@ -185,6 +185,21 @@ pub enum StateRecord {
     Ended(ClientId),
 }
 
+impl Request {
+    /// Returns the client that may end its own session with this request, by a clean start or a new expiry.
+    pub fn ending_client(&self) -> Option<&ClientId> {
+        match self {
+            Self::Connect(connect) => Some(&connect.client),
+            Self::Disconnect {
+                client,
+                disconnection,
+                ..
+            } => disconnection.expiry.and(Some(client)),
+            _ => None,
+        }
+    }
+}
+
 impl StateRecord {
     pub const fn client(&self) -> &ClientId {
         let (Self::Session(client, _)

@@ -1,6 +1,6 @@
 //! The copies that the deletion of a local session also removes from the cluster.
 
-use mqtt::{SessionHeader, Tombstone, Tombstones};
+use mqtt::{SessionExpiry, SessionHeader, Tombstone, Tombstones};
 
 use crate::fixtures::{CLIENT, Host, connect, connection, time};
 
@@ -27,6 +27,27 @@ fn a_tombstone_spares_later_connections_and_the_sessions_of_other_nodes() {
     ] {
         let copy = header(node, seconds, lineage);
         assert_eq!(tombstone.covers(&copy), is_covered, "{copy:?}");
+    }
+}
+
+#[test]
+fn only_the_end_of_a_persistent_session_leaves_a_tombstone() {
+    let persistent = |lineage| header(1, 5, lineage);
+    let transient = |lineage| SessionHeader {
+        expiry: SessionExpiry::AT_DISCONNECT,
+        ..persistent(lineage)
+    };
+    for (before, after, has_ended) in [
+        (persistent(7), Some(persistent(7)), false),
+        (persistent(7), Some(persistent(8)), true),
+        (persistent(7), Some(transient(7)), true),
+        (persistent(7), None, true),
+        (transient(7), Some(transient(8)), false),
+        (transient(7), None, false),
+    ] {
+        let expected = has_ended.then(|| Tombstone::of(&before));
+        let tombstone = Tombstone::of_change(&before, after.as_ref());
+        assert_eq!(tombstone, expected, "{before:?} to {after:?}");
     }
 }
 
