@@ -6,11 +6,15 @@ use std::time::Duration;
 use door::{Door, RequestCounter};
 use listener::{Connection, LimitError, Service, Stream};
 use tokio::io::AsyncWriteExt as _;
+use tokio::sync::Semaphore;
 
 use crate::{ApiTable, OwnHost, connection};
 
 /// The time for which a refused client may keep its connection.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The large requests that may get their whole buffer before they have arrived. The budget counts only received bytes, and a
+/// buffer that exists already cannot reuse the memory of an evicted request.
+const PREALLOCATIONS_MAX: usize = 8;
 
 /// The state that all Kafka ports of a node share.
 #[derive(Debug, Clone)]
@@ -19,6 +23,7 @@ pub struct KafkaDoor {
     pub(crate) apis: ApiTable,
     pub(crate) own_host: Arc<OwnHost>,
     pub(crate) requests: Arc<RequestCounter>,
+    pub(crate) preallocations: Arc<Semaphore>,
 }
 
 /// The port on which a connection arrived. It selects the addresses that the client is given.
@@ -45,6 +50,7 @@ impl KafkaDoor {
             apis,
             own_host: Arc::default(),
             requests,
+            preallocations: Arc::new(Semaphore::new(PREALLOCATIONS_MAX)),
         }
     }
 

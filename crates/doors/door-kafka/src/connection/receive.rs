@@ -22,7 +22,9 @@ use crate::session::Session;
 /// Small requests arrive with one system call. Larger ones bypass the buffer.
 const BUFFER_BYTES: usize = 4096;
 /// The most memory that is allocated for a frame on the strength of its length alone.
-const FIRST_ALLOCATION_BYTES_MAX: usize = 2 << 20;
+const FIRST_ALLOCATION_BYTES_MAX: usize = 16 << 10;
+/// The same for a frame that has one of the door's permits, and so needs no copy to grow.
+const PREALLOCATION_BYTES_MAX: usize = 2 << 20;
 
 pub(super) struct Receiver<'a> {
     kafka: &'a KafkaDoor,
@@ -120,10 +122,16 @@ impl<'a> Receiver<'a> {
         let length = usize::try_from(bytes).ok().filter(|length| *length <= max);
         let length = length.ok_or(Close::RequestSize { bytes, max })?;
         let (mut frame, mut upload) = (Vec::new(), budget.upload());
+        let is_large = length > FIRST_ALLOCATION_BYTES_MAX;
+        let permit = is_large.then(|| self.kafka.preallocations.try_acquire());
+        let first_bytes = match permit {
+            Some(Ok(_)) => PREALLOCATION_BYTES_MAX,
+            _ => FIRST_ALLOCATION_BYTES_MAX,
+        };
         while frame.len() < length {
             let missing = length - frame.len();
             if frame.len() == frame.capacity() {
-                frame.reserve_exact(missing.min(FIRST_ALLOCATION_BYTES_MAX.max(frame.len())));
+                frame.reserve_exact(missing.min(first_bytes.max(frame.len())));
             }
             let read = poll_fn(|cx| {
                 let mut rest = (&mut self.reader).take(missing.min(read_bytes_max(budget)) as u64);
