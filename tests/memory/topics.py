@@ -41,18 +41,19 @@ def producers(node: Node) -> Check:
     partitions, budget = 500, 48 * MIB
     create_topics(node, 1, partitions=partitions)
     with node.connect() as connection:
-        ids = [new_producer(connection) for _ in range(FACTOR * budget // (64 * partitions))]
-
-    def step(connection: Connection, number: int) -> None:
-        produce(connection, "t0", partitions, ids[number])
+        spare, *ids = [new_producer(connection) for _ in range(1 + FACTOR * budget // (64 * partitions))]
 
     def send(producer: int) -> bytes:
         return node.http(http_request("POST", f"/topics/t0/batches?partition={partitions - 1}", first_batch(producer)))
 
+    def step(connection: Connection, number: int) -> None:
+        # Kafka's response has only a code. Ask early, because producers that are silent for five minutes make room.
+        if number == 2 * len(ids) // FACTOR:
+            expect_refusal(lambda: send(spare), "busy.*producers")
+        produce(connection, "t0", partitions, ids[number])
+
     accepted = flood(node, len(ids), step, refusal="Kafka error", connections=4)
     expect_between(node.metric('hark_memory_bytes{for="producers"}'), budget // 2, budget, "the memory of producers")
-    # Kafka's response has only a code.
-    expect_refusal(lambda: send(ids[-1]), "busy.*producers")
     records = _records(node)
 
     def check() -> None:
