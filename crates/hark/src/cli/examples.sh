@@ -24,7 +24,7 @@ stop_last
 
 # Show the state of the node and of its cluster
 hark status
-# The same for a script
+# Print the same as JSON, for a script
 hark status --output json
 # Wait for up to a minute until the node is ready
 hark ready --timeout 1m
@@ -105,7 +105,7 @@ hark topic mode chat leader
 # Follow a change of mode
 hark topic progress chat
 
-# Subscribe the node that answers
+# Subscribe the node that answers to a topic
 hark subscribe news
 # List the subscribed nodes of each topic
 hark subscribers
@@ -149,7 +149,7 @@ hark group delete billing
 open_transaction billing-1 orders
 # Find the transaction that holds readers back
 hark transaction list
-# Abort it by its transactional id
+# Abort a transaction by its transactional id
 hark transaction abort billing-1
 
 ## MQTT
@@ -227,7 +227,7 @@ hark simulate --nodes 50 --loss 0.05 --kill 0.1 --picture spread.svg
 echo 'correct horse battery staple' > password.txt
 # Add an administrator; the first user turns logins on
 hark user add alice --admin --password-file password.txt
-log_in alice password.txt
+export HARK_USER=alice HARK_PASSWORD_FILE=password.txt
 # Add a user for a program, which logs in with a token
 hark user add billing --no-password
 # List all users
@@ -246,7 +246,7 @@ hark token revoke deploy --for billing
 hark acl allow billing read 'orders.*' --group billing
 # Give each MQTT device its own names
 hark acl allow '*' read,write --mqtt 'devices/{user}/#'
-# Make an exception for one topic
+# Forbid one topic, although another rule allows it
 hark acl deny billing read orders.secret
 # List the rules of one user
 hark acl list billing
@@ -255,7 +255,7 @@ hark acl remove billing read orders.secret
 
 # Set the default limits of every user
 hark quota set '*' connections=100 bytes_in_per_second=1MB
-# Allow one user more
+# Raise the limit of one user
 hark quota set billing connections=500
 # List all quotas
 hark quota list
@@ -279,7 +279,7 @@ hark user add bob --no-password
 hark user promote bob
 # Apply the access rules again
 hark user demote bob
-log_out
+unset HARK_USER HARK_PASSWORD_FILE
 stop_last
 
 ## A stopped node
@@ -295,11 +295,15 @@ hark export news --data ./hark-data --text
 hark local up
 # Show the nodes and their addresses
 hark local status
+# Stop all nodes, and keep their data
+hark local down
+hark local up
 use_local_cluster
 # Crash a node, to see how the others take over
 hark local kill 2
-# Start it again
+# Start a node that was stopped or killed
 hark local start 2
+await "$THREE_VOTERS" hark node list
 
 # List the nodes with their roles and states
 hark node list
@@ -311,25 +315,23 @@ hark node drain 2
 hark node activate 2
 # Limit edge node 7 to some topics and users
 hark node confine 7 prices 'shop7.*' --users 'till7-*'
-# Lift these limits
+# Give edge node 7 all topics and users again
 hark node unconfine 7
+hark local down
+# Show what a recovery from this stopped node would lose
+hark node recover --data ./hark-local/node-0
+hark local up
 
 # Show the end of a node's log
 hark local logs 2
 # Stop one node
 hark local stop 2
-await '2 *down' hark node list
 # Let node 2 start again with an empty disk
 hark node replace 2 --yes
 # Remove a drained or stopped node permanently
 hark node remove 2 --yes
-# Stop all nodes, and keep their data
-hark local down
 # Stop all nodes, and delete their data
 hark local down --wipe --yes
-
-# Show what a recovery from this stopped node would lose
-hark node recover --data ./hark-data
 # Delete the data of a stopped node
 hark node clean --data ./hark-data --yes
 
@@ -341,7 +343,7 @@ write_fleet_file a b c
 hark fleet status
 # Start all nodes
 hark fleet start
-echo '#!/bin/sh' > hark-new && chmod +x hark-new
+ln -s "$PROGRAM" hark-new
 # Install a new release, one node at a time
 hark fleet upgrade ./hark-new
 # Show the last 50 lines of each log
@@ -361,5 +363,6 @@ hark fleet clean --dry-run
 
 # Turn completion on in this bash
 source <(hark completions bash)
+complete -p hark
 # Write the script for zsh; put it in a directory of $fpath
 hark completions zsh > _hark
