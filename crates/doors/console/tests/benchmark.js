@@ -1,4 +1,4 @@
-// Measures the console beside the plain HTTP API, on an empty cluster. docs/benchmarks.md has the command.
+// Measures the console beside the plain HTTP API, on an empty cluster. bench/README.md has the command.
 
 import { execSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
