@@ -191,7 +191,7 @@ hark load
 hark load events --count 1000 --size 1KB --senders 4
 unset HARK_LOAD_COUNT
 # Send at a fixed rate to two receivers
-hark load events --rate 100 --duration 2s --receivers 2
+hark load events --rate 100 --duration 1s --receivers 2
 # Write a log for `hark analyze`
 hark load events --count 500 --log load.log
 
@@ -202,7 +202,7 @@ hark verify --mode gossip
 # Check a work queue
 hark verify --queue
 # Run a short, light check, and write a log for `hark analyze`
-hark verify --duration 2s --rate 100 --log verify.log
+hark verify --duration 1s --rate 100 --log verify.log
 
 # Summarize a run of `hark load --log load.log`
 hark analyze load.log
