@@ -1,12 +1,17 @@
 //! Fuzzes peer handshake messages, both whole and as the body of each kind. Accepted input must round-trip.
+//! Also the response to a port lookup.
 
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
+use peer::port_lookup::PortKind;
 use peer::protocol::{MESSAGE_HEADER_BYTES, Message, body_bytes};
 
 fuzz_target!(|input: &[u8]| {
     check(input);
+    if let Some(PortKind::Client { peer_port, .. }) = PortKind::decode(input) {
+        assert_ne!(peer_port, 0);
+    }
     let Ok(length) = u16::try_from(input.len()) else {
         return;
     };

@@ -23,7 +23,7 @@ use crate::handshake::{self, HandshakeError, LocalSide, Session};
 use crate::peers::PeerContext;
 use crate::sources::Source;
 use crate::transport::{self, Transport};
-use crate::{Lane, Services, callbacks};
+use crate::{Lane, Services, callbacks, port_lookup};
 
 /// The delay after `accept` fails, which usually means that the process is out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -184,9 +184,12 @@ async fn serve_connection(
 }
 
 async fn authenticate(
-    stream: TcpStream,
+    mut stream: TcpStream,
     server: &Server,
 ) -> Result<(Session, Transport), HandshakeError> {
+    if port_lookup::respond(&mut stream).await? {
+        return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into());
+    }
     let shared = &server.shared;
     let mut transport = transport::accept(stream, &shared.security).await?;
     let keys = shared.security.keys();

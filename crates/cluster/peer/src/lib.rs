@@ -24,6 +24,7 @@ mod outbox;
 mod outgoing;
 mod peers;
 pub mod pki;
+pub mod port_lookup;
 pub mod protocol;
 mod reader;
 mod relay;

@@ -59,8 +59,11 @@ enum AcceptFailure {
 
 impl Listener {
     pub fn new(limits: Limits, tls: Option<Tls>) -> Self {
-        let proxies = Vec::new();
-        Self::with_transport(limits, TransportOptions { proxies, tls })
+        let transport = TransportOptions {
+            tls,
+            ..TransportOptions::default()
+        };
+        Self::with_transport(limits, transport)
     }
 
     pub fn with_transport(limits: Limits, transport: TransportOptions) -> Self {

@@ -37,5 +37,5 @@ pub use service::{Clients, Connection, Service};
 pub use shared_port::{ClosingService, SharedPort};
 pub use stream::{LINGER, Stream};
 pub use timer::Timer;
-pub use transport::{TLS_HANDSHAKE, Tls, TransportOptions};
+pub use transport::{FixedReply, TLS_HANDSHAKE, Tls, TransportOptions};
 pub use trusted_proxy::{TrustedProxy, is_trusted};

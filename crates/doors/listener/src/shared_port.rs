@@ -175,7 +175,7 @@ impl Service for ClosingService {
 }
 
 /// Peeks at the first byte. Returns `None` if the client disconnects or stays silent for `time`, or the listener closes,
-/// and for the header of a proxy that is not trusted.
+/// for the header of a proxy that is not trusted, and after a [fixed reply](crate::FixedReply).
 async fn first_byte(
     mut stream: Stream,
     connection: Connection,
@@ -193,6 +193,14 @@ async fn first_byte(
             connection.client,
             why,
         );
+        return None;
+    }
+    if let Some(reply) = &connection.listener.transport_options().fixed_reply
+        && reply.request.first() == Some(&first)
+        && stream.has_next(reply.request)
+    {
+        let _ = stream.write_all(reply.response.as_bytes()).await;
+        let _ = stream.shutdown().await;
         return None;
     }
     Some((first, stream, connection))

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use model::limits::HTTP_BODY_BYTES_MAX;
 use quota::Quota;
 use tokio::io::{AsyncBufRead as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
@@ -116,6 +117,13 @@ impl Stream {
     /// Returns true if the input begins with a PROXY protocol header, which the listener has not accepted.
     pub(crate) fn has_proxy_header(&self) -> bool {
         matches!(&self.transport, Transport::Plain(tcp) if is_header_next(tcp))
+    }
+
+    /// Returns true if these bytes have arrived without TLS, and are the next ones.
+    pub(crate) fn has_next(&self, expected: &[u8]) -> bool {
+        let mut next = vec![0; expected.len()];
+        matches!(&self.transport, Transport::Plain(tcp) if tcp.peek(&mut next).now_or_never().is_some())
+            && next == expected
     }
 
     fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {

@@ -27,6 +27,14 @@ pub struct TransportOptions {
     /// The proxies that may send a PROXY protocol header.
     pub proxies: Vec<TrustedProxy>,
     pub tls: Option<Tls>,
+    pub fixed_reply: Option<FixedReply>,
+}
+
+/// A request that a [`SharedPort`](crate::SharedPort) answers itself, without TLS or a login.
+#[derive(Debug, Clone)]
+pub struct FixedReply {
+    pub request: &'static [u8],
+    pub response: String,
 }
 
 #[derive(Debug, Clone)]

@@ -5,6 +5,7 @@ mod client;
 mod formation;
 pub(crate) mod id_offer;
 pub(crate) mod messages;
+mod peer_ports;
 mod search;
 pub(crate) mod service;
 mod sources;
@@ -28,6 +29,7 @@ use self::client::{JoinClient, ProbeError, ask_for_id, probe};
 use self::formation::FormationRules;
 use self::id_offer::{IdOffer, IdRequest};
 use self::messages::{Candidate, ProbeRequest, ProbeResponse, Stage};
+use self::peer_ports::PeerPorts;
 pub(crate) use self::search::SharedFormation;
 use self::search::{Search, SearchOutcome};
 use self::sources::PeerSources;
@@ -43,6 +45,8 @@ const FENCED_PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// Maximum time for which a restarted node that reaches a majority keeps readers waiting. A reachable majority may
 /// still be unable to commit, for example on full disks.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time for which a silent configured address delays a member's round of probes. A later response serves the next round.
+const PORT_LOOKUP_WAIT: Duration = Duration::from_millis(250);
 /// Timeout for asking a peer for its claim (its id, boot and incarnation).
 pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -64,6 +68,7 @@ pub(crate) struct Join {
     pub formation: Option<Arc<SharedFormation>>,
     pub progress: JoinProgress,
     pub sources: PeerSources,
+    ports: PeerPorts,
     introduction: JoinSettings,
     /// The node's name in the peers file, if the cluster may choose its id.
     name: Option<String>,
@@ -100,6 +105,7 @@ impl Join {
             formation: None,
             progress: JoinProgress::default(),
             sources,
+            ports: PeerPorts::default(),
             introduction: JoinSettings {
                 id: plan.wanted,
                 site: plan.site,
@@ -204,6 +210,7 @@ impl Join {
         let registration = self.control.registration(&self.introduction).await?;
         let client = JoinClient {
             peers: self.links.peers().clone(),
+            ports: self.ports.clone(),
             id_request: self
                 .name
                 .clone()
@@ -451,7 +458,14 @@ impl Join {
     async fn configured_peers(&self) -> SortedSet<PeerAddress> {
         let entries = self.sources.lookup().await;
         let listed = entries.into_iter().filter_map(|entry| entry.addresses.ok());
-        listed.flatten().collect()
+        let translated = listed
+            .flatten()
+            .map(|it| self.ports.translate(it, PORT_LOOKUP_WAIT));
+        tasks::join_all(translated)
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// If the response is from a member of this cluster, records its address and returns the addresses that it knows.

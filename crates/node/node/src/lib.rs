@@ -46,4 +46,5 @@ pub use node_net::majority;
 pub use plan::{
     AccessPlan, BindSource, ClusterPlan, FAILURE_TIMEOUT_DEFAULT, NodePlan, PeersEntry,
 };
+pub use port_plan::peer_port_for;
 pub use ports::NodeAddresses;

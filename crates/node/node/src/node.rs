@@ -123,7 +123,10 @@ impl Node {
         let mut registration = Registration::spawn(Arc::clone(&join), membership);
         tasks.spawn(stay_reachable(Arc::clone(&join), own.peer.clone()));
         let readable = registration.until_readable(plan, &join);
-        let (readable, http) = ports.http.until(plan, &join, readable).await?;
+        let (readable, http) = ports
+            .http
+            .until(plan, &join, own.peer_bind, readable)
+            .await?;
         readable?;
         plan.cluster.record_name(&plan.data);
 
@@ -143,7 +146,7 @@ impl Node {
 
         let (main, extra) = http.listen(plan).await?;
         broker.advertise_listeners(extra.advertised_for_kafka(plan));
-        let door = door(plan, own.http, &broker, &extra).with_node_certificates(security.report());
+        let door = door(plan, &own, &broker, &extra).with_node_certificates(security.report());
         let on_map = map_listener(&control, &links);
         tracing::info!(address = %own.http, data = %plan.data.display(), "started");
         if let Some(discovery) = join.sources.discovery.clone() {
@@ -330,7 +333,7 @@ impl Registration {
     }
 }
 
-fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker, extra: &ExtraPorts) -> Door {
+fn door(plan: &NodePlan, own: &NodeAddresses, broker: &Broker, extra: &ExtraPorts) -> Door {
     let (memory, files) = (plan.broker.memory, FileBudget::now());
     let limits = Limits {
         connections_max: files.clients.min(memory.connections),
@@ -340,11 +343,11 @@ fn door(plan: &NodePlan, address: SocketAddr, broker: &Broker, extra: &ExtraPort
         ..Limits::default()
     };
     let client = broker.client(plan.access.login_options(&plan.data));
-    let listener = Listener::with_transport(limits, plan.transport_options());
+    let listener = Listener::with_transport(limits, plan.transport_options(own.peer_bind));
     let counted = listener.clone();
     broker.list_connections_with(door::ListenerConnections(counted));
     let proxies = plan.trusted_proxies.clone();
-    Door::behind(proxies, plan.name.clone(), address, client, listener)
+    Door::behind(proxies, plan.name.clone(), own.http, client, listener)
         .with_extra_ports(extra.summary())
 }
 

@@ -9,9 +9,10 @@ use broker::BrokerOptions;
 use catalog::Encryption;
 use door::TrustedProxy;
 use door_http::{HostName, Origin};
-use listener::{Tls, TransportOptions};
+use listener::{FixedReply, Tls, TransportOptions};
 use login::Secret;
 use model::{NodeId, Site};
+use peer::port_lookup;
 use seglog::Sealer;
 
 use crate::storage::Engine;
@@ -60,10 +61,14 @@ impl NodePlan {
         }
     }
 
-    pub(crate) fn transport_options(&self) -> TransportOptions {
+    pub(crate) fn transport_options(&self, peer_bind: SocketAddr) -> TransportOptions {
         TransportOptions {
             proxies: self.proxy_protocol.clone(),
             tls: self.access.tls.clone(),
+            fixed_reply: (!self.cluster.is_edge).then(|| FixedReply {
+                request: port_lookup::REQUEST,
+                response: port_lookup::client_response(peer_bind),
+            }),
         }
     }
 

@@ -14,6 +14,14 @@ use crate::{ListenAddress, PeerAddress};
 
 /// Time that startup waits to learn the address family of the advertised name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The distance between the default ports, 7070 and 7946.
+const PEER_PORT_OFFSET: u16 = 876;
+
+/// Returns the preferred peer port of a node with this client port, or 0 for any.
+pub fn peer_port_for(client_port: u16) -> u16 {
+    let port = client_port.checked_add(PEER_PORT_OFFSET);
+    port.filter(|_| client_port != 0).unwrap_or(0)
+}
 
 #[derive(Debug)]
 pub(crate) struct PortPlan<'a> {
@@ -21,6 +29,8 @@ pub(crate) struct PortPlan<'a> {
     http: Vec<SocketAddr>,
     /// A single address, because gossip identifies a node by one.
     pub peer: SocketAddr,
+    /// True if no setting names the peer port, so that a free one may replace it.
+    may_change_port: bool,
 }
 
 impl<'a> PortPlan<'a> {
@@ -30,12 +40,10 @@ impl<'a> PortPlan<'a> {
             node,
             http: node.http.resolve("http").await?,
             peer: peer_address(cluster).await?,
+            may_change_port: cluster.bind_source == BindSource::Default,
         };
         if plan.http.iter().any(|http| overlap(*http, plan.peer)) {
-            if cluster.bind_source != BindSource::Default {
-                return Err(plan.shared_with_clients());
-            }
-            plan.peer.set_port(0);
+            plan.yield_to_clients()?;
         }
         if cluster.directory.is_none() && !plan.peer.ip().to_canonical().is_loopback() {
             return Err(StartError::UnprotectedPeerPort(describe_peer_port(cluster)));
@@ -51,9 +59,8 @@ impl<'a> PortPlan<'a> {
     /// Binds the peer port for TCP and UDP.
     pub(crate) async fn bind_peer(&self) -> Result<(TcpListener, UdpSocket)> {
         let cluster = &self.node.cluster;
-        let may_change_port = cluster.bind_source == BindSource::Default;
         let bound = match peer::bind(self.peer).await {
-            Err(error) if may_change_port && error.kind() == ErrorKind::AddrInUse => {
+            Err(error) if self.may_change_port && error.kind() == ErrorKind::AddrInUse => {
                 peer::bind(SocketAddr::new(self.peer.ip(), 0)).await
             }
             bound => bound,
@@ -61,16 +68,32 @@ impl<'a> PortPlan<'a> {
         bound.map_err(|error| peer_port_error(cluster, error))
     }
 
-    fn shared_with_clients(&self) -> StartError {
+    /// Moves the peer port away from the client port. If a list of peers names that port, the other nodes look the new one up there.
+    fn yield_to_clients(&mut self) -> Result {
         let http = &self.node.http;
-        let other = http.with_port(http.port().checked_add(1000).unwrap_or(0));
-        StartError::SamePort {
+        let is_loopback = |it: &SocketAddr| it.ip().to_canonical().is_loopback();
+        let is_hidden = self.http.iter().all(is_loopback) && !is_loopback(&self.peer);
+        let advice = match self.node.cluster.bind_source {
+            BindSource::PeerAddress => {
+                let other = http.with_port(http.port().checked_add(1000).unwrap_or(0));
+                format!(
+                    "that one is for other nodes, so give clients their own, as in --http {other}"
+                )
+            }
+            _ if is_hidden => {
+                "to let the other nodes reach this port, add --host 0.0.0.0".to_owned()
+            }
+            _ => {
+                self.peer.set_port(peer_port_for(self.peer.port()));
+                self.may_change_port = true;
+                return Ok(());
+            }
+        };
+        Err(StartError::SamePort {
             one: describe_peer_port(&self.node.cluster),
             other: format!("the client address {http}"),
-            advice: format!(
-                "that one is for other nodes, so give clients their own, as in --http {other}"
-            ),
-        }
+            advice,
+        })
     }
 
     /// Fails if the address of the discovery service is one of the node's own, where it would never find the service.
@@ -136,7 +159,7 @@ async fn is_ipv6_name(plan: &ClusterPlan) -> bool {
     !found.is_empty() && found.iter().all(SocketAddr::is_ipv6)
 }
 
-fn is_local(mut address: SocketAddr) -> bool {
+pub(crate) fn is_local(mut address: SocketAddr) -> bool {
     address.set_port(0);
     !std::net::UdpSocket::bind(address).is_err_and(|error| is_not_local(&error))
 }

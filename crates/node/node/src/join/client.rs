@@ -12,6 +12,7 @@ use redact::escape::escaped;
 
 use super::id_offer::{IdOffer, IdRequest};
 use super::messages::{MessageError, ProbeRequest, ProbeResponse, decode_joined, encode_join};
+use super::peer_ports::PeerPorts;
 use super::search::{JoinTransport, ProbeFailure};
 use crate::{PeerAddress, StartError};
 
@@ -22,6 +23,8 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Debug, Clone)]
 pub(crate) struct JoinClient {
     pub peers: Peers,
+    /// Applied to each call, because new nodes pass each other the addresses as they are configured.
+    pub ports: PeerPorts,
     pub registration: Registration,
     /// Set if the id in `registration` is tentative.
     pub id_request: Option<IdRequest>,
@@ -101,8 +104,12 @@ impl JoinTransport for JoinClient {
         peer: PeerAddress,
         request: ProbeRequest,
     ) -> BoxFuture<'static, Result<ProbeResponse, ProbeFailure>> {
-        let response = probe(&self.peers, &peer, &request);
-        Box::pin(async move { response.await.map_err(ProbeFailure::from) })
+        let (peers, ports) = (self.peers.clone(), self.ports.clone());
+        Box::pin(async move {
+            let peer = ports.translate(peer, PROBE_TIMEOUT).await;
+            let peer = peer.map_err(ProbeFailure::Refusal)?;
+            Ok(probe(&peers, &peer, &request).await?)
+        })
     }
 
     fn join(&self, peer: PeerAddress) -> BoxFuture<'static, Result<JoinResult, StartError>> {
@@ -112,6 +119,10 @@ impl JoinTransport for JoinClient {
 
 impl JoinClient {
     async fn join_through(self, peer: PeerAddress) -> Result<JoinResult, StartError> {
+        let peer = match self.ports.translate(peer, PROBE_TIMEOUT).await {
+            Ok(peer) => peer,
+            Err(why) => return Ok(Err(JoinFailure::NotNow(why))),
+        };
         let Some(request) = &self.id_request else {
             return Ok(self.register(&peer).await);
         };
