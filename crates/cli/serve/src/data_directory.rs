@@ -11,7 +11,7 @@ use terminal::output;
 
 use crate::ServeOptions;
 use crate::exit_code::failure;
-use crate::plan::plan;
+use crate::plan::{KeyVariables, plan};
 
 /// Creates the data directory early, for the log file. An existing directory is made private if it is empty; otherwise
 /// a warning says that other users can read it.
@@ -36,6 +36,6 @@ pub async fn standalone_broker(data: &Path) -> Outcome<Broker> {
         data: Some(data.to_owned()),
         ..ServeOptions::default()
     };
-    let plan = plan(options, None)?;
+    let plan = plan(options, KeyVariables::default())?;
     storage::standalone_broker(&plan).await.map_err(failure)
 }

@@ -29,10 +29,13 @@ use terminal::stop::StopSignal;
 use self::push::push;
 use self::registry::FileRegistry;
 use crate::exit_code::failure;
+use crate::shorthands::HostAndPort;
 
 /// Options of `hark discovery`.
 #[derive(Debug, Args)]
 pub struct DiscoveryArgs {
+    #[command(flatten)]
+    address: HostAndPort,
     /// Address to listen on; port 0 chooses a free port.
     #[arg(
         long,
@@ -61,7 +64,8 @@ pub struct DiscoveryArgs {
 }
 
 pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
-    let (listen, hosts) = (&args.listen, list::elements(&args.allow_host));
+    let listen = &args.address.apply(&args.listen)?;
+    let hosts = list::elements(&args.allow_host);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -72,7 +76,7 @@ pub fn run(args: &DiscoveryArgs, format: Format) -> Outcome {
         let port = BoundPort::bind("listen", listen).await.map_err(refused)?;
         let (local, listeners) = (port.local, port.listen().map_err(failure)?);
         let registry = Arc::new(FileRegistry::open(args.file.clone())?);
-        print_banner(args, local, registry.map().brokers.len(), format)?;
+        print_banner(args, listen, local, registry.map().brokers.len(), format)?;
         let http = hark_client::plain_http()
             .redirect(reqwest::redirect::Policy::none())
             .build()
@@ -104,6 +108,7 @@ pub fn start_command(listen: &ListenAddress, address: SocketAddr) -> String {
 
 fn print_banner(
     args: &DiscoveryArgs,
+    listen: &ListenAddress,
     address: SocketAddr,
     brokers: usize,
     format: Format,
@@ -111,7 +116,7 @@ fn print_banner(
     let text = format!(
         "Hark discovery on http://{address}, map in {} ({brokers} brokers)\n\nStart nodes with\n  {}",
         args.file.display(),
-        start_command(&args.listen, address)
+        start_command(listen, address)
     );
     let file = args.file.to_string_lossy();
     let answer = json!({"address": address.to_string(), "file": file, "brokers": brokers});

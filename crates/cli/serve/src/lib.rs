@@ -15,6 +15,7 @@ mod plan;
 mod port_options;
 mod process;
 mod serve;
+mod shorthands;
 mod sources;
 mod supervisor;
 

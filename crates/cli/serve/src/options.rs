@@ -18,6 +18,7 @@ use user_input::mode::ModeArg;
 
 use crate::Sources;
 use crate::port_options::{self, PortArg};
+use crate::shorthands::HostAndPort;
 
 /// Headings in the help text.
 const SECURITY: &str = "TLS and users";
@@ -28,7 +29,11 @@ const CLUSTER: &str = "Cluster";
 #[derive(Debug, Clone, Default, Args, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct ServeOptions {
-    /// Directory for records, control data and log files; created if missing [default: ./hark-data].
+    #[command(flatten)]
+    #[serde(skip)]
+    pub address: HostAndPort,
+    /// Directory for records, control data and log files; created if missing [default: ./hark-data,
+    /// or ./hark-data-PORT with another --port than 7070].
     #[arg(long, env = "HARK_DATA", value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// Address for clients (HTTP, gRPC, Kafka and MQTT); port 0 chooses a free port [default:
@@ -187,12 +192,17 @@ pub struct ServeOptions {
     #[arg(help_heading = CLUSTER, long, env = "HARK_ID", value_name = "ID")]
     #[serde(deserialize_with = "id")]
     pub id: Option<String>,
+    /// Like --id. With three binary digits, --port and no peers, the peers are the nodes 000 to 111 on
+    /// the neighbouring ports.
+    #[arg(help_heading = CLUSTER, long = "node_id", alias = "node-id", value_name = "ID")]
+    #[serde(skip)]
+    pub node_id: Option<String>,
     /// Let the cluster choose an id that begins with these binary digits, as in 01xx.
     #[arg(help_heading = CLUSTER, long, env = "HARK_SITE", value_name = "PREFIX")]
     #[serde(deserialize_with = "parsed")]
     pub site: Option<Site>,
-    /// Peer addresses of the other nodes, separated by spaces or commas; a name stands for all its
-    /// addresses [default port: 7946].
+    /// The other nodes, by their client or peer addresses; separated by spaces or commas. A name
+    /// stands for all its addresses, and the port is 7946 if left out.
     #[arg(help_heading = CLUSTER, long,
         env = "HARK_PEERS",
         value_name = "HOST:PORT",
@@ -201,9 +211,9 @@ pub struct ServeOptions {
     )]
     #[serde(deserialize_with = "list::deserialize")]
     pub peers: Vec<List<PeerAddress>>,
-    /// File that names all nodes and their peer addresses: {"A": ["host", port], …}; may have
+    /// File that names all nodes and their addresses: {"A": ["host", port], …}; may have
     /// comments.
-    #[arg(help_heading = CLUSTER, long, env = "HARK_PEERS_FILE", value_name = "FILE")]
+    #[arg(help_heading = CLUSTER, long, alias = "peer_addrs_config", env = "HARK_PEERS_FILE", value_name = "FILE")]
     pub peers_file: Option<PathBuf>,
     /// Discovery service that knows the other nodes (see `hark discovery`).
     #[arg(help_heading = CLUSTER, long, env = "HARK_DISCOVERY", value_name = "URL", hide_env_values = true)]
@@ -216,7 +226,7 @@ pub struct ServeOptions {
     #[arg(help_heading = CLUSTER, long, env = "HARK_EDGE", value_parser = BoolishValueParser::new())]
     pub edge: bool,
     /// Address for other nodes, TCP and UDP; port 0 chooses a free port [default: from the
-    /// peers file or --advertise, else 127.0.0.1:7946, or a free port if that is taken].
+    /// peers file or --advertise, else 127.0.0.1:7946, or --port plus 876, or a free port if that is taken].
     #[arg(help_heading = CLUSTER, long, env = "HARK_PEER_ADDRESS", value_name = "HOST:PORT")]
     pub peer_address: Option<ListenAddress>,
     /// Host name or address at which other nodes and clients reach this node [default: the address
@@ -258,6 +268,10 @@ pub struct ServeOptions {
     #[arg(long, value_name = "PID")]
     #[serde(skip)]
     pub check: Option<Option<u32>>,
+    /// The peer port to prefer if no address is given for it.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub peer_port: Option<u16>,
     #[arg(skip)]
     #[serde(skip)]
     pub sources: Sources,
@@ -337,6 +351,9 @@ impl ServeOptions {
             failure_timeout: self.failure_timeout.or(fallback.failure_timeout),
             cluster_dir: self.cluster_dir.or(fallback.cluster_dir),
             log_level: self.log_level.or(fallback.log_level),
+            address: self.address,
+            node_id: self.node_id,
+            peer_port: self.peer_port,
             check: self.check,
             sources: self.sources.over(fallback.sources),
         }

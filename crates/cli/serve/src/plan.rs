@@ -2,11 +2,11 @@
 
 mod access;
 mod cluster;
+mod keys;
 mod shared;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use broker::BrokerOptions;
@@ -15,28 +15,30 @@ use memory::MemoryPlan;
 use model::limits::{PARTITIONS_PER_TOPIC_MAX, REPLICAS_MAX};
 use node::storage::Engine;
 use node::{FAILURE_TIMEOUT_DEFAULT, ListenAddress, NodePlan};
-use seglog::Sealer;
 use terminal::exit::{Failure, Outcome};
 use terminal::list::elements;
 use terminal::units::Span;
 use user_input::mode::ModeArg;
 use user_input::peers_file;
-use zeroize::Zeroizing;
 
+#[cfg(test)]
+pub(crate) use self::keys::KEY_VARIABLE;
+pub(crate) use self::keys::KeyVariables;
+pub use self::keys::storage_keys;
 use crate::{EngineArg, ServeOptions, port_options};
 
-/// The variable that may hold the encryption key. There is no option for it, because every user can read a command
-/// line.
-pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
+pub(crate) const DATA_DEFAULT: &str = "hark-data";
+pub(crate) const HTTP_DEFAULT: ListenAddress =
+    ListenAddress::Ip(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7070));
 pub(crate) const NODE_NAME_DEFAULT: &str = "node";
 const FAILURE_TIMEOUT_MAX: Duration = Duration::from_secs(60);
-/// A shorter interval would be a busy loop.
 /// In bytes per second. A lower rate is probably a number without its unit.
 const RATE_MIN: u64 = 4 << 10;
 const MQTT_LINGER_MAX: Duration = Duration::from_secs(10);
+/// A shorter interval would be a busy loop.
 const RETENTION_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<NodePlan> {
+pub(crate) fn plan(options: ServeOptions, variables: KeyVariables) -> Outcome<NodePlan> {
     let broker = broker_options(&options)?;
     let cluster = cluster::plan(&options)?;
     let access = access::plan(&options)?;
@@ -53,13 +55,12 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     let node_name = name.clone().filter(|name| !is_own_id(name));
     let name = name.unwrap_or_else(|| NODE_NAME_DEFAULT.to_owned());
     check_name(&name)?;
-    let sealer = read_keys(options.encryption_key_file, key_text)?;
+    let sealer = keys::read_keys(options.encryption_key_file, variables)?;
     let advertised_http = options.advertise_http.as_deref().map(client_address);
     let advertised_http = advertised_http.transpose()?;
     let kafka = port_options::kafka(&elements(&options.kafka), options.http.is_some())?;
     let mqtt = port_options::mqtt(&elements(&options.mqtt), options.http.is_some())?;
-    let default_http = ListenAddress::Ip(SocketAddr::from(([127, 0, 0, 1], 7070)));
-    let http = options.http.unwrap_or(default_http);
+    let http = options.http.unwrap_or(HTTP_DEFAULT);
     let advertised = [
         http.name(),
         cluster.bind.name(),
@@ -68,7 +69,7 @@ pub(crate) fn plan(options: ServeOptions, key_text: Option<String>) -> Outcome<N
     ];
     let advertised = advertised.into_iter().filter_map(|it| it?.parse().ok());
     Ok(NodePlan {
-        data: options.data.unwrap_or_else(|| PathBuf::from("hark-data")),
+        data: options.data.unwrap_or_else(|| PathBuf::from(DATA_DEFAULT)),
         hosts: elements(&options.allow_host)
             .into_iter()
             .chain(advertised)
@@ -159,27 +160,6 @@ fn client_address(text: &str) -> Outcome<PeerAddress> {
             "advertise-http '{text}': write HOST:PORT, as in hark.example.com:7070"
         ))
     })
-}
-
-/// Reads the encryption keys, if any. Runs before the node writes anything, so that a bad key leaves no files behind.
-/// Reads the keys of a command other than `serve`, from its file or from the environment.
-pub fn storage_keys(file: Option<PathBuf>) -> Outcome<Option<Arc<Sealer>>> {
-    read_keys(file, std::env::var(KEY_VARIABLE).ok())
-}
-
-fn read_keys(file: Option<PathBuf>, text: Option<String>) -> Outcome<Option<Arc<Sealer>>> {
-    let keys = match (file, text.map(Zeroizing::new)) {
-        (None, None) => return Ok(None),
-        (Some(file), None) => Sealer::from_file(&file),
-        (None, Some(text)) => Sealer::from_text(&text),
-        (Some(_), Some(_)) => {
-            return Err(Failure::config(format!(
-                "both encryption-key-file and {KEY_VARIABLE} are set; keep one"
-            )));
-        }
-    };
-    let keys = keys.map_err(|error| Failure::config(error.to_string()))?;
-    Ok(Some(Arc::new(keys)))
 }
 
 fn topic_defaults(options: &ServeOptions) -> Outcome<broker::TopicSettings> {

@@ -12,7 +12,7 @@ use terminal::stop::StopSignal;
 use crate::banner::Banner;
 use crate::data_directory::create_directory;
 use crate::exit_code::with_export;
-use crate::plan::{KEY_VARIABLE, plan};
+use crate::plan::{KeyVariables, plan};
 use crate::supervisor::supervise;
 use crate::{ServeOptions, Sources, logging};
 
@@ -32,12 +32,12 @@ pub fn serve(options: ServeOptions, format: Format) -> Outcome {
     run(options, format).map_err(|failure| sources.explain(failure))
 }
 
-fn run(options: ServeOptions, format: Format) -> Outcome {
+fn run(mut options: ServeOptions, format: Format) -> Outcome {
+    options.expand_shorthands(&|name| std::env::var(name).ok())?;
     let level = options.log_level.as_deref().unwrap_or("info").to_owned();
-    let key_text = std::env::var(KEY_VARIABLE).ok();
     let key_file = options.encryption_key_file.clone();
     let check = options.check;
-    let mut plan = plan(options, key_text)?;
+    let mut plan = plan(options, KeyVariables::in_environment())?;
     raise_open_file_limit()?;
     if let Some(running) = check {
         logging::parse_level(&level)?;

@@ -32,6 +32,15 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
             "peers: the list is empty; write HOST:PORT, or leave it out for a single node",
         ));
     }
+    if let Some(path) = peers
+        .iter()
+        .map(PeerAddress::host)
+        .find(|it| it.ends_with(".json"))
+    {
+        return Err(Failure::config(format!(
+            "peers: '{path}' is a file, not a host; write --peers-file {path}"
+        )));
+    }
     let of_file = file.iter().flat_map(PeersFile::addresses);
     peers.extend(of_file.filter(|it| Some(*it) != own).cloned());
     check_edge(options, &peers)?;
@@ -73,7 +82,11 @@ fn identity(
     options: &ServeOptions,
     file: Option<&PeersFile>,
 ) -> Outcome<(Option<NodeId>, Option<PeersEntry>)> {
-    let Some(text) = options.id.as_deref() else {
+    let is_listed = |name: &&str| file.is_some_and(|it| it.node(it.spelling(name)).is_some());
+    let name = options.node_name.as_deref().filter(is_listed);
+    // Without its own address, the node would wait for itself.
+    let name = name.filter(|_| options.peer_address.is_none() && !options.edge);
+    let Some(text) = options.id.as_deref().or(name) else {
         return Ok((None, None));
     };
     let text = file.map_or(text, |file| file.spelling(text));
@@ -125,17 +138,19 @@ fn peer_bind(
     }
     // A protected node that gives its peers an address on the network must listen there.
     let has_peers = !peers.is_empty() || options.discovery.is_some();
-    let public = advertise.and_then(|host| PeerAddress::new(host, PEER_PORT_DEFAULT));
+    let port = options.peer_port.unwrap_or(PEER_PORT_DEFAULT);
+    let public = advertise.and_then(|host| PeerAddress::new(host, port));
     let public = public.filter(|it| !it.is_loopback());
     if let Some(public) = public.filter(|_| has_peers && options.cluster_dir.is_some()) {
         let listed = Vec::from_iter(peers.iter().filter(|it| it.host() == public.host()));
         let own = match listed[..] {
-            [only] => only,
+            // With --port, that entry may be another node of this machine.
+            [only] if options.address.port.is_none() => only,
             _ => &public,
         };
         return (listen_address(own), BindSource::Advertise);
     }
-    let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, PEER_PORT_DEFAULT));
+    let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     (ListenAddress::Ip(loopback), BindSource::Default)
 }
 

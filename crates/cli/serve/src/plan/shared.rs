@@ -82,7 +82,7 @@ mod tests {
 
     /// The options that describe one node. Every other option must be shared.
     const OWN: &str = "data http kafka mqtt node-name allow-unencrypted first-user-file id site peers peers-file bootstrap \
-        edge peer-address advertise advertise-http rack cluster-dir log-level check";
+        edge peer-address advertise advertise-http rack cluster-dir log-level check host port node_id";
 
     #[test]
     fn every_setting_that_is_not_a_nodes_own_is_listed_as_it_was_given() {

@@ -1,0 +1,102 @@
+//! Reads the keys for encryption at rest. There is no option for a key itself, because every user can read a command line.
+
+use std::fmt::Write as _;
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use model::limits::STORAGE_KEY_TEXT_BYTES_MAX;
+use ring::pbkdf2;
+use seglog::Sealer;
+use terminal::exit::{Failure, Outcome};
+use zeroize::Zeroizing;
+
+pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
+/// The variable of a system that Hark replaces. It holds any text.
+const PASSPHRASE_VARIABLE: &str = "PUBSUB_STORAGE_KEY";
+/// Stored data depends on these two. The salt is fixed, because all nodes and backups must derive the same key.
+const SALT: &[u8] = b"hark storage key 1";
+const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
+
+/// The values of the two variables.
+#[derive(Default)]
+pub(crate) struct KeyVariables {
+    keys: Option<Zeroizing<String>>,
+    passphrase: Option<Zeroizing<Vec<u8>>>,
+}
+
+impl KeyVariables {
+    pub(crate) fn in_environment() -> Self {
+        let passphrase = std::env::var_os(PASSPHRASE_VARIABLE).filter(|it| !it.is_empty());
+        Self {
+            keys: std::env::var(KEY_VARIABLE).ok().map(Zeroizing::new),
+            passphrase: passphrase.map(|it| Zeroizing::new(it.into_encoded_bytes())),
+        }
+    }
+}
+
+/// Reads the keys of a command other than `serve`, from its file or from the environment.
+pub fn storage_keys(file: Option<PathBuf>) -> Outcome<Option<Arc<Sealer>>> {
+    read_keys(file, KeyVariables::in_environment())
+}
+
+/// Runs before the node writes anything, so that a bad key leaves no files behind. The key of a passphrase comes last, so that
+/// it only decrypts once there are others.
+pub(super) fn read_keys(
+    file: Option<PathBuf>,
+    variables: KeyVariables,
+) -> Outcome<Option<Arc<Sealer>>> {
+    let derived = variables.passphrase.map(|it| derive(&it));
+    let joined =
+        |own: &str, derived: &str| Sealer::from_text(&Zeroizing::new([own, derived].join("\n")));
+    let keys = match (file, variables.keys, derived) {
+        (None, None, None) => return Ok(None),
+        (Some(_), Some(_), _) => {
+            return Err(Failure::config(format!(
+                "both encryption-key-file and {KEY_VARIABLE} are set; keep one"
+            )));
+        }
+        (Some(file), None, None) => Sealer::from_file(&file),
+        (None, Some(text), None) | (None, None, Some(text)) => Sealer::from_text(&text),
+        (None, Some(text), Some(derived)) => joined(&text, &derived),
+        (Some(file), None, Some(derived)) => {
+            let text = files::text::read_secret(&file, STORAGE_KEY_TEXT_BYTES_MAX);
+            let refused =
+                |why| Failure::config(format!("encryption key file {}: {why}", file.display()));
+            joined(&text.map_err(refused)?, &derived)
+        }
+    };
+    let keys = keys.map_err(|error| Failure::config(error.to_string()))?;
+    Ok(Some(Arc::new(keys)))
+}
+
+/// Returns the key of a passphrase, in hexadecimal digits.
+fn derive(passphrase: &[u8]) -> Zeroizing<String> {
+    let mut key = Zeroizing::new([0_u8; 32]);
+    pbkdf2::derive(
+        pbkdf2::PBKDF2_HMAC_SHA256,
+        ITERATIONS,
+        SALT,
+        passphrase,
+        &mut *key,
+    );
+    let mut digits = Zeroizing::new(String::with_capacity(2 * key.len()));
+    for byte in key.iter() {
+        // Writing to a string cannot fail.
+        let _ = write!(digits, "{byte:02x}");
+    }
+    digits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_key_of_a_passphrase_never_changes() {
+        assert_eq!(
+            *derive(b"sesame"),
+            "e37c38065e5408352cb964db48539748fe5934d4f2216c5743b11f79e20784c1"
+        );
+    }
+}
