@@ -1,6 +1,7 @@
 //! `hark pub --csv`: converts each row into a JSON object of text values, named by the header.
 
 mod columns;
+mod encoding;
 mod rows;
 pub mod separator;
 #[cfg(test)]
@@ -13,6 +14,7 @@ use model::limits::BATCH_BYTES_MAX;
 use terminal::exit::{Failure, Outcome};
 
 use self::columns::Columns;
+use self::encoding::Encoding;
 use self::rows::RowSplitter;
 use super::LineOptions;
 use super::chunk::Chunk;
@@ -29,13 +31,14 @@ pub(super) struct CsvReader {
     consumed: usize,
     ended: bool,
     splitter: RowSplitter,
+    encoding: Encoding,
     columns: Option<Columns>,
     has_repeated_header: bool,
     pub(super) warnings: Vec<String>,
 }
 
 impl CsvReader {
-    /// Reads until the separator is known. `input` must be UTF-8.
+    /// Reads until the separator is known. `input` must not be UTF-16.
     pub(super) fn open(mut input: Box<dyn Read>, line_options: LineOptions) -> Outcome<Self> {
         let mut block = Vec::new();
         let mut searched = 0;
@@ -67,6 +70,7 @@ impl CsvReader {
             consumed: 0,
             ended,
             splitter: RowSplitter::new(separator),
+            encoding: Encoding::default(),
             columns: None,
             has_repeated_header: false,
             warnings: Vec::new(),
@@ -87,6 +91,8 @@ impl CsvReader {
                 self.consumed = self.block.len();
                 return Ok(!self.ended);
             };
+            let converted = self.encoding.convert(row, &mut self.warnings)?;
+            let row = converted.as_ref().unwrap_or(row);
             let Some(columns) = &mut self.columns else {
                 let columns = Columns::new(row, &self.line_options.fields)?;
                 self.warnings.extend(about_header(&columns));
@@ -110,6 +116,18 @@ impl CsvReader {
 }
 
 fn about_header(columns: &Columns) -> Option<String> {
+    let is_value = |name: &&String| {
+        let is_number = |it: char| it.is_ascii_digit() || "+-.,:/".contains(it);
+        let is_address = name
+            .split_once('@')
+            .is_some_and(|(user, host)| !user.is_empty() && host.contains('.'));
+        is_address || name.contains(|it: char| it.is_ascii_digit()) && name.chars().all(is_number)
+    };
+    if let Some(value) = columns.names().iter().find(is_value) {
+        return Some(format!(
+            "the first row is taken as the header and not published, although '{value}' looks like a value; if it is, add a header"
+        ));
+    }
     let [name] = columns.names() else {
         return None;
     };

@@ -49,7 +49,10 @@ impl FieldNames {
 
 /// Returns the text of a string, or a number as it is written.
 fn field(object: &Object<'_>, name: &str) -> Result<String, String> {
-    let value = object.get(name).map(|value| value.get());
+    let value = object
+        .get(name)
+        .or_else(|| object.get(matching_name(object.keys(), name)?));
+    let value = value.map(|value| value.get());
     let value = value.ok_or_else(|| format!("the field '{name}' is missing"))?;
     match value.as_bytes() {
         [b'-' | b'0'..=b'9', ..] => Ok(value.to_owned()),
@@ -59,6 +62,18 @@ fn field(object: &Object<'_>, name: &str) -> Result<String, String> {
             "the field '{name}' is {}, and must be text or a number",
             kind(other)
         )),
+    }
+}
+
+/// Finds a name as it is written, or else the only one that differs just in case.
+pub(super) fn matching_name<'a>(
+    names: impl Iterator<Item = &'a String>,
+    wanted: &str,
+) -> Option<&'a String> {
+    let lower = wanted.to_lowercase();
+    match Vec::from_iter(names.filter(|it| it.to_lowercase() == lower))[..] {
+        [only] => Some(only),
+        ref several => several.iter().copied().find(|it| *it == wanted),
     }
 }
 

@@ -6,7 +6,7 @@ use terminal::text::counted;
 
 use super::rows::{Field, Row};
 use crate::publish::chunk::line_error;
-use crate::publish::fields::FieldNames;
+use crate::publish::fields::{FieldNames, matching_name};
 
 /// The most names that an error lists.
 const NAMES_SHOWN_MAX: usize = 20;
@@ -30,7 +30,7 @@ impl Columns {
         let mut names = Vec::new();
         let mut seen = SortedMap::new();
         for (field, column) in header.fields().zip(1..) {
-            let name = text(header, column, field)?.trim();
+            let name = text(field).trim();
             if let Some(earlier) = seen.insert(name, column).filter(|_| !name.is_empty()) {
                 let why = format_args!(
                     "columns {earlier} and {column} of the header are both named '{name}'; rename one"
@@ -39,7 +39,10 @@ impl Columns {
             }
             names.push(name.to_owned());
         }
-        if let Some((option, name)) = needed.options().find(|(_, it)| !seen.contains_key(it)) {
+        if let Some((option, name)) = needed
+            .options()
+            .find(|(_, it)| matching_name(names.iter(), it).is_none())
+        {
             let more = names.get(NAMES_SHOWN_MAX).map_or("", |_| ", …");
             names.truncate(NAMES_SHOWN_MAX);
             let names = names.join("', '");
@@ -75,7 +78,7 @@ impl Columns {
         let mut json = vec![b'{'];
         for (field, column) in row.fields().zip(1..) {
             let name = self.names.get(column - 1).map_or("", String::as_str);
-            let value = match text(row, column, field)? {
+            let value = match text(field) {
                 value if self.is_padded && !field.is_quoted => value.trim_matches(' '),
                 value => value,
             };
@@ -128,14 +131,9 @@ impl Columns {
     }
 }
 
-fn text<'a>(row: &Row, column: usize, field: Field<'a>) -> Outcome<&'a str> {
-    std::str::from_utf8(field.value).map_err(|_| {
-        let why = format_args!(
-            "column {column} is not UTF-8: save the file as CSV UTF-8, or convert it, as with \
-             `iconv -f WINDOWS-1252 -t UTF-8`"
-        );
-        line_error(row.lines.first, why)
-    })
+/// The row's encoding has been checked.
+fn text(field: Field<'_>) -> &str {
+    std::str::from_utf8(field.value).unwrap_or_default()
 }
 
 fn write_string(json: &mut Vec<u8>, text: &str) {

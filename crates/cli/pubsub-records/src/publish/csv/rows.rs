@@ -240,6 +240,23 @@ impl Row {
         })
     }
 
+    /// Returns a copy with other values.
+    pub(super) fn map(&self, change: impl Fn(&[u8]) -> String) -> Self {
+        let mut copy = Self {
+            lines: self.lines,
+            ..Self::default()
+        };
+        for field in self.fields() {
+            copy.text.extend(change(field.value).bytes());
+            copy.fields.push(FieldEnd {
+                end: copy.text.len(),
+                is_quoted: field.is_quoted,
+                is_indented: field.is_indented,
+            });
+        }
+        copy
+    }
+
     /// Returns true if no field has a value. A lone `""` is how a file with one column writes an empty value.
     fn is_blank(&self) -> bool {
         let is_empty_value = matches!(&self.fields[..], [only] if only.is_quoted);

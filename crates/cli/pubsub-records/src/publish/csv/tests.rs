@@ -124,9 +124,9 @@ const REFUSED: [(&[u8], usize, &str); 14] = [
     ),
     (b"a;b,c\n1;2,3\n", 0, "choose with --csv-separator"),
     (
-        b"a,b\n1,2\n3,\xfc\n",
+        b"a,b\n1,\xc3\xbc\n3,\xfc\n",
         1,
-        "line 3 of the input: column 2 is not UTF-8",
+        "line 3 of the input: it is not UTF-8",
     ),
     (b"PK\x03\x04", 0, "save it as CSV"),
     (
@@ -149,12 +149,34 @@ fn a_malformed_row_is_refused_after_the_earlier_rows_are_returned() {
 }
 
 #[test]
+fn windows_1252_is_converted_and_other_encodings_are_refused() {
+    let excel = read(b"Stra\xdfe;b\r\nx;1\r\n\"5 \x80\";CAF\xc9\xae\r\n1;CAF\xc9\xae\r\n");
+    let expected =
+        r#"2:{"Straße":"x","b":"1"} 3:{"Straße":"5 €","b":"CAFÉ®"} 4:{"Straße":"1","b":"CAFÉ®"}"#;
+    assert_eq!(
+        (excel.shown().as_str(), excel.warnings.len()),
+        (expected, 1)
+    );
+    for (input, why) in [
+        (&b"a\n\xcc\xee\xf1\xea\xe2\xe0\n"[..], "neither"),
+        (b"a\n\x81\n", "neither"),
+        (b"a\n\xfc\n\xc3\xbc\n", "earlier lines are Windows-1252"),
+    ] {
+        assert!(
+            read(input).error.is_some_and(|it| it.contains(why)),
+            "{why}"
+        );
+    }
+}
+
+#[test]
 fn unusual_input_gets_a_warning() {
     let utf_16 = "\u{feff}a\t\u{fc}\r\n1\t2\r\n".encode_utf16();
     let utf_16 = read(Vec::from_iter(utf_16.flat_map(u16::to_le_bytes)));
     assert_eq!(utf_16.shown(), "2:{\"a\":\"1\",\"\u{fc}\":\"2\"}");
     for (read, expected) in [
         (utf_16, "UTF-16"),
+        (read("ann,42\nbob,7\n"), "'42' looks like a value"),
         (read("a,b\n1,2\n\u{feff}a,b\n"), "line 3 repeats the header"),
         (read("\"a,b\"\n\"1,2\"\n"), "only one column"),
         (
