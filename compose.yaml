@@ -1,8 +1,8 @@
 # Four nodes, A to D, with HTTP, gRPC, Kafka and MQTT on localhost:8000 to 8003:
 #     docker compose up --build
 # Kafka clients in other containers of this network connect to a:9092, and MQTT clients to a:1883.
-# New topics are in leader mode. For gossip:
-#     HARK_DEFAULT_MODE=gossip docker compose up --build
+# New topics are in gossip mode, so both sides of a split accept messages. For leader mode:
+#     HARK_DEFAULT_MODE=leader docker compose up --build
 # The cluster has no user, so its ports are published on loopback only. See docs/deploy.md.
 
 x-container: &container
@@ -22,7 +22,7 @@ x-node: &node
     HARK_PEERS: a,b,c,d
     HARK_PEER_ADDRESS: 0.0.0.0:7946
     HARK_CLUSTER_DIR: /var/lib/hark-keys/node-any
-    HARK_DEFAULT_MODE: ${HARK_DEFAULT_MODE:-leader}
+    HARK_DEFAULT_MODE: ${HARK_DEFAULT_MODE:-gossip}
   restart: unless-stopped
   stop_grace_period: 30s
 

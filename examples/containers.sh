@@ -28,7 +28,7 @@ else
     # NUMBER
     node() {
         start "${NAMES[$1]}" hark serve --id "$1" --node-name "${NAMES[$1]}" --data "${NAMES[$1]}" --http "${HTTP[$1]}" \
-            --peer-address "${PEER[$1]}" --peers "${PEER[@]:0:4}"
+            --peer-address "${PEER[$1]}" --peers "${PEER[@]:0:4}" --default-mode gossip
     }
     HARK_ON_B=(hark --server "$B")
     up() { for number in 0 1 2 3; do node $number; done; }

@@ -33,7 +33,8 @@ fn four_containers_lose_no_message_in_kills_disconnects_and_restarts() {
     subscriptions_are_listed_by_name(&shell);
     faults_lose_nothing(&shell);
     nodes_meet_again_at_new_addresses(&shell);
-    a_variable_selects_gossip(&shell);
+    both_sides_of_a_split_accept_messages(&shell);
+    a_variable_selects_leader_mode(&shell);
 }
 
 #[test]
@@ -140,10 +141,19 @@ fn subscriptions_are_listed_by_name(shell: &Shell) {
         .until(r#"test "$(./compose exec -T a hark subscribers | xargs)" = 'chat: [B] news: [B]'"#);
 }
 
-fn a_variable_selects_gossip(shell: &Shell) {
-    shell.ok("HARK_DEFAULT_MODE=gossip ./compose up --detach");
+fn both_sides_of_a_split_accept_messages(shell: &Shell) {
+    shell.ok("docker network disconnect ${NAME}_default $(./compose ps -q d)");
+    shell.ok("./compose exec -T d hark pub chat alone && hark pub chat together");
+    shell.ok("docker network connect --alias d ${NAME}_default $(./compose ps -q d)");
+    shell.until(
+        "test $(hark sub chat --from earliest --until end | grep -cxE 'alone|together') = 2",
+    );
+}
+
+fn a_variable_selects_leader_mode(shell: &Shell) {
+    shell.ok("HARK_DEFAULT_MODE=leader ./compose up --detach");
     until_whole(shell);
-    shell.ok("hark pub news first && hark topic list | grep -E '^news +gossip'");
+    shell.ok("hark pub news first && hark topic list | grep -E '^news +leader'");
     shell.until(r#"test "$(hark subscribers | xargs)" = 'chat: [B] news: [B]'"#);
 }
 
