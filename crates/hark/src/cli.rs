@@ -2,9 +2,11 @@
 //!
 //! Every option has a `HARK_…` environment variable; an empty variable counts as unset. The confirmations `--yes`,
 //! `--lose-partitions`, `--last` and `--admin` have none, because they must be given each time. Nor does `--check`,
-//! which would prevent every node from starting, and every restore.
+//! which would prevent every node from starting, and every restore, nor the shorthands `--host`, `--port` and `--node_id`.
 
 mod empty;
+mod help;
+pub(crate) mod home;
 #[cfg(test)]
 mod manual;
 #[cfg(test)]
@@ -13,17 +15,18 @@ mod options_page;
 pub(crate) mod printed;
 mod refusal;
 pub(crate) mod secrets;
+mod tips;
 mod unused;
 
 use std::ffi::{OsStr, OsString};
 
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use measure::{analyze, bench, load, simulate, verify};
 use pubsub::{browse, key, last, publish, subscribe};
 use serve::{discovery, export};
 use terminal::advice;
-use terminal::exit::{CODES_HELP, Outcome};
 
 use crate::commands::{
     acl, completions, group, init, issuer, node, ready, subscription, token, topic, user,
@@ -43,7 +46,7 @@ const CONNECTION_OPTIONS: [&str; 7] = [
 
 /// Publish and subscribe: durable topics in one program, the node and its command line.
 #[derive(Debug, Parser)]
-#[command(name = "hark", version, after_help = CODES_HELP, max_term_width = 100)]
+#[command(name = "hark", version, max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub common: CommonOptions,
@@ -65,17 +68,20 @@ pub(crate) struct Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a node.
+    #[command(aliases = ["start", "run"])]
     Serve(Box<serve::ServeOptions>),
     /// Create the certificates and the key that protect a cluster and its clients.
     Init(init::InitArgs),
     /// Run a service that helps nodes find each other.
     Discovery(discovery::DiscoveryArgs),
     /// Create, list, describe, configure and delete topics.
-    #[command(subcommand)]
+    #[command(subcommand, alias = "topics")]
     Topic(topic::TopicCommand),
     /// Publish one message, or each line of standard input.
+    #[command(aliases = ["publish", "produce", "send"])]
     Pub(publish::PublishArgs),
     /// Subscribe to topics and print their messages.
+    #[command(aliases = ["consume", "read", "tail"])]
     Sub(subscribe::SubscribeArgs),
     /// Show the newest message of a topic, or of one of its keys.
     Last(last::LastArgs),
@@ -84,7 +90,7 @@ pub(crate) enum Command {
     /// Create, rotate and show keys for sealed (end-to-end encrypted) messages, and secrets for webhooks.
     #[command(subcommand)]
     Key(key::KeyCommand),
-    /// Subscribe a node to a topic.
+    /// Subscribe a node to a topic, so that it gets its gossip; to see messages, use `hark sub`.
     Subscribe(subscription::SubscribeNodeArgs),
     /// Unsubscribe a node from a topic.
     Unsubscribe(subscription::UnsubscribeNodeArgs),
@@ -149,23 +155,43 @@ pub(crate) enum Command {
 /// Parses the command line and the environment. Exits with code 2 if they are invalid.
 pub(crate) fn parse() -> Cli {
     let arguments: Vec<OsString> = std::env::args_os().collect();
-    read(command(), &arguments).unwrap_or_else(|error| refusal::end(&error, &arguments))
+    // Shaping the help takes longer than parsing, so only a refusal pays for it.
+    read(parser(), &arguments).unwrap_or_else(|_| explain(&arguments))
 }
 
-pub(crate) fn print_help() -> Outcome {
-    let arguments = ["hark", "-h"].map(OsString::from);
-    match read(command(), &arguments) {
-        Ok(_) => Ok(()),
-        Err(help) => refusal::end(&help, &arguments),
-    }
+pub(crate) fn print_help() -> ! {
+    explain(&["hark", "-h"].map(OsString::from))
 }
 
-fn command() -> clap::Command {
-    secrets::hide_in_help(empty::without_empty(Cli::command()))
+/// Prints the help, the version or the error that these arguments lead to, and exits.
+fn explain(arguments: &[OsString]) -> ! {
+    let error = read(command(arguments), arguments).err();
+    let error = error.unwrap_or_else(|| clap::Error::new(ErrorKind::InvalidSubcommand));
+    refusal::end(&error, arguments)
+}
+
+/// Returns the parser with its help.
+fn command(arguments: &[OsString]) -> clap::Command {
+    let detail = match arguments.iter().any(|it| it == "-h") {
+        true => help::Detail::Summary,
+        false => help::Detail::Full,
+    };
+    help::shape(secrets::hide_in_help(parser()), detail)
+}
+
+fn parser() -> clap::Command {
+    home::in_options(empty::without_empty(Cli::command()))
 }
 
 fn read(mut command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap::Error> {
-    let matches = command.try_get_matches_from_mut(arguments)?;
+    let matches = command.try_get_matches_from_mut(arguments);
+    let matches = matches.map_err(|error| {
+        let named = arguments
+            .iter()
+            .skip(1)
+            .find_map(|it| command.find_subcommand(it));
+        tips::improve(error, named.map_or("", clap::Command::get_name))
+    })?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.common.names_server = matches.value_source("server") == Some(ValueSource::CommandLine);
     cli.common.login.origins = user_input::access::Origins::of(&matches);
@@ -221,7 +247,7 @@ mod tests {
 
     #[test]
     fn every_option_has_an_environment_variable() {
-        let exempt = "help version yes lose-partitions last admin check";
+        let exempt = "help version yes lose-partitions last admin check host port node_id";
         let root = Cli::command();
         for option in all_arguments(&root)
             .into_iter()

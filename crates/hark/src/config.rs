@@ -9,14 +9,19 @@ use serve::{ServeOptions, Sources};
 use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS};
 use terminal::exit::{Failure, Outcome};
 use terminal::list;
-use terminal::output::Format;
+use terminal::output::{Format, note};
 use user_input::access::AccessOptions;
 use user_input::hand_written;
 use user_input::settings::Settings;
 
+use crate::cli::home;
 use crate::cli::secrets::Values;
 
 const GLOBAL_HEADING: &str = "Options of every command";
+const SECRET_IN_FILE: &str =
+    "it takes no password and no token: use user-password-file or token-file in [login]";
+/// The name that users usually give the settings file.
+const USUAL_FILE: &str = "hark.toml";
 
 /// The global options.
 #[derive(Debug, Clone, Default, Args)]
@@ -47,6 +52,7 @@ pub(crate) struct ClientOptions {
     /// their cluster [default: http://127.0.0.1:7070].
     #[arg(
         long,
+        aliases = ["broker", "brokers"],
         global = true,
         env = "HARK_SERVER",
         value_name = "URL",
@@ -120,6 +126,23 @@ pub(crate) fn load(
     Ok((settings, file.serve))
 }
 
+/// Warns if the current directory has settings for this command, and `--config` does not name them. They are not read unasked,
+/// because anyone who can write there could send a login to another server.
+pub(crate) fn warn_of_unread_file(common: &CommonOptions, is_node: bool) {
+    let tables: &[&str] = if is_node {
+        &["[serve]"]
+    } else {
+        &["[client]", "[login]"]
+    };
+    let applies = |text: &str| Ok::<_, String>(tables.iter().any(|it| text.contains(it)));
+    let path = Path::new(USUAL_FILE);
+    if common.config.is_none() && path.is_file() && hand_written::read(path, applies) == Ok(true) {
+        note(&format!(
+            "hark: warning: ./{USUAL_FILE} is not read; add --config {USUAL_FILE}, or set HARK_CONFIG"
+        ));
+    }
+}
+
 /// Returns the keys of `[serve]`, without the switches that are off.
 fn serve_keys(file: &toml::Table) -> Vec<String> {
     let serve = file.get("serve").and_then(toml::Value::as_table);
@@ -158,10 +181,16 @@ fn one_or_many<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<UrlText
 impl ConfigFile {
     fn read(path: &Path) -> Outcome<(Self, toml::Table)> {
         let parse = |text: &str| {
-            hand_written::parse_toml(text).map_err(|error| match text.lines().any(sets_a_secret) {
-            true => "it takes no password and no token: use user-password-file or token-file in [login]".to_owned(),
-            false => error,
-        })
+            let parsed = hand_written::parse_toml(text);
+            let (mut file, mut table) =
+                parsed.map_err(|error| match text.lines().any(sets_a_secret) {
+                    true => SECRET_IN_FILE.to_owned(),
+                    false => error,
+                })?;
+            if home::in_settings(&mut table)? {
+                file = table.clone().try_into().map_err(|it| it.to_string())?;
+            }
+            Ok::<_, String>((file, table))
         };
         hand_written::read(path, parse)
             .map_err(|why| Failure::config(format!("config file {}: {why}", path.display())))

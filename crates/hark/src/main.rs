@@ -28,9 +28,10 @@ fn main() -> ExitCode {
 /// Runs the command. Each command creates its own async runtime if it needs one.
 fn run(cli: cli::Cli) -> Outcome {
     let Some(command) = cli.command else {
-        return cli::print_help();
+        cli::print_help();
     };
-    if matches!(command, cli::Command::Serve(_)) {
+    let is_node = matches!(command, cli::Command::Serve(_));
+    if is_node {
         allocator::limit_malloc_arenas();
     } else {
         allocator::allow_huge_pages(true);
@@ -38,6 +39,7 @@ fn run(cli: cli::Cli) -> Outcome {
     terminal::advice::repeat_options(&cli.connection);
     let mut values = cli.values;
     redact::register(values.passwords());
+    config::warn_of_unread_file(&cli.common, is_node);
     let (settings, serve) = config::load(cli.common, &mut values)?;
     values.refuse_credentials()?;
     cli.unused.report()?;

@@ -128,6 +128,9 @@ pub fn explained(text: &[u8], error: &serde_json::Error) -> String {
         let place = fault.valid_up_to() + 1;
         return format!("byte {place} is not UTF-8: JSON is saved and sent as UTF-8");
     }
+    if error.is_syntax() && is_form(text) {
+        return r#"this is a form, not JSON: write an object, as in {"topic":"news","message":"hello"}"#.to_owned();
+    }
     if error.is_syntax()
         && let Some(hint) = syntax_hint(text, error)
     {
@@ -142,6 +145,15 @@ pub fn explained(text: &[u8], error: &serde_json::Error) -> String {
             format!("{message}… at line {line} column {column}")
         }
     }
+}
+
+/// Returns true if a text begins like `name=value`.
+fn is_form(text: &[u8]) -> bool {
+    let name = text
+        .iter()
+        .take_while(|it| it.is_ascii_alphabetic() || **it == b'_')
+        .count();
+    name > 0 && text.get(name) == Some(&b'=')
 }
 
 /// A writer that keeps the first [`MESSAGE_BYTES_MAX`] bytes of a message and then fails.

@@ -23,6 +23,8 @@ use pubsub_records::publish::{LineOptions, failure, input, sender};
 use pubsub_records::sealing::SealingKeys;
 use terminal::context::{Context, block_on};
 use terminal::exit::{Failure, FailureContext as _, Outcome};
+use terminal::output::note;
+use terminal::text::quoted;
 use tokio::sync::mpsc::{self, Receiver};
 use user_input::prompt::prompt;
 
@@ -97,8 +99,21 @@ fn single_message(args: &PublishArgs) -> Outcome<Option<Bytes>> {
         _ if args.csv => None,
         (Some(path), _) => Some(read_whole(path)?),
         (None, None) if stdin().is_terminal() => Some(prompt("Message:")?.into()),
-        (None, given) => given.clone().map(Bytes::from),
+        (None, given) => given
+            .clone()
+            .inspect(|it| warn_if_file(it))
+            .map(Bytes::from),
     })
+}
+
+fn warn_if_file(message: &str) {
+    let path = Path::new(message);
+    if path.extension().is_some() && path.is_file() {
+        let file = quoted(message);
+        note(&format!(
+            "hark: warning: the message is the name {file}, not that file; add --file {file} for its contents, and --csv for its rows"
+        ));
+    }
 }
 
 /// Opens a file, or standard input if there is none or its name is `-`.

@@ -29,19 +29,20 @@ mod topic_reader;
 mod work_queue;
 
 use std::cell::Cell;
-use std::io::{IsTerminal as _, stdin};
+use std::io::{IsTerminal as _, stderr, stdin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hark_client::Client;
 use hark_client::consumer::{Membership, Selection};
-use model::{Timestamp, TopicName};
+use hark_client::{Client, Request};
+use http_api::{ClusterAnswer, NodeRef};
+use model::{NodeId, Timestamp, TopicName};
 use pubsub_records::end_offsets::{EndOffsets, EndsByTopic};
 use pubsub_records::printer::{Output, Printer};
 use terminal::context::{Context, block_on};
 use terminal::exit::{Failure, Outcome};
-use terminal::output::{Format, Out};
+use terminal::output::{Format, Out, note};
 use terminal::stop::end_in_any_case;
 use terminal::time::now;
 use tokio::sync::Semaphore;
@@ -111,6 +112,15 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
         args.topics.push(prompt_topic(&context.client).await?);
     }
     args.check()?;
+    if let Some(node @ None) = &mut args.prefer_replica {
+        *node = Some(answering_node(&context.client).await?);
+    }
+    if names.is_none() && context.out.terminal && stderr().is_terminal() && args.waits_in_silence()
+    {
+        note(
+            "hark: waiting for new messages; to see older ones too, add --from earliest. Ctrl-C stops",
+        );
+    }
     let has_named_consumer = args.consumer.is_some();
     args.consumer.get_or_insert_with(Membership::unique_name);
     let subscription = Subscription {
@@ -192,7 +202,7 @@ impl Subscription {
             bookmark: Bookmark::default(),
             partitions: args.partition.clone(),
             filter: args.filter(),
-            prefer: args.prefer_replica.clone(),
+            prefer: args.prefer_replica.clone().flatten(),
             is_by_time: args.order == Some(Order::Hlc),
             printer: Printer::new(&topic, Rc::clone(&self.output)),
             stdout: self.stdout.clone(),
@@ -229,6 +239,11 @@ impl Subscription {
             },
         }
     }
+}
+
+async fn answering_node(client: &Client) -> Outcome<NodeRef> {
+    let cluster: ClusterAnswer = client.call(&Request::get(&["admin", "nodes"])).await?;
+    Ok(NodeRef::Id(NodeId(cluster.id)))
 }
 
 /// Returns the cluster's time, because the local clock may be wrong. Falls back to the local clock.

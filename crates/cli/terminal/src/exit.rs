@@ -52,6 +52,7 @@ Exit codes:
    78  the configuration is invalid
   130  interrupted with Ctrl-C";
 
+pub(crate) const LOST_ADVICE: &str = "\nIf the node runs, check that this is its client port, and not the one for Kafka, MQTT or peers.";
 const LOGIN_ADVICE: &str = "\nLog in with HARK_USER and HARK_PASSWORD, or with HARK_TOKEN. On a node's machine, \
     --token-file with admin.token from its data directory gives all rights.";
 
@@ -154,6 +155,7 @@ impl From<CallError> for Failure {
         let advice = match error.code() {
             Some(model::ErrorCode::NotAuthenticated) => LOGIN_ADVICE,
             Some(model::ErrorCode::NotFound) => ". The server may run an earlier release",
+            _ if matches!(error, CallError::Lost(_)) => LOST_ADVICE,
             _ => "",
         };
         Self::new(exit, format!("{error}{advice}"))

@@ -4,11 +4,12 @@ use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal as _, Write as _};
 use std::os::fd::AsFd as _;
 
+use hark_client::CallError;
 use hark_client::producer::Notice;
 use serde::Serialize;
 
 use crate::advice;
-use crate::exit::{FailureContext as _, Outcome};
+use crate::exit::{FailureContext as _, LOST_ADVICE, Outcome};
 use crate::text::{counted, escaped, escaped_json, harmless};
 
 /// Small, because the command cannot handle signals while a write blocks on a slow reader.
@@ -179,6 +180,9 @@ pub fn note_producer(notice: Notice<'_>) {
         Notice::Created(topic) => {
             let partitions = counted(u64::from(topic.partitions), "partition");
             format!("hark: created topic '{}' with {partitions}", topic.name)
+        }
+        Notice::Retrying(error @ CallError::Lost(_)) => {
+            format!("hark: {error}{LOST_ADVICE}\nhark: trying again")
         }
         Notice::Retrying(error) => format!("hark: {error}\nhark: trying again"),
     });

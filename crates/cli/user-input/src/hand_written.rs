@@ -94,7 +94,28 @@ fn located(error: &toml::de::Error, text: &str, is_toml: bool) -> String {
     let key = key
         .map(|(key, _)| format!(" ({})", key.trim()))
         .unwrap_or_default();
-    format!("line {number}, column {column}{key}: {}", error.message())
+    let whole_line = text.split('\n').nth(number - 1).unwrap_or_default();
+    let why = syntax_hint(whole_line).filter(|_| !is_toml);
+    format!(
+        "line {number}, column {column}{key}: {}",
+        why.unwrap_or(error.message())
+    )
+}
+
+/// Names the cause of a syntax error in a line that was typed from memory, or copied from a web page.
+fn syntax_hint(line: &str) -> Option<&'static str> {
+    let value = line.split_once('=').map_or("", |(_, it)| it.trim());
+    if line.trim_start().starts_with("```") {
+        Some("this is a Markdown fence; remove the line")
+    } else if line.contains(|it: char| it.is_whitespace() && !it.is_ascii()) {
+        Some("it has a no-break space; replace that with an ordinary one")
+    } else if value.starts_with(['\u{2018}', '\u{201c}', '\u{201e}']) {
+        Some("it has typographic quotes; replace them with straight ones (\")")
+    } else if value.contains([':', '/', '.']) && !value.contains(['"', '\'']) {
+        Some("an address or a path needs quotes, as in http = \"127.0.0.1:7070\"")
+    } else {
+        None
+    }
 }
 
 fn described(error: impl fmt::Display) -> String {

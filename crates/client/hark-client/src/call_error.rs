@@ -234,7 +234,7 @@ impl CallError {
         if error.is_builder() || error.is_request() && error.is_redirect() {
             return Self::InvalidResponse(innermost(error));
         }
-        Self::lost(error)
+        Self::Lost(format!("{server}: {}", innermost(error)))
     }
 
     /// Classifies an unsuccessful response as a node's error or a proxy's.

@@ -103,8 +103,7 @@ impl RouteTable {
         let table = table
             .fallback(async move || HttpError::new(ErrorCode::NotFound, unknown))
             .method_not_allowed_fallback(async move |method: Method, uri: Uri| {
-                let message = "this path does not accept this method";
-                self.not_allowed(&method, self.label(uri.path()), message)
+                self.not_allowed(&method, self.label(uri.path()), None)
             });
         // Add the CORS layer only if needed: each layer costs memory in every waiting request.
         let table = match origins {
@@ -115,8 +114,13 @@ impl RouteTable {
         table.with_state(())
     }
 
-    /// Returns a 405 error whose `allow` header lists the other methods of this route.
-    pub(crate) fn not_allowed(self, method: &Method, path: &str, message: &str) -> HttpError {
+    /// Returns a 405 error whose `allow` header lists the other methods of this route. By default, the message does too.
+    pub(crate) fn not_allowed(
+        self,
+        method: &Method,
+        path: &str,
+        message: Option<&str>,
+    ) -> HttpError {
         let methods = self.all().filter(|route| route.path == path);
         let methods = methods.flat_map(|route| match route.method {
             "GET" => &["GET", "HEAD"][..],
@@ -129,6 +133,13 @@ impl RouteTable {
         let is_refused =
             |name: &&&str| **name == method.as_str() || is_read && reads.contains(*name);
         let methods: Vec<&str> = methods.filter(|name| !is_refused(name)).copied().collect();
+        let usual = || {
+            format!(
+                "this path does not accept {method}; use {}",
+                methods.join(" or ")
+            )
+        };
+        let message = message.map_or_else(usual, str::to_owned);
         let refusal = HttpError::new(ErrorCode::MethodNotAllowed, message);
         match HeaderValue::try_from(methods.join(",")) {
             Ok(methods) => refusal.with_header(header::ALLOW, methods),

@@ -7,9 +7,9 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, CommandFactory as _};
 use sorted::SortedSet;
 
-use super::Cli;
 use super::printed::{files, joined, root};
 use super::tests::all_arguments;
+use super::{Cli, help};
 
 /// Options of gpg, of cargo and of the comparison in `bench/`.
 const FOREIGN_OPTIONS: &[&str] = &["batch", "locked", "profile", "release", "loads"];
@@ -23,7 +23,13 @@ const NOT_MESSAGES: [&str; 6] = [
     "/advice.rs",
 ];
 /// Code spans that begin with `hark` but are not commands: key derivation labels, Python, and a synopsis.
-const NOT_COMMANDS: [&str; 4] = ["hark batch 1", "hark peer proof", "hark = ", "hark COMMAND"];
+const NOT_COMMANDS: [&str; 5] = [
+    "hark batch 1",
+    "hark storage key 1",
+    "hark peer proof",
+    "hark = ",
+    "hark COMMAND",
+];
 
 fn pages() -> Vec<(String, String)> {
     let mut paths = vec![root().join("README.md")];
@@ -127,7 +133,7 @@ fn code(text: &str) -> Vec<(String, bool)> {
 
 #[test]
 fn every_command_is_accepted_by_the_parser() {
-    let mut parser = Cli::command();
+    let mut parser = help::shape(Cli::command(), help::Detail::Full);
     let (mut seen, mut faults) = (0, Vec::new());
     for (name, text) in pages().into_iter().chain(messages()) {
         for (line, is_prose) in code(&text) {

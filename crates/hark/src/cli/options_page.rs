@@ -4,6 +4,7 @@ use clap::{Arg, Command, CommandFactory as _};
 use expect_test::expect_file;
 use serde::de::DeserializeOwned;
 use serve::ServeOptions;
+use terminal::exit::CODES_HELP;
 use user_input::access::AccessOptions;
 
 use super::Cli;
@@ -14,7 +15,7 @@ const INTRODUCTION: &str = "\
 
 <!-- Generated from the program: UPDATE_EXPECT=1 cargo test -p hark --bin hark options_page -->
 
-This page lists every command with the same text as its `--help`. An option takes precedence over its variable, and the
+This page lists every command with the same text as its `--help`, which also has examples. An option takes precedence over its variable, and the
 variable over its key in the [settings file](command-line.md#settings). The key `serve.data` is `data` in the table
 `[serve]`.
 ";
@@ -34,10 +35,8 @@ fn page() -> String {
         "## Options of every command\n".to_owned(),
         table(&root, &globals),
     ];
-    if let Some(codes) = root.get_after_help() {
-        let codes = codes.to_string().replace("Exit codes:\n", "");
-        blocks.push(format!("## Exit codes\n\n```text\n{codes}\n```\n"));
-    }
+    let codes = CODES_HELP.replace("Exit codes:\n", "");
+    blocks.push(format!("## Exit codes\n\n```text\n{codes}\n```\n"));
     for command in subcommands(&root) {
         add_section(command, &root, "##", &mut blocks);
     }

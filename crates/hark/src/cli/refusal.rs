@@ -15,7 +15,7 @@ use super::{command, read, secrets};
 
 pub(super) fn end(error: &clap::Error, arguments: &[OsString]) -> ! {
     // Colours are control characters too, so the arguments are parsed again without them.
-    let Err(plain) = read(command().styles(Styles::plain()), arguments) else {
+    let Err(plain) = read(command(arguments).styles(Styles::plain()), arguments) else {
         error.exit();
     };
     let mut shown = harmless(&redacted(&plain, arguments));

@@ -164,7 +164,7 @@ impl std::fmt::Debug for Values {
     }
 }
 
-/// Returns the secrets in `HARK_PASSWORD`, `HARK_TOKEN` and `HARK_STORAGE_KEY`.
+/// Returns the secrets in `HARK_PASSWORD`, `HARK_TOKEN` and the two variables for a storage key.
 pub(crate) fn in_environment() -> SecretRegistry {
     let mut registry = SecretRegistry::default();
     for (_, value) in variables().filter(|(name, _)| redact::is_secret_name(name)) {
@@ -176,7 +176,7 @@ pub(crate) fn in_environment() -> SecretRegistry {
 pub(super) fn variables() -> impl Iterator<Item = (String, String)> {
     let text = |it: OsString| it.to_string_lossy().into_owned();
     let all = std::env::vars_os().map(move |(name, value)| (text(name), text(value)));
-    all.filter(|(name, _)| name.starts_with("HARK_"))
+    all.filter(|(name, _)| name.starts_with("HARK_") || name == "PUBSUB_STORAGE_KEY")
 }
 
 /// Removes the values of variables that may be secrets from the help.

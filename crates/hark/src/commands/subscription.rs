@@ -9,7 +9,7 @@ use http_api::{
 use model::TopicName;
 use terminal::context::Context;
 use terminal::exit::Outcome;
-use terminal::output::Format;
+use terminal::output::{Format, note};
 
 #[derive(Debug, Args)]
 pub(crate) struct SubscribeNodeArgs {
@@ -35,7 +35,15 @@ pub(crate) async fn subscribe(args: SubscribeNodeArgs, context: Context) -> Outc
         node: args.node,
         ..SubscribeRequest::default()
     });
-    change(&request, context).await
+    let reading = format!("{} sub {}", context.program, args.topic);
+    let is_for_person = context.out.format == Format::Table;
+    change(&request, context).await?;
+    if is_for_person {
+        note(&format!(
+            "hark: this subscribes a node, and shows no messages; to see them, run `{reading}`"
+        ));
+    }
+    Ok(())
 }
 
 pub(crate) async fn unsubscribe(args: UnsubscribeNodeArgs, context: Context) -> Outcome {

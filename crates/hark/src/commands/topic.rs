@@ -6,15 +6,16 @@ mod scheduled;
 mod table;
 
 use clap::{Args, Subcommand, ValueEnum};
-use hark_client::Request;
+use hark_client::{ErrorCode, Request};
 use http_api::{
     CleanupName, ClusterAnswer, ConfigRequest, CreateTopicRequest, IntegrityName, ModeName,
     ModeRequest, RetentionPolicyName, StampName, TopicAnswer, TopicConfig, TopicsAnswer,
 };
 use model::TopicName;
 use pubsub::unavailable;
+use terminal::advice::arguments;
 use terminal::context::Context;
-use terminal::exit::Outcome;
+use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, note};
 use terminal::time::millis;
 use terminal::units::{Size, Span};
@@ -262,6 +263,7 @@ pub(crate) async fn run(command: TopicCommand, mut context: Context) -> Outcome 
 }
 
 async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
+    let change = args.change_command();
     let request = Request::post(&["admin", "topics"]).json(&CreateTopicRequest {
         name: args.name.to_string(),
         partitions: args.partitions,
@@ -282,8 +284,33 @@ async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
             stamp: (args.stamp == Some(StampArg::Publisher)).then_some(StampName::Publisher),
         },
     });
-    let topic: TopicAnswer = context.client.call(&request).await?;
+    let created = context.client.call(&request).await;
+    let topic: TopicAnswer = created.map_err(|error| {
+        let exists = error.code() == Some(ErrorCode::TopicExists);
+        let mut failure = Failure::from(error);
+        if exists {
+            let command = format!("{} topic {change}", context.program);
+            failure.message = format!("{}\nTo change it, run `{command}`.", failure.message);
+        }
+        failure
+    })?;
     context.out.show(&topic, || summary(&topic))
+}
+
+impl CreateArgs {
+    /// Returns the arguments of `hark topic` that give an existing topic these replicas and partitions, or this mode.
+    fn change_command(&self) -> String {
+        let replicas = self
+            .replication_factor
+            .map(|it| format!("--replication-factor {it}"));
+        let partitions = self.partitions.map(|it| format!("--partitions {it}"));
+        let options = Vec::from_iter(replicas.into_iter().chain(partitions)).join(" ");
+        let name = self.name.as_str();
+        match self.mode.filter(|_| options.is_empty()) {
+            Some(mode) => format!("mode {}", arguments(&[name, mode.mode().as_str()], "")),
+            None => format!("config {}", arguments(&[name], &options)),
+        }
+    }
 }
 
 async fn list(contains: Option<String>, context: &mut Context) -> Outcome {

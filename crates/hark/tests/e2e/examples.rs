@@ -1,5 +1,6 @@
 //! Runs every consumer program in the manual through a rebalance and two restarts of its node.
 
+mod help;
 mod scripts;
 mod transactions;
 mod worker;

@@ -20,6 +20,7 @@ mod configuration;
 mod confine;
 mod exec;
 mod failed_topic;
+mod first_hour;
 mod forming;
 mod growth;
 mod guards;

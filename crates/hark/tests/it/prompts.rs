@@ -123,6 +123,13 @@ fn existing_topics_are_suggested_and_a_pattern_is_accepted() {
 }
 
 #[test]
+fn a_subscriber_says_that_it_waits_and_how_to_see_older_messages() {
+    let (_directory, node) = node();
+    node.ok("pub news old");
+    Terminal::start(node.hark("sub news")).shows("add --from earliest");
+}
+
+#[test]
 fn the_prompt_needs_no_running_node_and_can_be_cancelled() {
     for command in ["pub", "sub"] {
         let mut terminal = Terminal::start(hark(&[command, "--server", &unreachable_url()]));

@@ -72,7 +72,13 @@ pub struct SubscribeArgs {
     /// Share the topic with the other members of this group and remember its progress. A message
     /// counts as finished when the program that reads the output asks for more, or when --exec says
     /// so. Unfinished messages are redelivered.
-    #[arg(long, short, env = "HARK_SUB_GROUP", value_name = "NAME")]
+    #[arg(
+        long,
+        short,
+        alias = "group-id",
+        env = "HARK_SUB_GROUP",
+        value_name = "NAME"
+    )]
     pub(super) group: Option<String>,
     /// Take single messages from this work queue, which is created if necessary. Any number of workers
     /// can share it. A message is acknowledged once it is printed, or when --exec or --post says so.
@@ -87,6 +93,7 @@ pub struct SubscribeArgs {
     /// random].
     #[arg(
         long,
+        alias = "consumer-id",
         env = "HARK_SUB_CONSUMER",
         value_name = "NAME",
         requires = "shared"
@@ -133,9 +140,10 @@ pub struct SubscribeArgs {
         value_parser = clap::value_parser!(u16).range(1..=256)
     )]
     pub(super) jobs: Option<u16>,
-    /// Read the copies on this node, up to the last record that it knows to be committed.
+    /// Read the copies on this node, up to the last record that it knows to be committed. Without
+    /// NODE, those on the node that answers.
     #[arg(long, env = "HARK_SUB_PREFER_REPLICA", value_name = "NODE")]
-    pub(super) prefer_replica: Option<NodeRef>,
+    pub(super) prefer_replica: Option<Option<NodeRef>>,
     /// Order of messages from several partitions or nodes.
     #[arg(
         long,
@@ -208,6 +216,11 @@ pub(super) enum Until {
 }
 
 impl SubscribeArgs {
+    /// Returns true if nothing is printed until a new message is published.
+    pub(super) const fn waits_in_silence(&self) -> bool {
+        self.from.is_none() && self.until.is_none() && self.group.is_none() && self.queue.is_none()
+    }
+
     pub(super) fn only_topic(&self) -> Option<&TopicName> {
         match self.topics.as_slice() {
             [only] => only.name(),

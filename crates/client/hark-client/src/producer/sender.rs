@@ -393,7 +393,7 @@ fn register<'a>(
                 backoff = lasting();
             }
             let is_worth_a_notice = retry.is_explicit
-                || matches!(error, CallError::Proxy(_))
+                || matches!(error, CallError::Proxy(_) | CallError::Lost(_))
                 || error.code() == Some(ErrorCode::NotRegistered);
             if is_worth_a_notice
                 && error.is_retryable()

@@ -31,7 +31,7 @@ impl Reader {
 
     /// Fails with this message if the request may come from a link or an image.
     pub(crate) fn refuse_link(&self, why: &str) -> Result<(), HttpError> {
-        let refusal = |route| Err(RouteTable::DATA.not_allowed(&self.method, route, why));
+        let refusal = |route| Err(RouteTable::DATA.not_allowed(&self.method, route, Some(why)));
         self.link_to.map_or(Ok(()), refusal)
     }
 

@@ -1,0 +1,160 @@
+//! The commands of the systems that Hark replaces, and the mistakes of a newcomer.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use crate::forming::free;
+use crate::support::{Node, Running, hark, holds, node, run, run_with_input, until};
+
+/// A node's peer port would follow from its client port, and might be one that another test has reserved.
+const ANY_PEER_PORT: (&str, &str) = ("HARK_PEER_ADDRESS", "127.0.0.1:0");
+
+fn in_directory(directory: &Path, args: &str) -> Command {
+    let mut command = hark(args);
+    command
+        .current_dir(directory)
+        .env("HOME", directory.join("home"));
+    command
+}
+
+/// Waits until a message that is published at one node can be read at another.
+fn check_delivery(from: &str, to: &str, text: &str) {
+    for server in [from, to] {
+        until("the node is ready", || {
+            run(&mut hark(&format!("ready --broker {server}"))).code == Some(0)
+        });
+    }
+    run(&mut hark(&format!("pub {text} {text} --broker {from}"))).exits(0);
+    let read = format!("consume {text} --from earliest --brokers {to}");
+    Running::start(&mut hark(&read)).until_printed(text);
+}
+
+#[test]
+fn two_brokers_need_one_port_each_also_after_their_peer_ports_change() {
+    let directory = test_support::memory_dir().unwrap();
+    let ports = Vec::from_iter(free(2).iter().map(std::net::SocketAddr::port));
+    let [a, b] = [0, 1].map(|it| format!("localhost:{}", ports[it]));
+    for text in ["first", "again"] {
+        let _brokers = [(ports[0], &b), (ports[1], &a)].map(|(port, peer)| {
+            let args = format!(
+                "serve --host localhost --port {port} --peers {peer} --default-mode gossip"
+            );
+            Running::start(in_directory(directory.path(), &args).envs([ANY_PEER_PORT]))
+        });
+        check_delivery(&a, &b, text);
+    }
+}
+
+#[test]
+fn a_peers_file_may_name_the_client_ports() {
+    let directory = test_support::memory_dir().unwrap();
+    // On addresses of their own, the derived peer ports collide with no other test.
+    let port = free(1)[0].port();
+    let hosts = ["127.0.83.1", "127.0.83.2"];
+    let file = format!(
+        r#"{{"A": ["{}", {port}], "B": ["{}", {port}]}}"#,
+        hosts[0], hosts[1]
+    );
+    fs::write(directory.path().join("peers.json"), file).unwrap();
+    let _nodes = [("--node_id A", hosts[0]), ("--node-name B", hosts[1])].map(|(name, host)| {
+        let args = format!(
+            "serve {name} --host {host} --port {port} --peer_addrs_config peers.json --data {host}"
+        );
+        Running::start(&mut in_directory(directory.path(), &args))
+    });
+    let [a, b] = hosts.map(|it| format!("{it}:{port}"));
+    check_delivery(&a, &b, "hello");
+}
+
+#[test]
+fn a_passphrase_in_the_old_variable_encrypts_and_can_be_replaced() {
+    let directory = test_support::memory_dir().unwrap();
+    let key = "7".repeat(64);
+    let serve = |variables: &[(&str, &str)]| {
+        let mut command = in_directory(directory.path(), "--output json serve --port 0 --data d");
+        command.envs(variables.iter().copied());
+        command
+    };
+    let passphrase = ("PUBSUB_STORAGE_KEY", "any text");
+    let node = Node::spawn(serve(&[passphrase]));
+    node.ok("pub news confidential");
+    node.stop();
+    assert!(!holds(&directory.path().join("d"), "confidential"));
+    run(&mut serve(&[("PUBSUB_STORAGE_KEY", "another text")])).exits(78);
+    let node = Node::spawn(serve(&[passphrase, ("HARK_STORAGE_KEY", &key)]));
+    assert_eq!(node.ok("last news").trim(), "confidential");
+}
+
+#[test]
+fn a_tilde_is_the_home_directory_unless_data_is_already_stored_below_it() {
+    let directory = test_support::memory_dir().unwrap();
+    let here = directory.path();
+    fs::create_dir(here.join("home")).unwrap();
+    fs::write(here.join("home/hark.toml"), "[serve]\ndata = '~/d'\n").unwrap();
+    let start = || {
+        Node::spawn(in_directory(
+            here,
+            "--output json serve --port 0 --config=~/hark.toml",
+        ))
+        .stop()
+    };
+    start();
+    assert!(here.join("home/d").is_dir() && !here.join("~").exists());
+    fs::create_dir(here.join("~")).unwrap();
+    fs::rename(here.join("home/d"), here.join("~/d")).unwrap();
+    assert!(start().contains("using ./~/d") && !here.join("home/d").exists());
+}
+
+#[test]
+fn each_mistake_names_its_way_out() {
+    let (directory, node) = node();
+    for (name, text) in [
+        ("people.csv", "a\n1\n"),
+        ("hark.toml", "[serve]\n"),
+        ("bare.toml", "[serve]\nhttp = 127.0.0.1:7070\n"),
+        ("space.toml", "[serve]\nhttp =\u{a0}'a:1'\n"),
+        ("fence.toml", "```toml\n[serve]\n```\n"),
+    ] {
+        fs::write(directory.path().join(name), text).unwrap();
+    }
+    node.ok("topic create news");
+    for (args, code, way_out) in [
+        ("pub news hello world", 2, "in quotes"),
+        ("pub -t news", 2, "the topic needs no option"),
+        ("sub -t news", 2, "the topic needs no option"),
+        ("sub news --port 1", 2, "--server HOST:PORT"),
+        ("status --password sesame", 2, "HARK_PASSWORD"),
+        ("pub news people.csv", 0, "--file people.csv"),
+        ("subscribe news", 0, "`hark sub news`"),
+        (
+            "topic create news --rf 1",
+            5,
+            "`hark topic config news --replication-factor 1`",
+        ),
+        (
+            "topic create news --mode gossip",
+            5,
+            "`hark topic mode news gossip`",
+        ),
+        ("serve --peers peers.json", 78, "--peers-file peers.json"),
+        ("serve --check --port 0", 0, "--config hark.toml"),
+        ("serve --config bare.toml", 78, "needs quotes"),
+        ("serve --config space.toml", 78, "no-break space"),
+        ("serve --config fence.toml", 78, "Markdown"),
+    ] {
+        let answer = run(node.hark(args).current_dir(directory.path()));
+        answer.exits(code).warns(way_out);
+    }
+    let wrong_port = format!("pub news hello --retry-for 1s --server {}", node.peer());
+    run(&mut hark(&wrong_port)).warns(node.peer());
+}
+
+#[test]
+fn a_column_is_found_in_another_case_and_read_from_the_answering_replica() {
+    let (_directory, node) = node();
+    let mut publish = node.hark("pub people --csv --key-field email");
+    run_with_input(&mut publish, "EMAIL\nann\n").exits(0);
+    let read = node.ok("sub people --from earliest --count 1 --key-separator = --prefer-replica");
+    assert_eq!(read.trim(), r#"ann={"EMAIL":"ann"}"#);
+}
