@@ -18,8 +18,6 @@ use crate::cli::home;
 use crate::cli::secrets::Values;
 
 const GLOBAL_HEADING: &str = "Options of every command";
-const SECRET_IN_FILE: &str =
-    "it takes no password and no token: use user-password-file or token-file in [login]";
 /// The name that users usually give the settings file.
 const USUAL_FILE: &str = "hark.toml";
 
@@ -182,11 +180,7 @@ impl ConfigFile {
     fn read(path: &Path) -> Outcome<(Self, toml::Table)> {
         let parse = |text: &str| {
             let parsed = hand_written::parse_toml(text);
-            let (mut file, mut table) =
-                parsed.map_err(|error| match text.lines().any(sets_a_secret) {
-                    true => SECRET_IN_FILE.to_owned(),
-                    false => error,
-                })?;
+            let (mut file, mut table) = parsed.map_err(|error| explained(error, text))?;
             if home::in_settings(&mut table)? {
                 file = table.clone().try_into().map_err(|it| it.to_string())?;
             }
@@ -194,6 +188,19 @@ impl ConfigFile {
         };
         hand_written::read(path, parse)
             .map_err(|why| Failure::config(format!("config file {}: {why}", path.display())))
+    }
+}
+
+/// Replaces the error for a key that the file lacks on purpose.
+fn explained(error: String, text: &str) -> String {
+    let is_unknown = |key: &&str| error.contains(&format!("unknown field `{key}`"));
+    if text.lines().any(sets_a_secret) {
+        "it takes no password and no token: use user-password-file or token-file in [login]"
+            .to_owned()
+    } else if ["host", "port"].iter().any(is_unknown) {
+        r#"it takes no host and no port: write http = "HOST:PORT" in [serve], or server = "HOST:PORT" in [client]"#.to_owned()
+    } else {
+        error
     }
 }
 

@@ -32,7 +32,7 @@ pub struct HostAndPort {
 impl HostAndPort {
     /// Replaces the given parts of an address.
     pub(crate) fn apply(&self, address: &ListenAddress) -> Outcome<ListenAddress> {
-        let port = self.port.unwrap_or(address.port());
+        let port = self.port.unwrap_or_else(|| address.port());
         let Some(host) = &self.host else {
             return Ok(address.with_port(port));
         };
@@ -54,7 +54,7 @@ impl ServeOptions {
         &mut self,
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Outcome {
-        self.id = self.node_id.clone().or(self.id.take());
+        self.id = self.node_id.clone().or_else(|| self.id.take());
         self.adopt_variables(variable)?;
         let HostAndPort { host, port } = self.address.clone();
         if host.is_none() && port.is_none() {
@@ -67,10 +67,12 @@ impl ServeOptions {
             // Two nodes that start in one directory must not collide.
             self.data
                 .get_or_insert_with(|| format!("{DATA_DEFAULT}-{port}").into());
-            self.peer_port.get_or_insert(peer_port_for(port));
+            self.peer_port.get_or_insert_with(|| peer_port_for(port));
         }
         if self.cluster_dir.is_some() && self.peers_file.is_none() && !http.is_unspecified() {
-            self.advertise = self.advertise.take().or(host);
+            let is_public =
+                |it: &String| PeerAddress::new(it, 1).is_some_and(|it| !it.is_loopback());
+            self.advertise = self.advertise.take().or_else(|| host.filter(is_public));
         }
         self.http = Some(http);
         self.imply_hypercube();
@@ -198,6 +200,8 @@ mod tests {
             "--http 0.0.0.0:1 --port 2",
             "--host http://a",
             "--host 192.0.2.1 --port 80 --peers b:80 --cluster-dir c",
+            "--host 192.0.2.1 --cluster-dir c",
+            "--peers 7070",
             "--node_id 000 --port 5555",
             "--node_id 111 --port 5562",
             "--node_id 111 --port 5562 --peers a:1",
@@ -215,6 +219,8 @@ mod tests {
             node, hark-data-2, 0.0.0.0:2, 127.0.0.1:878
             --host 'http://a' is no host name or IP address; write it without a scheme, and give the port with --port
             node, hark-data-80, 192.0.2.1:80, 192.0.2.1:956, peers b:80..b:80
+            node, hark-data, 192.0.2.1:7070, 192.0.2.1:7946
+            peers: '7070' is a port without a host; write localhost:7070
             000, hark-data-5555, 127.0.0.1:5555, 127.0.0.1:6431, id 0, peers 127.0.0.1:5555..127.0.0.1:5562, founder
             111, hark-data-5562, 127.0.0.1:5562, 127.0.0.1:6438, id 7, peers 127.0.0.1:5555..127.0.0.1:5562
             111, hark-data-5562, 127.0.0.1:5562, 127.0.0.1:6438, id 7, peers a:1..a:1

@@ -98,7 +98,7 @@ fn located(error: &toml::de::Error, text: &str, is_toml: bool) -> String {
     let why = syntax_hint(whole_line).filter(|_| !is_toml);
     format!(
         "line {number}, column {column}{key}: {}",
-        why.unwrap_or(error.message())
+        why.unwrap_or_else(|| error.message())
     )
 }
 

@@ -1,12 +1,12 @@
 //! Finds a node's peer port from its client port, so that a user needs to know only one of them.
 //!
 //! The request is the line `HARKPORT ?`, without TLS. A client port responds with `HARKPORT 7946`, or with
-//! `HARKPORT 7946 loopback` if only nodes on the same machine can connect. A peer port responds with `HARKPORT`. Lines end
+//! `HARKPORT 7946 loopback` if the peer port is bound to 127.0.0.1. A peer port responds with `HARKPORT`. Lines end
 //! with CRLF. The response names no host, so it can neither reveal one nor lead to another.
 //!
 //! The client port never carries the calls themselves: a proxy in front of it would make strangers look local.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -47,7 +47,7 @@ impl PortKind {
 
 /// Returns the response of the client ports of a node whose peer port is bound to this address.
 pub fn client_response(peer_bind: SocketAddr) -> String {
-    let is_loopback = peer_bind.ip().to_canonical().is_loopback();
+    let is_loopback = peer_bind.ip().to_canonical() == Ipv4Addr::LOCALHOST;
     let scope = if is_loopback { " loopback" } else { "" };
     format!("HARKPORT {}{scope}\r\n", peer_bind.port())
 }

@@ -27,6 +27,8 @@ const GROUPS: [(&str, &str); 7] = [
 const INTRODUCTION: &str = "\
 Hark stores messages in topics, and delivers them to subscribers.
 
+Usage: hark COMMAND [OPTIONS]
+
   hark serve                          # in one terminal
   hark pub news hello                 # in another
   hark sub news --from earliest
@@ -133,6 +135,10 @@ fn summarize(option: Arg) -> Arg {
     let default = default.split_inclusive(']').next().unwrap_or_default();
     let end = [". ", "; "].iter().filter_map(|it| text.find(it)).min();
     let clause = text.get(..end.unwrap_or(text.len())).unwrap_or_default();
+    let unclosed = clause
+        .rsplit_once(" (")
+        .filter(|(_, rest)| !rest.contains(')'));
+    let clause = unclosed.map_or(clause, |(before, _)| before);
     option.help(format!("{clause}{default}")).hide_env(true)
 }
 

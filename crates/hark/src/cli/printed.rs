@@ -106,7 +106,12 @@ fn fault(mut at: &Command, line: &str) -> Option<String> {
 
 fn has_option(command: &Command, name: &str) -> bool {
     let mut options = command.get_arguments();
-    options.any(|option| option.get_long() == Some(name)) || name == "help"
+    let has_alias = |option: &clap::Arg| {
+        option
+            .get_all_aliases()
+            .is_some_and(|it| it.contains(&name))
+    };
+    options.any(|option| option.get_long() == Some(name) || has_alias(option)) || name == "help"
 }
 
 fn is_name(word: &str) -> bool {

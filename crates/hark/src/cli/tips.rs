@@ -49,6 +49,9 @@ fn tip(error: &clap::Error, command: &str) -> Option<&'static str> {
         (ErrorKind::UnknownArgument, "pub") if !argument.starts_with('-') => {
             Some("put a message with spaces in quotes, as in `hark pub news 'hello world'`")
         }
+        (ErrorKind::UnknownArgument, "export") if argument == "--port" => {
+            Some("name the node's directory, as in --data hark-data-3000")
+        }
         (ErrorKind::UnknownArgument, _) => {
             let (_, tip) = UNKNOWN_OPTIONS.iter().find(|(it, _)| it == argument)?;
             let has_topic = matches!(command, "pub" | "sub" | "last" | "browse");

@@ -7,7 +7,10 @@ fn no_subcommand_prints_the_help() {
     let answer = run(&mut hark(""));
     assert_eq!((answer.code, answer.stderr.as_str()), (Some(0), ""));
     answer.prints("Usage: hark");
-    answer.prints("Exit codes:");
+    answer.prints("Everyday commands:");
+    run(&mut hark("help exit-codes"))
+        .exits(0)
+        .prints("Exit codes:");
 }
 
 #[test]

@@ -68,6 +68,21 @@ fn a_peers_file_may_name_the_client_ports() {
 }
 
 #[test]
+fn a_protected_node_is_joined_through_its_client_port_on_another_address() {
+    let directory = test_support::memory_dir().unwrap();
+    run(&mut in_directory(directory.path(), "init --nodes 2")).exits(0);
+    let serve = |node: u8, options: &str| {
+        let args = format!(
+            "--output json serve --cluster-dir hark-cluster/node-{node} --data {node} --port 0 {options}"
+        );
+        Node::spawn(in_directory(directory.path(), &args))
+    };
+    let first = serve(0, "--host 127.0.83.3");
+    let second = serve(1, &format!("--host 127.0.83.4 --peers {}", first.address()));
+    check_delivery(first.address(), second.address(), "hello");
+}
+
+#[test]
 fn a_passphrase_in_the_old_variable_encrypts_and_can_be_replaced() {
     let directory = test_support::memory_dir().unwrap();
     let key = "7".repeat(64);
@@ -114,6 +129,7 @@ fn each_mistake_names_its_way_out() {
         ("hark.toml", "[serve]\n"),
         ("bare.toml", "[serve]\nhttp = 127.0.0.1:7070\n"),
         ("space.toml", "[serve]\nhttp =\u{a0}'a:1'\n"),
+        ("port.toml", "[serve]\nport = 7075\n"),
         ("fence.toml", "```toml\n[serve]\n```\n"),
     ] {
         fs::write(directory.path().join(name), text).unwrap();
@@ -141,6 +157,7 @@ fn each_mistake_names_its_way_out() {
         ("serve --check --port 0", 0, "--config hark.toml"),
         ("serve --config bare.toml", 78, "needs quotes"),
         ("serve --config space.toml", 78, "no-break space"),
+        ("serve --config port.toml", 78, "write http ="),
         ("serve --config fence.toml", 78, "Markdown"),
     ] {
         let answer = run(node.hark(args).current_dir(directory.path()));

@@ -36,7 +36,7 @@ fn ports_that_collide_are_refused() {
     let port = free_address().port().to_string();
     let filled = |text: &str| text.replace("PORT", &port);
     for (name, text) in [
-        ("peers.json", r#"{"A": ["localhost", PORT]}"#),
+        ("peers.json", r#"{"A": ["192.0.2.1", PORT]}"#),
         ("hark.toml", "[serve]\nhttp = 'localhost:PORT'"),
     ] {
         fs::write(directory.path().join(name), filled(text)).unwrap();
@@ -48,7 +48,7 @@ fn ports_that_collide_are_refused() {
         ),
         (
             "--http=127.0.0.1:PORT --peers-file=peers.json --id=A",
-            "the address localhost:PORT of 'A' in peers.json and",
+            "to let the other nodes reach this port, add --host 0.0.0.0",
         ),
         (
             "--http=127.0.0.1:PORT HARK_PEER_ADDRESS=127.0.0.1:PORT",

@@ -123,10 +123,7 @@ impl Node {
         let mut registration = Registration::spawn(Arc::clone(&join), membership);
         tasks.spawn(stay_reachable(Arc::clone(&join), own.peer.clone()));
         let readable = registration.until_readable(plan, &join);
-        let (readable, http) = ports
-            .http
-            .until(plan, &join, own.peer_bind, readable)
-            .await?;
+        let (readable, http) = ports.http.until(plan, &join, &own, readable).await?;
         readable?;
         plan.cluster.record_name(&plan.data);
 

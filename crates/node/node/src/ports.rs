@@ -77,7 +77,7 @@ impl HttpPort {
         self,
         plan: &NodePlan,
         join: &Join,
-        peer_bind: SocketAddr,
+        own: &NodeAddresses,
         ready: impl Future<Output = T>,
     ) -> Result<(T, Self)> {
         let mut ready = std::pin::pin!(ready);
@@ -93,7 +93,7 @@ impl HttpPort {
         // An HTTP or MQTT connection serves one request, so only Kafka clients could stay when the real doors take over.
         let waiting = Arc::new(NotReadyService::new(door_kafka_admin::APIS));
         let answer_on = |port| {
-            let transport = plan.transport_options(peer_bind);
+            let transport = plan.transport_options(own.peer_bind);
             let handler = Arc::clone(&handler);
             let mqtt = Arc::new(door_mqtt::NotReadyService);
             door_http::serve_short_requests(port, transport, handler, Arc::clone(&waiting), mqtt)

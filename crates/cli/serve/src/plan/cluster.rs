@@ -32,15 +32,7 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
             "peers: the list is empty; write HOST:PORT, or leave it out for a single node",
         ));
     }
-    if let Some(path) = peers
-        .iter()
-        .map(PeerAddress::host)
-        .find(|it| it.ends_with(".json"))
-    {
-        return Err(Failure::config(format!(
-            "peers: '{path}' is a file, not a host; write --peers-file {path}"
-        )));
-    }
+    peers.iter().try_for_each(check_peer)?;
     let of_file = file.iter().flat_map(PeersFile::addresses);
     peers.extend(of_file.filter(|it| Some(*it) != own).cloned());
     check_edge(options, &peers)?;
@@ -136,8 +128,9 @@ fn peer_bind(
     if let Some(own) = own {
         return (listen_address(own), BindSource::PeersFile);
     }
-    // A protected node that gives its peers an address on the network must listen there.
-    let has_peers = !peers.is_empty() || options.discovery.is_some();
+    // A protected node that gives its peers an address on the network must listen there. With --host, later nodes may join.
+    let has_peers =
+        !peers.is_empty() || options.discovery.is_some() || options.address.host.is_some();
     let port = options.peer_port.unwrap_or(PEER_PORT_DEFAULT);
     let public = advertise.and_then(|host| PeerAddress::new(host, port));
     let public = public.filter(|it| !it.is_loopback());
@@ -175,6 +168,19 @@ fn check_advertised(advertise: Option<&str>, bind: Option<&ListenAddress>) -> Ou
         ))),
         _ => Ok(()),
     }
+}
+
+fn check_peer(peer: &PeerAddress) -> Outcome {
+    let why = match peer.host() {
+        path if path.ends_with(".json") => {
+            format!("'{path}' is a file, not a host; write --peers-file {path}")
+        }
+        port if port.parse::<u16>().is_ok() => {
+            format!("'{port}' is a port without a host; write localhost:{port}")
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::config(format!("peers: {why}")))
 }
 
 fn check_edge(options: &ServeOptions, peers: &[PeerAddress]) -> Outcome {

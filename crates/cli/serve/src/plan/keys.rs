@@ -9,6 +9,7 @@ use model::limits::STORAGE_KEY_TEXT_BYTES_MAX;
 use ring::pbkdf2;
 use seglog::Sealer;
 use terminal::exit::{Failure, Outcome};
+use terminal::output::note;
 use zeroize::Zeroizing;
 
 pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
@@ -47,6 +48,11 @@ pub(super) fn read_keys(
     variables: KeyVariables,
 ) -> Outcome<Option<Arc<Sealer>>> {
     let derived = variables.passphrase.map(|it| derive(&it));
+    if derived.is_some() {
+        note(&format!(
+            "hark: using the passphrase in {PASSPHRASE_VARIABLE} as an encryption key"
+        ));
+    }
     let joined =
         |own: &str, derived: &str| Sealer::from_text(&Zeroizing::new([own, derived].join("\n")));
     let keys = match (file, variables.keys, derived) {

@@ -40,10 +40,10 @@ impl PeerPorts {
             return Ok(address);
         };
         let ip = match asked.ip() {
-            ip if !is_loopback || ip.is_loopback() => ip,
+            ip if !is_loopback => ip,
             _ if is_local(asked) => IpAddr::V4(Ipv4Addr::LOCALHOST),
             _ => {
-                let why = "it accepts only nodes on its own machine; give both nodes a certificate, see `hark init`";
+                let why = "it accepts only nodes on its own machine; give both nodes a certificate from `hark init`, and --advertise";
                 return Err(why.to_owned());
             }
         };

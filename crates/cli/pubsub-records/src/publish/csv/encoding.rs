@@ -64,7 +64,7 @@ fn character(byte: u8) -> char {
     let high = byte
         .checked_sub(0x80)
         .and_then(|it| HIGH_CHARACTERS.get(usize::from(it)));
-    high.copied().unwrap_or(char::from(byte))
+    high.copied().unwrap_or_else(|| char::from(byte))
 }
 
 fn is_western(value: &[u8]) -> bool {
