@@ -59,9 +59,9 @@ kill_a
 await '"offset"' curl -fsS "$C/publish" -d '{"topic": "chat", "message": "without A", "id": "second"}'
 await "hello world*without A" cat subscriber.out
 
-step "A returns, and serves both messages"
+step "A returns"
 start_a
-await "hello world*without A" curl -fsS "$A/poll?topic=chat&from=earliest"
+await "" curl -fsS "$A/readyz"
 
 step "Unsubscribe B from chat, and read its status"
 run curl -fsS "$B/unsubscribe" -d '{"topic": "chat"}'
@@ -69,5 +69,8 @@ await 'chat: \[D\]' "${HARK_ON_B[@]}" subscribers
 expect_lines "chat: [D]" "news: [B]"
 run curl -fsS "$B/status"
 expect '"subscriptions":\["news"\]'
+
+step "A serves both messages"
+await "hello world*without A" curl -fsS "$A/poll?topic=chat&from=earliest"
 
 step "Done: D received both messages, and the list followed the subscriptions"

@@ -33,8 +33,7 @@ fn four_containers_lose_no_message_in_kills_disconnects_and_restarts() {
     subscriptions_are_listed_by_name(&shell);
     faults_lose_nothing(&shell);
     nodes_meet_again_at_new_addresses(&shell);
-    both_sides_of_a_split_accept_messages(&shell);
-    a_variable_selects_leader_mode(&shell);
+    by_default_both_sides_of_a_split_accept_messages(&shell);
 }
 
 #[test]
@@ -74,6 +73,7 @@ fn up() -> Option<Shell> {
         shell.set(&format!("HARK_PORT_{}", node.to_uppercase()), port);
     }
     shell.set("HARK_SERVER", shell.ok("echo localhost:$HARK_PORT_A"));
+    shell.set("HARK_DEFAULT_MODE", "leader");
     shell.write("compose", COMPOSE);
     shell.at_end("docker rm -f $NAME-{1..5} || true; ./compose down --volumes --timeout 1");
     shell.ok(
@@ -141,20 +141,15 @@ fn subscriptions_are_listed_by_name(shell: &Shell) {
         .until(r#"test "$(./compose exec -T a hark subscribers | xargs)" = 'chat: [B] news: [B]'"#);
 }
 
-fn both_sides_of_a_split_accept_messages(shell: &Shell) {
-    shell.ok("docker network disconnect ${NAME}_default $(./compose ps -q d)");
-    shell.ok("./compose exec -T d hark pub chat alone && hark pub chat together");
-    shell.ok("docker network connect --alias d ${NAME}_default $(./compose ps -q d)");
-    shell.until(
-        "test $(hark sub chat --from earliest --until end | grep -cxE 'alone|together') = 2",
-    );
-}
-
-fn a_variable_selects_leader_mode(shell: &Shell) {
-    shell.ok("HARK_DEFAULT_MODE=leader ./compose up --detach");
+fn by_default_both_sides_of_a_split_accept_messages(shell: &Shell) {
+    shell.ok("env -u HARK_DEFAULT_MODE ./compose up --detach");
     until_whole(shell);
-    shell.ok("hark pub news first && hark topic list | grep -E '^news +leader'");
+    shell.ok("hark pub news first && hark topic list | grep -E '^news +gossip'");
     shell.until(r#"test "$(hark subscribers | xargs)" = 'chat: [B] news: [B]'"#);
+    shell.ok("docker network disconnect ${NAME}_default $(./compose ps -q d)");
+    shell.ok("./compose exec -T d hark pub news alone && hark pub news together");
+    shell.ok("docker network connect --alias d ${NAME}_default $(./compose ps -q d)");
+    shell.until("test $(hark sub news --from earliest --until end | wc -l) = 3");
 }
 
 fn faults_lose_nothing(shell: &Shell) {
