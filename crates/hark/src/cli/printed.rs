@@ -10,7 +10,12 @@ use local::{LocalCluster, try_out};
 use super::Cli;
 
 /// Key derivation labels, which look like commands.
-const PURPOSES: [&str; 3] = ["hark batch 1", "hark key", "hark peer proof"];
+const PURPOSES: [&str; 4] = [
+    "hark batch 1",
+    "hark key",
+    "hark peer proof",
+    "hark storage key 1",
+];
 
 /// Asserts that the parser accepts a shell command, after replacing placeholders with sample values.
 pub(crate) fn assert_works(line: &str) {
