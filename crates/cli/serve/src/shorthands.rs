@@ -1,6 +1,6 @@
 //! The options and variables of the systems that Hark replaces, translated to Hark's own. See `docs/five-systems.md`.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 
 use clap::Args;
 use http_api::PeerAddress;
@@ -9,6 +9,7 @@ use node::{ListenAddress, peer_port_for};
 use reqwest::Url;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
+use user_input::peers_file::without_brackets;
 
 use crate::ServeOptions;
 use crate::plan::{DATA_DEFAULT, HTTP_DEFAULT};
@@ -36,8 +37,7 @@ impl HostAndPort {
         let Some(host) = &self.host else {
             return Ok(address.with_port(port));
         };
-        let bare = host.trim_start_matches('[').trim_end_matches(']');
-        match bare.parse() {
+        match without_brackets(host).parse() {
             Ok(ip) => Ok(ListenAddress::Ip(SocketAddr::new(ip, port))),
             Err(_) => format!("{host}:{port}").parse().map_err(|_| {
                 Failure::usage(format!(
@@ -137,9 +137,8 @@ impl ServeOptions {
         note(&format!(
             "hark: looking for the nodes 000 to 111 on the ports {first} to {last}; node 000 founds their cluster"
         ));
-        let address = |port| PeerAddress::from(SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-        self.peers =
-            Vec::from_iter((first..=last).filter_map(|it| address(it).to_string().parse().ok()));
+        let peers = (first..=last).filter_map(|port| format!("127.0.0.1:{port}").parse().ok());
+        self.peers = peers.collect();
         self.bootstrap |= position == Some(0);
     }
 }
