@@ -4,7 +4,7 @@
 //! `HARKPORT 7946 loopback` if the peer port is bound to 127.0.0.1. A peer port responds with `HARKPORT`. Lines end
 //! with CRLF. The response names no host, so it can neither reveal one nor lead to another.
 //!
-//! The client port never carries the calls themselves: a proxy in front of it would make strangers look local.
+//! The client port never carries the calls themselves: a proxy in front of it would make remote connections look local.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
