@@ -13,7 +13,9 @@ pub struct RequiredRights {
 /// # Panics
 /// If the table is missing.
 pub fn required_rights() -> Vec<RequiredRights> {
-    let manual = include_str!("../../../../docs/security.md");
+    // Embedding the page would rebuild every test after each edit of it.
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/security.md");
+    let manual = std::fs::read_to_string(path).unwrap_or_default();
     let table = manual.lines().skip_while(|line| *line != "| to | needs |");
     let rows = table.skip(2).map_while(|line| {
         let (action, needs) = line
