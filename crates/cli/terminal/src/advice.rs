@@ -9,13 +9,16 @@ use model::limits::BATCH_BYTES_MAX;
 use crate::text::quoted;
 
 const PROGRAM: &str = "hark";
-const CLIENT_COMMANDS: [&str; 14] = [
+const CLIENT_COMMANDS: [&str; 18] = [
     "acl",
     "export",
     "group",
+    "issuer",
     "last",
+    "mqtt",
     "node",
     "pub",
+    "quota",
     "ready",
     "status",
     "sub",
@@ -23,6 +26,7 @@ const CLIENT_COMMANDS: [&str; 14] = [
     "subscribers",
     "token",
     "topic",
+    "transaction",
     "user",
 ];
 const MIB: usize = 1 << 20;
@@ -117,6 +121,7 @@ mod tests {
                 "`hark -x status`, `hark init`",
             ),
             ("`hark -x acl list`", "`hark -x acl list`"),
+            ("see `hark quota usage`", "see `hark -x quota usage`"),
             ("hark status", "hark status"),
         ] {
             assert_eq!(adapt(text, "hark -x"), expected);

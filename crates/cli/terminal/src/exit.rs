@@ -152,13 +152,44 @@ impl From<CallError> for Failure {
             CallError::Refused { status, .. } if status.is_client_error() => Exit::Refused,
             _ => Exit::Failed,
         };
-        let advice = match error.code() {
-            Some(model::ErrorCode::NotAuthenticated) => LOGIN_ADVICE,
-            Some(model::ErrorCode::NotFound) => ". The server may run an earlier release",
-            _ if matches!(error, CallError::Lost(_)) => LOST_ADVICE,
-            _ => "",
-        };
+        let advice = next_step(&error);
         Self::new(exit, format!("{error}{advice}"))
+    }
+}
+
+/// Returns the text to append to an error that names no next step. A server cannot name most of these, because it does
+/// not know that its client is the command line.
+fn next_step(error: &CallError) -> &'static str {
+    use model::ErrorCode as Code;
+    let message = match error {
+        CallError::Refused { message, .. } => message,
+        CallError::Lost(_) => return LOST_ADVICE,
+        _ => return "",
+    };
+    match error.code() {
+        Some(Code::NotAuthenticated) => LOGIN_ADVICE,
+        // The other denials have a cause that no rule removes, and advice of their own.
+        Some(Code::NotAuthorized) if message.contains(" lacks ") => {
+            "\nAsk an administrator for a rule that allows it. `hark acl list` shows your rules."
+        }
+        // A missing session, retained message or transaction has the same code as an unknown path.
+        Some(Code::NotFound) if message.contains("MQTT") || message.contains("transaction") => "",
+        Some(Code::NotFound) => ". The server may run an earlier release",
+        Some(Code::UnknownGroup) => "\nList the groups with `hark group list`.",
+        Some(Code::UnknownPartition) => "\nList the partitions with `hark topic describe TOPIC`.",
+        Some(Code::ReservedName) => "\nChoose another name.",
+        Some(Code::UserExists) => {
+            "\nChoose another name, or change its password with `hark user password NAME`."
+        }
+        // A restore whose topic was deleted has this code too.
+        Some(Code::TopicReplaced) if !message.contains("restore") => {
+            "\nTo use the new topic, run the command again."
+        }
+        Some(Code::CommitFailed) => "\nTry again, and check the node's disk.",
+        Some(Code::ReadFailed) => "\nCheck the node's log and its disk.",
+        Some(Code::StoreStopped) => "\nCheck the node's log and its disk, then restart the node.",
+        Some(Code::InternalError) => "\nPlease report this bug, with the node's log.",
+        _ => "",
     }
 }
 
@@ -221,6 +252,28 @@ mod tests {
         for (code, passes, exit) in cases {
             assert_eq!(ended(code).is_transient(), passes, "{code}");
             assert_eq!(Failure::from(ended(code)).exit, exit, "{code}");
+        }
+    }
+
+    #[test]
+    fn a_server_error_gets_a_next_step_only_if_it_fits_the_cause() {
+        let cases = [
+            ("unknown_group", "no such group", "`hark group list`."),
+            ("not_authorized", "user 'a' lacks it", "shows your rules."),
+            ("not_authorized", "ask a hub", "[not_authorized]"),
+            ("not_found", "this path does not exist", "earlier release"),
+            ("not_found", "no MQTT session", "[not_found]"),
+            ("not_found", "no open transaction", "[not_found]"),
+        ];
+        for (code, message, end) in cases {
+            let error = CallError::ended(ErrorBody {
+                code: code.into(),
+                message: message.into(),
+                ..ErrorBody::default()
+            });
+            let printed = Failure::from(error).message;
+            assert!(printed.starts_with(message), "{printed}");
+            assert!(printed.ends_with(end), "{printed}");
         }
     }
 }
