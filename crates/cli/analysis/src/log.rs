@@ -16,10 +16,12 @@ pub enum LogError {
     Io(#[from] io::Error),
     #[error("it is no log that hark load or hark verify has written with --log")]
     NoLog,
-    #[error("it has format {0}, and this release reads format {FORMAT}")]
+    #[error(
+        "it has format {0}, and this release reads format {FORMAT}; use the release that wrote it"
+    )]
     Format(u32),
     /// The run was already read from the named log.
-    #[error("its run is also in {0}")]
+    #[error("its run is also in {0}; leave one of them out")]
     Twice(String),
     /// A line other than the last is not a valid event.
     #[error("line {0} is damaged")]

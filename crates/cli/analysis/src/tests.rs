@@ -316,8 +316,8 @@ fn a_log_is_read_or_refused_with_its_cause() {
         100
         90
         line 2 is damaged
-        it has format 2, and this release reads format 1
-        its run is also in a.log
+        it has format 2, and this release reads format 1; use the release that wrote it
+        its run is also in a.log; leave one of them out
         it is no log that hark load or hark verify has written with --log
         it is no log that hark load or hark verify has written with --log
         it is no log that hark load or hark verify has written with --log

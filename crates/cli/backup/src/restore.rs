@@ -97,7 +97,7 @@ struct Run {
 pub async fn run(args: RestoreArgs, keys: Keys, settings: &Settings) -> Outcome {
     if let Some(name) = args.new_name.as_ref().filter(|it| it.is_internal()) {
         return Err(Failure::usage(format!(
-            "the name '{name}' is reserved for internal topics"
+            "the name '{name}' is reserved for internal topics; choose another with --as"
         )));
     }
     let directory = Directory::to_read(&args.directory, keys)?;
@@ -201,7 +201,7 @@ fn read_manifest(directory: &Directory) -> Outcome<Opened<Manifest>> {
             "the backup in {path} is incomplete; `hark backup` continues it"
         ))),
         (None, false) => Err(Failure::refused(format!(
-            "{path} has no backup: the file 'manifest' is missing"
+            "{path} has no backup: the file 'manifest' is missing; name a directory that `hark backup` has written"
         ))),
     }
 }

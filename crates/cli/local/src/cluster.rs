@@ -307,7 +307,8 @@ fn layout(nodes: u16, base_port: u16) -> Outcome<Vec<LocalNode>> {
     let highest = base_port.checked_add(PEER_PORT_STEP + nodes);
     if base_port == 0 || highest.is_none() {
         return Err(Failure::usage(format!(
-            "--base-port {base_port}: {nodes} nodes need the ports from there on, and those {PEER_PORT_STEP} above"
+            "--base-port {base_port}: {nodes} nodes need the ports from there on, and those {PEER_PORT_STEP} above; choose one from 1 to {}",
+            u16::MAX - PEER_PORT_STEP - nodes
         )));
     }
     let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));

@@ -196,7 +196,10 @@ fn end(args: &NodeArgs, signal: Signal, out: &mut Out) -> Outcome {
     }
     node.signal(signal)?;
     if !node.wait_for_exit(NODE_TIMEOUT) {
-        return Err(Failure::timeout(format!("node {id} has not ended yet")));
+        return Err(Failure::timeout(format!(
+            "node {id} has not ended yet; look with `{}`",
+            cluster.command("status")
+        )));
     }
     cluster.forget_process(id)?;
     let how = match signal {

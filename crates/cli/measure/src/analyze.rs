@@ -27,7 +27,9 @@ pub struct AnalyzeArgs {
 
 pub fn run(args: &AnalyzeArgs, format: Format) -> Outcome {
     if args.html.as_deref().is_some_and(is_log) {
-        return Err(Failure::usage("--html names a log, and would overwrite it"));
+        return Err(Failure::usage(
+            "--html names a log, and would overwrite it; name another file",
+        ));
     }
     let report = read(&args.logs)?.report();
     if let Some(page) = &args.html {

@@ -136,7 +136,10 @@ pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
     swarm.kill(args.kill, first);
     let alive = (0..args.nodes).filter(|id| swarm.is_up(Peer(*id))).count() as u64;
     if alive < 2 {
-        let why = format!("--kill {}: only one node is left", args.kill);
+        let why = format!(
+            "--kill {}: only one node is left; lower it, or raise --nodes",
+            args.kill
+        );
         return Err(Failure::usage(why));
     }
     let mut report = Report {

@@ -147,8 +147,7 @@ impl OpeningKeys {
 /// Reads a key file. A file with secret keys must not be readable by other users.
 pub fn read_keys(path: &Path) -> Outcome<Keys> {
     if SecretKey::appears_in(&path.to_string_lossy()) {
-        let why =
-            "name the file of a secret key: other users of this machine can read the command line";
+        let why = "a secret key is on the command line, which other users of this machine can read; name the file of the key instead";
         return Err(Failure::usage(why));
     }
     let text = files::text::read(path, FILE_BYTES_MAX).map_err(|why| unusable(path, why))?;
@@ -181,7 +180,7 @@ fn recipients(sources: &[String]) -> Outcome<Recipients> {
         let keys = match PublicKey::looks_like_key(source) {
             true => source
                 .parse()
-                .map_err(|_| wrong(&"the key is incomplete or mistyped"))?,
+                .map_err(|_| wrong(&"the key is incomplete or mistyped; copy it again"))?,
             false => read_keys(Path::new(source))?,
         };
         all.extend(keys.secret.first().map(SecretKey::public));

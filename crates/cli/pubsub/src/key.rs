@@ -82,7 +82,10 @@ fn add_webhook_secret(out: &mut Out, file: &Path) -> Outcome {
 fn create(file: &Path) -> Outcome<PublicKey> {
     let public = public_file(file);
     if !file.exists() && public.exists() {
-        let why = format!("{} exists, and belongs to another key", public.display());
+        let why = format!(
+            "{} exists, and belongs to another key; choose another file name",
+            public.display()
+        );
         return Err(Failure::refused(why));
     }
     let key = SecretKey::generate();

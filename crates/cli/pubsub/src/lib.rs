@@ -23,7 +23,7 @@ pub fn group_request(
     rest: &[&str],
 ) -> Outcome<Request> {
     if name.is_empty() {
-        return Err(Failure::usage("the name of a group is not empty"));
+        return Err(Failure::usage("the name of a group must not be empty"));
     }
     Ok(Request::group(name, method, rest))
 }

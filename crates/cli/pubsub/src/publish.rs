@@ -44,7 +44,7 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
         }
         None if args.mqtt => {
             return Err(Failure::usage(
-                "give the name: hark pub --mqtt NAME [MESSAGE]",
+                "the MQTT name is missing; give it: hark pub --mqtt NAME [MESSAGE]",
             ));
         }
         _ if args.retain || args.qos.is_some() => {
@@ -54,7 +54,11 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
         }
         Some(topic) => topic.parse().map_err(|why| invalid(topic, why))?,
         None if stdin().is_terminal() => crate::topic_prompt::prompt_topic(&context.client).await?,
-        None => return Err(Failure::usage("name the topic: hark pub TOPIC [MESSAGE]")),
+        None => {
+            return Err(Failure::usage(
+                "the topic is missing; name it: hark pub TOPIC [MESSAGE]",
+            ));
+        }
     };
     match single_message(&args)? {
         Some(message) => publish_one(&topic, message, &args, sealing, context).await,

@@ -50,16 +50,16 @@ impl WebhookSecrets {
             let encoded = word.trim_end_matches('=').strip_prefix(PREFIX);
             let bytes = encoded.and_then(|it| BASE64_STANDARD_NO_PAD.decode(it).ok());
             let bytes = bytes
-                .ok_or_else(|| format!("secret {number} is not '{PREFIX}' followed by base64"))?;
+                .ok_or_else(|| format!("secret {number} is not '{PREFIX}' followed by base64; `hark key webhook NEW_FILE` creates one"))?;
             if bytes.len() < SECRET_BYTES_MIN {
                 return Err(format!(
-                    "secret {number} has fewer than {SECRET_BYTES_MIN} bytes"
+                    "secret {number} has fewer than {SECRET_BYTES_MIN} bytes; `hark key webhook NEW_FILE` creates one"
                 ));
             }
             keys.push(hmac::Key::new(hmac::HMAC_SHA256, &bytes));
         }
         match keys.len() {
-            0 => Err("it has no secret".to_owned()),
+            0 => Err("it has no secret; `hark key webhook NEW_FILE` creates one".to_owned()),
             1..=SECRETS_MAX => Ok(Self(keys)),
             _ => Err(format!(
                 "at most {SECRETS_MAX} secrets are allowed; remove the old ones"
@@ -115,7 +115,7 @@ fn read(file: &Path) -> Outcome<String> {
 fn check_name(file: &Path) -> Outcome {
     match file.to_string_lossy().starts_with(PREFIX) && !file.exists() {
         true => Err(Failure::usage(
-            "name the file of a webhook secret: other users of this machine can read the command line",
+            "a webhook secret is on the command line, which other users of this machine can read; name the file of the secret instead",
         )),
         false => Ok(()),
     }

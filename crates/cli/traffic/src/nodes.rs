@@ -114,7 +114,7 @@ pub async fn find(client: &Client) -> Outcome<Vec<Node>> {
     let nodes = Vec::from_iter(join_all(found).await.into_iter().flatten());
     if nodes.is_empty() {
         return Err(Failure::failed(
-            "none of the cluster's nodes can be reached at their advertised addresses",
+            "none of the cluster's nodes can be reached at their advertised addresses; add their addresses to --server",
         ));
     }
     Ok(nodes)

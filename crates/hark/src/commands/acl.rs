@@ -151,7 +151,9 @@ impl RuleArgs {
     fn check(&self) -> Outcome {
         let pairs = self.pairs();
         if pairs.is_empty() {
-            return Err(Failure::usage("name a topic, or give --group or --cluster"));
+            return Err(Failure::usage(
+                "the rule applies to nothing; name a topic, or give --group, --cluster, --transactional-id or --mqtt",
+            ));
         }
         pairs.into_iter().try_for_each(|(operation, resource)| {
             let rule = AclEntry {

@@ -124,7 +124,7 @@ impl InitArgs {
         let mut sides = Vec::<(ClientPortHolder, PathBuf)>::new();
         let hosts = list::elements(&self.hosts);
         if hosts.is_empty() && !self.hosts.is_empty() {
-            return Err(Failure::usage("--hosts names no host"));
+            return Err(Failure::usage("--hosts names no host; write --hosts HOST"));
         }
         let server = (!hosts.is_empty()).then_some(ClientPortHolder::Server(hosts));
         for name in &self.users {
@@ -172,7 +172,9 @@ impl InitArgs {
 
 fn refused(error: SecurityError) -> Failure {
     match error {
-        error @ SecurityError::Exists(_) => Failure::refused(error.to_string()),
+        error @ SecurityError::Exists(_) => Failure::refused(format!(
+            "{error}; add --if-missing to skip it, or move it away to get a new one"
+        )),
         error => Failure::failed(error.to_string()),
     }
 }

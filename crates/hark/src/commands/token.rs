@@ -92,7 +92,8 @@ async fn list(owner: Option<&str>, context: &mut Context) -> Outcome {
     let (now, mut users) = (whoami(context).await?.time, users(context).await?.users);
     users.retain(|user| owner.is_none_or(|name| user.name == name));
     if let Some(name) = owner.filter(|_| users.is_empty()) {
-        let why = format!("there is no user '{name}' that you may see");
+        let why =
+            format!("there is no user '{name}' that you may see; list them with `hark user list`");
         return Err(Failure::not_found(why));
     }
     let tokens = users

@@ -93,7 +93,7 @@ impl LoadArgs {
         }
         match (self.senders + self.receivers, self.duration) {
             (0, _) => Err(Failure::usage(
-                "without senders and receivers there is nothing to do",
+                "without senders and receivers there is nothing to do; raise --senders or --receivers",
             )),
             (_, Some(time)) if time.0.is_zero() => {
                 Err(Failure::usage("--duration: must be greater than zero"))

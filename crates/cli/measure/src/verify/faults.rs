@@ -171,7 +171,8 @@ impl Plan {
             };
             if Instant::now() >= deadline {
                 return Err(Failure::timeout(format!(
-                    "the cluster did not recover within {RECOVERY_TIMEOUT:?}: {lack}"
+                    "the cluster did not recover within {RECOVERY_TIMEOUT:?}: {lack}; see the nodes' logs below {}",
+                    self.dir.display()
                 )));
             }
             sleep(POLL_INTERVAL).await;

@@ -60,7 +60,7 @@ fn one_line(source: impl Read) -> Result<SecretText, String> {
     match (lines.next(), lines.next()) {
         (None, _) => Err("it is empty".to_owned()),
         (Some(line), None) => Ok(SecretText(line.to_owned())),
-        _ => Err("it has more than one line".to_owned()),
+        _ => Err("it has more than one line; keep only the password or token".to_owned()),
     }
 }
 

@@ -99,7 +99,7 @@ pub(crate) struct MessagesArgs {
 pub(super) async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
     if !args.queue {
         return Err(Failure::usage(
-            "add --queue to create a work queue; a consumer group is created by its first member",
+            "a consumer group is created by its first member; add --queue to create a work queue",
         ));
     }
     let request = Request::post(&["admin", "groups"]).json(&CreateGroupRequest {

@@ -64,7 +64,7 @@ pub(super) async fn delete_sessions(
 ) -> Outcome {
     if conditions.query(None, None) == MqttSessionQuery::default() {
         return Err(Failure::usage(
-            "give at least one of --prefix, --state, --of-user, --node and --offline-for",
+            "no condition selects the sessions; give at least one of --prefix, --state, --of-user, --node and --offline-for",
         ));
     }
     if !yes {
@@ -140,7 +140,9 @@ pub(super) async fn delete_retained(filter: String, yes: bool, context: &mut Con
         }
     }
     if !has_wildcard && total == MqttRetainedDeletedAnswer::default() {
-        return Err(Failure::not_found("this MQTT name has no retained message"));
+        return Err(Failure::not_found(
+            "this MQTT name has no retained message; list them with `hark mqtt retained`",
+        ));
     }
     context.out.show_line(
         &total,

@@ -36,7 +36,7 @@ pub(super) async fn run(args: ConfineArgs, mut context: Context) -> Outcome {
     let topics = args.topics;
     if topics.is_empty() && users.is_empty() && !args.no_users {
         return Err(Failure::usage(
-            "name the node's topics, or its users with --users or --no-users",
+            "there is nothing to change; name the node's topics, or its users with --users or --no-users",
         ));
     }
     let request = change(&args.node, "confine").json(&ConfineNodeRequest {
