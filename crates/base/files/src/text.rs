@@ -90,7 +90,7 @@ fn bytes(file: File, bytes_max: usize) -> Result<Zeroizing<Vec<u8>>, TextFileErr
 pub enum TextFileError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("this is not a regular file")]
+    #[error("this is not a regular file; name a file, not a directory or a pipe")]
     NotAFile,
     #[error("the file is too long: at most {max} bytes are expected here")]
     TooLong { max: usize },

@@ -45,7 +45,7 @@ pub enum KeyError {
         "line {0} is no key for sealed messages, which begin with hark-public- or hark-secret-"
     )]
     Foreign(usize),
-    #[error("the key in line {0} is incomplete or mistyped")]
+    #[error("the key in line {0} is incomplete or mistyped; copy it again")]
     Damaged(usize),
 }
 

@@ -57,7 +57,7 @@ pub enum Refusal {
     Running(NodeId),
     #[error("node {0} is the last one of its cluster and cannot be removed")]
     LastNode(NodeId),
-    #[error("all ids of site {0} are taken")]
+    #[error("all ids of site {0} are taken; choose another --site")]
     SiteFull(Site),
     #[error("there is no node {0}; list them with `hark node list`")]
     UnknownNode(NodeId),
@@ -89,7 +89,9 @@ pub enum Refusal {
     /// The cluster's protocol version does not support the mode, or switching to it.
     #[error("mode 'gossip' needs a newer release on all nodes; use 'leader'")]
     Mode,
-    #[error("no node can take new partitions: all are draining or down")]
+    #[error(
+        "no node can take new partitions: all are draining or down; `hark node list` shows which"
+    )]
     NoPlace,
     #[error("the leader must be one of the ISR, and the ISR a part of the replicas")]
     InvalidPartition,

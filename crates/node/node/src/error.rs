@@ -52,7 +52,9 @@ pub enum StartError {
 
     #[error("cluster-dir: {0}")]
     ClusterDirectory(#[from] SecurityError),
-    #[error("the certificate is that of node {certified}, which is not in site {site}")]
+    #[error(
+        "the certificate is that of node {certified}, which is not in site {site}; leave out --site, or name another --cluster-dir"
+    )]
     CertificateOutsideSite { certified: NodeId, site: Site },
     #[error(
         "the certificate in {} is that of node {certified}, not that of node {id}; start the node with \
@@ -92,7 +94,7 @@ pub enum StartError {
         data.display()
     )]
     OtherEngine { data: PathBuf, found: String },
-    #[error("{} names an unknown storage engine", .0.display())]
+    #[error("{} names an unknown storage engine; start the release that wrote it, or choose another --data directory", .0.display())]
     UnknownEngine(PathBuf),
     /// `hark.db` cannot be opened, or does not match `control.db`.
     #[error(transparent)]
@@ -138,7 +140,7 @@ pub enum StartError {
          remove the node, and start one with an empty directory"
     )]
     DirectoryOfEdgeNode,
-    #[error("the node is not registered")]
+    #[error("the node is not registered; start it again")]
     NotRegistered,
 
     /// A system call failed or a task panicked. `action` is a verb phrase, such as `open hark.db`.

@@ -225,7 +225,7 @@ fn a_refused_registration_names_the_cause_and_the_next_step() {
                 site: "00x".parse().unwrap(),
                 ..start(50, 150)
             },
-            expect!["all ids of site 0x are taken"],
+            expect!["all ids of site 0x are taken; choose another --site"],
         ),
         // An address that is too long.
         (

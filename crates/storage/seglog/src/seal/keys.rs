@@ -107,15 +107,19 @@ pub enum KeyRingError {
     /// The file cannot be read, or others can read it.
     #[error("encryption key file {path}: {reason}")]
     File { path: String, reason: String },
-    #[error("line {line} of the encryption keys is not KEYID:64 hexadecimal digits")]
+    #[error(
+        "line {line} of the encryption keys is not KEYID:64 hexadecimal digits; `openssl rand -hex 32` makes the digits of a new key"
+    )]
     Line {
         /// The line number, from 1.
         line: usize,
     },
-    #[error("two encryption keys have the id {id}")]
+    #[error(
+        "two encryption keys have the id {id}; remove a repeated key, or give the new one another id"
+    )]
     Twice { id: KeyId },
     #[error("at most {STORAGE_KEYS_MAX} encryption keys can be given")]
     TooMany,
-    #[error("no encryption key was given")]
+    #[error("no encryption key was given; write one as KEYID:64 hexadecimal digits")]
     Empty,
 }
