@@ -14,7 +14,7 @@ pub(crate) const NAME_BYTES_MAX: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeRef {
     Id(NodeId),
-    /// A name, or other text for the server to interpret.
+    /// A name, or other text for the server to interpret. As a preferred replica, `.` is the responding node.
     Name(String),
 }
 
@@ -31,7 +31,7 @@ impl NodeRef {
     fn name(text: &str) -> Result<Self, &'static str> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         let fits = (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.starts_with('.');
-        match fits && text.bytes().all(is_allowed) {
+        match text == "." || fits && text.bytes().all(is_allowed) {
             true => Ok(Self::Name(text.to_owned())),
             false => Err(
                 "a node is given by its id, or by its name of 1 to 64 letters, digits, '.', '_' or '-'",

@@ -34,10 +34,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hark_client::Client;
 use hark_client::consumer::{Membership, Selection};
-use hark_client::{Client, Request};
-use http_api::{ClusterAnswer, NodeRef};
-use model::{NodeId, Timestamp, TopicName};
+use model::{Timestamp, TopicName};
 use pubsub_records::end_offsets::{EndOffsets, EndsByTopic};
 use pubsub_records::printer::{Output, Printer};
 use terminal::context::{Context, block_on};
@@ -107,14 +106,13 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
     }
     if args.topics.is_empty() {
         if !stdin().is_terminal() {
-            return Err(Failure::usage("name the topic: hark sub TOPIC"));
+            return Err(Failure::usage(
+                "the topic is missing; name it: hark sub TOPIC",
+            ));
         }
         args.topics.push(prompt_topic(&context.client).await?);
     }
     args.check()?;
-    if let Some(node @ None) = &mut args.prefer_replica {
-        *node = Some(answering_node(&context.client).await?);
-    }
     if names.is_none() && context.out.terminal && stderr().is_terminal() && args.waits_in_silence()
     {
         note(
@@ -202,7 +200,7 @@ impl Subscription {
             bookmark: Bookmark::default(),
             partitions: args.partition.clone(),
             filter: args.filter(),
-            prefer: args.prefer_replica.clone().flatten(),
+            prefer: args.prefer_replica.clone(),
             is_by_time: args.order == Some(Order::Hlc),
             printer: Printer::new(&topic, Rc::clone(&self.output)),
             stdout: self.stdout.clone(),
@@ -239,11 +237,6 @@ impl Subscription {
             },
         }
     }
-}
-
-async fn answering_node(client: &Client) -> Outcome<NodeRef> {
-    let cluster: ClusterAnswer = client.call(&Request::get(&["admin", "nodes"])).await?;
-    Ok(NodeRef::Id(NodeId(cluster.id)))
 }
 
 /// Returns the cluster's time, because the local clock may be wrong. Falls back to the local clock.

@@ -31,6 +31,7 @@ pub struct FollowQuery {
     /// The encoding of `key` or `key_prefix`.
     pub(crate) key_encoding: Option<Encoding>,
     /// The id or name of a node whose replicas to read from, up to the offset that it knows to be committed.
+    /// `.` is the responding node.
     pub(crate) prefer: Option<NodeRef>,
     /// `partition` keeps only the order within each partition. `hlc` orders by timestamp across partitions and nodes,
     /// and delays the newest records by 250 ms to wait for earlier ones.

@@ -77,6 +77,7 @@ pub struct PollQuery {
     /// committed up to that position.
     after: Option<String>,
     /// The id or name of a node whose replicas to read from, up to the offset that it knows to be committed.
+    /// `.` is the responding node.
     prefer: Option<NodeRef>,
     /// `partition` keeps only the order within each partition. `hlc` orders by timestamp across partitions and nodes,
     /// and delays the newest records by 250 ms to wait for earlier ones.

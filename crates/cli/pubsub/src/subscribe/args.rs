@@ -142,8 +142,8 @@ pub struct SubscribeArgs {
     pub(super) jobs: Option<u16>,
     /// Read the copies on this node, up to the last record that it knows to be committed. Without
     /// NODE, those on the node that answers.
-    #[arg(long, env = "HARK_SUB_PREFER_REPLICA", value_name = "NODE")]
-    pub(super) prefer_replica: Option<Option<NodeRef>>,
+    #[arg(long, env = "HARK_SUB_PREFER_REPLICA", value_name = "NODE", num_args = 0..=1, default_missing_value = ".")]
+    pub(super) prefer_replica: Option<NodeRef>,
     /// Order of messages from several partitions or nodes.
     #[arg(
         long,
@@ -300,10 +300,10 @@ impl SubscribeArgs {
                 "--retries: a queue counts the attempts; set them with `hark group config NAME --max-attempts N`"
             }
             _ if self.queue.is_some() && self.only_topic().is_none() => {
-                "--queue: name one topic, without a pattern"
+                "--queue reads only one topic; name one topic, without a pattern"
             }
             (_, Some(failed)) if self.names(failed) => {
-                "--failed-topic: name another topic than the one that is read"
+                "--failed-topic is the topic that is read; name another topic"
             }
             _ if self.starts_per_key()
                 && (self.only_topic().is_none() || !self.partition.is_empty()) =>
@@ -311,7 +311,7 @@ impl SubscribeArgs {
                 "--from last-per-key: name one topic, without a pattern or --partition"
             }
             _ if !self.partition.is_empty() && self.only_topic().is_none() => {
-                "--partition: name one topic, without a pattern"
+                "--partition applies to only one topic; name one topic, without a pattern"
             }
             _ => return Ok(()),
         };

@@ -109,10 +109,13 @@ impl Client {
         self.node_names().resolve(text, syntax)
     }
 
-    /// Resolves the node whose replicas a reader prefers. Needs a valid login where one is required.
+    /// Resolves the node whose replicas a reader prefers; `.` is this node. Needs a valid login where one is required.
     pub fn resolve_replica(&self, text: &str) -> Result<NodeId, NodeError> {
         self.has_all_rights()?;
-        self.node_names().resolve_known(text, NodeSyntax::Lenient)
+        match text {
+            "." => Ok(self.services.node.id()),
+            _ => self.node_names().resolve_known(text, NodeSyntax::Lenient),
+        }
     }
 
     /// Waits until this node has applied every change of a topic that was acknowledged before this call. Needs a valid
