@@ -52,7 +52,10 @@ pub(crate) fn status(session: &mut Session<'_>) -> Outcome {
     check_results(&results)?;
     match unready.is_empty() {
         true => Ok(()),
-        false => Err(Failure::failed(format!("not ready: {}", names(unready)))),
+        false => Err(Failure::failed(format!(
+            "not ready: {}; `hark fleet logs` may show why",
+            names(unready)
+        ))),
     }
 }
 
@@ -66,7 +69,7 @@ pub(crate) fn logs(session: &mut Session<'_>, args: &LogsArgs) -> Outcome {
     if args.follow {
         if session.out.format == Format::Json {
             return Err(Failure::usage(
-                "--follow never ends, so it cannot print JSON",
+                "--follow never ends, so it cannot print JSON; leave out one of them",
             ));
         }
         // These sessions never end, so all must run in parallel.

@@ -159,7 +159,7 @@ async fn retained(wanted: &MqttRetainedRequest, context: &mut Context) -> Outcom
     let request = Request::post(&["admin", "mqtt", "retained"]).json(wanted);
     let page: MqttRetainedAnswer = context.client.call(&request.harmless()).await?;
     context.out.show(&page, || {
-        let mut table = Table::new(&["NAME", "TOPIC", "BYTES", "PUBLISHED"]);
+        let mut table = Table::new(&["NAME", "TOPIC", "RECORD BYTES", "PUBLISHED"]);
         for it in &page.messages {
             table.row([
                 excerpt(&it.name, CELL_CHARS_MAX),

@@ -77,7 +77,7 @@ impl DeniedTopics {
 pub(super) fn left_out() -> Failure {
     Failure::new(
         Exit::Denied,
-        "topics that match were left out for lack of permission",
+        "topics that match were left out for lack of permission; `hark acl list` shows your rules",
     )
 }
 

@@ -23,7 +23,9 @@ pub(super) fn parse_targets(args: &mut SubscribeArgs) -> Outcome<Option<MqttStre
         return Ok(None);
     }
     if filters.is_empty() {
-        return Err(Failure::usage("name the filter: hark sub --mqtt FILTER"));
+        return Err(Failure::usage(
+            "the filter is missing; name it: hark sub --mqtt FILTER",
+        ));
     }
     for text in &filters {
         text.parse::<Filter>().map_err(|why| invalid(text, why))?;

@@ -235,7 +235,7 @@ pub(super) fn check_count(topics: usize) -> Outcome {
         return Ok(());
     }
     let why = format!(
-        "{topics} topics match, and one command follows at most {TOPICS_MAX} (the limit is fixed)"
+        "{topics} topics match, and one command follows at most {TOPICS_MAX} (the limit is fixed); use narrower patterns"
     );
     Err(Failure::refused(why))
 }

@@ -167,8 +167,7 @@ impl Survey {
             return false;
         };
         self.denied.borrow_mut().insert(topic.to_owned());
-        let why = Failure::from(error);
-        note(&format!("hark: '{topic}' is left out: {why}"));
+        note(&format!("hark: '{topic}' is left out: {error}"));
         true
     }
 }
