@@ -75,7 +75,9 @@ pub(crate) fn run(command: Command, settings: Settings, serve: ServeOptions) -> 
         Command::Status => with_client(&settings, status::run),
         Command::Ready(args) => ready::run(&args, &settings, serve.http.as_ref()),
         Command::Local(command) => local::run(command, &settings),
-        Command::Fleet(args) => fleet::run(&args, &settings),
+        Command::Fleet(args) => fleet::run(&args, &settings, &|request| {
+            node::invite::fleet::issue(request, &settings)
+        }),
         Command::Load(args) => load::run(*args, &settings),
         Command::Analyze(args) => analyze::run(&args, settings.format),
         Command::Verify(args) => verify::run(*args, settings),

@@ -382,6 +382,12 @@ pub struct StatusAnswer {
     /// The absolute path of the node's `--cluster-dir`. Omitted if connections between nodes are not protected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_dir: Option<String>,
+    /// The SHA-256 hash of the first certificate in the `ca.crt` of that directory, in hexadecimal digits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_authority: Option<String>,
+    /// The absolute path of the node's data directory. Omitted by earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_dir: Option<String>,
     /// The settings of this node that a new node should have too, each as `NAME=VALUE`, or as `NAME` for a switch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<SharedSettings, _, _>")]

@@ -114,6 +114,13 @@ impl Authorities {
         &self.certificates
     }
 
+    /// Returns the SHA-256 hash of the first certificate, in hexadecimal digits.
+    pub fn fingerprint(&self) -> String {
+        let first = self.certificates.first().map_or(&[][..], |it| &it.der);
+        let hash = ring::digest::digest(&SHA256, first);
+        hash.as_ref().iter().map(|it| format!("{it:02x}")).collect()
+    }
+
     /// Fails if no authority has a key with which signatures can be verified.
     pub(crate) fn check_keys(&self) -> Result<(), TlsError> {
         let reasons = self.certificates.iter().map(advice::unusable_authority);

@@ -48,6 +48,15 @@ pub struct FleetArgs {
 pub(crate) enum FleetCommand {
     /// Show whether each node runs and is ready, and its release.
     Status,
+    /// Give each machine without a node its certificate, keys and peers.
+    ///
+    /// With --server, the new nodes also get the shared settings of that hub.
+    Invite {
+        /// Directory of the cluster's certificate authority; created for a new cluster [default:
+        /// ./hark-cluster].
+        #[arg(long, env = "HARK_FLEET_AUTHORITY", value_name = "DIR")]
+        authority: Option<PathBuf>,
+    },
     /// Start the nodes, and wait until they are ready.
     Start,
     /// Stop the nodes.

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use http_api::{PEER_PORT_DEFAULT, PeerAddress};
+use model::NodeId;
 use serde::Deserialize;
 use terminal::exit::{Failure, Outcome};
 use user_input::hand_written;
-use user_input::peers_file::{self, PeersFile};
+use user_input::peers_file::{self, PeersFile, without_brackets};
 
 use crate::FleetArgs;
 
@@ -21,6 +23,11 @@ pub(crate) struct Host {
     pub env: BTreeMap<String, String>,
     /// The text of the peers file to start the process with, if the fleet was read from one.
     pub peers: Option<String>,
+    /// The node's address for other nodes. This and the following fields are only for its invitation.
+    pub address: Option<PeerAddress>,
+    pub id: Option<NodeId>,
+    pub is_edge: bool,
+    pub rack: Option<String>,
 }
 
 /// A fleet file. Top-level keys are defaults for all hosts.
@@ -40,6 +47,11 @@ struct Entry {
     ssh_options: Vec<String>,
     dir: Option<String>,
     env: BTreeMap<String, EnvValue>,
+    address: Option<PeerAddress>,
+    #[serde(skip)]
+    id: Option<NodeId>,
+    edge: bool,
+    rack: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -81,6 +93,8 @@ fn of_peers(peers: &PeersFile) -> FleetFile {
     let entries = peers.entries().map(|(name, address)| {
         let entry = Entry {
             ssh: Some(address.host().to_owned()),
+            address: Some(address.clone()),
+            id: peers.node(name).map(|(id, _)| id),
             ..Entry::default()
         };
         (name.to_owned(), entry)
@@ -108,9 +122,14 @@ impl FleetFile {
             };
             (name.clone(), value)
         };
+        let destination = entry.ssh.clone().unwrap_or_else(|| name.to_owned());
         Host {
             name: name.to_owned(),
-            destination: entry.ssh.clone().unwrap_or_else(|| name.to_owned()),
+            address: entry.address.clone().or_else(|| address_of(&destination)),
+            id: entry.id,
+            is_edge: entry.edge,
+            rack: entry.rack.clone(),
+            destination,
             ssh_options: options.into_iter().flatten().cloned().collect(),
             // Remote commands start in the home directory, so `~` becomes `.`.
             dir: dir.map(filled).map(|dir| match dir.strip_prefix('~') {
@@ -121,6 +140,19 @@ impl FleetFile {
             peers: None,
         }
     }
+}
+
+/// Returns the host of an SSH destination, with the default peer port.
+fn address_of(destination: &str) -> Option<PeerAddress> {
+    let host = destination
+        .trim_start_matches("ssh://")
+        .rsplit('@')
+        .next()?;
+    let with_ssh_port = host.parse::<PeerAddress>().ok();
+    let host = with_ssh_port
+        .as_ref()
+        .map_or_else(|| without_brackets(host), PeerAddress::host);
+    PeerAddress::new(host, PEER_PORT_DEFAULT)
 }
 
 fn check(hosts: &[Host]) -> Result<(), String> {
@@ -178,6 +210,25 @@ impl Host {
             Err("dir is empty".to_owned())
         } else {
             Ok(())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_expected_at_the_host_of_its_destination() {
+        for (destination, address) in [
+            ("a", "a:7946"),
+            ("me@10.0.0.1", "10.0.0.1:7946"),
+            ("ssh://me@a:2222", "a:7946"),
+            ("ssh://[fd00::1]:22", "[fd00::1]:7946"),
+            ("ssh://[fd00::1]", "[fd00::1]:7946"),
+            ("fd00::1", "[fd00::1]:7946"),
+        ] {
+            assert_eq!(address_of(destination), address.parse().ok());
         }
     }
 }

@@ -12,6 +12,7 @@ mod changes;
 mod file;
 mod ignored;
 mod inspect;
+mod invite;
 mod session;
 mod ssh;
 mod step;
@@ -22,10 +23,11 @@ use user_input::settings::Settings;
 
 pub use self::args::FleetArgs;
 use self::args::FleetCommand;
+pub use self::invite::{InvitationRequest, Issue, NewNode};
 use self::session::Session;
 use self::step::Step;
 
-pub fn run(args: &FleetArgs, settings: &Settings) -> Outcome {
+pub fn run(args: &FleetArgs, settings: &Settings, issue: Issue<'_>) -> Outcome {
     let hosts = file::read(args)?;
     let mut session = Session::new(args, &hosts, settings.format)?;
     if matches!(
@@ -36,6 +38,9 @@ pub fn run(args: &FleetArgs, settings: &Settings) -> Outcome {
     }
     let outcome = match &args.command {
         FleetCommand::Status => inspect::status(&mut session),
+        FleetCommand::Invite { authority } => {
+            invite::run(&mut session, authority.as_deref(), issue)
+        }
         FleetCommand::Start => changes::bring_up(&mut session, &Step::Start),
         FleetCommand::Stop => session.run_on_selected(&Step::Stop),
         FleetCommand::Restart { rolling: true } => changes::roll(&mut session, &Step::Restart),

@@ -3,10 +3,12 @@
 //! A script consists of variables, the functions of `scripts/service.sh` or `scripts/process.sh`, the functions of
 //! `scripts/steps.sh`, and one call. Text from the user is always quoted.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use terminal::text::quoted;
 use terminal::units::{Size, Span};
+use user_input::invitation::Invitation;
 
 use crate::file::Host;
 
@@ -18,9 +20,13 @@ const PROCESS: &str = include_str!("scripts/process.sh");
 const STEPS: &str = include_str!("scripts/steps.sh");
 
 /// One action on a host, run in a single SSH session.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) enum Step {
     Status,
+    /// Prints `new`, or what the machine has of a node.
+    Survey,
+    /// Installs the invitations, by the names of their hosts.
+    Invite(BTreeMap<String, Invitation>),
     Start,
     Wait(Span),
     Stop,
@@ -70,7 +76,7 @@ impl Step {
             None => SERVICE.to_owned(),
         };
         // The braces ensure that the shell runs nothing if a lost connection truncates the script.
-        format!("{{\n{script}{STEPS}{}\n}}", self.call())
+        format!("{{\n{script}{STEPS}{}\n}}", self.call(host))
     }
 
     pub(crate) fn input(&self) -> Option<&Path> {
@@ -81,9 +87,13 @@ impl Step {
         }
     }
 
-    fn call(&self) -> String {
+    fn call(&self, host: &Host) -> String {
         match self {
             Self::Status => "step_status".to_owned(),
+            Self::Survey => "step_survey".to_owned(),
+            Self::Invite(all) => all.get(&host.name).map_or_else(String::new, |it| {
+                format!("step_invite {} {}", it.id, quoted(&it.text()))
+            }),
             Self::Start => "step_start".to_owned(),
             Self::Wait(time) => format!("step_wait {}", time.0.as_secs()),
             Self::Stop => "step_stop".to_owned(),
@@ -113,7 +123,8 @@ impl Step {
             None => "the service hark".to_owned(),
         };
         match self {
-            Self::Status => format!("look at {node}"),
+            Self::Status | Self::Survey => format!("look at {node}"),
+            Self::Invite(_) => format!("give {node} an invitation, unless it is set up"),
             Self::Start => format!("start {node}"),
             Self::Wait(time) => format!("wait up to {time} until {node} is ready and in sync"),
             Self::Stop => format!("stop {node}"),

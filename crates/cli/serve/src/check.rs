@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use node::NodePlan;
 use node::preflight::{self, Predecessor};
 use rustix::fs::{Access, access};
 use serde_json::json;
@@ -10,11 +9,22 @@ use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, Out, note};
 
 use crate::exit_code::failure;
-use crate::{ProcessPorts, logging};
+use crate::invitation::{self, Draft};
+use crate::plan::{KeyVariables, plan};
+use crate::{ProcessPorts, ServeOptions, logging};
 
-/// Checks the data directory, the cluster's keys and the addresses, which planning does not cover. `running` is the
-/// process id of the node that is to be replaced.
-pub(crate) async fn check(mut plan: NodePlan, running: Option<u32>, format: Format) -> Outcome {
+/// Checks the settings, the data directory, the cluster's keys and the addresses. `running` is the process id of the
+/// node that is to be replaced.
+pub(crate) async fn check(given: &ServeOptions, running: Option<u32>, format: Format) -> Outcome {
+    let draft = invitation::unaccepted(given)?
+        .map(|(path, it)| Draft::new(&std::env::temp_dir(), &path, &it, given));
+    let draft = draft.transpose()?;
+    let options = given.clone().with_invitation()?;
+    logging::parse_level(options.log_level.as_deref().unwrap_or("info"))?;
+    let mut plan = match &draft {
+        Some(draft) => draft.plan(given)?,
+        None => plan(options, KeyVariables::in_environment())?,
+    };
     check_writable(&plan.data, &plan.data)?;
     check_writable(&plan.data, &plan.data.join(logging::DIRECTORY))?;
     let ports = running.map(ProcessPorts::of);

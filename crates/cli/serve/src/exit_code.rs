@@ -13,6 +13,8 @@ use seglog::StoreError;
 use terminal::exit::{Exit, Failure};
 use terminal::text::quoted;
 
+use crate::plan::passphrase_advice;
+
 /// Chooses the exit code. systemd restarts the node after every code except [`Exit::Config`].
 pub(crate) fn failure(error: StartError) -> Failure {
     use StartError::*;
@@ -56,7 +58,18 @@ pub(crate) fn failure(error: StartError) -> Failure {
         | NotRegistered
         | System { .. } => Exit::Failed,
     };
-    Failure::new(exit, error.to_string())
+    Failure::new(exit, format!("{error}{}", next_step(&error)))
+}
+
+/// Returns the text to append to an error of the store, which knows no options.
+fn next_step(error: &StartError) -> String {
+    match error {
+        StartError::Store(StoreError::Key(why)) if why.contains("are encrypted with") => {
+            passphrase_advice()
+        }
+        StartError::Store(StoreError::Full) => "; free some space, and start again".to_owned(),
+        _ => String::new(),
+    }
 }
 
 const fn store_exit(error: &StoreError) -> Exit {
@@ -68,7 +81,7 @@ const fn store_exit(error: &StoreError) -> Exit {
     }
 }
 
-/// Like [`failure`], but first suggests `hark export` if the operator might empty a directory that holds records.
+/// Like [`failure`], but also suggests `hark export` if the operator might empty a directory that holds records.
 pub(crate) fn with_export(error: StartError, data: &Path, key_file: Option<&Path>) -> Failure {
     let is_at_risk = invites_wipe(&error) && data.join("hark.db").is_file();
     let mut failure = failure(error);
@@ -80,7 +93,7 @@ pub(crate) fn with_export(error: StartError, data: &Path, key_file: Option<&Path
             keys.unwrap_or_default()
         );
         failure.message = format!(
-            "`{command}` prints the messages in this data directory, which may be nowhere else; {failure}"
+            "{failure}\nThe messages in this data directory may be nowhere else. Before you empty it, `{command}` prints them"
         );
     }
     failure
@@ -115,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refused_start_advises_a_shell_quoted_export_command_first() {
+    fn a_refused_start_names_its_cause_and_then_a_shell_quoted_export_command() {
         let parent = tempfile::tempdir().unwrap();
         let data = parent.path().join("it's mine");
         std::fs::create_dir(&data).unwrap();
@@ -130,11 +143,8 @@ mod tests {
         let parent = parent.path().display();
         let command =
             format!("`hark export --data '{parent}/it'\\''s mine' --encryption-key-file /keys`");
-        let first = advised.find(&command);
-        assert!(
-            first.is_some() && first < advised.find("empty this one"),
-            "{advised}"
-        );
+        let advice = advised.strip_prefix(&failure(copy()).message);
+        assert!(advice.is_some_and(|it| it.contains(&command)), "{advised}");
         let other = || StartError::Store(StoreError::Locked("data".to_owned()));
         assert_eq!(with_export(other(), &data, None), failure(other()));
     }

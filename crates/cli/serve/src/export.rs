@@ -21,7 +21,8 @@ use tokio::sync::mpsc;
 use user_input::settings::Settings;
 
 use crate::exit_code::failure;
-use crate::{ServeOptions, lock_directory, storage_keys};
+use crate::plan::{KeyVariables, node_keys};
+use crate::{ServeOptions, lock_directory};
 
 const CHUNKS_WAITING_MAX: usize = 8;
 
@@ -55,8 +56,13 @@ pub fn run(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> Outcom
 }
 
 async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> Outcome {
-    let data = args.data.clone().or(serve.data);
-    let data = data.unwrap_or_else(|| PathBuf::from("hark-data"));
+    let given = ServeOptions {
+        data: args.data.clone(),
+        encryption_key_file: args.encryption_key_file.clone(),
+        ..ServeOptions::default()
+    };
+    let options = given.over(serve).with_invitation()?;
+    let data = options.data_directory();
     if !data.join("hark.db").is_file() {
         let why = format!(
             "{} is not the data directory of a node: name one with --data",
@@ -64,11 +70,9 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
         );
         return Err(Failure::not_found(why));
     }
-    let keys = args.encryption_key_file.clone();
-    let keys = keys.or(serve.encryption_key_file);
     // The lock keeps nodes out of the directory until the export ends.
     let disk = lock_directory(&data)?;
-    let keys = storage_keys(keys)?;
+    let keys = node_keys(&options, KeyVariables::in_environment())?;
     let store = open_stopped(&data, disk, keys).map_err(failure)?;
     let topics = stored_topics(&data).map_err(|error| Failure::failed(error.to_string()))?;
     let topics = select_topics(topics, &args.topics)?;
@@ -128,7 +132,9 @@ async fn unless_empty(mut records: Records) -> Option<Records> {
 fn select_topics(all: Vec<StoredTopic>, names: &[TopicName]) -> Outcome<Vec<StoredTopic>> {
     let is_there = |name: &&TopicName| all.iter().any(|topic| topic.name() == *name);
     if let Some(unknown) = names.iter().find(|name| !is_there(name)) {
-        let why = format!("the data directory has nothing of a topic '{unknown}'");
+        let why = format!(
+            "the data directory has nothing of a topic '{unknown}'; name no topic to export all"
+        );
         return Err(Failure::not_found(why));
     }
     let is_chosen = |topic: &StoredTopic| names.is_empty() || names.contains(topic.name());

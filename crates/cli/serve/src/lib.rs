@@ -1,7 +1,7 @@
 //! The commands that link the server: `hark serve`, [`hark discovery`](discovery) and [`hark export`](export).
 //!
-//! `hark serve` turns its `options` into a `plan`, sets up `logging` and signals, starts a [`node::Node`], and prints the
-//! `banner`. `exit_code` maps the node's errors to exit codes.
+//! `hark serve` turns its `options` and its [`invitation`] into a `plan`, sets up `logging` and signals, starts a
+//! [`node::Node`], and prints the `banner`. `exit_code` maps the node's errors to exit codes.
 
 mod banner;
 mod check;
@@ -9,6 +9,7 @@ mod data_directory;
 pub mod discovery;
 mod exit_code;
 pub mod export;
+pub mod invitation;
 mod logging;
 mod options;
 mod plan;

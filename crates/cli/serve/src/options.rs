@@ -187,6 +187,10 @@ pub struct ServeOptions {
     /// Time that a new group waits for more members [default: 200ms].
     #[arg(help_heading = TOPICS, long, env = "HARK_REBALANCE_DELAY", value_name = "DURATION")]
     pub rebalance_delay: Option<Span>,
+    /// Join a cluster with this file from `hark node invite`. The data directory keeps its certificate
+    /// and settings, so later starts do not need it.
+    #[arg(help_heading = CLUSTER, long, env = "HARK_JOIN", value_name = "FILE")]
+    pub join: Option<PathBuf>,
     /// Id of this node: decimal (3), binary (011, 0b11), or its name in the peers file
     /// [default: the one in its certificate, or the lowest that is free].
     #[arg(help_heading = CLUSTER, long, env = "HARK_ID", value_name = "ID")]
@@ -272,6 +276,10 @@ pub struct ServeOptions {
     #[arg(skip)]
     #[serde(skip)]
     pub peer_port: Option<u16>,
+    /// True if the node has accepted an invitation, so that other nodes may connect even if it names no peers.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub is_invited: bool,
     #[arg(skip)]
     #[serde(skip)]
     pub sources: Sources,
@@ -297,6 +305,11 @@ impl EngineArg {
 }
 
 impl ServeOptions {
+    pub fn data_directory(&self) -> PathBuf {
+        let data = self.data.clone();
+        data.unwrap_or_else(|| crate::plan::DATA_DEFAULT.into())
+    }
+
     /// Merges two sets of options. Values in `self` take precedence.
     pub fn over(self, fallback: Self) -> Self {
         Self {
@@ -334,6 +347,7 @@ impl ServeOptions {
             retention_interval: self.retention_interval.or(fallback.retention_interval),
             commit_retention: self.commit_retention.or(fallback.commit_retention),
             rebalance_delay: self.rebalance_delay.or(fallback.rebalance_delay),
+            join: self.join.or(fallback.join),
             id: self.id.or(fallback.id),
             site: self.site.or(fallback.site),
             peers: list_or(self.peers, fallback.peers),
@@ -354,6 +368,7 @@ impl ServeOptions {
             address: self.address,
             node_id: self.node_id,
             peer_port: self.peer_port,
+            is_invited: self.is_invited,
             check: self.check,
             sources: self.sources.over(fallback.sources),
         }

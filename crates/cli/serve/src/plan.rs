@@ -6,7 +6,6 @@ mod keys;
 mod shared;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
 use std::time::Duration;
 
 use broker::BrokerOptions;
@@ -23,8 +22,8 @@ use user_input::peers_file;
 
 #[cfg(test)]
 pub(crate) use self::keys::KEY_VARIABLE;
-pub(crate) use self::keys::KeyVariables;
 pub use self::keys::storage_keys;
+pub(crate) use self::keys::{KeyVariables, node_keys, passphrase_advice};
 use crate::{EngineArg, ServeOptions, port_options};
 
 pub(crate) const DATA_DEFAULT: &str = "hark-data";
@@ -38,11 +37,14 @@ const MQTT_LINGER_MAX: Duration = Duration::from_secs(10);
 /// A shorter interval would be a busy loop.
 const RETENTION_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-pub(crate) fn plan(options: ServeOptions, variables: KeyVariables) -> Outcome<NodePlan> {
+pub(crate) fn plan(mut options: ServeOptions, variables: KeyVariables) -> Outcome<NodePlan> {
+    options.apply_host_and_port()?;
+    let data = options.data_directory();
     let broker = broker_options(&options)?;
     let cluster = cluster::plan(&options)?;
     let access = access::plan(&options)?;
     let shared_settings = shared::settings(&options);
+    let sealer = node_keys(&options, variables)?;
     // The prefix `0d` marks a decimal id, and is not part of the name.
     let listed = cluster.entry.as_ref().map(|entry| entry.name.clone());
     let id = listed.or(options.id).map(|id| match id.strip_prefix("0d") {
@@ -55,7 +57,6 @@ pub(crate) fn plan(options: ServeOptions, variables: KeyVariables) -> Outcome<No
     let node_name = name.clone().filter(|name| !is_own_id(name));
     let name = name.unwrap_or_else(|| NODE_NAME_DEFAULT.to_owned());
     check_name(&name)?;
-    let sealer = keys::read_keys(options.encryption_key_file, variables)?;
     let advertised_http = options.advertise_http.as_deref().map(client_address);
     let advertised_http = advertised_http.transpose()?;
     let kafka = port_options::kafka(&elements(&options.kafka), options.http.is_some())?;
@@ -69,7 +70,7 @@ pub(crate) fn plan(options: ServeOptions, variables: KeyVariables) -> Outcome<No
     ];
     let advertised = advertised.into_iter().filter_map(|it| it?.parse().ok());
     Ok(NodePlan {
-        data: options.data.unwrap_or_else(|| PathBuf::from(DATA_DEFAULT)),
+        data,
         hosts: elements(&options.allow_host)
             .into_iter()
             .chain(advertised)

@@ -1,8 +1,10 @@
 //! `hark serve`: sets up the process, and runs a node until a signal stops it.
 
 use std::ops::ControlFlow;
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use model::limits::DISK_READS_MAX;
 use node::{Event, Node, NodePlan, StartError};
 use terminal::exit::{Failure, FailureContext as _, Outcome};
@@ -14,7 +16,7 @@ use crate::data_directory::create_directory;
 use crate::exit_code::with_export;
 use crate::plan::{KeyVariables, plan};
 use crate::supervisor::supervise;
-use crate::{ServeOptions, Sources, logging};
+use crate::{ServeOptions, Sources, invitation, logging};
 
 /// The log target of this file, chosen so that `--log-level node=…` selects its lines too.
 const TARGET: &str = "node::serve";
@@ -27,22 +29,29 @@ const BLOCKING_THREADS_MAX: usize = DISK_READS_MAX + 16;
 const BLOCKING_THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// Runs a node until a signal stops it. With `--check`, only validates the settings.
-pub fn serve(options: ServeOptions, format: Format) -> Outcome {
-    let sources = Sources::of(&options);
-    run(options, format).map_err(|failure| sources.explain(failure))
+pub fn serve(mut given: ServeOptions, format: Format) -> Outcome {
+    let expanded = given.expand_shorthands(&|name| std::env::var(name).ok());
+    expanded
+        .and_then(|()| run(&given, format))
+        .map_err(|failure| {
+            let all = given.clone().with_invitation();
+            Sources::of(all.as_ref().unwrap_or(&given)).explain(failure)
+        })
 }
 
-fn run(mut options: ServeOptions, format: Format) -> Outcome {
-    options.expand_shorthands(&|name| std::env::var(name).ok())?;
+/// `given` are the settings without those of an invitation.
+fn run(given: &ServeOptions, format: Format) -> Outcome {
+    raise_open_file_limit()?;
+    if let Some(running) = given.check {
+        return node_runtime()?.block_on(crate::check::check(given, running, format));
+    }
+    if given.join.is_some() {
+        node_runtime()?.block_on(invitation::accept(given))?;
+    }
+    let options = given.clone().with_invitation()?;
     let level = options.log_level.as_deref().unwrap_or("info").to_owned();
     let key_file = options.encryption_key_file.clone();
-    let check = options.check;
     let mut plan = plan(options, KeyVariables::in_environment())?;
-    raise_open_file_limit()?;
-    if let Some(running) = check {
-        logging::parse_level(&level)?;
-        return node_runtime()?.block_on(crate::check::check(plan, running, format));
-    }
     create_directory(&plan.data)?;
     let _last_lines = logging::start(&plan.data, &plan.name, &level)?;
     memory::watch(plan.broker.memory.limit);
@@ -50,33 +59,52 @@ fn run(mut options: ServeOptions, format: Format) -> Outcome {
         tracing::warn!(target: TARGET, "{shortage}");
     }
     loop {
+        // Dropping the runtime ends all parts of an attempt, and so frees its ports and files.
         let runtime = node_runtime()?;
-        match runtime.block_on(supervise(Box::pin(run_node(&mut plan, format)))) {
-            // Dropping the runtime ends all parts of the first attempt, and so frees its ports and files.
+        match runtime.block_on(supervise(Box::pin(run_node(given, &mut plan, format)))) {
             Ok(Err(StartError::NeedsCertificate { id, .. }))
                 if plan.cluster.select_certificate(id) => {}
+            Ok(Ok(Ending::Invited { client_port })) => {
+                let options = given.clone().with_invitation()?;
+                plan = crate::plan::plan(options, KeyVariables::in_environment())?;
+                // With port 0, the clients would otherwise lose the node.
+                plan.http = plan.http.with_port(client_port);
+            }
             outcome => {
                 // Do not wait for an interrupted recovery: exiting during it is as safe as a crash.
                 runtime.shutdown_background();
-                return outcome?
-                    .map_err(|error| with_export(error, &plan.data, key_file.as_deref()))?;
+                return match outcome? {
+                    Ok(Ending::Stopped(outcome)) => outcome,
+                    Ok(Ending::Invited { .. }) => Ok(()),
+                    Err(error) => Err(with_export(error, &plan.data, key_file.as_deref())),
+                };
             }
         }
     }
 }
 
-/// Runs the node. The inner error is a failure of the process around it, such as a closed output.
-async fn run_node(plan: &mut NodePlan, format: Format) -> Result<Outcome, StartError> {
+enum Ending {
+    /// An error is a failure of the process around the node, such as a closed output.
+    Stopped(Outcome),
+    /// The node has accepted an invitation of its own, and must start again.
+    Invited { client_port: u16 },
+}
+
+async fn run_node(
+    given: &ServeOptions,
+    plan: &mut NodePlan,
+    format: Format,
+) -> Result<Ending, StartError> {
     // Listen for signals before starting, because recovery may take long.
     let mut stop = match StopSignal::new() {
         Ok(stop) => stop,
-        Err(failure) => return Ok(Err(failure)),
+        Err(failure) => return Ok(Ending::Stopped(Err(failure))),
     };
     let node = tokio::select! {
         started = Node::start(plan, |what| note(&format!("waiting for {what}"))) => started?,
         signal = stop.next() => {
             tracing::info!(target: TARGET, signal, "stopped before the start was done");
-            return Ok(Ok(()));
+            return Ok(Ending::Stopped(Ok(())));
         }
     };
     let (mut banner, mut printed) = (Banner::new(plan, &node), Ok(()));
@@ -87,9 +115,24 @@ async fn run_node(plan: &mut NodePlan, format: Format) -> Result<Outcome, StartE
             Err(_) => ControlFlow::Break(()),
         }
     };
-    let stopped = node.run_until(Box::pin(stop.received()), &mut print).await;
+    let client_port = node.own.http.port();
+    let invited = invitation::own::until_accepted(given, node.member, node.own.clone());
+    let mut signalled = pin!(stop.received());
+    let mut is_invited = false;
+    let until = async {
+        tokio::select! {
+            () = &mut signalled => {}
+            () = invited => is_invited = true,
+        }
+    };
+    let stopped = node.run_until(Box::pin(until), &mut print).await;
     tracing::info!(target: TARGET, "stopped");
-    stopped.map(|()| printed)
+    stopped?;
+    // A signal may have arrived while the node was closing.
+    Ok(match is_invited && signalled.now_or_never().is_none() {
+        true => Ending::Invited { client_port },
+        false => Ending::Stopped(printed),
+    })
 }
 
 fn raise_open_file_limit() -> Outcome {

@@ -56,27 +56,34 @@ impl ServeOptions {
     ) -> Outcome {
         self.id = self.node_id.clone().or_else(|| self.id.take());
         self.adopt_variables(variable)?;
-        let HostAndPort { host, port } = self.address.clone();
-        if host.is_none() && port.is_none() {
-            return Ok(());
-        }
-        let http = self
-            .address
-            .apply(self.http.as_ref().unwrap_or(&HTTP_DEFAULT))?;
-        if let Some(port) = port.filter(|it| *it != HTTP_DEFAULT.port()) {
+        if let Some(port) = self.address.port.filter(|it| *it != HTTP_DEFAULT.port()) {
             // Two nodes that start in one directory must not collide.
             self.data
                 .get_or_insert_with(|| format!("{DATA_DEFAULT}-{port}").into());
             self.peer_port.get_or_insert_with(|| peer_port_for(port));
         }
-        if self.cluster_dir.is_some() && self.peers_file.is_none() && !http.is_unspecified() {
-            let is_public =
-                |it: &String| PeerAddress::new(it, 1).is_some_and(|it| !it.is_loopback());
-            self.advertise = self.advertise.take().or_else(|| host.filter(is_public));
-        }
-        self.http = Some(http);
         self.imply_hypercube();
         Ok(())
+    }
+
+    /// Applies `--host` and `--port` to the client address, whatever its source.
+    pub(crate) fn apply_host_and_port(&mut self) -> Outcome {
+        if self.address.host.is_none() && self.address.port.is_none() {
+            return Ok(());
+        }
+        let http = self.http.as_ref().unwrap_or(&HTTP_DEFAULT);
+        self.http = Some(self.address.apply(http)?);
+        if self.cluster_dir.is_some() && self.peers_file.is_none() {
+            self.advertise = self.advertise.take().or_else(|| self.named_host());
+        }
+        Ok(())
+    }
+
+    /// Returns `--host`, if other machines can use it as this node's address.
+    pub(crate) fn named_host(&self) -> Option<String> {
+        let host = PeerAddress::new(self.address.host.as_deref()?, 1)?;
+        let is_any = host.literal().is_some_and(|it| it.ip().is_unspecified());
+        (!is_any && !host.is_loopback()).then(|| host.host().to_owned())
     }
 
     /// Uses each old variable whose setting is not given in another way.

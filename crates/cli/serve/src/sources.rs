@@ -16,7 +16,8 @@ use crate::ServeOptions;
 pub struct Sources {
     typed: Vec<String>,
     variables: Vec<String>,
-    file: Option<(PathBuf, Vec<String>)>,
+    /// In order of precedence.
+    files: Vec<(PathBuf, Vec<String>)>,
     /// The settings that name a file. An error about a file has its path, and not the option.
     paths: Vec<(&'static str, PathBuf)>,
 }
@@ -35,16 +36,14 @@ impl Sources {
 
     pub fn of_file(path: PathBuf, keys: Vec<String>) -> Self {
         Self {
-            file: Some((path, keys)),
+            files: vec![(path, keys)],
             ..Self::default()
         }
     }
 
-    pub(crate) fn over(self, fallback: Self) -> Self {
-        Self {
-            file: fallback.file,
-            ..self
-        }
+    pub(crate) fn over(mut self, fallback: Self) -> Self {
+        self.files.extend(fallback.files);
+        self
     }
 
     pub(crate) fn of(options: &ServeOptions) -> Self {
@@ -56,6 +55,7 @@ impl Sources {
             ("tls-client-ca", &options.tls_client_ca),
             ("first-user-file", &options.first_user_file),
             ("peers-file", &options.peers_file),
+            ("join", &options.join),
         ];
         let paths = paths.map(|(name, path)| Some((name, path.clone()?)));
         Self {
@@ -85,7 +85,7 @@ impl Sources {
             let name = option_name(variable.trim_start_matches("HARK_"));
             (name, format!("by {variable}"))
         });
-        let keys = self.file.iter().flat_map(|(path, keys)| {
+        let keys = self.files.iter().flat_map(|(path, keys)| {
             let keys = keys.iter();
             keys.map(|key| (key.clone(), format!("in {}", path.display())))
         });
@@ -129,7 +129,7 @@ mod tests {
         let sources = Sources {
             typed: strings("rack"),
             variables: strings("HARK_HTTP HARK_RACK"),
-            file: Some(("h.toml".into(), strings("http data tls-key"))),
+            files: vec![("h.toml".into(), strings("http data tls-key"))],
             paths: vec![("data", "/d".into()), ("tls-key", "/d/key".into())],
         };
         for (message, expected) in [

@@ -90,14 +90,8 @@ pub fn make(dir: &Path, holders: &[CertHolder]) -> Result<IssuedCertificates, Se
         return Err(SecurityError::Exists(taken.clone()));
     }
     let (authority, authority_is_new, is_open) = open_authority(dir)?;
-    let keys = files::read_secret(&dir.join(CLUSTER_KEY))?;
     make_dirs(&nodes, |holder, draft| {
-        let edge_keys = match holder {
-            CertHolder::Edge(_) => Some(edge_keys_text(dir)?),
-            CertHolder::Node(_) | CertHolder::Any => None,
-        };
-        let keys = edge_keys.as_ref().unwrap_or(&keys);
-        make_node(&authority, keys, *holder, draft)
+        write_dir(draft, &authority.node_files(dir, *holder)?)
     })?;
     Ok(IssuedCertificates {
         authority_is_new,
@@ -155,23 +149,28 @@ fn make_dirs<H>(
     made
 }
 
-fn make_node(
-    authority: &Authority,
-    keys: &str,
-    holder: CertHolder,
-    dir: &Path,
-) -> Result<(), SecurityError> {
-    let node = authority.issue(holder)?;
+fn write_dir(dir: &Path, issued: &[IssuedFile]) -> Result<(), SecurityError> {
     files::make_dir(dir)?;
-    let write = |name, text, readers| files::write(&dir.join(name), text, readers);
-    write(
-        AUTHORITY_CERTIFICATE,
-        &authority.certificate,
-        FileAccess::All,
-    )?;
-    write(NODE_CERTIFICATE, &node.certificate, FileAccess::All)?;
-    write(NODE_KEY, &node.key, FileAccess::Owner)?;
-    write(CLUSTER_KEY, keys, FileAccess::Owner)
+    issued.iter().try_for_each(|IssuedFile { name, text }| {
+        let readers = match name.rsplit('.').next() {
+            Some("crt") => FileAccess::All,
+            _ => FileAccess::Owner,
+        };
+        files::write(&dir.join(name), text, readers)
+    })
+}
+
+/// Returns the fingerprint of the CA in `dir`, as [`crate::Security::authority`] reports it.
+pub fn fingerprint(dir: &Path) -> Result<String, SecurityError> {
+    let path = dir.join(AUTHORITY_CERTIFICATE);
+    Ok(tls::Authorities::read(&path, tls::TlsRole::Server)?.fingerprint())
+}
+
+/// A file for the holder of a certificate.
+#[expect(missing_debug_implementations, reason = "the text may be a key")]
+pub struct IssuedFile {
+    pub name: String,
+    pub text: zeroize::Zeroizing<String>,
 }
 
 #[derive(Debug)]
@@ -227,6 +226,36 @@ impl Authority {
 
     pub fn certificate(&self) -> &str {
         &self.certificate
+    }
+
+    /// Issues a certificate, and returns all files of its node's `--cluster-dir`. `dir` is this authority's directory.
+    pub fn node_files(
+        &self,
+        dir: &Path,
+        holder: CertHolder,
+    ) -> Result<Vec<IssuedFile>, SecurityError> {
+        let keys = match holder {
+            CertHolder::Edge(_) => edge_keys_text(dir)?,
+            CertHolder::Node(_) | CertHolder::Any => files::read_secret(&dir.join(CLUSTER_KEY))?,
+        };
+        let mut issued = self.files_of("node", self.issue(holder)?);
+        issued.push(IssuedFile {
+            name: CLUSTER_KEY.to_owned(),
+            text: keys,
+        });
+        Ok(issued)
+    }
+
+    fn files_of(&self, stem: &str, identity: Identity) -> Vec<IssuedFile> {
+        let files = [
+            (
+                AUTHORITY_CERTIFICATE.to_owned(),
+                self.certificate.clone().into(),
+            ),
+            (format!("{stem}.crt"), identity.certificate.into()),
+            (format!("{stem}.key"), identity.key),
+        ];
+        files.map(|(name, text)| IssuedFile { name, text }).into()
     }
 
     /// Issues a node certificate for both client and server authentication.

@@ -33,6 +33,8 @@ pub struct Security {
     /// The node id, if the certificate is valid for exactly one.
     node: Option<NodeId>,
     report: Option<Arc<CertificateReport>>,
+    /// The fingerprint of the authority, if it was loaded from a file.
+    authority: Option<String>,
 }
 
 /// The configuration for mutual TLS 1.3.
@@ -54,6 +56,7 @@ impl Security {
             plain_anywhere: false,
             node: None,
             report: None,
+            authority: None,
         }
     }
 
@@ -66,6 +69,7 @@ impl Security {
             plain_anywhere: true,
             node: None,
             report: None,
+            authority: None,
         }
     }
 
@@ -85,6 +89,7 @@ impl Security {
         let roots = authorities.certificates().iter().map(|it| it.der.clone());
         Ok(Self {
             report,
+            authority: Some(authorities.fingerprint()),
             ..Self::tls(roots.collect(), own.certificates(), own.key)?.with_keys(keys)
         })
     }
@@ -103,6 +108,7 @@ impl Security {
             plain_anywhere: false,
             node,
             report: None,
+            authority: None,
         })
     }
 
@@ -121,6 +127,10 @@ impl Security {
 
     pub const fn node(&self) -> Option<NodeId> {
         self.node
+    }
+
+    pub fn authority(&self) -> Option<&str> {
+        self.authority.as_deref()
     }
 
     /// Returns the expiry dates and defects of the certificates that were loaded from files.

@@ -1,6 +1,7 @@
 //! The routes for status and health checks.
 
 use std::borrow::Cow;
+use std::path::PathBuf;
 
 use axum::http::StatusCode;
 use broker::{Counters, Health, NotReadyCause, PublishError, StoreCondition};
@@ -33,6 +34,7 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
         Health::Ok | Health::Full => status.stranded,
     };
     let options = door.options();
+    let shown = |dir: &Option<PathBuf>| dir.as_ref().map(|it| it.display().to_string());
     let tls = door.listener().tls();
     let certificate_expires = tls.and_then(|tls| tls.server.report().expires());
     reply::ok(&StatusAnswer {
@@ -60,10 +62,9 @@ pub(crate) async fn status(door: Door, _: NoQuery) -> Reply {
         tls: Some(door.tls_mode().to_owned()),
         kafka: options.kafka_address.clone(),
         mqtt: options.mqtt_address.clone(),
-        cluster_dir: options
-            .cluster_dir
-            .as_ref()
-            .map(|dir| dir.display().to_string()),
+        cluster_dir: shown(&options.cluster_dir),
+        cluster_authority: options.cluster_authority.clone(),
+        data_dir: shown(&options.data_dir),
         shared_settings: options.shared_settings.clone(),
         certificate_expires: certificate_expires.map(|end| end.as_millis()),
         warnings: door.warnings(),

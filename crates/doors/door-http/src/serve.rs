@@ -41,6 +41,10 @@ pub struct ServerOptions {
     pub serves_console: bool,
     /// The directory with the node-to-node certificate, which `GET /status` reports.
     pub cluster_dir: Option<PathBuf>,
+    /// The fingerprint of the authority in that directory, which `GET /status` reports.
+    pub cluster_authority: Option<String>,
+    /// The data directory, which `GET /status` reports.
+    pub data_dir: Option<PathBuf>,
     /// The settings that a new node should share, which `GET /status` reports.
     pub shared_settings: Vec<String>,
     /// The address for Kafka clients, which `GET /status` reports.
@@ -61,6 +65,8 @@ impl Default for ServerOptions {
             origins: Vec::new(),
             serves_console: true,
             cluster_dir: None,
+            cluster_authority: None,
+            data_dir: None,
             shared_settings: Vec::new(),
             kafka_address: None,
             mqtt_address: None,

@@ -18,6 +18,16 @@ check_gossip_pair
 hark serve --data ./broker --retention 7d
 stop_last
 
+export HARK_NODE_INVITE_HOST=127.0.0.1
+# Write the file with which a second machine joins
+hark node invite
+# Invite a shop that is often offline
+hark node invite --edge --name shop
+unset HARK_NODE_INVITE_HOST
+# On another machine, join the cluster that wrote this file
+hark serve --join node-2.invite --data ./shop
+stop_last
+
 # Run the service on port 7900; nodes name it with --discovery
 hark discovery
 stop_last
@@ -341,6 +351,8 @@ export HARK_FLEET_DRY_RUN=true
 write_fleet_file a b c
 # Show the state of each node in fleet.toml
 hark fleet status
+# Give the new machines their certificates, keys and peers
+hark fleet invite
 # Start all nodes
 hark fleet start
 ln -s "$PROGRAM" hark-new

@@ -26,6 +26,7 @@ impl UnusedOptions {
         }
         let (uses_server, uses_login) = match path[..] {
             ["bench", "http" | "all"] => (true, false),
+            ["fleet", "invite"] => (true, true),
             ["node", "recover"] => (false, true),
             ["ready"] => (!leaf.contains_id("pid"), true),
             ["export"] if leaf.get_flag("missing") || leaf.get_flag("publish") => (true, true),

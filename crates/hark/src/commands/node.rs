@@ -1,8 +1,9 @@
-//! `hark node`: list the nodes of the cluster, add, drain, confine, replace and remove them.
+//! `hark node`: list the nodes of the cluster, invite, drain, confine, replace and remove them.
 
 mod add;
 mod clean;
 mod confine;
+pub(super) mod invite;
 mod recover;
 mod show;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use user_input::settings::{Settings, with_client};
 use self::add::AddArgs;
 use self::clean::CleanArgs;
 use self::confine::ConfineArgs;
+use self::invite::InviteArgs;
 use self::recover::RecoverArgs;
 pub(super) use self::show::{cluster_rows, nodes_table};
 
@@ -41,6 +43,11 @@ pub(crate) enum NodeCommand {
 pub(crate) enum RemoteCommand {
     /// List all nodes.
     List,
+    /// Write the file with which another machine joins the cluster.
+    ///
+    /// A first node that has run alone gets certificates, opens its peer port, and restarts by itself. For that, run this on its
+    /// machine.
+    Invite(InviteArgs),
     /// Print the command that starts another node.
     Add(AddArgs),
     /// Move a node's replicas to other nodes, and assign it no new ones.
@@ -98,6 +105,7 @@ pub(crate) fn run(command: NodeCommand, settings: &Settings, data: Option<PathBu
 async fn run_remote(command: RemoteCommand, mut context: Context) -> Outcome {
     let request = match command {
         RemoteCommand::List => Request::get(&["admin", "nodes"]),
+        RemoteCommand::Invite(args) => return invite::run(&args, context).await,
         RemoteCommand::Add(args) => return add::run(&args, context).await,
         RemoteCommand::Drain { node } => change(&node, "drain"),
         RemoteCommand::Activate { node } => change(&node, "activate"),

@@ -27,6 +27,7 @@ mod guards;
 mod http;
 mod ids;
 mod input_files;
+mod invitations;
 mod kafka_ports;
 mod load;
 mod local;

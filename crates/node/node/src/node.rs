@@ -19,6 +19,7 @@ use model::NodeId;
 use node_net::client_ports::{ClientPorts, MqttOverWebSocket};
 use node_net::cluster::{LEADER_TRANSFER_TIMEOUT, NodeCluster};
 use node_net::transport::{Links, services};
+use peer::Security;
 use peer::membership::Gossip;
 use sorted::SortedSet;
 use system::{OsEntropy, SystemClock};
@@ -123,8 +124,7 @@ impl Node {
         let mut registration = Registration::spawn(Arc::clone(&join), membership);
         tasks.spawn(stay_reachable(Arc::clone(&join), own.peer.clone()));
         let readable = registration.until_readable(plan, &join);
-        let (readable, http) = ports.http.until(plan, &join, &own, readable).await?;
-        readable?;
+        let http = ports.http.until(plan, &join, &own, readable).await?;
         plan.cluster.record_name(&plan.data);
 
         let member = control.identity().member.ok_or(StartError::NotRegistered)?;
@@ -145,15 +145,16 @@ impl Node {
         broker.advertise_listeners(extra.advertised_for_kafka(plan));
         let door = door(plan, &own, &broker, &extra).with_node_certificates(security.report());
         let on_map = map_listener(&control, &links);
+        let options = server_options(plan, &own, &extra, &security, on_map.clone());
         tracing::info!(address = %own.http, data = %plan.data.display(), "started");
         if let Some(discovery) = join.sources.discovery.clone() {
-            tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, on_map.clone()));
+            tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, on_map));
         }
         plan.access.spawn_tasks(&mut tasks, &broker, clock);
         former::spawn_upload(&mut tasks, plan, &broker);
         spawn_cluster_tasks(&mut tasks, cluster, join);
         Ok(Self {
-            client_ports: client_ports(plan, &own, &door, main, &extra, on_map),
+            client_ports: client_ports(plan, &door, main, options),
             own,
             member,
             extra_ports: extra,
@@ -348,32 +349,38 @@ fn door(plan: &NodePlan, own: &NodeAddresses, broker: &Broker, extra: &ExtraPort
         .with_extra_ports(extra.summary())
 }
 
-fn client_ports(
+fn server_options(
     plan: &NodePlan,
     own: &NodeAddresses,
-    door: &Door,
-    main: Vec<TcpListener>,
     extra: &ExtraPorts,
+    security: &Security,
     on_map: impl Fn(BrokerMap) + Send + Sync + 'static,
-) -> ClientPorts {
-    let mqtt = MqttDoor::new(door.clone());
-    let tunnel = Arc::new(MqttOverWebSocket(Arc::clone(&mqtt)));
-    let options = ServerOptions {
+) -> ServerOptions {
+    let absolute = |dir| std::path::absolute(dir).ok();
+    ServerOptions {
         on_broker_map: Some(BrokerMapListener::new(on_map)),
         kafka_address: Some(extra.address_for(PortProtocol::Kafka, own)),
         mqtt_address: Some(extra.address_for(PortProtocol::Mqtt, own)),
-        mqtt_service: Some(tunnel.clone()),
         hosts: plan.hosts.clone(),
         origins: plan.origins.clone(),
         serves_console: plan.serves_console,
         shared_settings: plan.shared_settings.clone(),
-        cluster_dir: plan
-            .cluster
-            .directory
-            .as_ref()
-            .and_then(|dir| std::path::absolute(dir).ok()),
+        cluster_dir: plan.cluster.directory.as_ref().and_then(absolute),
+        cluster_authority: security.authority().map(str::to_owned),
+        data_dir: absolute(&plan.data),
         ..ServerOptions::default()
-    };
+    }
+}
+
+fn client_ports(
+    plan: &NodePlan,
+    door: &Door,
+    main: Vec<TcpListener>,
+    mut options: ServerOptions,
+) -> ClientPorts {
+    let mqtt = MqttDoor::new(door.clone());
+    let tunnel = Arc::new(MqttOverWebSocket(Arc::clone(&mqtt)));
+    options.mqtt_service = Some(tunnel.clone());
     ClientPorts {
         main,
         mqtt_upgrades: door_http::mqtt_port_handler(door.clone(), tunnel, &options),

@@ -73,18 +73,18 @@ impl Ports {
 impl HttpPort {
     /// Waits for `ready`. If that takes long or depends on peers that may never have started, starts listening and
     /// tells clients what `join` waits for.
-    pub(crate) async fn until<T>(
+    pub(crate) async fn until(
         self,
         plan: &NodePlan,
         join: &Join,
         own: &NodeAddresses,
-        ready: impl Future<Output = T>,
-    ) -> Result<(T, Self)> {
+        ready: impl Future<Output = Result>,
+    ) -> Result<Self> {
         let mut ready = std::pin::pin!(ready);
         if !join.seeks_first_peers()
             && let Ok(done) = timeout(LISTEN_DELAY, &mut ready).await
         {
-            return Ok((done, self));
+            return done.map(|()| self);
         }
         let (main, extra) = self.listen(plan).await?;
         let (origins, waits_for) = (plan.origins.clone(), join.waits_for());
@@ -104,7 +104,7 @@ impl HttpPort {
             _ = join_all(sockets.map(answer_on)) => ready.await,
         };
         waiting.close();
-        Ok((done, Self::Listening(main, extra)))
+        done.map(|()| Self::Listening(main, extra))
     }
 
     /// Starts listening unless it already does, also on the extra ports. Fails if another process bound the

@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2034,SC2154
-# A node that is a plain process in a directory, beside its program, hark.toml, keys/, hark.pid and hark.log.
+# A node that is a plain process in a directory, beside its program, hark.toml, keys/ or node.invite, hark.pid and hark.log.
 case $dir in /*) ;; *) dir=$HOME/$dir ;; esac
 config=${HARK_CONFIG:-$dir/hark.toml}
 uploads=$dir
@@ -68,11 +68,21 @@ serve() {
     shift
     [ ! -f "$config" ] || set -- --config "$config" "$@"
     [ ! -d keys ] || export HARK_CLUSTER_DIR="${HARK_CLUSTER_DIR:-keys}"
+    [ ! -f node.invite ] || set -- --join node.invite "$@"
     if [ -n "$peers" ]; then
         printf %s "$peers" >peers.json || exit 1
         set -- --peers-file peers.json --id="$HARK_HOST" "$@"
     fi
     exec nohup "$server" serve "$@"
+}
+
+has_keys() {
+    [ -f node.invite ] || [ -d keys ] || [ -n "${HARK_CLUSTER_DIR:-}${HARK_JOIN:-}" ]
+}
+
+# The text comes on standard input.
+install_invitation() {
+    (umask 077 && cat >node.invite.part) && mv node.invite.part node.invite
 }
 
 # LINES|all [follow]

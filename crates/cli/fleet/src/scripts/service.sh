@@ -46,7 +46,7 @@ try_settings() {
         return 0
     fi
     server=$1 running=$2
-    user=$(as_owner systemctl show --property User hark | sed -n 's/^User=//p')
+    user=$(service_user)
     # That user may not enter the directory of an upload, so root opens the program.
     set -- /proc/self/fd/0 serve --config "$config" --check "$running"
     if [ -n "$user" ]; then
@@ -54,6 +54,23 @@ try_settings() {
         ! capture nsenter -t "$running" -m true >/dev/null || set -- nsenter -t "$running" -m "$@"
     fi
     capture sh -c 'exec "$@" <"$0"' "$server" "$@"
+}
+
+# A service has only the keys that its settings name.
+has_keys() {
+    false
+}
+
+# The text comes on standard input. The settings name the file only once it is complete.
+install_invitation() {
+    file=/etc/hark/node.invite
+    as_owner sh -c 'umask 077 && cat >"$0" && chown "$1" "$0"' $file "$(service_user | grep . || echo root)" || return
+    as_owner sed -i --follow-symlinks "/^[^#=]*\[serve\]/a join = \"$file\"" "$config"
+    as_owner grep -q '^join = ' "$config" || fail "$config has no table [serve]; add one"
+}
+
+service_user() {
+    as_owner systemctl show --property User hark | sed -n 's/^User=//p'
 }
 
 # LINES|all [follow]

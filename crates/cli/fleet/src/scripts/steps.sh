@@ -53,6 +53,29 @@ step_status() {
     fi
 }
 
+step_survey() {
+    enter create
+    "$program" serve --help 2>/dev/null | grep -q -e --join || fail "it needs Hark 0.4.0 or later; hark fleet upgrade installs that"
+    [ ! -f "$config" ] || set -- --config "$config"
+    if has_keys || as_owner grep -qsE '^[[:space:]]*(join|cluster-dir)[[:space:]]*=' "$config"; then
+        echo "has its keys already"
+    # Without --yes this deletes nothing, and exits with 2 if there is data.
+    elif said=$(capture "$program" node clean "$@"); then
+        echo new
+    elif [ $? = 2 ]; then
+        echo "has data, and is left as it is"
+    else
+        fail "${said#hark: }"
+    fi
+}
+
+# ID TEXT
+step_invite() {
+    enter
+    printf %s "$2" | install_invitation || fail "cannot install the invitation"
+    echo "invited as node $1"
+}
+
 step_start() {
     enter create
     [ -n "$program" ] || fail "Hark is not installed; hark fleet upgrade installs it"

@@ -129,11 +129,13 @@ fn peer_bind(
         return (listen_address(own), BindSource::PeersFile);
     }
     // A protected node that gives its peers an address on the network must listen there. With --host, later nodes may join.
-    let has_peers =
-        !peers.is_empty() || options.discovery.is_some() || options.address.host.is_some();
+    let has_peers = !peers.is_empty()
+        || options.discovery.is_some()
+        || options.address.host.is_some()
+        || options.is_invited;
     let port = options.peer_port.unwrap_or(PEER_PORT_DEFAULT);
-    let public = advertise.and_then(|host| PeerAddress::new(host, port));
-    let public = public.filter(|it| !it.is_loopback());
+    let advertised = advertise.and_then(|host| PeerAddress::new(host, port));
+    let public = advertised.clone().filter(|it| !it.is_loopback());
     if let Some(public) = public.filter(|_| has_peers && options.cluster_dir.is_some()) {
         let listed = Vec::from_iter(peers.iter().filter(|it| it.host() == public.host()));
         let own = match listed[..] {
@@ -143,7 +145,9 @@ fn peer_bind(
         };
         return (listen_address(own), BindSource::Advertise);
     }
-    let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let loopback = advertised.filter(PeerAddress::is_loopback);
+    let loopback = loopback.and_then(|it| it.literal());
+    let loopback = loopback.unwrap_or_else(|| (Ipv4Addr::LOCALHOST, port).into());
     (ListenAddress::Ip(loopback), BindSource::Default)
 }
 
@@ -190,7 +194,7 @@ fn check_edge(options: &ServeOptions, peers: &[PeerAddress]) -> Outcome {
             "an edge node does not use --discovery; name the hubs with --peers"
         }
         true if peers.is_empty() => {
-            "name the hubs that this node connects to, with --peers HOST:PORT"
+            "there are no peers; name the hubs that this node connects to, with --peers HOST:PORT"
         }
         _ => return Ok(()),
     };
@@ -211,9 +215,9 @@ fn check_rack(rack: Option<&str>) -> Outcome {
 
 fn check_site(site: Option<Site>, id: Option<NodeId>) -> Outcome {
     match (site, id) {
-        (Some(site), Some(id)) if !site.contains(id) => {
-            Err(Failure::config(format!("id {id} is not in site {site}")))
-        }
+        (Some(site), Some(id)) if !site.contains(id) => Err(Failure::config(format!(
+            "id {id} is not in site {site}; leave out one of them"
+        ))),
         _ => Ok(()),
     }
 }
@@ -289,6 +293,7 @@ mod tests {
             ("a", "b:2", false, "127.0.0.1:7946"),
             ("a", "", true, "127.0.0.1:7946"),
             ("localhost", "b:2", true, "127.0.0.1:7946"),
+            ("127.0.0.4", "b:2", false, "127.0.0.4:7946"),
         ];
         for (advertise, peers, is_protected, bind) in cases {
             let options = ServeOptions {

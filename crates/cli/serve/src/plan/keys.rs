@@ -10,7 +10,10 @@ use ring::pbkdf2;
 use seglog::Sealer;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
+use user_input::invitation::Invitation;
 use zeroize::Zeroizing;
+
+use crate::ServeOptions;
 
 pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
 /// The variable of a system that Hark replaces. It holds any text.
@@ -34,6 +37,24 @@ impl KeyVariables {
             passphrase: passphrase.map(|it| Zeroizing::new(it.into_encoded_bytes())),
         }
     }
+
+    /// Uses the key in the node's invitation, unless a file or a variable gives one.
+    fn or_invitation(mut self, options: &ServeOptions) -> Outcome<Self> {
+        let has_key = options.encryption_key_file.is_some()
+            || self.keys.is_some()
+            || self.passphrase.is_some();
+        if let Some(path) = options.join.as_ref().filter(|_| !has_key) {
+            let invitation = Invitation::read(path).map_err(|why| {
+                Failure::config(format!(
+                    "cannot read this node's encryption key from its invitation {}: {why}; name the file with --join. \
+                     The authority's directory has a copy",
+                    path.display()
+                ))
+            })?;
+            self.keys = invitation.storage_key.map(Zeroizing::new);
+        }
+        Ok(self)
+    }
 }
 
 /// Reads the keys of a command other than `serve`, from its file or from the environment.
@@ -41,12 +62,28 @@ pub fn storage_keys(file: Option<PathBuf>) -> Outcome<Option<Arc<Sealer>>> {
     read_keys(file, KeyVariables::in_environment())
 }
 
-/// Runs before the node writes anything, so that a bad key leaves no files behind. The key of a passphrase comes last, so that
-/// it only decrypts once there are others.
-pub(super) fn read_keys(
-    file: Option<PathBuf>,
+/// Reads the keys with which a node would start.
+pub(crate) fn node_keys(
+    options: &ServeOptions,
     variables: KeyVariables,
 ) -> Outcome<Option<Arc<Sealer>>> {
+    let file = options.encryption_key_file.clone();
+    read_keys(file, variables.or_invitation(options)?)
+}
+
+/// Returns what to add to an error about a wrong or missing key, which names only keys, because a passphrase becomes one.
+pub(crate) fn passphrase_advice() -> String {
+    match KeyVariables::in_environment().passphrase {
+        Some(_) => format!(
+            ". {PASSPHRASE_VARIABLE} is set: check that it is the passphrase of this directory's first start"
+        ),
+        None => format!(". If the key was a passphrase, set {PASSPHRASE_VARIABLE} again"),
+    }
+}
+
+/// Runs before the node writes anything, so that a bad key leaves no files behind. The key of a passphrase comes last, so that
+/// it only decrypts once there are others.
+fn read_keys(file: Option<PathBuf>, variables: KeyVariables) -> Outcome<Option<Arc<Sealer>>> {
     let derived = variables.passphrase.map(|it| derive(&it));
     if derived.is_some() {
         note(&format!(

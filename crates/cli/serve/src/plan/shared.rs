@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     /// The options that describe one node. Every other option must be shared.
-    const OWN: &str = "data http kafka mqtt node-name allow-unencrypted first-user-file id site peers peers-file bootstrap \
+    const OWN: &str = "data http kafka mqtt node-name allow-unencrypted first-user-file join id site peers peers-file bootstrap \
         edge peer-address advertise advertise-http rack cluster-dir log-level check host port node_id";
 
     #[test]

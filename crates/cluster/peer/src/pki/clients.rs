@@ -10,8 +10,8 @@ use rustls_pki_types::ServerName;
 
 use super::files::{self, FileAccess};
 use super::{
-    AUTHORITY_CERTIFICATE, Authority, Identity, generation_error, leaf_params, make_dirs,
-    open_authority, set_validity, years,
+    Authority, Identity, IssuedFile, generation_error, leaf_params, make_dirs, open_authority,
+    set_validity, write_dir, years,
 };
 use crate::security::SecurityError;
 
@@ -51,12 +51,17 @@ impl ClientPortHolder {
     }
 
     fn directory(&self, dir: &Path) -> Result<PathBuf, SecurityError> {
-        if let Self::Server(hosts) = self {
-            hosts.iter().try_for_each(|host| check_host(host))?;
-        }
+        self.check()?;
         let is_plain = |c: char| c.is_alphanumeric() || "._-@".contains(c);
         let name = self.name().replace(|c| !is_plain(c), "_");
         Ok(dir.join(format!("{}-{name}", self.stem())))
+    }
+
+    fn check(&self) -> Result<(), SecurityError> {
+        match self {
+            Self::Server(hosts) => hosts.iter().try_for_each(|host| check_host(host)),
+            Self::User(_) => Ok(()),
+        }
     }
 
     fn params(&self) -> Result<CertificateParams, SecurityError> {
@@ -90,6 +95,15 @@ impl ClientPortHolder {
 }
 
 impl Authority {
+    /// Issues a certificate, and returns it with its key and the authority's certificate.
+    pub fn client_port_files(
+        &self,
+        side: &ClientPortHolder,
+    ) -> Result<Vec<IssuedFile>, SecurityError> {
+        side.check()?;
+        Ok(self.files_of(side.stem(), self.sign_new_key(&side.params()?)?))
+    }
+
     /// Issues a certificate that is valid from 1 January of `years.0` to 1 January of `years.1`.
     pub fn issue_for(
         &self,
@@ -109,20 +123,7 @@ pub fn make_for_clients(
 ) -> Result<(), SecurityError> {
     let (authority, ..) = open_authority(dir)?;
     make_dirs(sides, |side, draft| {
-        let (identity, stem) = (authority.sign_new_key(&side.params()?)?, side.stem());
-        files::make_dir(draft)?;
-        let write = |name: &str, text, readers| files::write(&draft.join(name), text, readers);
-        write(
-            AUTHORITY_CERTIFICATE,
-            &authority.certificate,
-            FileAccess::All,
-        )?;
-        write(
-            &format!("{stem}.crt"),
-            &identity.certificate,
-            FileAccess::All,
-        )?;
-        write(&format!("{stem}.key"), &identity.key, FileAccess::Owner)
+        write_dir(draft, &authority.client_port_files(side)?)
     })
 }
 

@@ -4,13 +4,12 @@
 
 mod settings;
 
-use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use hark_client::Request;
-use http_api::{ClusterAnswer, StatusAnswer};
+use http_api::{ClusterAnswer, PeerAddress, StatusAnswer};
 use model::{NodeId, Site};
 use peer::pki::CertHolder;
 use serde::Serialize;
@@ -20,11 +19,11 @@ use terminal::exit::{Failure, Outcome};
 use terminal::text::joined;
 
 use self::settings::SharedSettings;
+use super::invite::{AUTHORITY_DIR, find_authority};
 
 const HOST: &str = "HOST";
 /// Maximum number of addresses in `--peers`. One reachable peer is enough to join.
 const PEERS_MAX: usize = 5;
-const CLUSTER_DIR: &str = "hark-cluster";
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct AddArgs {
@@ -80,10 +79,9 @@ struct Template {
 
 impl Template {
     fn of(status: &StatusAnswer) -> Self {
-        let cluster_dir = status.cluster_dir.as_deref().map(Path::new);
         Self {
-            has_certificates: cluster_dir.is_some(),
-            authority: cluster_dir.and_then(find_authority),
+            has_certificates: status.cluster_dir.is_some(),
+            authority: find_authority(None, status),
             client_tls: match status.tls.as_deref() {
                 Some("required") => Some("--tls-cert FILE --tls-key FILE --tls-only"),
                 Some("optional") => Some("--tls-cert FILE --tls-key FILE"),
@@ -92,24 +90,6 @@ impl Template {
             shared: SharedSettings(status.shared_settings.clone()),
         }
     }
-}
-
-/// Finds the certificate authority that signed a node's certificate. Searches the default directory, the node's cluster
-/// directory and its parent.
-fn find_authority(cluster_dir: &Path) -> Option<PathBuf> {
-    let certificate = |dir: &Path| fs::read(dir.join("ca.crt")).ok();
-    // `None` if the node runs on another machine; any authority is accepted then.
-    let expected = certificate(cluster_dir);
-    let places = [
-        Some(Path::new(CLUSTER_DIR)),
-        Some(cluster_dir),
-        cluster_dir.parent(),
-    ];
-    let mut places = places.into_iter().flatten();
-    let found = places.find(|dir| {
-        dir.join("ca.key").is_file() && (expected.is_none() || certificate(dir) == expected)
-    });
-    found.map(Path::to_owned)
 }
 
 /// Instructions for a loopback-only cluster without certificates that gets a node on another machine.
@@ -127,7 +107,11 @@ pub(super) async fn run(args: &AddArgs, mut context: Context) -> Outcome {
 }
 
 fn plan(args: &AddArgs, cluster: &ClusterAnswer, template: &Template) -> Outcome<Plan> {
-    let full = || Failure::refused("the cluster has no free id left");
+    let full = || {
+        Failure::refused(
+            "the cluster has no free id left; `hark node replace` frees that of a lost node",
+        )
+    };
     let id = match args.site {
         Some(_) => None,
         None => Some(NodeId(cluster.free_id.ok_or_else(full)?)),
@@ -135,7 +119,7 @@ fn plan(args: &AddArgs, cluster: &ClusterAnswer, template: &Template) -> Outcome
     let all_here = cluster.nodes.iter().all(|node| is_loopback(&node.peer));
     let is_local = all_here && args.host.as_deref().is_none_or(is_loopback);
     let authority = template.authority.as_deref();
-    let dir = authority.unwrap_or_else(|| Path::new(CLUSTER_DIR));
+    let dir = authority.unwrap_or_else(|| Path::new(AUTHORITY_DIR));
     let init = (template.has_certificates || !is_local).then(|| {
         let whom = id.map_or_else(
             || "--any".to_owned(),
@@ -177,7 +161,9 @@ fn serve(
     let name = id.map_or_else(|| "new".to_owned(), |id| id.to_string());
     line += &format!(" --data hark-data-{name}");
     if is_local {
-        line += " --http 127.0.0.1:0 --peer-address 127.0.0.1:0";
+        let any_port = PeerAddress::new(args.host.as_deref().unwrap_or("127.0.0.1"), 0);
+        let any_port = any_port.map_or_else(|| "127.0.0.1:0".to_owned(), |it| it.to_string());
+        line += &(option("http", &any_port) + &option("peer-address", &any_port));
     } else {
         line += " --http 0.0.0.0:7070 --peer-address 0.0.0.0:7946";
         line += &option("advertise", args.host.as_deref().unwrap_or(HOST));
@@ -319,7 +305,8 @@ mod tests {
         let there = plan(&elsewhere("10.0.0.9"), Some(1), nodes()).unwrap();
         assert!(there.serve.contains("--advertise 10.0.0.9"), "{there:?}");
         assert_eq!(there.first, Some(OPEN_FIRST));
-        let here = plan(&elsewhere("127.0.0.1"), Some(1), nodes()).unwrap();
+        let here = plan(&elsewhere("127.0.0.4"), Some(1), nodes()).unwrap();
+        assert!(here.serve.contains("--http 127.0.0.4:0"), "{here:?}");
         assert_eq!((here.first, here.init), (None, None));
     }
 

@@ -89,7 +89,12 @@ pub(crate) fn run(args: CleanArgs, format: Format, data: Option<PathBuf>) -> Out
         delete(&data).while_doing(doing())?;
     }
     let answer = json!({ "data": shown.to_string(), "deleted": has_data });
+    let invitation = data.join(serve::invitation::FOLDER);
     Out::new(format)?.show_text(&answer, || match has_data {
+        true if invitation.exists() => format!(
+            "deleted the data in {shown}; to forget its cluster too, delete {}",
+            invitation.display()
+        ),
         true => format!("deleted the data in {shown}"),
         false => format!("no node has data in {shown}"),
     })

@@ -44,7 +44,7 @@ fn fleet() -> Option<Fleet> {
         let profile = r#"-o 'ForceCommand=printf "Welcome\nhere"; eval "$SSH_ORIGINAL_COMMAND"'"#;
         servers.push(shell.begin_sshd(ssh, profile));
         file += &format!(
-            "[hosts.{name}]\nssh = 'ssh://127.0.0.1:{ssh}'\n\
+            "[hosts.{name}]\nssh = 'ssh://127.0.0.1:{ssh}'\naddress = '127.0.0.1:{peer}'\n\
              env = {{ HARK_HTTP = '127.0.0.1:{http}', HARK_PEER_ADDRESS = '127.0.0.1:{peer}' }}\n"
         );
     }
@@ -177,6 +177,43 @@ fn a_rolling_restart_applies_new_settings_and_a_failed_step_leaves_the_node_runn
     let refused = shell.exits(1, "hark fleet upgrade bad");
     assert!(refused.out.contains("was put back"), "{refused:?}");
     shell.until("hark fleet status");
+}
+
+#[test]
+fn invitations_found_a_cluster_and_let_it_grow() {
+    let Some(Fleet { shell, .. }) = &fleet() else {
+        return;
+    };
+    shell
+        .ok("sed -i /HARK_PEERS/d fleet.toml; cp fleet.toml all; sed -i '/hosts.c/,$d' fleet.toml");
+    let refused = shell.exits(1, "hark fleet invite");
+    assert!(refused.out.contains("hark fleet upgrade"), "{refused:?}");
+    shell.ok("sed -i '/hosts.a/a rack = \"east\"' fleet.toml; echo 'edge = true' >>all");
+    shell.ok(r#"hark fleet -f all run "ln -s '$PROGRAM' hark""#);
+    shell.ok(r#"hark fleet run --only a 'printf "[serve]\ndefault-mode = \"gossip\"" >hark.toml'"#);
+    assert_eq!(
+        column(shell, "invite", "message"),
+        ["invited as node 0", "invited as node 1"]
+    );
+    assert_eq!(shell.ok("stat -c %a */node.invite | sort -u"), "600");
+    shell.ok("hark fleet start; hark pub kept one; cp all fleet.toml");
+
+    let refused = shell.exits(4, "hark fleet invite --authority elsewhere");
+    assert!(refused.err.contains("set up already"), "{refused:?}");
+    let printed = column(shell, "invite --server $HARK_SERVER", "message");
+    assert_eq!(
+        printed,
+        [
+            "has its keys already",
+            "has its keys already",
+            "invited as node 2"
+        ]
+    );
+    shell.ok("grep gossip *' c'/node.invite; hark fleet start; hark fleet restart --rolling");
+    let nodes = shell.json("hark --output json node list");
+    assert_eq!(nodes["nodes"][0]["rack"], "east");
+    assert!(nodes["nodes"][2]["edge"].is_object(), "{nodes}");
+    shell.ok("hark fleet clean --yes; hark fleet start");
 }
 
 #[test]

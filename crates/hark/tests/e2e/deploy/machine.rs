@@ -128,13 +128,12 @@ fn the_manual_works_as_printed_and_a_failed_step_leaves_the_service_running() {
         "hark ready --timeout 1m; hark pub news hello; systemctl stop hark; rm -r /var/lib/hark";
     machine.ok(&format!("cd dist\n{}{job}", example("From the tarball")));
     machine.ok("rm -r /usr/local/bin/hark /etc/systemd/system/hark.service /etc/hark");
-    machine.ok(&format!(
-        "{}{job}",
-        example("Install it, and start the node")
-    ));
+    // The service has run alone, as another user than the one who invites.
+    let grow = "hark ready --timeout 1m; hark node invite --dir first --host 10.0.0.1; hark status | grep 10.0.0.1:7946; ";
+    let install = example("Install it, and start the node");
+    machine.ok(&format!("{install}{grow}{job}"));
 
-    let steps = example("On your own machine, create the");
-    machine.ok(&steps.replace(" B C D E F G H I J", ""));
+    machine.ok(&example("On your own machine, install"));
     an_upgrade_waits_for_dpkg(machine);
     tls_is_rolled_out(machine);
 }

@@ -1,0 +1,294 @@
+//! Accepts an invitation, and reads its settings again at later starts.
+//!
+//! An invitation is unpacked into a draft folder and checked as `--check` does. Only then the draft becomes the folder
+//! `invitation/` of the data directory, so a refused invitation changes nothing. The key for encryption at rest is never
+//! unpacked, because it must not be stored with the records.
+
+pub(crate) mod own;
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs as _, UdpSocket};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use control::{Member, SqliteStore, StoppedNode};
+use http_api::PeerAddress;
+use model::{ClusterId, ClusterLineage, NodeId};
+use node::preflight::{self, Predecessor};
+use node::{ListenAddress, NodePlan};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use serde::Deserialize;
+use tempfile::TempDir;
+use terminal::exit::{Failure, FailureContext as _, Outcome};
+use terminal::output::note;
+use terminal::text::quoted;
+use toml::Table;
+use user_input::hand_written;
+use user_input::invitation::{Invitation, settings_text};
+
+use crate::data_directory::create_directory;
+use crate::exit_code::failure;
+use crate::plan::{KeyVariables, plan};
+use crate::{ServeOptions, Sources, lock_directory};
+
+/// The folder of the data directory that holds the accepted invitation.
+pub const FOLDER: &str = "invitation";
+const SETTINGS_FILE: &str = "settings.toml";
+/// The file that tells two invitations apart, because each has a new certificate.
+const CERTIFICATE: &str = "node.crt";
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StoredSettings {
+    serve: ServeOptions,
+}
+
+/// An unpacked invitation that is not accepted yet. Dropping it deletes its files.
+#[derive(Debug)]
+pub(crate) struct Draft(TempDir);
+
+impl ServeOptions {
+    /// Adds the settings of the invitation that the data directory has accepted, if any. They have the lowest precedence.
+    pub fn with_invitation(self) -> Outcome<Self> {
+        let folder = self.data_directory().join(FOLDER);
+        match folder.join(SETTINGS_FILE).exists() {
+            true => self.over_folder(&folder),
+            false => Ok(Self { join: None, ..self }),
+        }
+    }
+
+    /// Afterwards, `join` is set only if the invitation holds a storage key.
+    fn over_folder(mut self, folder: &Path) -> Outcome<Self> {
+        let path = folder.join(SETTINGS_FILE);
+        let (StoredSettings { serve: mut stored }, table) =
+            hand_written::read(&path, hand_written::parse_toml)
+                .map_err(|why| Failure::config(format!("{}: {why}", path.display())))?;
+        let files = [
+            &mut stored.tls_cert,
+            &mut stored.tls_key,
+            &mut stored.tls_client_ca,
+            &mut stored.encryption_key_file,
+        ];
+        for file in files.into_iter().flatten() {
+            *file = folder.join(&file);
+        }
+        let keys = table.get("serve").and_then(|it| it.as_table());
+        let keys = keys.into_iter().flat_map(Table::keys).cloned();
+        stored.sources = Sources::of_file(path, keys.collect());
+        stored.cluster_dir = Some(folder.to_owned());
+        self.data = Some(self.data_directory());
+        self.join = self.join.filter(|_| stored.join.is_some());
+        self.is_invited = true;
+        Ok(self.over(stored))
+    }
+}
+
+/// Accepts the invitation of `--join`, unless the data directory already has.
+pub(crate) async fn accept(given: &ServeOptions) -> Outcome {
+    let Some((path, invitation)) = unaccepted(given)? else {
+        return Ok(());
+    };
+    let data = given.data_directory();
+    create_directory(&data)?;
+    if let Some(member) = read_member(&data).await? {
+        check_member(&invitation, member, &data)?;
+    }
+    let draft = Draft::new(&data, &path, &invitation, given)?;
+    draft.check(given, None).await?;
+    draft.accept(&data)?;
+    let shown = path.display();
+    note(&match invitation.storage_key {
+        Some(_) => format!(
+            "hark: accepted the invitation. Keep {shown}, if possible on another disk than the data: each start reads \
+             the encryption key from it"
+        ),
+        None => format!(
+            "hark: accepted the invitation. Later starts need no --join, so you can delete {shown}"
+        ),
+    });
+    Ok(())
+}
+
+/// Reads the file of `--join`. Returns `None` if the data directory has accepted it before.
+pub(crate) fn unaccepted(given: &ServeOptions) -> Outcome<Option<(PathBuf, Invitation)>> {
+    let Some(path) = &given.join else {
+        return Ok(None);
+    };
+    let accepted = fs::read_to_string(given.data_directory().join(FOLDER).join(CERTIFICATE)).ok();
+    let is_missing = path.try_exists().is_ok_and(|exists| !exists);
+    // A service keeps the option after its file was deleted.
+    if is_missing && accepted.is_some() {
+        return Ok(None);
+    }
+    let invitation = Invitation::read(path).map_err(|why| {
+        let advice = match is_missing {
+            true => "; --join takes the file of `hark node invite`, and --peers takes addresses",
+            false => "",
+        };
+        Failure::config(format!("invitation {}: {why}{advice}", path.display()))
+    })?;
+    let is_new = accepted.is_none() || invitation.files.get(CERTIFICATE) != accepted.as_ref();
+    Ok(is_new.then(|| (path.clone(), invitation)))
+}
+
+async fn read_member(data: &Path) -> Outcome<Option<Member>> {
+    let path = SqliteStore::path_in(data);
+    if !path.exists() {
+        return Ok(None);
+    }
+    let _lock = lock_directory(data)?;
+    let doing = format!("read {}", path.display());
+    let store = SqliteStore::open(&path).while_doing(&doing)?;
+    match StoppedNode::read(Arc::new(store)).await {
+        Err(control::RecoverError::NeverJoined) => Ok(None),
+        node => Ok(Some(node.while_doing(&doing)?.member())),
+    }
+}
+
+/// Fails unless the invitation is for this member, as a renewal is.
+fn check_member(invitation: &Invitation, member: Member, data: &Path) -> Outcome {
+    let cluster = invitation.cluster.as_ref();
+    let cluster = cluster.and_then(|it| it.parse::<ClusterId>().ok());
+    let id = member.raft_id.node();
+    let owner = match cluster.map(|it| member.cluster.lineage(it)) {
+        None | Some(ClusterLineage::Unrelated) => "another cluster than the invitation".to_owned(),
+        Some(_) if id == NodeId(invitation.id) => return Ok(()),
+        Some(_) => format!("node {id}, and the invitation to node {}", invitation.id),
+    };
+    Err(Failure::refused(format!(
+        "the data directory {} belongs to {owner}; choose an empty one with --data, or delete its messages with \
+         `hark node clean --data {}`",
+        data.display(),
+        quoted(&data.to_string_lossy())
+    )))
+}
+
+impl Draft {
+    /// Unpacks the invitation from the file `path` below `parent`.
+    pub(crate) fn new(
+        parent: &Path,
+        path: &Path,
+        invitation: &Invitation,
+        given: &ServeOptions,
+    ) -> Outcome<Self> {
+        let wrong = |why: String| Failure::config(format!("invitation {}: {why}", path.display()));
+        let settings = own_settings(path, invitation, given).map_err(wrong)?;
+        let draft = Self::write(parent, invitation, &settings);
+        let draft = draft.while_doing(format_args!("write to {}", parent.display()))?;
+        peer::Security::load(draft.0.path(), None).map_err(|_| {
+            wrong("a certificate or key is missing or damaged; copy the file again".to_owned())
+        })?;
+        Ok(draft)
+    }
+
+    fn write(parent: &Path, invitation: &Invitation, settings: &Table) -> io::Result<Self> {
+        let folder = tempfile::Builder::new()
+            .prefix("invitation.new")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in(parent)?;
+        let settings = format!(
+            "# The settings from this node's invitation. Options, variables and --config take precedence.\n{}",
+            settings_text(settings)
+        );
+        let files = invitation.files.iter().map(|(name, it)| (&**name, it));
+        for (name, text) in files.chain([(SETTINGS_FILE, &settings)]) {
+            files::durable::create(&folder.path().join(name), text.as_bytes(), 0o600)?;
+        }
+        Ok(Self(folder))
+    }
+
+    pub(crate) fn plan(&self, given: &ServeOptions) -> Outcome<NodePlan> {
+        let options = given.clone().over_folder(self.0.path())?;
+        let plan = plan(options, KeyVariables::in_environment())?;
+        let cluster = &plan.cluster;
+        let advertised = cluster.advertise.as_deref();
+        let advertised = advertised.and_then(|host| PeerAddress::new(host, 1));
+        let is_reached = cluster.is_edge || !is_loopback(&cluster.bind);
+        match advertised.filter(|it| !it.is_loopback() && !is_reached) {
+            None => Ok(plan),
+            Some(advertised) => Err(Failure::config(format!(
+                "--peer-address {} is closed to other machines, which expect this node at {}; leave it out",
+                cluster.bind,
+                advertised.host()
+            ))),
+        }
+    }
+
+    async fn check(&self, given: &ServeOptions, running: Option<Predecessor<'_>>) -> Outcome {
+        let checked = preflight::check(&mut self.plan(given)?, running).await;
+        checked.map(drop).map_err(failure)
+    }
+
+    /// Makes the draft the accepted invitation, and deletes an earlier one.
+    fn accept(self, data: &Path) -> Outcome {
+        let (draft, folder) = (self.0.path(), data.join(FOLDER));
+        let accept = || {
+            // This fails if the folder is missing, or if the file system cannot exchange.
+            if renameat_with(CWD, draft, CWD, &folder, RenameFlags::EXCHANGE).is_err() {
+                if folder.exists() {
+                    fs::remove_dir_all(&folder)?;
+                }
+                fs::rename(draft, &folder)?;
+            }
+            fs::File::open(data)?.sync_all()
+        };
+        accept().while_doing(format_args!("write {}", folder.display()))
+    }
+}
+
+/// Completes the invitation's settings with those that only this machine knows.
+fn own_settings(
+    path: &Path,
+    invitation: &Invitation,
+    given: &ServeOptions,
+) -> Result<Table, String> {
+    let mut settings = invitation.serve.clone();
+    let options: ServeOptions =
+        (settings.clone().try_into()).map_err(|error: toml::de::Error| {
+            let (why, _) =
+                (error.message().split_once(", expected")).unwrap_or_else(|| (error.message(), ""));
+            format!("{why} in its settings; upgrade Hark on this machine, or correct the file")
+        })?;
+    if invitation.storage_key.is_some() {
+        let path = std::path::absolute(path).map_err(|it| it.to_string())?;
+        settings.insert("join".to_owned(), path.to_string_lossy().as_ref().into());
+    }
+    let typed = given.advertise.clone().or_else(|| given.named_host());
+    let mut peers = terminal::list::elements(&options.peers).into_iter();
+    let advertise = match typed {
+        None if !options.edge && options.advertise.is_none() => {
+            let found = peers.find_map(|it| address_towards(&it)).ok_or(
+                "this machine has no route to its peers; connect it, or name its address with --advertise HOST",
+            )?;
+            Some(found.to_string())
+        }
+        typed => typed,
+    };
+    settings.extend(advertise.map(|host| ("advertise".to_owned(), host.into())));
+    Ok(settings)
+}
+
+/// Returns the address from which this machine would connect to `peer`. Sends nothing to it.
+pub fn address_towards(peer: &PeerAddress) -> Option<IpAddr> {
+    let mut found = Vec::from_iter(peer.to_string().to_socket_addrs().ok()?);
+    // Nodes prefer IPv4.
+    found.sort();
+    found.into_iter().find_map(|to| {
+        let any: IpAddr = match to.is_ipv4() {
+            true => Ipv4Addr::UNSPECIFIED.into(),
+            false => Ipv6Addr::UNSPECIFIED.into(),
+        };
+        let socket = UdpSocket::bind((any, 0)).ok()?;
+        socket.connect(to).ok()?;
+        Some(socket.local_addr().ok()?.ip())
+    })
+}
+
+fn is_loopback(address: &ListenAddress) -> bool {
+    match address {
+        ListenAddress::Ip(address) => address.ip().is_loopback(),
+        ListenAddress::Name(name, _) => name == "localhost",
+    }
+}

@@ -1,0 +1,64 @@
+//! Lets a node that has run alone, on loopback, accept an invitation of its own while it runs.
+//!
+//! `hark node invite` puts that invitation into the data directory. A request would not do: a node without users serves
+//! everyone, and nobody but its owner may give it an authority and an open port.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use control::Member;
+use node::NodeAddresses;
+use node::preflight::Predecessor;
+use terminal::exit::{Failure, FailureContext as _, Outcome};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use user_input::invitation::{Invitation, OWN_INVITATION, OWN_REFUSAL};
+
+use super::{Draft, check_member};
+use crate::ServeOptions;
+
+const TARGET: &str = "node::serve";
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Waits until the node has accepted an invitation, and must start again.
+pub(crate) async fn until_accepted(given: &ServeOptions, member: Member, own: NodeAddresses) {
+    if !own.peer_bind.ip().is_loopback() {
+        return std::future::pending().await;
+    }
+    let data = given.data_directory();
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let path = data.join(OWN_INVITATION);
+        let Ok(Some(path)) = spawn_blocking(move || path.exists().then_some(path)).await else {
+            continue;
+        };
+        match accept(given, &path, member, &own).await {
+            Ok(()) => {
+                tracing::info!(target: TARGET, "restarting with certificates, so that other nodes can join");
+                return;
+            }
+            Err(failure) => {
+                tracing::warn!(target: TARGET, %failure, "refused an invitation for this node");
+                // Ignore errors: the command reports a missing answer.
+                let reason = failure.message.as_bytes();
+                let _ = files::durable::replace(&data.join(OWN_REFUSAL), reason, 0o600);
+                let _ = fs::remove_file(&path);
+            }
+        }
+    }
+}
+
+async fn accept(given: &ServeOptions, path: &Path, member: Member, own: &NodeAddresses) -> Outcome {
+    let data = given.data_directory();
+    let invitation = Invitation::read(path).map_err(Failure::config)?;
+    check_member(&invitation, member, &data)?;
+    let draft = Draft::new(&data, path, &invitation, given)?;
+    let has_port = |port| [own.http.port(), own.peer_bind.port()].contains(&port);
+    let running = Predecessor {
+        has_port: &has_port,
+    };
+    draft.check(given, Some(running)).await?;
+    fs::remove_file(path).while_doing(format_args!("delete {}", path.display()))?;
+    draft.accept(&data)
+}

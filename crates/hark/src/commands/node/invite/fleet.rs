@@ -1,0 +1,95 @@
+//! Issues the invitations of `hark fleet invite`.
+
+use fleet::{InvitationRequest, NewNode};
+use http_api::{PeerAddress, StatusAnswer};
+use model::NodeId;
+use terminal::context::block_on;
+use terminal::exit::{Failure, Outcome};
+use terminal::output::note;
+use user_input::invitation::Invitation;
+use user_input::settings::Settings;
+
+use super::issuer::{AUTHORITY_DIR, Invitee, Issuer, has_authority};
+use super::{hub_status, lone_node, settings};
+
+/// Returns an invitation for each node. With `--server`, they copy the settings of that hub.
+pub(crate) fn issue(request: &InvitationRequest, settings: &Settings) -> Outcome<Vec<Invitation>> {
+    let mut status = None;
+    if settings.server_on_command_line.is_some() {
+        let client = settings.client()?;
+        block_on(Box::pin(async {
+            status = Some(hub_status(&client).await?);
+            Ok(())
+        }))?;
+    }
+    let status = status.as_ref();
+    let issuer = issuer(request, status)?;
+    let mut notes = Vec::new();
+    let mut invite = |node: &NewNode| {
+        let invitee = invitee(node, &issuer, status);
+        let id = issuer.choose_id(&invitee, status.map(|it| &it.cluster))?;
+        let mut peers = request.hubs.clone();
+        if let Some(status) = status {
+            settings::check(&invitee, status)?;
+            let members = settings::hubs(&status.cluster, id).into_iter();
+            peers.extend(members.filter(|it| !request.hubs.contains(it)));
+        }
+        let (invitation, own) = issuer.invite(id, &invitee, &peers, status)?;
+        notes.extend(own.into_iter().filter(|it| !it.contains("--id")));
+        Ok(invitation)
+    };
+    let invitations = request.nodes.iter().map(&mut invite).collect();
+    notes.sort();
+    notes.dedup();
+    notes
+        .iter()
+        .for_each(|it| note(&format!("hark: for each new node: {it}")));
+    invitations
+}
+
+fn issuer(request: &InvitationRequest, status: Option<&StatusAnswer>) -> Outcome<Issuer> {
+    let dir = request.authority.as_deref();
+    if let Some(status) = status {
+        let hosts = request.nodes.iter().map(|it| it.address.clone());
+        let invitee = Invitee {
+            hosts: hosts.filter(PeerAddress::is_loopback).collect(),
+            ..Invitee::default()
+        };
+        return match lone_node::must_open(status, &invitee, None)? {
+            true => Err(Failure::refused(
+                "the first node has run alone, and has no certificates; invite one node with `hark node invite` first",
+            )),
+            false => Issuer::of_cluster(dir, status),
+        };
+    }
+    let dir = dir.unwrap_or_else(|| AUTHORITY_DIR.as_ref());
+    if request.has_members && !has_authority(dir) {
+        return Err(Failure::not_found(format!(
+            "some machines are set up already, and {} lacks their certificate authority; name its directory with \
+             --authority",
+            dir.display()
+        )));
+    }
+    if request.has_members {
+        note(
+            "hark: the new nodes get no settings of the others; to copy those of a hub, name it with --server",
+        );
+    }
+    Issuer::open(dir)
+}
+
+/// A machine keeps the id of its earlier invitation, or of the member with its name.
+fn invitee(node: &NewNode, issuer: &Issuer, status: Option<&StatusAnswer>) -> Invitee {
+    let cluster = status.map(|it| &it.cluster);
+    let mut members = cluster.into_iter().flat_map(|it| &it.nodes);
+    let member = members.find(|it| it.name.as_ref() == Some(&node.name));
+    let known = member.map(|it| NodeId(it.id));
+    let known = known.or_else(|| issuer.invited_as(&node.name));
+    Invitee {
+        id: known.or_else(|| node.id.filter(|id| issuer.is_free(*id, cluster))),
+        name: Some(node.name.clone()),
+        hosts: vec![node.address.clone()],
+        is_edge: node.is_edge,
+        rack: node.rack.clone(),
+    }
+}

@@ -1,0 +1,224 @@
+//! Issues invitations with the cluster's certificate authority.
+//!
+//! The authority's directory keeps a copy of each. The copies reserve their ids until the nodes join, and preserve the
+//! keys for encryption at rest.
+
+use std::path::{Path, PathBuf};
+
+use http_api::{ClusterAnswer, PeerAddress, StatusAnswer};
+use model::NodeId;
+use peer::pki::{self, Authority, CertHolder, ClientPortHolder, IssuedFile};
+use peer::{ClusterKey, SecurityError};
+use terminal::exit::{Failure, FailureContext as _, Outcome};
+use terminal::output::note;
+use toml::Table;
+use user_input::invitation::Invitation;
+
+use super::settings::NodeSettings;
+
+pub(crate) const AUTHORITY_DIR: &str = "hark-cluster";
+
+/// The node to invite.
+#[derive(Debug, Default)]
+pub(super) struct Invitee {
+    pub id: Option<NodeId>,
+    pub name: Option<String>,
+    /// Other nodes use the first one.
+    pub hosts: Vec<PeerAddress>,
+    pub is_edge: bool,
+    pub rack: Option<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Issuer {
+    pub dir: PathBuf,
+    authority: Authority,
+}
+
+impl Issuer {
+    /// Finds the authority of a running cluster, or creates one if its nodes have no certificates.
+    pub(super) fn of_cluster(dir: Option<&Path>, status: &StatusAnswer) -> Outcome<Self> {
+        let default = dir.unwrap_or_else(|| Path::new(AUTHORITY_DIR));
+        if status.cluster_dir.is_none() {
+            return Self::open(default);
+        }
+        let found = find_authority(dir, status).ok_or_else(|| {
+            let fault = match has_authority(default) {
+                true => "has the authority of another cluster",
+                false => "has no certificate authority (ca.key)",
+            };
+            Failure::not_found(format!(
+                "{} {fault}; name the directory that `hark init` or the first invitation created with --dir",
+                default.display()
+            ))
+        })?;
+        Self::open(&found)
+    }
+
+    /// Creates the authority if it is missing.
+    pub(super) fn open(dir: &Path) -> Outcome<Self> {
+        let made = pki::make(dir, &[]).map_err(failed)?;
+        let shown = dir.display();
+        if made.authority_is_new {
+            note(&format!(
+                "hark: created the cluster's certificate authority in {shown}. Later invitations need it; keep it secret"
+            ));
+        }
+        if let Some(open) = made.is_open {
+            note(&format!("warning: {shown}: {open}"));
+        }
+        Ok(Self {
+            dir: dir.to_owned(),
+            authority: Authority::load(dir).map_err(failed)?,
+        })
+    }
+
+    /// Returns the invitee's id if it has one, or else the lowest that no node has or was given.
+    pub(super) fn choose_id(
+        &self,
+        invitee: &Invitee,
+        cluster: Option<&ClusterAnswer>,
+    ) -> Outcome<NodeId> {
+        let Some(id) = invitee.id else {
+            let mut ids = (0..=u16::MAX).map(NodeId);
+            return ids.find(|id| self.is_free(*id, cluster)).ok_or_else(|| {
+                Failure::refused("the cluster has no free id left; invite a node again with --id")
+            });
+        };
+        let is_removed = |it: &ClusterAnswer| it.free_id.is_none_or(|free| id.0 < free);
+        let is_confined = |it: &ClusterAnswer| it.confinements.iter().any(|it| it.node == id.0);
+        let why = match cluster.map(|it| (it, it.node(id.0))) {
+            Some((_, Some(node))) if node.edge.is_some() && !invitee.is_edge => {
+                "is an edge node; add --edge"
+            }
+            Some((_, Some(node))) if node.edge.is_none() && invitee.is_edge => {
+                "is a hub; leave out --edge, or first restart it with --edge"
+            }
+            Some((it, None)) if is_confined(it) && !invitee.is_edge => {
+                "is confined, and so reserved for an edge node; add --edge"
+            }
+            Some((it, None)) if !is_confined(it) && is_removed(it) => {
+                "was removed, and its id is never used again; leave out --id"
+            }
+            _ => return Ok(id),
+        };
+        Err(Failure::refused(format!("node {id} {why}")))
+    }
+
+    pub(super) fn is_free(&self, id: NodeId, cluster: Option<&ClusterAnswer>) -> bool {
+        let is_unused = |it: &ClusterAnswer| {
+            it.free_id.is_some_and(|free| free <= id.0)
+                && it.node(id.0).is_none()
+                && it.confinements.iter().all(|it| it.node != id.0)
+        };
+        let issued = [file_name(id), CertHolder::Node(id).dir_name()];
+        cluster.is_none_or(is_unused) && !issued.iter().any(|it| self.dir.join(it).exists())
+    }
+
+    /// Returns the id of an earlier invitation for this name.
+    pub(super) fn invited_as(&self, name: &str) -> Option<NodeId> {
+        let files = self.dir.read_dir().ok()?.flatten().map(|it| it.path());
+        let files = files.filter(|it| it.extension().is_some_and(|it| it == "invite"));
+        let mut invitations = files.filter_map(|it| Invitation::read(&it).ok());
+        let found = invitations.find(|it| it.serve.get("node-name") == Some(&name.into()));
+        found.map(|it| NodeId(it.id))
+    }
+
+    /// Issues and records an invitation. Also returns what its user should know. `status` is `None` for a new cluster.
+    pub(super) fn invite(
+        &self,
+        id: NodeId,
+        invitee: &Invitee,
+        peers: &[PeerAddress],
+        status: Option<&StatusAnswer>,
+    ) -> Outcome<(Invitation, Vec<String>)> {
+        let settings = NodeSettings::new(id, invitee, peers, status);
+        let holder = match invitee.is_edge {
+            true => CertHolder::Edge(id),
+            false => CertHolder::Node(id),
+        };
+        let mut invitation = self.certify(holder, id, settings.serve, status)?;
+        if settings.has_tls {
+            let hosts = invitee.hosts.iter().map(|it| it.host().to_owned());
+            let server = ClientPortHolder::Server(hosts.collect());
+            let issued = self.authority.client_port_files(&server).map_err(failed)?;
+            invitation.files.extend(issued.iter().map(entry));
+        }
+        let client_ca = settings.client_ca;
+        (invitation.files).extend(client_ca.map(|it| ("client-ca.crt".to_owned(), it)));
+        let record = self.dir.join(file_name(id));
+        invitation.storage_key = storage_key(&record, settings.encrypts)?;
+        files::durable::replace(&record, invitation.text().as_bytes(), 0o600)
+            .while_doing(format_args!("write {}", record.display()))?;
+        Ok((invitation, settings.notes))
+    }
+
+    /// Returns an invitation with these settings and a new certificate.
+    pub(super) fn certify(
+        &self,
+        holder: CertHolder,
+        id: NodeId,
+        serve: Table,
+        status: Option<&StatusAnswer>,
+    ) -> Outcome<Invitation> {
+        let issued = self.authority.node_files(&self.dir, holder);
+        Ok(Invitation {
+            id: id.0,
+            cluster: status.and_then(|it| it.cluster.cluster.clone()),
+            storage_key: None,
+            serve,
+            files: issued.map_err(failed)?.iter().map(entry).collect(),
+        })
+    }
+}
+
+pub(super) fn file_name(id: NodeId) -> String {
+    format!("node-{id}.invite")
+}
+
+/// Finds the directory with the key of the authority that the responding node trusts. Searches `dir`, or else the default
+/// directory, the node's cluster directory and its parent.
+pub(crate) fn find_authority(dir: Option<&Path>, status: &StatusAnswer) -> Option<PathBuf> {
+    let own = Path::new(status.cluster_dir.as_deref()?);
+    // Release 0.3.0 reports none. If such a node runs on another machine, any authority is accepted.
+    let trusted = status.cluster_authority.clone();
+    let trusted = trusted.or_else(|| pki::fingerprint(own).ok());
+    let places = match dir {
+        Some(_) => [dir, None, None],
+        None => [Some(Path::new(AUTHORITY_DIR)), Some(own), own.parent()],
+    };
+    let is_trusted = |dir: &Path| trusted.is_none() || pki::fingerprint(dir).ok() == trusted;
+    let mut places = places.into_iter().flatten();
+    let found = places.find(|dir| has_authority(dir) && is_trusted(dir));
+    found.map(Path::to_owned)
+}
+
+pub(super) fn has_authority(dir: &Path) -> bool {
+    dir.join("ca.key").is_file()
+}
+
+/// Returns the key of the node's earlier invitation, with which its records may be encrypted, or else a new one.
+fn storage_key(record: &Path, encrypts: bool) -> Outcome<Option<String>> {
+    let earlier = record.exists().then(|| Invitation::read(record));
+    let earlier = earlier.transpose().map_err(|why| {
+        Failure::config(format!(
+            "the earlier invitation {}: {why}",
+            record.display()
+        ))
+    })?;
+    match earlier.and_then(|it| it.storage_key) {
+        None if encrypts => {
+            let key = ClusterKey::generate().while_doing("generate a key")?;
+            Ok(Some(key.to_text()))
+        }
+        key => Ok(key),
+    }
+}
+
+fn entry(file: &IssuedFile) -> (String, String) {
+    (file.name.clone(), file.text.to_string())
+}
+
+fn failed(error: SecurityError) -> Failure {
+    Failure::failed(error.to_string())
+}

@@ -1,0 +1,157 @@
+//! Opens a node that has run alone to other machines, by giving it an invitation of its own.
+//!
+//! The node finds that file in its data directory, and restarts with it; see `serve::invitation`.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::path::Path;
+use std::time::Duration;
+
+use files::data_directory::is_data_directory;
+use hark_client::{Client, Request};
+use http_api::{PeerAddress, StatusAnswer};
+use model::NodeId;
+use peer::pki::CertHolder;
+use serve::invitation::address_towards;
+use terminal::exit::{Failure, FailureContext as _, Outcome};
+use terminal::output::note;
+use tokio::time::{sleep, timeout};
+use toml::Table;
+use user_input::invitation::{OWN_INVITATION, OWN_REFUSAL};
+
+use super::issuer::{Invitee, Issuer};
+
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Addresses for documentation (RFC 5737 and 3849), which the default route covers.
+const ELSEWHERE: [&str; 2] = ["192.0.2.1", "2001:db8::1"];
+
+/// Returns true if the responding node needs certificates or an address before the invitee can reach it. Fails if it
+/// cannot get them here.
+pub(super) fn must_open(
+    status: &StatusAnswer,
+    invitee: &Invitee,
+    advertise: Option<&PeerAddress>,
+) -> Outcome<bool> {
+    let is_loopback = |peer: &str| peer.parse().is_ok_and(|it: PeerAddress| it.is_loopback());
+    let mut hubs = status.cluster.nodes.iter().filter(|it| it.edge.is_none());
+    let is_local = invitee.hosts.first().is_some_and(PeerAddress::is_loopback);
+    let is_reached = is_local || !hubs.all(|it| is_loopback(&it.peer));
+    if is_reached && status.cluster_dir.is_some() {
+        if advertise.is_some() {
+            note(
+                "hark: warning: --advertise is ignored, because the cluster has its addresses; --host names the new node",
+            );
+        }
+        return Ok(false);
+    }
+    let why = match status.data_dir.as_deref().map(Path::new) {
+        _ if status.cluster.nodes.len() > 1 => {
+            "the nodes of this cluster can be reached only from their own machine; `hark node add --host HOST` shows how \
+             to open them"
+        }
+        None => "the first node runs a release that cannot be opened to other machines; upgrade it",
+        Some(data) if is_data_directory(data) => return Ok(true),
+        Some(_) => {
+            "the first node has run alone, and needs certificates in its data directory; run this command on its machine \
+             or in its container, as its user or as root"
+        }
+    };
+    Err(Failure::refused(why))
+}
+
+/// Returns the node's status after its restart.
+pub(super) async fn open(
+    client: &Client,
+    status: &StatusAnswer,
+    issuer: &Issuer,
+    invitee: &Invitee,
+    advertise: Option<PeerAddress>,
+) -> Outcome<StatusAnswer> {
+    let id = NodeId(status.cluster.id);
+    let host = advertise.map(|it| it.host().to_owned());
+    let host = host.or_else(|| own_host(status, invitee)).ok_or_else(|| {
+        Failure::config(
+            "this machine has no route to other machines; name its address with --advertise HOST",
+        )
+    })?;
+    let serve = Table::from_iter([("advertise".to_owned(), host.into())]);
+    let invitation = issuer.certify(CertHolder::Node(id), id, serve, Some(status))?;
+    let data = Path::new(status.data_dir.as_deref().unwrap_or_default());
+    deliver(data, &invitation.text()).while_doing(format_args!("write to {}", data.display()))?;
+    await_acceptance(data).await?;
+    let restarted = timeout(RESTART_TIMEOUT, await_restart(client, status.started)).await;
+    let status = restarted.map_err(|_| {
+        Failure::timeout("the first node has not come back with its certificates; read its log, and then run this again")
+    })?;
+    let peer = status.cluster.node(id.0).map_or("", |it| &it.peer);
+    note(&format!(
+        "hark: node {id} has restarted with certificates. Other nodes reach it at {peer}, TCP and UDP"
+    ));
+    Ok(status)
+}
+
+/// Returns the host of the node's client port, or else the address from which this machine would reach the invitee.
+fn own_host(status: &StatusAnswer, invitee: &Invitee) -> Option<String> {
+    let http = &status.cluster.node(status.cluster.id)?.http;
+    if let Some(http) = http
+        .parse()
+        .ok()
+        .filter(|it: &PeerAddress| !it.is_loopback())
+    {
+        return Some(http.host().to_owned());
+    }
+    let elsewhere = ELSEWHERE.into_iter().filter_map(|it| it.parse().ok());
+    let mut targets = invitee.hosts.first().cloned().into_iter().chain(elsewhere);
+    let found = targets.find_map(|it| address_towards(&it))?;
+    Some(found.to_string())
+}
+
+/// Writes the invitation for the directory's owner, who is another user if this command runs as root.
+fn deliver(data: &Path, text: &str) -> io::Result<()> {
+    let _ = fs::remove_file(data.join(OWN_REFUSAL));
+    let part = data.join(OWN_INVITATION).with_added_extension("part");
+    files::durable::replace(&part, text.as_bytes(), 0o600)?;
+    let owner = fs::metadata(data)?.uid();
+    if fs::metadata(&part)?.uid() == 0 {
+        chown(&part, Some(owner), None)?;
+    }
+    fs::rename(part, data.join(OWN_INVITATION))
+}
+
+async fn await_acceptance(data: &Path) -> Outcome {
+    let [file, refusal] = [OWN_INVITATION, OWN_REFUSAL].map(|name| data.join(name));
+    let taken = async {
+        while file.exists() {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    if timeout(ACCEPT_TIMEOUT, taken).await.is_err() {
+        let _ = fs::remove_file(file);
+        return Err(Failure::timeout(format!(
+            "no node has accepted certificates in {}; run this command on the first node's machine, or in its container",
+            data.display()
+        )));
+    }
+    let Ok(why) = fs::read_to_string(&refusal) else {
+        return Ok(());
+    };
+    let _ = fs::remove_file(refusal);
+    Err(Failure::refused(format!(
+        "the first node cannot be opened to other machines, and runs on as before: {why}"
+    )))
+}
+
+async fn await_restart(client: &Client, started: i64) -> StatusAnswer {
+    loop {
+        match client
+            .call::<StatusAnswer>(&Request::get(&["status"]))
+            .await
+        {
+            Ok(status) if status.started != started && status.waits_for.is_none() => return status,
+            _ => sleep(POLL_INTERVAL).await,
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! Derives a new node's settings from those of a hub.
+
+use std::path::Path;
+
+use http_api::{ClusterAnswer, PeerAddress, StatusAnswer};
+use model::NodeId;
+use terminal::exit::{Failure, Outcome};
+use toml::{Table, Value};
+
+use super::issuer::Invitee;
+
+/// The shared settings that describe the hubs' network, in which an edge node is not.
+const HUBS_ONLY: [&str; 3] = ["discovery", "proxy-protocol", "trusted-proxy"];
+const CLIENT_CA_BYTES_MAX: usize = 256 << 10;
+
+#[derive(Debug, Default)]
+pub(super) struct NodeSettings {
+    /// The table `[serve]`.
+    pub serve: Table,
+    pub has_tls: bool,
+    pub encrypts: bool,
+    /// The authorities of clients' certificates, in PEM.
+    pub client_ca: Option<String>,
+    pub notes: Vec<String>,
+}
+
+impl NodeSettings {
+    /// `status` is that of a hub, or `None` for a new cluster.
+    pub(super) fn new(
+        id: NodeId,
+        invitee: &Invitee,
+        peers: &[PeerAddress],
+        status: Option<&StatusAnswer>,
+    ) -> Self {
+        let mut settings = Self::default();
+        let member = status.and_then(|it| it.cluster.node(id.0));
+        if let Some(status) = status {
+            for shared in &status.shared_settings {
+                settings.share(shared, invitee.is_edge);
+            }
+            settings.serve_clients_like(status);
+            let nodes = || status.cluster.nodes.iter();
+            // A member's directory is encrypted or not for good.
+            settings.encrypts = member.is_none() && nodes().any(|it| it.encrypted == Some(true));
+            let lacks_rack = !invitee.is_edge && invitee.rack.is_none() && member.is_none();
+            if lacks_rack && nodes().any(|it| it.rack.is_some()) {
+                let id = id.argument();
+                let note = format!(
+                    "Other nodes have a rack; to give it one, repeat this with --id {id} --rack NAME."
+                );
+                settings.notes.push(note);
+            }
+        }
+        let name = invitee.name.as_ref().or_else(|| member?.name.as_ref());
+        let rack = invitee.rack.as_ref().or_else(|| member?.rack.as_ref());
+        let mut hosts = invitee.hosts.iter().map(PeerAddress::host);
+        let own = [
+            ("node-name", name.map(String::as_str)),
+            ("rack", rack.map(String::as_str)),
+            ("advertise", hosts.next()),
+        ];
+        for (key, value) in own {
+            value.into_iter().for_each(|it| settings.add(key, it));
+        }
+        hosts.for_each(|host| settings.add("allow-host", host));
+        for peer in peers {
+            settings.add("peers", peer.to_string());
+        }
+        if invitee.is_edge {
+            settings.add("edge", true);
+        }
+        settings
+    }
+
+    /// Adds one of the `shared_settings` of a status.
+    fn share(&mut self, shared: &str, is_edge: bool) {
+        let Some((key, value)) = shared.split_once('=') else {
+            return self.add(shared, true);
+        };
+        match key {
+            _ if is_edge && HUBS_ONLY.contains(&key) => {}
+            // No node gets the private keys of another.
+            "encryption-key-file" => {}
+            "tls-key" => self.add(key, "server.key"),
+            "tls-cert" => {
+                self.add(key, "server.crt");
+                self.has_tls = true;
+                self.notes.push(
+                    "Its clients must trust the authority's ca.crt, unless you give it another --tls-cert.".to_owned(),
+                );
+            }
+            "tls-client-ca" => {
+                self.client_ca = certificates(Path::new(value));
+                if self.client_ca.is_some() {
+                    return self.add(key, "client-ca.crt");
+                }
+                self.add(key, value);
+                let note =
+                    format!("It needs a copy of {value}, which is no PEM file on this machine.");
+                self.notes.push(note);
+            }
+            _ => match value.parse::<i64>() {
+                Ok(number) if key != "allow-host" => self.add(key, number),
+                _ => self.add(key, value),
+            },
+        }
+    }
+
+    /// Opens the client port to the network only if the hub's is.
+    fn serve_clients_like(&mut self, hub: &StatusAnswer) {
+        let http = hub.cluster.node(hub.cluster.id).map(|it| it.http.parse());
+        let http: Option<PeerAddress> = http.and_then(Result::ok);
+        let Some(http) = http.filter(|it| !it.is_loopback()) else {
+            return;
+        };
+        let any = match http.literal() {
+            Some(address) if address.is_ipv6() => "[::]",
+            _ => "0.0.0.0",
+        };
+        self.add("http", format!("{any}:{}", http.port()));
+        if hub.login.as_deref() == Some("off") {
+            self.notes.push(format!(
+                "The cluster has no user, so everyone who reaches its port {} can read and delete everything.",
+                http.port()
+            ));
+        }
+    }
+
+    /// Sets a key. A repeated key becomes a list.
+    fn add(&mut self, key: &str, value: impl Into<Value>) {
+        let value = match self.serve.remove(key) {
+            None => value.into(),
+            Some(Value::Array(earlier)) => [earlier, vec![value.into()]].concat().into(),
+            Some(earlier) => vec![earlier, value.into()].into(),
+        };
+        self.serve.insert(key.to_owned(), value);
+    }
+}
+
+/// Fails if the invitee could not serve clients as the hub does.
+pub(super) fn check(invitee: &Invitee, hub: &StatusAnswer) -> Outcome {
+    let has_tls = hub.tls.as_deref().is_some_and(|it| it != "off");
+    if has_tls && invitee.hosts.is_empty() {
+        return Err(Failure::usage(
+            "this cluster serves clients over TLS, so the new node needs a certificate for its host; name that with --host",
+        ));
+    }
+    let Some(name) = invitee.name.as_deref() else {
+        return Ok(());
+    };
+    let mut others = (hub.cluster.nodes.iter()).filter(|it| Some(NodeId(it.id)) != invitee.id);
+    match others.find(|it| it.name.as_deref() == Some(name)) {
+        Some(other) => Err(Failure::refused(format!(
+            "node {} has the name '{name}'; choose another --name, or invite that node again with --id {}",
+            other.id,
+            NodeId(other.id).argument()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the peer addresses of all hubs other than `id`, or the own one of the only hub.
+pub(super) fn hubs(cluster: &ClusterAnswer, id: NodeId) -> Vec<PeerAddress> {
+    let hubs = || cluster.nodes.iter().filter(|it| it.edge.is_none());
+    let others = hubs().filter(|it| it.id != id.0 || hubs().count() == 1);
+    others.filter_map(|it| it.peer.parse().ok()).collect()
+}
+
+/// Returns only the certificates of a PEM file. The server has named the file, which may hold anything.
+fn certificates(path: &Path) -> Option<String> {
+    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+    const END: &str = "-----END CERTIFICATE-----";
+    let text = files::text::read(path, CLIENT_CA_BYTES_MAX).ok()?;
+    let bodies = text
+        .split(BEGIN)
+        .skip(1)
+        .filter_map(|it| it.split_once(END));
+    let blocks = String::from_iter(bodies.map(|(body, _)| format!("{BEGIN}{body}{END}\n")));
+    (!blocks.is_empty()).then_some(blocks)
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+    use serve::ServeOptions;
+    use user_input::invitation::settings_text;
+
+    use super::*;
+
+    fn shared(is_edge: bool) -> String {
+        let mut settings = NodeSettings::default();
+        let given = "store=sqlite encryption-key-file=/k tls-cert=/c tls-key=/p tls-client-ca=/missing tls-only \
+            allow-host=1 allow-host=b allow-host=c trusted-proxy=10.0.0.0/24 default-partitions=4 retention=7d scrub-rate=0";
+        given.split(' ').for_each(|it| settings.share(it, is_edge));
+        let _: ServeOptions = settings.serve.clone().try_into().unwrap();
+        settings_text(&settings.serve)
+    }
+
+    #[test]
+    fn shared_settings_become_a_table_without_the_hubs_keys() {
+        expect![[r#"
+            [serve]
+            allow-host = ["1", "b", "c"]
+            default-partitions = 4
+            retention = "7d"
+            scrub-rate = 0
+            store = "sqlite"
+            tls-cert = "server.crt"
+            tls-client-ca = "/missing"
+            tls-key = "server.key"
+            tls-only = true
+            trusted-proxy = "10.0.0.0/24"
+        "#]]
+        .assert_eq(&shared(false));
+        assert!(!shared(true).contains("proxy"));
+    }
+
+    #[test]
+    fn only_certificates_are_copied_from_a_file_that_the_server_names() {
+        let block = |kind| format!("-----BEGIN {kind}-----\nAA\n-----END {kind}-----\n");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, block("PRIVATE KEY")).unwrap();
+        assert_eq!(certificates(file.path()), None);
+        std::fs::write(&file, block("CERTIFICATE") + &block("PRIVATE KEY")).unwrap();
+        assert_eq!(certificates(file.path()), Some(block("CERTIFICATE")));
+    }
+}

@@ -1,0 +1,248 @@
+//! `hark node invite` and `hark serve --join`. Each machine is a directory, with a loopback address of its own.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use crate::support::{Answer, Node, hark, holds, run, until};
+
+/// The machines of one test. `subnet` keeps their default peer ports apart from those of other tests.
+struct Machines {
+    root: TempDir,
+    subnet: u8,
+}
+
+impl Machines {
+    fn new(subnet: u8) -> Self {
+        let root = test_support::memory_dir().unwrap();
+        Self { root, subnet }
+    }
+
+    fn host(&self, machine: u8) -> String {
+        format!("127.84.{}.{}", self.subnet, machine + 1)
+    }
+
+    fn home(&self, machine: u8) -> PathBuf {
+        let home = self.root.path().join(machine.to_string());
+        fs::create_dir_all(&home).unwrap();
+        home
+    }
+
+    fn serve(&self, machine: u8, options: &str) -> Command {
+        let mut command = hark(&format!("--output json serve {options}"));
+        let port = if machine == 0 {
+            "--port=0"
+        } else {
+            "--http=127.0.0.1:0"
+        };
+        command
+            .args([port, "--data=data"])
+            .current_dir(self.home(machine));
+        command
+    }
+
+    fn start(&self, machine: u8, options: &str) -> Node {
+        Node::spawn(self.serve(machine, options))
+    }
+
+    /// Runs `hark node invite` on the first machine.
+    fn invite(&self, hub: &Node, options: &str) -> Answer {
+        let mut command = hub.hark(&format!("node invite {options}"));
+        run(command.current_dir(self.home(0)))
+    }
+
+    /// Invites a machine, and moves the file to it as `file`.
+    fn deliver(&self, hub: &Node, machine: u8, options: &str) -> String {
+        let file = self.home(machine).join("file");
+        let options = format!(
+            "--host {} --to {} {options}",
+            self.host(machine),
+            file.display()
+        );
+        self.invite(hub, &options).exits(0);
+        fs::read_to_string(file).unwrap()
+    }
+}
+
+fn until_read(node: &Node, topic: &str, message: &str) {
+    until(message, || {
+        node.run(&format!("last {topic}")).stdout.trim() == message
+    });
+}
+
+fn key_body(path: &Path) -> String {
+    let key = fs::read_to_string(path).unwrap();
+    key.lines().nth(1).unwrap().to_owned()
+}
+
+#[test]
+fn a_lone_node_grows_and_later_starts_need_no_options() {
+    let machines = Machines::new(1);
+    let first = machines.start(0, "--max-message-bytes 100000 --default-mode gossip");
+    first.ok("pub old before");
+    let hub = machines.deliver(&first, 1, "--name b");
+    // Neither node has joined, and yet each gets an id of its own.
+    let edge = machines.deliver(&first, 2, "--edge --name shop");
+    let authority = machines.home(0).join("hark-cluster");
+    let cluster_key = fs::read_to_string(authority.join("cluster.key")).unwrap();
+    assert!(hub.contains(cluster_key.trim()) && !edge.contains(cluster_key.trim()));
+    let authority_key = key_body(&authority.join("ca.key"));
+    assert!(!hub.contains(&authority_key) && !edge.contains(&authority_key));
+    assert!(!holds(&machines.home(0).join("data"), &authority_key));
+
+    let others = [1, 2].map(|it| machines.start(it, "--join file"));
+    assert_eq!(others.each_ref().map(Node::id), [1, 2]);
+    assert_eq!(others[0].peer(), format!("{}:7946", machines.host(1)));
+    assert!(others[1].banner["peer"].is_null());
+    until_read(&others[1], "old", "before");
+    others[0].ok("pub new after");
+    let topic = first.json("topic describe new");
+    assert_eq!(topic["mode"], "gossip");
+    assert_eq!(
+        others[0].json("topic describe new")["effective"]["max_message_bytes"],
+        100_000
+    );
+
+    for node in others.into_iter().chain([first]) {
+        node.stop();
+    }
+    fs::remove_file(machines.home(1).join("file")).unwrap();
+    fs::remove_file(machines.home(2).join("file")).unwrap();
+    // A service keeps its option.
+    let nodes =
+        [(0, ""), (1, "--join file"), (2, "")].map(|(it, options)| machines.start(it, options));
+    assert!(nodes.iter().all(|it| it.banner["protected"] == true));
+    assert_eq!(nodes[2].banner["node"], "shop");
+    nodes[2].ok("pub old again");
+    until_read(&nodes[1], "old", "again");
+}
+
+#[test]
+fn an_invitation_serves_one_node_and_a_refused_one_changes_nothing() {
+    let machines = Machines::new(2);
+    let first = machines.start(0, "");
+    let text = machines.deliver(&first, 1, "");
+    let write = |machine, text: &str, mode| {
+        let file = machines.home(machine).join("file");
+        fs::write(&file, text).unwrap();
+        fs::set_permissions(file, Permissions::from_mode(mode)).unwrap();
+    };
+    let refused = |machine, options: &str, code, cause: &str| {
+        run(&mut machines.serve(machine, options))
+            .exits(code)
+            .warns(cause);
+    };
+
+    // The second machine has run a node of its own.
+    let own = machines.start(1, "--peer-address 127.0.0.1:0");
+    own.ok("pub mine kept");
+    own.stop();
+    refused(1, "--join file", 5, "belongs to another cluster");
+    until_read(
+        &machines.start(1, "--peer-address 127.0.0.1:0"),
+        "mine",
+        "kept",
+    );
+
+    refused(2, "--join 10.0.0.1:7070", 78, "--peers takes addresses");
+    write(2, &text, 0o644);
+    refused(2, "--join file", 78, "chmod 600");
+    let last_line = text.trim_end().rfind('\n').unwrap();
+    for (damaged, cause) in [
+        (&text[..text.len() - 9], "no complete invitation"),
+        (&text[..last_line], "copy the file again"),
+        (&text.replace("[serve]", "[serve]\nnew-key = 1"), "new-key"),
+        (&text.replace("[serve]", "[serve]\nretention = 'x'"), "'x'"),
+    ] {
+        write(2, damaged, 0o600);
+        refused(2, "--join file", 78, cause);
+    }
+    write(2, &format!("\u{feff}{}", text.replace('\n', "\r\n")), 0o600);
+    run(&mut machines.serve(2, "--join file --check")).exits(0);
+    assert!(!holds(&machines.home(2).join("data"), "PRIVATE KEY"));
+    let second = machines.start(2, "--join file");
+
+    write(3, &text, 0o600);
+    let elsewhere = format!("--join file --advertise {}", machines.host(3));
+    refused(3, &elsewhere, 5, "node id 1 ");
+    // The refused machine can still accept an invitation of its own.
+    machines.deliver(&second, 4, "");
+    fs::copy(machines.home(4).join("file"), machines.home(3).join("file")).unwrap();
+    assert_eq!(machines.start(3, "--join file").id(), 2);
+
+    run(hark("init --nodes 1").current_dir(machines.home(5))).exits(0);
+    for (options, code, cause) in [
+        ("--dir ../5/hark-cluster", 4, "authority of another cluster"),
+        ("--dir ../6", 4, "no certificate authority"),
+        ("--id 1 --edge", 5, "is a hub"),
+        ("--to data/hark.db", 5, "is not an invitation"),
+        ("--host a:1", 2, "without a scheme or a port"),
+    ] {
+        let host = format!("--host {} {options}", machines.host(7));
+        machines.invite(&first, &host).exits(code).warns(cause);
+    }
+    machines
+        .invite(&first, "")
+        .exits(5)
+        .warns("their own machine");
+}
+
+#[test]
+fn a_secured_cluster_stays_secured_and_the_storage_key_stays_out_of_the_data() {
+    let machines = Machines::new(3);
+    let home = machines.home(0);
+    run(hark("init --hosts localhost --users ann").current_dir(&home)).exits(0);
+    let key = "7".repeat(64);
+    let mut serve = machines.serve(
+        0,
+        "--tls-cert hark-cluster/server-localhost/server.crt --tls-key hark-cluster/server-localhost/server.key \
+         --tls-client-ca hark-cluster/ca.crt --tls-only --require-login",
+    );
+    serve.env("HARK_STORAGE_KEY", &key);
+    let first = Node::spawn(serve);
+    let ca = format!("--ca {}/hark-cluster/ca.crt", home.display());
+    let admin = format!("{ca} --token-file data/admin.token");
+    machines.invite(&first, &ca).exits(77);
+    machines.invite(&first, &admin).exits(2).warns("--host");
+    let text = machines.deliver(&first, 1, &admin);
+    let own_key = key_body(&home.join("hark-cluster/server-localhost/server.key"));
+    assert!(!text.contains(&key) && !text.contains(&own_key));
+
+    let second = machines.start(1, "--join file");
+    let state = ["tls", "login", "encrypted"].map(|it| second.banner[it].to_string());
+    assert_eq!(state, ["\"required\"", "\"required\"", "true"]);
+    let ann = format!(
+        "{ca} --client-cert {0}.crt --client-key {0}.key",
+        home.join("hark-cluster/client-ann/client").display()
+    );
+    second.admin(&format!("pub news confidential --acks all {ca}"));
+    second.run(&format!("status {ann}")).exits(77).warns("ann");
+    second.stop();
+    let data = machines.home(1).join("data");
+    let storage_key = text.split("storage-key = \"").nth(1).unwrap();
+    assert!(!holds(&data, &storage_key[..64]) && !holds(&data, "confidential"));
+    let exported = run(hark("export --text --data").arg(&data)).exits(0);
+    exported.prints("confidential");
+
+    fs::remove_file(machines.home(1).join("file")).unwrap();
+    let refused = run(&mut machines.serve(1, "")).exits(78);
+    refused.warns("encryption key from its invitation");
+    // A second invitation has new certificates, and the same key.
+    let renewed = machines.deliver(&first, 1, &format!("{admin} --id 1"));
+    assert!(renewed != text && renewed.contains(&storage_key[..64]));
+    assert_eq!(machines.start(1, "--join file").banner["entry"], "resumed");
+}
+
+#[test]
+fn a_lone_node_that_cannot_be_opened_runs_on() {
+    let machines = Machines::new(4);
+    let first = machines.start(0, "--peer-address 127.0.0.1:0");
+    let refused = machines.invite(&first, "--advertise 192.0.2.1").exits(5);
+    refused.warns("--peer-address");
+    first.ok("pub news hello");
+    assert!(first.json("status")["cluster_dir"].is_null());
+    assert!(!holds(&machines.home(0).join("data"), "PRIVATE KEY"));
+}
