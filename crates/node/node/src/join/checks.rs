@@ -12,7 +12,8 @@ use node_net::transport::{Links, is_final};
 use peer::{Rejection, RejectionCode, Side};
 use sorted::SortedSet;
 
-use super::{ProbeError, ProbeResponse, Stage};
+use super::client::ProbeError;
+use super::messages::{ProbeResponse, Stage};
 use crate::PeerAddress;
 use crate::error::{Result, StartError};
 

@@ -15,8 +15,9 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::formation::{Formation, FormationRules, Input, Output, SourceEntry};
+use super::messages::{ProbeRequest, ProbeResponse};
 use super::sources::PeerSources;
-use super::{PeerAddress, ProbeRequest, ProbeResponse};
+use crate::PeerAddress;
 use crate::error::{Result, StartError};
 
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
@@ -231,8 +232,8 @@ mod tests {
     use sorted::SortedMap;
     use system::SystemClock;
 
-    use super::super::{Candidate, Stage};
     use super::*;
+    use crate::join::messages::{Candidate, Stage};
 
     #[derive(Default)]
     struct Network {
