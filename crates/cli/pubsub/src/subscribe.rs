@@ -14,6 +14,7 @@ mod follow;
 mod handover;
 mod heartbeat;
 mod held_back;
+mod hints;
 mod idle;
 mod leave;
 mod member;
@@ -41,7 +42,7 @@ use pubsub_records::end_offsets::{EndOffsets, EndsByTopic};
 use pubsub_records::printer::{Output, Printer};
 use terminal::context::{Context, block_on};
 use terminal::exit::{Failure, Outcome};
-use terminal::output::{Format, Out, note};
+use terminal::output::{Format, Out};
 use terminal::stop::end_in_any_case;
 use terminal::time::now;
 use tokio::sync::Semaphore;
@@ -113,11 +114,8 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
         args.topics.push(prompt_topic(&context.client).await?);
     }
     args.check()?;
-    if names.is_none() && context.out.terminal && stderr().is_terminal() && args.waits_in_silence()
-    {
-        note(
-            "hark: waiting for new messages; to see older ones too, add --from earliest. Ctrl-C stops",
-        );
+    if names.is_none() && context.out.terminal && stderr().is_terminal() {
+        hints::start(&args, &context);
     }
     let has_named_consumer = args.consumer.is_some();
     args.consumer.get_or_insert_with(Membership::unique_name);

@@ -146,3 +146,13 @@ fn a_deletion_is_confirmed_only_by_the_whole_name() {
         terminal.answer("confirm:", keys).exits(code);
     }
 }
+
+#[test]
+fn a_reader_is_told_why_nothing_arrives() {
+    let (_directory, node) = node();
+    node.ok("pub news hello");
+    Terminal::start(node.hark("sub news")).shows("add --from earliest");
+    let member = "sub news --group g --from earliest --until end";
+    node.ok(member);
+    Terminal::start(node.hark(member)).shows("group reset g news");
+}
