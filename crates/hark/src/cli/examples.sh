@@ -226,6 +226,22 @@ hark bench disk
 hark bench latency --count 100
 # Measure the write throughput with a small amount of data
 hark bench produce --bytes 10MB
+# Measure publishing over HTTP
+hark bench http --bytes 4MB
+# Measure reading
+hark bench consume --bytes 4MB --bursts 2
+# Compare one partition with twenty
+hark bench partitions --bytes 1MB --many 20
+# Wake 30 waiting readers
+hark bench idle --count 30 --rounds 2
+# Measure the start of a node with a small log
+hark bench start --bytes 4MB --unflushed 2MB
+# Measure how fast one node starts and creates topics
+hark bench cluster --nodes 1 --topics 20 --rounds 1 --idle 200ms
+# Kill a leader once, and measure the outage
+hark bench failover --rounds 1
+# Measure how long a second node takes to catch up
+hark bench grow --nodes 2 --topics 5 --bytes 10MB
 
 # Spread three messages over 100 nodes
 hark simulate --nodes 100 --messages 3
