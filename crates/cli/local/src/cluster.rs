@@ -184,7 +184,7 @@ impl LocalCluster {
             return Ok(None);
         };
         let content = serde_json::from_slice(&text)
-            .map_err(|error| Failure::config(format!("{}: {error}", path.display())))?;
+            .map_err(|error| Failure::config(format!("{} is damaged ({error}); choose another --dir, or stop its nodes and delete that directory", path.display())))?;
         Self::at(dir, content).map(Some)
     }
 

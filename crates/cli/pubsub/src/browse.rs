@@ -101,6 +101,9 @@ pub async fn run(args: BrowseArgs, mut context: Context) -> Outcome {
     if unavailable.is_empty() {
         return Ok(());
     }
-    let why = format!("messages are missing from {}", named(&unavailable));
+    let why = format!(
+        "messages are missing from {}; check the nodes with `hark status`, and try again",
+        named(&unavailable)
+    );
     Err(Failure::new(Exit::Busy, why))
 }

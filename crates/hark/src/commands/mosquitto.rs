@@ -127,7 +127,7 @@ async fn send(
     ];
     if let Some((what, new, free)) = limits.into_iter().find(|(_, new, free)| new > free) {
         let why = format!(
-            "nothing was imported: the files have {new} new {what}, and the cluster has room for {free}"
+            "nothing was imported: the files have {new} new {what}, and the cluster has room for {free}; remove those that are no longer needed"
         );
         return Err(Failure::refused(why));
     }

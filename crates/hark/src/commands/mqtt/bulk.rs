@@ -140,9 +140,7 @@ pub(super) async fn delete_retained(filter: String, yes: bool, context: &mut Con
         }
     }
     if !has_wildcard && total == MqttRetainedDeletedAnswer::default() {
-        return Err(Failure::not_found(
-            "this MQTT name has no retained message; list them with `hark mqtt retained`",
-        ));
+        return Err(super::no_retained());
     }
     context.out.show_line(
         &total,

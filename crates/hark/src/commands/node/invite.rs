@@ -84,7 +84,8 @@ pub(super) async fn run(args: &InviteArgs, mut context: Context) -> Outcome {
     if peers.is_empty() {
         peers = settings::hubs(&status.cluster, id);
     }
-    let (invitation, notes) = issuer.invite(id, &invitee, &peers, Some(&status))?;
+    let (invitation, mut notes) = issuer.invite(id, &invitee, &peers, Some(&status))?;
+    notes.extend(settings::rack_advice(id, &invitee, &status.cluster));
     files::durable::replace(&file, invitation.text().as_bytes(), 0o600)
         .while_doing(format_args!("write {}", file.display()))?;
     let answer = json!({

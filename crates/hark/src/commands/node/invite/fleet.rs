@@ -35,7 +35,7 @@ pub(crate) fn issue(request: &InvitationRequest, settings: &Settings) -> Outcome
             peers.extend(members.filter(|it| !request.hubs.contains(it)));
         }
         let (invitation, own) = issuer.invite(id, &invitee, &peers, status)?;
-        notes.extend(own.into_iter().filter(|it| !it.contains("--id")));
+        notes.extend(own);
         Ok(invitation)
     };
     let invitations = request.nodes.iter().map(&mut invite).collect();

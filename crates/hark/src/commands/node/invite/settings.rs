@@ -39,17 +39,9 @@ impl NodeSettings {
                 settings.share(shared, invitee.is_edge);
             }
             settings.serve_clients_like(status);
-            let nodes = || status.cluster.nodes.iter();
+            let mut nodes = status.cluster.nodes.iter();
             // A member's directory is encrypted or not for good.
-            settings.encrypts = member.is_none() && nodes().any(|it| it.encrypted == Some(true));
-            let lacks_rack = !invitee.is_edge && invitee.rack.is_none() && member.is_none();
-            if lacks_rack && nodes().any(|it| it.rack.is_some()) {
-                let id = id.argument();
-                let note = format!(
-                    "Other nodes have a rack; to give it one, repeat this with --id {id} --rack NAME."
-                );
-                settings.notes.push(note);
-            }
+            settings.encrypts = member.is_none() && nodes.any(|it| it.encrypted == Some(true));
         }
         let name = invitee.name.as_ref().or_else(|| member?.name.as_ref());
         let rack = invitee.rack.as_ref().or_else(|| member?.rack.as_ref());
@@ -157,6 +149,19 @@ pub(super) fn check(invitee: &Invitee, hub: &StatusAnswer) -> Outcome {
         ))),
         None => Ok(()),
     }
+}
+
+/// Returns advice if the invitee would be a new hub without a rack, beside nodes that have one.
+pub(super) fn rack_advice(
+    id: NodeId,
+    invitee: &Invitee,
+    cluster: &ClusterAnswer,
+) -> Option<String> {
+    let lacks_rack = !invitee.is_edge && invitee.rack.is_none() && cluster.node(id.0).is_none();
+    (lacks_rack && cluster.nodes.iter().any(|it| it.rack.is_some())).then(|| {
+        let id = id.argument();
+        format!("Other nodes have a rack; to give it one, repeat this with --id {id} --rack NAME.")
+    })
 }
 
 /// Returns the peer addresses of all hubs other than `id`, or the own one of the only hub.
