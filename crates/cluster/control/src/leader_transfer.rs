@@ -11,6 +11,7 @@ use openraft::async_runtime::WatchReceiver;
 use crate::Control;
 use crate::control::RaftNode;
 use crate::decide::LAG_MAX;
+use crate::rpc::Request;
 use crate::status::{Metrics, answering};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -30,6 +31,13 @@ impl Control {
             return;
         };
         let handed_over = async {
+            if votes_alone(&begin) {
+                // A successor that has stopped since its last response would be needed at the next start.
+                let asked = self
+                    .inner
+                    .send_request(successor, &Request::Status, timeout);
+                Box::pin(asked).await?;
+            }
             Box::pin(transfer_to(running, successor, votes_alone(&begin))).await?;
             while metrics().state.is_leader() {
                 tokio::time::sleep(POLL_INTERVAL).await;

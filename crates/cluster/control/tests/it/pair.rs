@@ -119,6 +119,16 @@ async fn the_only_voter_keeps_its_vote_while_the_other_does_not_answer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_only_voter_keeps_its_vote_if_the_other_has_just_stopped() {
+    let mut world = World::of(2).await;
+    world.kill(2);
+    world.control(1).hand_over(Duration::from_secs(5)).await;
+    world.kill(1);
+    world.start(1).await.unwrap();
+    world.commit(1, topic(1)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_interrupted_move_of_the_vote_settles_once_both_nodes_run() {
     for moment in 0..12 {
         let mut world = World::of(2).await;
