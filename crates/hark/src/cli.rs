@@ -4,6 +4,7 @@
 //! `--lose-partitions`, `--last` and `--admin` have none, because they must be given each time. Nor does `--check`,
 //! which would prevent every node from starting, and every restore, nor the shorthands `--host`, `--port` and `--node_id`.
 
+mod doubts;
 mod empty;
 mod help;
 pub(crate) mod home;
@@ -62,6 +63,9 @@ pub(crate) struct Cli {
     /// The connection options that the command does not use.
     #[arg(skip)]
     pub unused: unused::UnusedOptions,
+    /// Warnings about input that is valid, but probably not what was meant.
+    #[arg(skip)]
+    pub doubts: Vec<String>,
 }
 
 /// The commands.
@@ -190,13 +194,14 @@ fn read(mut command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap:
             .iter()
             .skip(1)
             .find_map(|it| command.find_subcommand(it));
-        tips::improve(error, named.map_or("", clap::Command::get_name))
+        tips::improve(error, named.map_or("", clap::Command::get_name), arguments)
     })?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.common.names_server = matches.value_source("server") == Some(ValueSource::CommandLine);
     cli.common.login.origins = user_input::access::Origins::of(&matches);
     cli.connection = connection_options(&matches);
     cli.unused = unused::UnusedOptions::of(&matches);
+    cli.doubts = doubts::of(&command, &matches);
     cli.values.add_matches(&command, &matches);
     if let (Some(Command::Serve(options)), Some((_, own))) =
         (&mut cli.command, matches.subcommand())
@@ -222,6 +227,12 @@ fn connection_options(matches: &ArgMatches) -> String {
         options.extend(option);
     }
     options
+}
+
+/// Returns the arguments of a command and of all commands below it.
+fn all_arguments(command: &clap::Command) -> Vec<&clap::Arg> {
+    let below = command.get_subcommands().flat_map(all_arguments);
+    command.get_arguments().chain(below).collect()
 }
 
 #[cfg(test)]
@@ -261,11 +272,5 @@ mod tests {
                 "--{long}"
             );
         }
-    }
-
-    /// Returns the arguments of a command and of all commands below it.
-    pub(super) fn all_arguments(command: &clap::Command) -> Vec<&clap::Arg> {
-        let below = command.get_subcommands().flat_map(all_arguments);
-        command.get_arguments().chain(below).collect()
     }
 }

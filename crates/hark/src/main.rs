@@ -9,6 +9,7 @@ mod config;
 use std::process::ExitCode;
 
 use terminal::exit::{Exit, Outcome};
+use terminal::output::note;
 
 fn main() -> ExitCode {
     allocator::allow_huge_pages(false);
@@ -17,8 +18,9 @@ fn main() -> ExitCode {
     match run(cli) {
         Ok(()) => Exit::Ok.into(),
         Err(failure) => {
+            let failure = failure.with_system_advice();
             if !failure.message.is_empty() {
-                terminal::output::note(&format!("hark: {}", failure.message));
+                note(&format!("hark: {}", failure.message));
             }
             failure.exit.into()
         }
@@ -43,5 +45,8 @@ fn run(cli: cli::Cli) -> Outcome {
     let (settings, serve) = config::load(cli.common, &mut values)?;
     values.refuse_credentials()?;
     cli.unused.report()?;
+    cli.doubts
+        .iter()
+        .for_each(|it| note(&format!("hark: warning: {it}")));
     commands::run(command, settings, serve).map_err(|failure| values.conceal(failure))
 }

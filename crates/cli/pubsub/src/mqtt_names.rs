@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use hark_client::{CallError, ErrorCode};
 use terminal::exit::{Failure, Outcome};
+use terminal::list::is_address;
 
 /// Returns true for an MQTT name or filter that can be no topic or pattern. A URL is more likely a misplaced server.
 pub(crate) fn is_mqtt(text: &str) -> bool {
@@ -11,7 +12,11 @@ pub(crate) fn is_mqtt(text: &str) -> bool {
 }
 
 pub(crate) fn invalid(text: &str, why: impl Display) -> Failure {
-    Failure::usage(format!("invalid value '{text}': {why}"))
+    let advice = match is_address(text) {
+        true => "; name nodes with --server, and separate several with commas",
+        false => "",
+    };
+    Failure::usage(format!("invalid value '{text}': {why}{advice}"))
 }
 
 /// Fails at the first option that is given. Each row has that fact, the option, and advice.

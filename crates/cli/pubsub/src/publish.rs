@@ -100,6 +100,12 @@ pub async fn publish_records(
 /// Returns the message, unless the input has one in each line or row.
 fn single_message(args: &PublishArgs) -> Outcome<Option<Bytes>> {
     Ok(match (&args.file, &args.message) {
+        (None, _) if args.csv && stdin().is_terminal() => {
+            note(
+                "hark: reading rows from the keyboard until Ctrl-D; to publish a file, add --file FILE",
+            );
+            None
+        }
         _ if args.csv => None,
         (Some(path), _) => Some(read_whole(path)?),
         (None, None) if stdin().is_terminal() => Some(prompt("Message:")?.into()),
@@ -111,9 +117,11 @@ fn single_message(args: &PublishArgs) -> Outcome<Option<Bytes>> {
 }
 
 fn warn_if_file(message: &str) {
-    let path = Path::new(message);
-    if path.extension().is_some() && path.is_file() {
-        let file = quoted(message);
+    // curl marks a file with `@`.
+    let name = message.strip_prefix('@').unwrap_or(message);
+    let path = Path::new(name);
+    if name == "-" || path.extension().is_some() && path.is_file() {
+        let file = quoted(name);
         note(&format!(
             "hark: warning: the message is the name {file}, not that file; add --file {file} for its contents, and --csv for its rows"
         ));

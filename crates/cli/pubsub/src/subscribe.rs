@@ -108,14 +108,14 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
     if args.topics.is_empty() {
         if !stdin().is_terminal() {
             return Err(Failure::usage(
-                "the topic is missing; name it: hark sub TOPIC",
+                "the topic is missing; name it before the options: hark sub TOPIC",
             ));
         }
         args.topics.push(prompt_topic(&context.client).await?);
     }
     args.check()?;
-    if names.is_none() && context.out.terminal && stderr().is_terminal() {
-        hints::start(&args, &context);
+    if context.out.terminal && stderr().is_terminal() {
+        hints::start(&args, names.is_some(), &context);
     }
     let has_named_consumer = args.consumer.is_some();
     args.consumer.get_or_insert_with(Membership::unique_name);

@@ -4,14 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker::Broker;
+use files::data_directory::is_data_directory;
 use node::storage;
 use seglog::disk::RealDisk;
 use terminal::exit::{FailureContext as _, Outcome};
 use terminal::output;
+use terminal::text::quoted;
 
 use crate::ServeOptions;
 use crate::exit_code::failure;
-use crate::plan::{KeyVariables, plan};
+use crate::plan::{DATA_DEFAULT, KeyVariables, plan};
 
 /// Creates the data directory early, for the log file. An existing directory is made private if it is empty; otherwise
 /// a warning says that other users can read it.
@@ -23,6 +25,29 @@ pub(crate) fn create_directory(data: &Path) -> Outcome {
         output::note(&format!("warning: {data}: {open}"));
     }
     Ok(())
+}
+
+/// Says so if a lone node starts with a new default directory beside an existing one. The default depends on `--port`, so
+/// its user may miss their messages.
+pub(crate) fn mention_other_directory(options: &ServeOptions) {
+    let data = options.data_directory();
+    let has_peers = !options.peers.is_empty()
+        || options.peers_file.is_some()
+        || options.discovery.is_some()
+        || options.join.is_some();
+    if has_peers || data.exists() {
+        return;
+    }
+    let entries = std::fs::read_dir(".").into_iter().flatten().flatten();
+    let names = entries.filter_map(|it| it.file_name().into_string().ok());
+    let others = names.filter(|it| it.starts_with(DATA_DEFAULT) && is_data_directory(it.as_ref()));
+    if let Some(other) = others.min() {
+        output::note(&format!(
+            "hark: warning: {} is a new data directory, without the messages in {other}; to use those, add --data {}",
+            data.display(),
+            quoted(&other)
+        ));
+    }
 }
 
 /// Locks a data directory, so that no node can use it until the result is dropped.

@@ -13,7 +13,8 @@ use seglog::StoreError;
 use terminal::exit::{Exit, Failure};
 use terminal::text::quoted;
 
-use crate::plan::passphrase_advice;
+use crate::invitation::FOLDER;
+use crate::plan::with_passphrase_advice;
 
 /// Chooses the exit code. systemd restarts the node after every code except [`Exit::Config`].
 pub(crate) fn failure(error: StartError) -> Failure {
@@ -58,18 +59,42 @@ pub(crate) fn failure(error: StartError) -> Failure {
         | NotRegistered
         | System { .. } => Exit::Failed,
     };
-    Failure::new(exit, format!("{error}{}", next_step(&error)))
+    Failure::new(exit, message(&error))
 }
 
-/// Returns the text to append to an error of the store, which knows no options.
-fn next_step(error: &StartError) -> String {
+/// Adds the next step to an error of the store, which knows no options.
+fn message(error: &StartError) -> String {
     match error {
         StartError::Store(StoreError::Key(why)) if why.contains("are encrypted with") => {
-            passphrase_advice()
+            with_passphrase_advice(why)
         }
-        StartError::Store(StoreError::Full) => "; free some space, and start again".to_owned(),
-        _ => String::new(),
+        StartError::Store(StoreError::Full) => format!("{error}; free some space, and start again"),
+        _ => error.to_string(),
     }
+}
+
+/// Words a refusal of its id for an invited node, which was given no --id and no --cluster-dir.
+pub(crate) fn of_invited_node(error: &StartError) -> Option<Failure> {
+    let another = "get another invitation with `hark node invite`";
+    let message = match error {
+        StartError::Refused(Refusal::IdTaken(id, address)) => {
+            format!("this invitation is for node {id}, which already runs at {address}; {another}")
+        }
+        StartError::Refused(Refusal::OtherDisk { id, .. }) => format!(
+            "this invitation is for node {id}, which has joined with another data directory; {another}. Only if that \
+             directory is lost, run `hark node replace {}` instead",
+            id.argument()
+        ),
+        StartError::Refused(Refusal::Removed(id)) => format!(
+            "this invitation is for node {id}, which was removed from the cluster; {another}, and use an empty directory \
+             for --data"
+        ),
+        StartError::CertificateOfOtherNode { certified, id, .. } => {
+            format!("this invitation is for node {certified}, not for node {id}; leave out --id")
+        }
+        _ => return None,
+    };
+    Some(Failure::refused(message))
 }
 
 const fn store_exit(error: &StoreError) -> Exit {
@@ -84,7 +109,8 @@ const fn store_exit(error: &StoreError) -> Exit {
 /// Like [`failure`], but also suggests `hark export` if the operator might empty a directory that holds records.
 pub(crate) fn with_export(error: StartError, data: &Path, key_file: Option<&Path>) -> Failure {
     let is_at_risk = invites_wipe(&error) && data.join("hark.db").is_file();
-    let mut failure = failure(error);
+    let invited = of_invited_node(&error).filter(|_| data.join(FOLDER).is_dir());
+    let mut failure = invited.unwrap_or_else(|| failure(error));
     if is_at_risk {
         let keys = key_file.map(|file| format!(" --encryption-key-file {}", shell_path(file)));
         let command = format!(

@@ -5,10 +5,10 @@
 //! unpacked, because it must not be stored with the records.
 
 pub(crate) mod own;
+mod stored;
 
 use std::fs::{self, Permissions};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs as _, UdpSocket};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,31 +19,24 @@ use model::{ClusterId, ClusterLineage, NodeId};
 use node::preflight::{self, Predecessor};
 use node::{ListenAddress, NodePlan};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
-use serde::Deserialize;
 use tempfile::TempDir;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use terminal::text::quoted;
-use toml::Table;
-use user_input::hand_written;
-use user_input::invitation::{Invitation, settings_text};
+use user_input::invitation::Invitation;
 
+pub use self::stored::address_towards;
+use self::stored::{SETTINGS_FILE, SettingsFiles};
 use crate::data_directory::create_directory;
-use crate::exit_code::failure;
+use crate::exit_code::{failure, of_invited_node};
 use crate::plan::{KeyVariables, plan};
-use crate::{ServeOptions, Sources, lock_directory};
+use crate::{ServeOptions, lock_directory};
 
 /// The folder of the data directory that holds the accepted invitation.
 pub const FOLDER: &str = "invitation";
-const SETTINGS_FILE: &str = "settings.toml";
+const DRAFT_PREFIX: &str = "invitation.new";
 /// The file that tells two invitations apart, because each has a new certificate.
 const CERTIFICATE: &str = "node.crt";
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct StoredSettings {
-    serve: ServeOptions,
-}
 
 /// An unpacked invitation that is not accepted yet. Dropping it deletes its files.
 #[derive(Debug)]
@@ -57,31 +50,6 @@ impl ServeOptions {
             true => self.over_folder(&folder),
             false => Ok(Self { join: None, ..self }),
         }
-    }
-
-    /// Afterwards, `join` is set only if the invitation holds a storage key.
-    fn over_folder(mut self, folder: &Path) -> Outcome<Self> {
-        let path = folder.join(SETTINGS_FILE);
-        let (StoredSettings { serve: mut stored }, table) =
-            hand_written::read(&path, hand_written::parse_toml)
-                .map_err(|why| Failure::config(format!("{}: {why}", path.display())))?;
-        let files = [
-            &mut stored.tls_cert,
-            &mut stored.tls_key,
-            &mut stored.tls_client_ca,
-            &mut stored.encryption_key_file,
-        ];
-        for file in files.into_iter().flatten() {
-            *file = folder.join(&file);
-        }
-        let keys = table.get("serve").and_then(|it| it.as_table());
-        let keys = keys.into_iter().flat_map(Table::keys).cloned();
-        stored.sources = Sources::of_file(path, keys.collect());
-        stored.cluster_dir = Some(folder.to_owned());
-        self.data = Some(self.data_directory());
-        self.join = self.join.filter(|_| stored.join.is_some());
-        self.is_invited = true;
-        Ok(self.over(stored))
     }
 }
 
@@ -174,7 +142,7 @@ impl Draft {
         given: &ServeOptions,
     ) -> Outcome<Self> {
         let wrong = |why: String| Failure::config(format!("invitation {}: {why}", path.display()));
-        let settings = own_settings(path, invitation, given).map_err(wrong)?;
+        let settings = stored::files(path, invitation, given).map_err(wrong)?;
         let draft = Self::write(parent, invitation, &settings);
         let draft = draft.while_doing(format_args!("write to {}", parent.display()))?;
         peer::Security::load(draft.0.path(), None).map_err(|_| {
@@ -183,17 +151,13 @@ impl Draft {
         Ok(draft)
     }
 
-    fn write(parent: &Path, invitation: &Invitation, settings: &Table) -> io::Result<Self> {
+    fn write(parent: &Path, invitation: &Invitation, settings: &SettingsFiles) -> io::Result<Self> {
         let folder = tempfile::Builder::new()
-            .prefix("invitation.new")
+            .prefix(DRAFT_PREFIX)
             .permissions(Permissions::from_mode(0o700))
             .tempdir_in(parent)?;
-        let settings = format!(
-            "# The settings from this node's invitation. Options, variables and --config take precedence.\n{}",
-            settings_text(settings)
-        );
         let files = invitation.files.iter().map(|(name, it)| (&**name, it));
-        for (name, text) in files.chain([(SETTINGS_FILE, &settings)]) {
+        for (name, text) in files.chain(settings.iter().map(|(name, it)| (*name, it))) {
             files::durable::create(&folder.path().join(name), text.as_bytes(), 0o600)?;
         }
         Ok(Self(folder))
@@ -218,10 +182,12 @@ impl Draft {
 
     async fn check(&self, given: &ServeOptions, running: Option<Predecessor<'_>>) -> Outcome {
         let checked = preflight::check(&mut self.plan(given)?, running).await;
-        checked.map(drop).map_err(failure)
+        checked
+            .map(drop)
+            .map_err(|it| of_invited_node(&it).unwrap_or_else(|| failure(it)))
     }
 
-    /// Makes the draft the accepted invitation, and deletes an earlier one.
+    /// Makes the draft the accepted invitation. Deletes an earlier one, and the drafts of interrupted attempts.
     fn accept(self, data: &Path) -> Outcome {
         let (draft, folder) = (self.0.path(), data.join(FOLDER));
         let accept = || {
@@ -232,58 +198,14 @@ impl Draft {
                 }
                 fs::rename(draft, &folder)?;
             }
-            fs::File::open(data)?.sync_all()
+            fs::File::open(data)?.sync_all()?;
+            let entries = data.read_dir()?.flatten();
+            let mut drafts =
+                entries.filter(|it| it.file_name().to_string_lossy().starts_with(DRAFT_PREFIX));
+            drafts.try_for_each(|it| fs::remove_dir_all(it.path()))
         };
         accept().while_doing(format_args!("write {}", folder.display()))
     }
-}
-
-/// Completes the invitation's settings with those that only this machine knows.
-fn own_settings(
-    path: &Path,
-    invitation: &Invitation,
-    given: &ServeOptions,
-) -> Result<Table, String> {
-    let mut settings = invitation.serve.clone();
-    let options: ServeOptions =
-        (settings.clone().try_into()).map_err(|error: toml::de::Error| {
-            let (why, _) =
-                (error.message().split_once(", expected")).unwrap_or_else(|| (error.message(), ""));
-            format!("{why} in its settings; upgrade Hark on this machine, or correct the file")
-        })?;
-    if invitation.storage_key.is_some() {
-        let path = std::path::absolute(path).map_err(|it| it.to_string())?;
-        settings.insert("join".to_owned(), path.to_string_lossy().as_ref().into());
-    }
-    let typed = given.advertise.clone().or_else(|| given.named_host());
-    let mut peers = terminal::list::elements(&options.peers).into_iter();
-    let advertise = match typed {
-        None if !options.edge && options.advertise.is_none() => {
-            let found = peers.find_map(|it| address_towards(&it)).ok_or(
-                "this machine has no route to its peers; connect it, or name its address with --advertise HOST",
-            )?;
-            Some(found.to_string())
-        }
-        typed => typed,
-    };
-    settings.extend(advertise.map(|host| ("advertise".to_owned(), host.into())));
-    Ok(settings)
-}
-
-/// Returns the address from which this machine would connect to `peer`. Sends nothing to it.
-pub fn address_towards(peer: &PeerAddress) -> Option<IpAddr> {
-    let mut found = Vec::from_iter(peer.to_string().to_socket_addrs().ok()?);
-    // Nodes prefer IPv4.
-    found.sort();
-    found.into_iter().find_map(|to| {
-        let any: IpAddr = match to.is_ipv4() {
-            true => Ipv4Addr::UNSPECIFIED.into(),
-            false => Ipv6Addr::UNSPECIFIED.into(),
-        };
-        let socket = UdpSocket::bind((any, 0)).ok()?;
-        socket.connect(to).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    })
 }
 
 fn is_loopback(address: &ListenAddress) -> bool {

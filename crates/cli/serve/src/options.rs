@@ -280,6 +280,10 @@ pub struct ServeOptions {
     #[arg(skip)]
     #[serde(skip)]
     pub is_invited: bool,
+    /// True if that invitation is to an existing cluster.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub is_invited_to_cluster: bool,
     #[arg(skip)]
     #[serde(skip)]
     pub sources: Sources,
@@ -369,6 +373,7 @@ impl ServeOptions {
             node_id: self.node_id,
             peer_port: self.peer_port,
             is_invited: self.is_invited,
+            is_invited_to_cluster: self.is_invited_to_cluster,
             check: self.check,
             sources: self.sources.over(fallback.sources),
         }

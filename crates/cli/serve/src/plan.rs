@@ -23,7 +23,7 @@ use user_input::peers_file;
 #[cfg(test)]
 pub(crate) use self::keys::KEY_VARIABLE;
 pub use self::keys::storage_keys;
-pub(crate) use self::keys::{KeyVariables, node_keys, passphrase_advice};
+pub(crate) use self::keys::{KeyVariables, node_keys, with_passphrase_advice};
 use crate::{EngineArg, ServeOptions, port_options};
 
 pub(crate) const DATA_DEFAULT: &str = "hark-data";

@@ -12,7 +12,7 @@ use terminal::output::{Format, note};
 use terminal::stop::StopSignal;
 
 use crate::banner::Banner;
-use crate::data_directory::create_directory;
+use crate::data_directory::{create_directory, mention_other_directory};
 use crate::exit_code::with_export;
 use crate::plan::{KeyVariables, plan};
 use crate::supervisor::supervise;
@@ -30,8 +30,14 @@ const BLOCKING_THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// Runs a node until a signal stops it. With `--check`, only validates the settings.
 pub fn serve(mut given: ServeOptions, format: Format) -> Outcome {
+    let has_default_data = given.data.is_none();
     let expanded = given.expand_shorthands(&|name| std::env::var(name).ok());
     expanded
+        .inspect(|()| {
+            if has_default_data {
+                mention_other_directory(&given);
+            }
+        })
         .and_then(|()| run(&given, format))
         .map_err(|failure| {
             let all = given.clone().with_invitation();

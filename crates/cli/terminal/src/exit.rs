@@ -52,9 +52,18 @@ Exit codes:
    78  the configuration is invalid
   130  interrupted with Ctrl-C";
 
-pub(crate) const LOST_ADVICE: &str = "\nIf the node runs, check that this is its client port, and not the one for Kafka, MQTT or peers.";
+pub(crate) const LOST_ADVICE: &str = "\nIf the node runs, check that this is its client port (7070 by default), and not the one for Kafka, MQTT or peers.";
 const LOGIN_ADVICE: &str = "\nLog in with HARK_USER and HARK_PASSWORD, or with HARK_TOKEN. On a node's machine, \
     --token-file with admin.token from its data directory gives all rights.";
+/// For `ENOENT`, `EACCES` and `ENOSPC`, whose numbers are the same on all supported systems.
+const SYSTEM_ADVICE: [(i32, &str); 3] = [
+    (2, "check the path"),
+    (
+        13,
+        "check its owner and permissions, or run this as its owner",
+    ),
+    (28, "free some space, and try again"),
+];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
@@ -100,6 +109,23 @@ impl Failure {
 
     pub fn interrupted() -> Self {
         Self::new(Exit::Interrupted, "interrupted")
+    }
+
+    /// Adds a next step to each line that ends with a common error of the system.
+    #[must_use]
+    pub fn with_system_advice(mut self) -> Self {
+        for (error, advice) in SYSTEM_ADVICE {
+            let cause = io::Error::from_raw_os_error(error).to_string();
+            let lines = self
+                .message
+                .split('\n')
+                .map(|line| match line.ends_with(&cause) {
+                    true => format!("{line}; {advice}"),
+                    false => line.to_owned(),
+                });
+            self.message = Vec::from_iter(lines).join("\n");
+        }
+        self
     }
 
     /// Takes trait objects, so that the many instances of [`FailureContext::while_doing`] share this code.
@@ -174,7 +200,10 @@ fn next_step(error: &CallError) -> &'static str {
         }
         // A missing session, retained message or transaction has the same code as an unknown path.
         Some(Code::NotFound) if message.contains("MQTT") || message.contains("transaction") => "",
-        Some(Code::NotFound) => ". The server may run an earlier release",
+        Some(Code::NotFound) => {
+            ". Check the path in --server, or whether the server runs an earlier release"
+        }
+        Some(Code::WebsocketRequired) => LOST_ADVICE,
         Some(Code::UnknownGroup) => "\nList the groups with `hark group list`.",
         Some(Code::UnknownPartition) => "\nList the partitions with `hark topic describe TOPIC`.",
         Some(Code::ReservedName) => "\nChoose another name.",

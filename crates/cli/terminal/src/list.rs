@@ -47,6 +47,12 @@ where
     texts.iter().map(parse).collect()
 }
 
+/// Returns true for a word of the form `host:port`, unless it is a time of day.
+pub fn is_address(word: &str) -> bool {
+    let parts = word.rsplit_once(':');
+    parts.is_some_and(|(host, port)| port.parse::<u16>().is_ok() && host.parse::<u8>().is_err())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

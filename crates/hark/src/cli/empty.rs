@@ -53,7 +53,7 @@ mod tests {
     use clap::{Arg, CommandFactory as _};
 
     use super::super::Cli;
-    use super::super::tests::all_arguments;
+    use super::super::all_arguments;
     use super::*;
 
     fn variables(command: &Command) -> Vec<OsString> {

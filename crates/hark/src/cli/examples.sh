@@ -74,6 +74,9 @@ seq 100 | hark pub numbers
 echo '{"item": "coffee"}' > order.json
 # Publish a whole file as one message
 hark pub orders --file order.json
+printf 'name,city\nAnn,Rome\n' > people.csv
+# Publish the rows of a CSV file, at a named server
+hark pub people --csv --file people.csv --server "$HARK_SERVER"
 # Deliver a message in ten minutes
 hark pub reminders 'Call Ann' --delay 10m --id call-ann
 # Publish to MQTT clients, and retain the message for later ones

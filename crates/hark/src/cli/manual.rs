@@ -7,8 +7,8 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, CommandFactory as _};
 use sorted::SortedSet;
 
+use super::all_arguments;
 use super::printed::{files, joined, root};
-use super::tests::all_arguments;
 use super::{Cli, help};
 
 /// Options of gpg, of cargo and of the comparison in `bench/`.

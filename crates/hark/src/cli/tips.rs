@@ -1,36 +1,71 @@
 //! Names the way out of the usual mistakes on the command line. clap's own tips compare only the spelling.
 
+use std::ffi::OsString;
+
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use terminal::list::is_address;
 
 const TOPIC: &str = "the topic needs no option, as in `hark sub news` and `hark pub news hello`";
 const MESSAGE: &str = "the message follows the topic, as in `hark pub news hello`";
 const PASSWORD: &str = "other users can read a command line, so give the password in HARK_PASSWORD or --user-password-file, or at the prompt of --user";
 const SERVER: &str = "name the node with --server HOST:PORT";
+const SERVERS: &str = "name nodes with --server, and separate several with commas";
+const PORT: &str = "give the port and the host as in `hark serve --port 9000 --host localhost`";
+const FROM: &str = "write --from earliest, or --from with an offset or a time";
+const READERS: &str = "pub sub last browse";
+const ANY: &str = "";
 
-/// Options that Hark lacks, each with its tip.
-const UNKNOWN_OPTIONS: [(&str, &str); 13] = [
-    ("--topic", TOPIC),
-    ("--message", MESSAGE),
-    ("--password", PASSWORD),
-    ("--pass", PASSWORD),
+/// Options that Hark lacks, each with the commands to which its tip applies. The first that fits counts.
+const UNKNOWN_OPTIONS: [(&str, &str, &str); 17] = [
+    ("--topic", READERS, TOPIC),
+    ("-t", READERS, TOPIC),
+    ("--message", READERS, MESSAGE),
+    ("-m", READERS, MESSAGE),
+    ("--password", ANY, PASSWORD),
+    ("--pass", ANY, PASSWORD),
     (
         "--token",
+        ANY,
         "other users can read a command line, so give the token in HARK_TOKEN or --token-file",
     ),
-    ("--username", "log in with --user NAME"),
-    ("--host", SERVER),
-    ("--port", SERVER),
-    ("--url", SERVER),
-    ("--bootstrap-server", SERVER),
-    ("--from-beginning", "write --from earliest"),
-    ("-t", TOPIC),
-    ("-m", MESSAGE),
+    ("--username", ANY, "log in with --user NAME"),
+    ("--mode", "serve", "write --default-mode"),
+    ("-p", "serve", PORT),
+    (
+        "--port",
+        "export",
+        "name the node's directory, as in --data hark-data-3000",
+    ),
+    ("--host", ANY, SERVER),
+    ("--port", ANY, SERVER),
+    ("--url", ANY, SERVER),
+    ("--bootstrap-server", ANY, SERVER),
+    ("--from-beginning", ANY, FROM),
+    ("--offset", "sub", FROM),
+];
+/// Commands that Hark lacks, each with its tip.
+const UNKNOWN_COMMANDS: [(&str, &str); 3] = [
+    (
+        "list ls create delete describe",
+        "the noun comes first, as in `hark topic list` and `hark topic create news`",
+    ),
+    (
+        "stop",
+        "Ctrl-C stops `hark serve`, and `hark local down` stops a local cluster",
+    ),
+    ("version", "write `hark --version`"),
 ];
 
-/// Replaces the tips of an error, if there is a better one. `command` is the top-level command.
-pub(super) fn improve(mut error: clap::Error, command: &str) -> clap::Error {
-    if let Some(tip) = tip(&error, command) {
+/// Replaces the tips of an error, if there is a better one. `command` is the first word that names a top-level command.
+pub(super) fn improve(
+    mut error: clap::Error,
+    command: &str,
+    arguments: &[OsString],
+) -> clap::Error {
+    let words = Vec::from_iter(arguments.iter().skip(1).filter_map(|it| it.to_str()));
+    if let Some(tip) = tip(&error, command, &words) {
         error.remove(ContextKind::SuggestedArg);
+        error.remove(ContextKind::SuggestedSubcommand);
         // That usage would list the option that clap has guessed.
         error.remove(ContextKind::Usage);
         error.insert(
@@ -41,25 +76,50 @@ pub(super) fn improve(mut error: clap::Error, command: &str) -> clap::Error {
     error
 }
 
-fn tip(error: &clap::Error, command: &str) -> Option<&'static str> {
-    let ContextValue::String(argument) = error.get(ContextKind::InvalidArg)? else {
+fn tip(error: &clap::Error, command: &str, words: &[&str]) -> Option<&'static str> {
+    let at_fault = error.get(ContextKind::InvalidSubcommand);
+    let ContextValue::String(word) = at_fault.or_else(|| error.get(ContextKind::InvalidArg))?
+    else {
         return None;
     };
     match (error.kind(), command) {
-        (ErrorKind::UnknownArgument, "pub") if !argument.starts_with('-') => {
+        (ErrorKind::InvalidSubcommand, _) if words.first() == Some(&word.as_str()) => {
+            let found = UNKNOWN_COMMANDS.iter().find(|(it, _)| lists(it, word));
+            found.map(|(_, tip)| *tip)
+        }
+        (ErrorKind::UnknownArgument, _) if word.starts_with('-') => {
+            let applies = |commands: &str| commands == ANY || lists(commands, command);
+            let mut known = UNKNOWN_OPTIONS.iter();
+            let found = known.find(|(it, commands, _)| it == word && applies(commands));
+            found.map(|(_, _, tip)| *tip)
+        }
+        (ErrorKind::UnknownArgument, "serve") if word.parse::<u16>().is_ok() => Some(PORT),
+        (ErrorKind::UnknownArgument, "user") => {
+            Some("the command asks for a password, because other users can read a command line")
+        }
+        (ErrorKind::UnknownArgument, "topic") if word.contains('=') => {
+            Some("each setting is an option, as in `hark topic config news --retention 7d`")
+        }
+        (ErrorKind::UnknownArgument, _) if command != "serve" && has_stray_address(words) => {
+            Some(SERVERS)
+        }
+        (ErrorKind::UnknownArgument, "pub") => {
             Some("put a message with spaces in quotes, as in `hark pub news 'hello world'`")
         }
-        (ErrorKind::UnknownArgument, "export") if argument == "--port" => {
-            Some("name the node's directory, as in --data hark-data-3000")
-        }
-        (ErrorKind::UnknownArgument, _) => {
-            let (_, tip) = UNKNOWN_OPTIONS.iter().find(|(it, _)| it == argument)?;
-            let has_topic = matches!(command, "pub" | "sub" | "last" | "browse");
-            (has_topic || ![TOPIC, MESSAGE].contains(tip)).then_some(tip)
-        }
-        (ErrorKind::ValueValidation, "sub") if argument.starts_with("--timeout") => {
+        (ErrorKind::ValueValidation, "serve") if word.starts_with("--port") => Some(PORT),
+        (ErrorKind::ValueValidation, "sub") if word.starts_with("--timeout") => {
             Some("-t is short for --timeout; the topic needs no option, as in `hark sub news`")
         }
         _ => None,
     }
+}
+
+fn lists(words: &str, word: &str) -> bool {
+    words.split(' ').any(|it| it == word)
+}
+
+/// Returns true if a word has the form `host:port`, and is not the value of an option.
+fn has_stray_address(words: &[&str]) -> bool {
+    let mut pairs = words.iter().zip(words.iter().skip(1));
+    pairs.any(|(before, word)| !before.starts_with('-') && is_address(word))
 }

@@ -127,6 +127,10 @@ fn each_mistake_names_its_way_out() {
     for (name, text) in [
         ("people.csv", "a\n1\n"),
         ("hark.toml", "[serve]\n"),
+        (
+            "peers.json",
+            r#"{"A": ["localhost", 1], "B": ["localhost", 2]}"#,
+        ),
         ("bare.toml", "[serve]\nhttp = 127.0.0.1:7070\n"),
         ("space.toml", "[serve]\nhttp =\u{a0}'a:1'\n"),
         ("port.toml", "[serve]\nport = 7075\n"),
@@ -140,6 +144,22 @@ fn each_mistake_names_its_way_out() {
         ("pub -t news", 2, "the topic needs no option"),
         ("sub -t news", 2, "the topic needs no option"),
         ("sub news --port 1", 2, "--server HOST:PORT"),
+        ("sub news --offset 0", 2, "--from"),
+        ("sub news localhost:1", 2, "with commas"),
+        ("pub localhost:1 news hi", 2, "with commas"),
+        ("create topic news", 2, "the noun comes first"),
+        ("serve --mode gossip", 2, "--default-mode"),
+        ("serve 9000", 2, "--port 9000"),
+        ("topic config news retention=7d", 2, "--retention 7d"),
+        ("topic config news --retention 1M", 0, "in minutes"),
+        ("topic config news --retention 700", 0, "in seconds"),
+        ("pub news @people.csv", 0, "--file people.csv"),
+        ("pub news --file missing", 1, "check the path"),
+        (
+            "serve --check --port 2 --id A --peers-file peers.json",
+            78,
+            "of 'B'",
+        ),
         ("status --password sesame", 2, "HARK_PASSWORD"),
         ("pub news people.csv", 0, "--file people.csv"),
         ("subscribe news", 0, "`hark sub news`"),
@@ -163,6 +183,12 @@ fn each_mistake_names_its_way_out() {
         let answer = run(node.hark(args).current_dir(directory.path()));
         answer.exits(code).warns(way_out);
     }
+    for (name, meant) in [
+        ("HARK_SERVR", "HARK_SERVER"),
+        ("HARK_DATA_DIR", "HARK_DATA"),
+    ] {
+        run(node.hark("status").env(name, "x")).warns(&format!("is called {meant}"));
+    }
     let wrong_port = format!("pub news hello --retry-for 1s --server {}", node.peer());
     run(&mut hark(&wrong_port)).warns(node.peer());
 }
@@ -174,4 +200,27 @@ fn a_column_is_found_in_another_case_and_read_from_the_answering_replica() {
     run_with_input(&mut publish, "EMAIL\nann\n").exits(0);
     let read = node.ok("sub people --from earliest --count 1 --key-separator = --prefer-replica");
     assert_eq!(read.trim(), r#"ann={"EMAIL":"ann"}"#);
+}
+
+#[test]
+fn a_lone_node_names_a_forgotten_directory_and_a_peer_of_another_cluster() {
+    let directory = test_support::memory_dir().unwrap();
+    let serve = |options: &str| {
+        let mut command = in_directory(directory.path(), &format!("--output json serve {options}"));
+        command.envs([ANY_PEER_PORT]);
+        Node::spawn(command)
+    };
+    serve("--http 127.0.0.1:0").stop();
+    assert!(serve("--port 0").stop().contains("add --data hark-data"));
+
+    // The peer is not there yet when the node starts.
+    let peer = free(1)[0];
+    let _first = serve(&format!("--port 0 --peers {peer}"));
+    let _other = serve(&format!("--http {peer}"));
+    until("the node warns", || {
+        holds(
+            &directory.path().join("hark-data-0/logs"),
+            "belongs to another cluster",
+        )
+    });
 }

@@ -151,10 +151,10 @@ fn a_node_with_a_wrong_identity_is_refused_with_advice() {
     // Restarting the original records a new boot id in the cluster, which the copied directory lacks.
     let _second = Node::start(&at("second"), &peers);
     refused("copy", &[], "old copy");
-    // The first command in the message is the advice, and works as printed.
+    // The last command in the message is the advice, and works as printed.
     let mut again = hark_serve("--log-level error");
     let advised = run(again.args(peers).arg("--data").arg(at("copy"))).stderr;
-    let command = advised.split('`').nth(1).unwrap();
+    let command = advised.rsplit('`').nth(1).unwrap();
     let arguments: Vec<&str> = command.split(' ').collect();
     assert_eq!(arguments[..2], ["hark", "export"], "{advised}");
     let exported = run(&mut hark(&arguments[1..]));

@@ -1,13 +1,14 @@
 //! `hark node invite` and `hark serve --join`. Each machine is a directory, with a loopback address of its own.
 
 use std::fs::{self, Permissions};
+use std::io::BufReader;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::support::{Answer, Node, hark, holds, run, until};
+use crate::support::{Answer, Node, Process, finish, hark, holds, next_line, piped, run, until};
 
 /// The machines of one test. `subnet` keeps their default peer ports apart from those of other tests.
 struct Machines {
@@ -167,7 +168,7 @@ fn an_invitation_serves_one_node_and_a_refused_one_changes_nothing() {
 
     write(3, &text, 0o600);
     let elsewhere = format!("--join file --advertise {}", machines.host(3));
-    refused(3, &elsewhere, 5, "node id 1 ");
+    refused(3, &elsewhere, 5, "get another invitation");
     // The refused machine can still accept an invitation of its own.
     machines.deliver(&second, 4, "");
     fs::copy(machines.home(4).join("file"), machines.home(3).join("file")).unwrap();
@@ -179,6 +180,7 @@ fn an_invitation_serves_one_node_and_a_refused_one_changes_nothing() {
         ("--dir ../6", 4, "no certificate authority"),
         ("--id 1 --edge", 5, "is a hub"),
         ("--to data/hark.db", 5, "is not an invitation"),
+        ("--to missing/file", 2, "no existing directory"),
         ("--host a:1", 2, "without a scheme or a port"),
     ] {
         let host = format!("--host {} {options}", machines.host(7));
@@ -230,10 +232,23 @@ fn a_secured_cluster_stays_secured_and_the_storage_key_stays_out_of_the_data() {
     fs::remove_file(machines.home(1).join("file")).unwrap();
     let refused = run(&mut machines.serve(1, "")).exits(78);
     refused.warns("encryption key from its invitation");
+    let settings = data.join("invitation/settings.toml");
+    let edited = fs::read_to_string(&settings).unwrap() + "retention = \"9d\"\n";
+    fs::write(&settings, edited).unwrap();
     // A second invitation has new certificates, and the same key.
     let renewed = machines.deliver(&first, 1, &format!("{admin} --id 1"));
     assert!(renewed != text && renewed.contains(&storage_key[..64]));
     assert_eq!(machines.start(1, "--join file").banner["entry"], "resumed");
+    assert!(fs::read_to_string(settings).unwrap().contains("9d"));
+
+    fs::remove_file(home.join("hark-cluster/node-1.invite")).unwrap();
+    let renewal = format!("{admin} --id 1 --host {}", machines.host(1));
+    let in_place = machines.invite(&first, &format!("{renewal} --to ../1/file"));
+    in_place.exits(5).warns("only copy");
+    machines
+        .invite(&first, &renewal)
+        .exits(0)
+        .prints("lacks the key");
 }
 
 #[test]
@@ -245,4 +260,52 @@ fn a_lone_node_that_cannot_be_opened_runs_on() {
     first.ok("pub news hello");
     assert!(first.json("status")["cluster_dir"].is_null());
     assert!(!holds(&machines.home(0).join("data"), "PRIVATE KEY"));
+}
+
+#[test]
+fn concurrent_invitations_get_different_ids_and_a_wrong_address_can_be_corrected() {
+    let machines = Machines::new(5);
+    let first = machines.start(0, "");
+    let advertised = |machine| {
+        let options = format!("--name b --advertise {}", machines.host(machine));
+        machines.deliver(&first, 1, &options);
+        let nodes = first.json("status")["nodes"].to_string();
+        assert!(nodes.contains(&machines.host(machine)), "{nodes}");
+    };
+    advertised(9);
+    advertised(0);
+    let invite = |_| {
+        let mut command = first.hark("--output json node invite --host 127.0.0.1");
+        piped(command.current_dir(machines.home(0)))
+    };
+    let answers = [(); 6].map(invite).map(|it| finish(it).exits(0));
+    for id in 2..8 {
+        let file = format!("node-{id}.invite");
+        assert!(answers.iter().any(|it| it.stdout.contains(&file)), "{file}");
+    }
+    assert_eq!(machines.start(1, "--join file").id(), 1);
+}
+
+#[test]
+fn an_invited_node_says_what_it_waits_for_and_founds_no_cluster() {
+    let machines = Machines::new(6);
+    let first = machines.start(0, "");
+    let first_words = |machine, options: &str| {
+        let options = format!("--join file --log-level error {options}");
+        let mut node = Process(piped(&mut machines.serve(machine, &options)));
+        let mut lines = BufReader::new(node.0.stderr.take().unwrap());
+        assert!(next_line(&mut lines).contains("accepted"));
+        next_line(&mut lines)
+    };
+    machines.deliver(&first, 1, "");
+    machines.deliver(&first, 2, "");
+    // It listens on another address than it advertises.
+    let words = first_words(1, &format!("--peer-address {}:0", machines.host(8)));
+    assert!(
+        words.contains(&format!("connect to {}", machines.host(1))),
+        "{words}"
+    );
+    first.stop();
+    let words = first_words(2, "--bootstrap");
+    assert!(words.contains("needs a hub"), "{words}");
 }

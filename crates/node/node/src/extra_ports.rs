@@ -104,7 +104,6 @@ impl ExtraPorts {
                     let mut taken = own.into_iter().zip(["client", "peer"]).chain(extra);
                     let rival = taken.find(|(port, _)| *port == number);
                     let warning = warning(protocol, &error, rival.map(|(_, name)| name));
-                    tracing::warn!("{warning}");
                     opened.warnings.push(warning);
                 }
             }

@@ -38,6 +38,8 @@ use crate::{PeerAddress, discovery, encryption};
 
 /// Interval at which a restarted member announces its address to peers until it is registered.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after which a registered node reports that it still lacks the catalog.
+const CATALOG_REPORT_DELAY: Duration = Duration::from_secs(5);
 /// Timeout for asking a peer for its claim (its id, boot and incarnation).
 pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -87,7 +89,7 @@ impl Join {
         };
         let rules = FormationRules {
             bootstrap: plan.bootstrap,
-            is_edge: plan.is_edge,
+            joins_only: plan.is_edge || plan.is_invited_to_cluster,
             may_stand_alone: sources.may_stand_alone(),
         };
         let mut join = Self {
@@ -146,10 +148,24 @@ impl Join {
     /// Returns a function that describes what the node is waiting for, for clients that connect before it has a
     /// cluster.
     pub(crate) fn waits_for(&self) -> impl Fn() -> String + Clone + use<> {
-        let formation = self.formation.clone();
+        let (formation, control) = (self.formation.clone(), self.control.clone());
+        let connection = self.awaited_connection();
         move || match &formation {
+            Some(_) if control.identity().member.is_some() => connection.clone(),
             Some(formation) => formation.waits_for(),
             None => "its cluster".to_owned(),
+        }
+    }
+
+    /// Describes what a node lacks that reaches its cluster, but gets no catalog from it.
+    fn awaited_connection(&self) -> String {
+        match self.control.is_edge() {
+            true => "its cluster".to_owned(),
+            false => format!(
+                "its cluster to connect to {}; if this lasts, open that port for TCP and UDP, or correct the address with \
+                 --advertise",
+                self.address
+            ),
         }
     }
 
@@ -251,7 +267,12 @@ impl Join {
         let me = self.control.identity().node();
         let voters = self.control.status().voters;
         let waits_for = me.and_then(|me| self.progress.waits_for(me, &voters));
-        let waits_for = waits_for.unwrap_or_else(|| "the cluster".to_owned());
+        let mut waits_for = waits_for.unwrap_or_else(|| "the cluster".to_owned());
+        let is_heard = me.is_some_and(|me| self.progress.has_majority(me, &voters));
+        let has_others = self.control.view().nodes().count() > 1;
+        if is_heard && has_others && !self.progress.has_duplicate() {
+            waits_for = self.awaited_connection();
+        }
         // Being away is normal for an edge node.
         if !self.links.is_edge() || reported.is_empty() {
             tracing::warn!(waits_for, why, "not registered yet");
@@ -278,7 +299,13 @@ impl Join {
             }
             self.announce().await
         };
+        let reporting = async {
+            tokio::time::sleep(CATALOG_REPORT_DELAY).await;
+            (self.on_wait)(&self.awaited_connection());
+            std::future::pending().await
+        };
         tokio::select! {
+            never = reporting => never,
             // Ignore errors: the wait fails only if Raft has shut down, which the next call to Raft reports.
             _ = seen => Ok(()),
             failure = probing => Err(failure),

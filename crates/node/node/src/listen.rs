@@ -132,7 +132,11 @@ impl ListenError {
         let advertise = match (self, option) {
             (Self::InUse, _) => {
                 let other = address.with_port(address.port().checked_add(10).unwrap_or(0));
-                return format!("{why}, as in --{option} {other}");
+                // With --port, a second node also gets a data directory of its own.
+                return match option {
+                    "http" => format!("--http {why}, as in --port {}", other.port()),
+                    _ => format!("{why}, as in --{option} {other}"),
+                };
             }
             (Self::NotLocal, "http") => ", and a public address belongs in --advertise-http",
             (Self::NotLocal, "peer-address") => ", and a public address belongs in --advertise",

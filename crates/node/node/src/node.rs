@@ -261,7 +261,10 @@ fn spawn_cluster_tasks(tasks: &mut JoinSet<()>, cluster: Arc<NodeCluster>, join:
     }
     tasks.spawn(notices::run(cluster));
     tasks.spawn(membership::follow_member_list(control, links));
-    tasks.spawn(async move { join.announce_to_fenced().await });
+    tasks.spawn(async move {
+        join.warn_of_other_cluster().await;
+        join.announce_to_fenced().await;
+    });
 }
 
 impl Registration {

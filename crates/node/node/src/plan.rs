@@ -107,6 +107,7 @@ impl NodePlan {
                 discovery: None,
                 bootstrap: false,
                 is_edge: false,
+                is_invited_to_cluster: false,
                 bind: any_port,
                 bind_source: BindSource::PeerAddress,
                 advertise: None,
@@ -144,6 +145,8 @@ pub struct ClusterPlan {
     pub bootstrap: bool,
     /// True for an edge node, which only connects to its peers. `bind` then yields no more than a name for it.
     pub is_edge: bool,
+    /// True if the node's cluster exists already, so that it must not found one.
+    pub is_invited_to_cluster: bool,
     pub bind: ListenAddress,
     pub bind_source: BindSource,
     /// The host to advertise. By default it is the host in `bind`.

@@ -49,6 +49,7 @@ impl<'a> PortPlan<'a> {
             return Err(StartError::UnprotectedPeerPort(describe_peer_port(cluster)));
         }
         plan.check_discovery()?;
+        plan.check_other_entries()?;
         Ok(plan)
     }
 
@@ -96,16 +97,33 @@ impl<'a> PortPlan<'a> {
         })
     }
 
+    /// Fails if the peers file gives the client port to another node, for which this one would mistake itself.
+    fn check_other_entries(&self) -> Result {
+        let Some(entry) = &self.node.cluster.entry else {
+            return Ok(());
+        };
+        let is_http = |local| self.http.iter().any(|http| overlap(*http, local));
+        let mut others = entry.others.iter();
+        match others.find(|(_, it)| on_this_machine(it).is_some_and(is_http)) {
+            None => Ok(()),
+            Some((name, address)) => Err(StartError::SamePort {
+                one: format!(
+                    "the address {address} of '{name}' in {}",
+                    entry.file.display()
+                ),
+                other: format!("the client address {}", self.node.http),
+                advice: format!("give '{}' another --port", entry.name),
+            }),
+        }
+    }
+
     /// Fails if the address of the discovery service is one of the node's own, where it would never find the service.
     fn check_discovery(&self) -> Result {
         let cluster = &self.node.cluster;
         let Some(service) = cluster.discovery.as_ref().and_then(|it| it.address()) else {
             return Ok(());
         };
-        let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, service.port()));
-        let local = service.literal().filter(|it| is_local(*it));
-        let local = local.or_else(|| service.is_loopback().then_some(loopback));
-        let other = match local {
+        let other = match on_this_machine(&service) {
             Some(local) if self.http.iter().any(|http| overlap(*http, local)) => {
                 format!("--http {}", self.node.http)
             }
@@ -157,6 +175,13 @@ async fn is_ipv6_name(plan: &ClusterPlan) -> bool {
     let found = timeout(LOOKUP_TIMEOUT, peer::names::look_up(&name.to_string())).await;
     let found = found.ok().and_then(Result::ok).unwrap_or_default();
     !found.is_empty() && found.iter().all(SocketAddr::is_ipv6)
+}
+
+/// Returns the address if it is known to be of this machine, without looking up a name.
+fn on_this_machine(address: &PeerAddress) -> Option<SocketAddr> {
+    let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, address.port()));
+    let local = address.literal().filter(|it| is_local(*it));
+    local.or_else(|| address.is_loopback().then_some(loopback))
 }
 
 pub(crate) fn is_local(mut address: SocketAddr) -> bool {

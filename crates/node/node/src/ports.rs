@@ -113,10 +113,12 @@ impl HttpPort {
         match self {
             Self::Bound { http, peer_port } => {
                 let own = [http.local.port(), peer_port];
-                Ok((
-                    http.listen()?,
-                    ExtraPorts::open(WantedPort::all(plan), own).await,
-                ))
+                let main = http.listen()?;
+                let extra = ExtraPorts::open(WantedPort::all(plan), own).await;
+                for warning in extra.summary().warnings {
+                    tracing::warn!("{warning}");
+                }
+                Ok((main, extra))
             }
             Self::Listening(main, extra) => Ok((main, extra)),
         }

@@ -14,11 +14,15 @@ use super::SubscribeArgs;
 /// A younger transaction is about to end, as a rule.
 const TRANSACTION_AGE_MIN_MS: u64 = 2000;
 
-pub(super) fn start(args: &SubscribeArgs, context: &Context) {
+pub(super) fn start(args: &SubscribeArgs, is_mqtt: bool, context: &Context) {
     if args.waits_in_silence() {
-        note(
-            "hark: waiting for new messages; to see older ones too, add --from earliest. Ctrl-C stops",
-        );
+        let older = match is_mqtt {
+            true => "`hark browse mqtt` shows older ones",
+            false => "to see older ones too, add --from earliest",
+        };
+        note(&format!(
+            "hark: waiting for new messages; {older}. Ctrl-C stops"
+        ));
     }
     let topics = Vec::from_iter(args.named_topics());
     let group = args.group.clone().filter(|_| args.from.is_some());

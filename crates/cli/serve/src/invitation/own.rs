@@ -1,4 +1,4 @@
-//! Lets a node that has run alone, on loopback, accept an invitation of its own while it runs.
+//! Lets a node that runs alone accept an invitation of its own while it runs.
 //!
 //! `hark node invite` puts that invitation into the data directory. A request would not do: a node without users serves
 //! everyone, and nobody but its owner may give it an authority and an open port.
@@ -23,9 +23,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits until the node has accepted an invitation, and must start again.
 pub(crate) async fn until_accepted(given: &ServeOptions, member: Member, own: NodeAddresses) {
-    if !own.peer_bind.ip().is_loopback() {
-        return std::future::pending().await;
-    }
     let data = given.data_directory();
     loop {
         sleep(POLL_INTERVAL).await;

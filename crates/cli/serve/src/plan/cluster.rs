@@ -45,6 +45,7 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
         discovery: options.discovery.as_ref().map(discovery).transpose()?,
         bootstrap: options.bootstrap,
         is_edge: options.edge,
+        is_invited_to_cluster: options.is_invited_to_cluster,
         bind,
         bind_source,
         advertise: advertise.map(str::to_owned),

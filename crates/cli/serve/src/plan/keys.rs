@@ -72,12 +72,13 @@ pub(crate) fn node_keys(
 }
 
 /// Returns what to add to an error about a wrong or missing key, which names only keys, because a passphrase becomes one.
-pub(crate) fn passphrase_advice() -> String {
+pub(crate) fn with_passphrase_advice(why: &str) -> String {
     match KeyVariables::in_environment().passphrase {
         Some(_) => format!(
-            ". {PASSPHRASE_VARIABLE} is set: check that it is the passphrase of this directory's first start"
+            "{PASSPHRASE_VARIABLE} does not open this data directory; set the passphrase of its first start. If that had a key \
+             instead: {why}"
         ),
-        None => format!(". If the key was a passphrase, set {PASSPHRASE_VARIABLE} again"),
+        None => format!("{why}. If the key was a passphrase, set {PASSPHRASE_VARIABLE} again"),
     }
 }
 

@@ -68,10 +68,14 @@ pub(super) async fn run(args: &InviteArgs, mut context: Context) -> Outcome {
     let invitee = args.invitee()?;
     let advertise = args.advertise.as_deref().map(|it| host("advertise", it));
     let advertise = advertise.transpose()?;
-    let mut status = hub_status(&context.client).await?;
+    args.to.as_deref().map(check_target).transpose()?;
+    let status = hub_status(&context.client).await?;
     settings::check(&invitee, &status)?;
-    let must_open = lone_node::must_open(&status, &invitee, advertise.as_ref())?;
+    let mut must_open = lone_node::must_open(&status, &invitee, advertise.as_ref())?;
     let issuer = Issuer::of_cluster(args.dir.as_deref(), &status)?;
+    // Another command may have had its turn in between.
+    let mut status = hub_status(&context.client).await?;
+    must_open = must_open && lone_node::must_open(&status, &invitee, advertise.as_ref())?;
     let id = issuer.choose_id(&invitee, Some(&status.cluster))?;
     let file = args.to.clone();
     let file = file.unwrap_or_else(|| issuer::file_name(id).into());
@@ -85,7 +89,15 @@ pub(super) async fn run(args: &InviteArgs, mut context: Context) -> Outcome {
         peers = settings::hubs(&status.cluster, id);
     }
     let (invitation, mut notes) = issuer.invite(id, &invitee, &peers, Some(&status))?;
-    notes.extend(settings::rack_advice(id, &invitee, &status.cluster));
+    notes.extend(settings::advice(id, &invitee, &status.cluster));
+    if Invitation::read(&file)
+        .is_ok_and(|it| it.storage_key.is_some() && it.storage_key != invitation.storage_key)
+    {
+        return Err(Failure::refused(format!(
+            "{} may hold the only copy of an encryption key; name another file with --to",
+            file.display()
+        )));
+    }
     files::durable::replace(&file, invitation.text().as_bytes(), 0o600)
         .while_doing(format_args!("write {}", file.display()))?;
     let answer = json!({
@@ -95,7 +107,8 @@ pub(super) async fn run(args: &InviteArgs, mut context: Context) -> Outcome {
         "peers": Vec::from_iter(peers.iter().map(ToString::to_string)),
         "notes": notes,
     });
-    let text = text(id, &invitee, &file, &peers, &notes);
+    let is_member = status.cluster.node(id.0).is_some();
+    let text = text((id, is_member), &invitee, &file, &peers, &notes);
     context.out.show_text(&answer, || text)
 }
 
@@ -137,6 +150,20 @@ async fn hub_status(client: &Client) -> Outcome<StatusAnswer> {
     }
 }
 
+/// Fails early, before an id is reserved.
+fn check_target(file: &Path) -> Outcome {
+    let is_missing = |dir: &Path| !dir.as_os_str().is_empty() && !dir.is_dir();
+    let why = match file.parent() {
+        _ if file == "-" => "is standard output, where no secret belongs",
+        Some(dir) if is_missing(dir) => "is in no existing directory",
+        _ => return Ok(()),
+    };
+    Err(Failure::usage(format!(
+        "--to {} {why}; name another file",
+        file.display()
+    )))
+}
+
 /// Fails unless the file is missing, or is an earlier invitation of the same node.
 fn check_replaceable(file: &Path, id: NodeId) -> Outcome {
     if !file.exists() || Invitation::read(file).is_ok_and(|it| it.id == id.0) {
@@ -149,7 +176,7 @@ fn check_replaceable(file: &Path, id: NodeId) -> Outcome {
 }
 
 fn text(
-    id: NodeId,
+    (id, is_member): (NodeId, bool),
     invitee: &Invitee,
     file: &Path,
     peers: &[PeerAddress],
@@ -162,9 +189,13 @@ fn text(
             "must be open to the other nodes on port 7946, TCP and UDP",
         ),
     };
+    let step = match is_member {
+        true => "Copy it to that node's machine, stop the node",
+        false => "Copy it to the new machine",
+    };
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let mut text = format!(
-        "Wrote {}, with the secret keys of {role} {id}. Copy it to the new machine, and run there:\n  \
+        "Wrote {}, with the secret keys of {role} {id}. {step}, and run there:\n  \
          hark serve --join {}\n\nThat machine connects to {}, and {ports}.",
         file.display(),
         quoted(&name),

@@ -82,7 +82,7 @@ pub(crate) struct FormationRules {
     /// Found a single-node cluster if the peer list is empty or names only this node.
     pub may_stand_alone: bool,
     /// Never found a cluster.
-    pub is_edge: bool,
+    pub joins_only: bool,
 }
 
 #[derive(Debug)]
@@ -218,7 +218,7 @@ impl Formation {
                 PeerState::Nothing => "no answer yet",
                 PeerState::Silence(why) | PeerState::Refusal(why) => why.as_str(),
                 PeerState::Founding => "about to found",
-                PeerState::Unjoined(_) if self.rules.is_edge => "no cluster yet",
+                PeerState::Unjoined(_) if self.rules.joins_only => "no cluster yet",
                 PeerState::Unjoined(it) if it.comes_before(&self.me) => {
                     "ready, and the first to found"
                 }
@@ -229,27 +229,34 @@ impl Formation {
             Some(format!("{address} ({why})"))
         });
         match Vec::from_iter(unresolved.chain(blocking)) {
-            reasons if reasons.is_empty() => "the list contains only this node".to_owned(),
+            reasons if reasons.is_empty() => "another node in its list of peers".to_owned(),
             reasons => reasons.join(", "),
         }
     }
 
     /// Returns a hint for the operator to append to that description. It may be empty.
     pub(crate) fn advice(&self) -> &'static str {
-        let list = self.list.iter().flatten();
-        if self.rules.is_edge
-            || self.has_met_a_member
-            || list.into_iter().any(|entry| entry.addresses.is_err())
-        {
+        let mut list = self.list.iter().flatten();
+        if self.has_met_a_member || list.any(|entry| entry.addresses.is_err()) {
             return "";
         }
-        match (self.cluster_may_exist(), self.rules.bootstrap) {
-            (false, false) => {
+        match (self.cluster_may_exist(), self.rules) {
+            (false, rules) if rules.joins_only => {
+                "; a first start needs a hub, so check that one runs and that its port is open"
+            }
+            (false, rules) if !rules.bootstrap => {
                 "; if there is no cluster yet, one node that is started with --bootstrap founds it at once"
             }
-            (true, true) => "; --bootstrap founds no cluster while a peer refuses this node",
+            (true, rules) if rules.bootstrap => {
+                "; --bootstrap founds no cluster while a peer refuses this node"
+            }
             _ => "",
         }
+    }
+
+    /// Returns the address that other nodes must list, if this one may found a cluster with them.
+    pub(crate) fn address_to_list(&self) -> Option<&PeerAddress> {
+        (!self.rules.joins_only).then_some(&self.address)
     }
 
     fn cluster_may_exist(&self) -> bool {
@@ -383,7 +390,7 @@ impl Formation {
         if let Some(joined) = self.cluster_to_join() {
             return Some(joined);
         }
-        if self.cluster_may_exist() || self.rules.is_edge {
+        if self.cluster_may_exist() || self.rules.joins_only {
             return None;
         }
         let others = || {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use catalog::{Catalog, Node, Refusal};
 use model::{ClusterId, NodeId};
 use node_net::join_progress::ProbeRound;
-use peer::Target;
+use peer::{RejectionCode, Target};
 use sorted::SortedSet;
 use tokio::time::Instant;
 
@@ -17,8 +17,8 @@ use super::{ANNOUNCE_INTERVAL, CLAIM_TIMEOUT, Join};
 use crate::PeerAddress;
 use crate::error::{Result, StartError};
 
-/// Interval at which a running node probes its peers while any node is fenced.
-const FENCED_PROBE_INTERVAL: Duration = Duration::from_secs(3);
+/// Interval at which a running node probes its peers while it is alone, or any node is fenced.
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// Maximum time for which a restarted node that reaches a majority keeps readers waiting. A reachable majority may
 /// still be unable to commit, for example on full disks.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -119,7 +119,25 @@ impl Join {
         let is_any_down = |catalog: &Arc<Catalog>| catalog.hubs().any(|node| node.fenced);
         while catalogs.wait_for(is_any_down).await.is_ok() {
             self.probe_peers().await;
-            tokio::time::sleep(FENCED_PROBE_INTERVAL).await;
+            tokio::time::sleep(PROBE_INTERVAL).await;
+        }
+    }
+
+    /// Warns if this node is alone, and a configured peer belongs to another cluster. A start fails for that reason, but
+    /// cannot tell if the peer starts at the same moment.
+    pub(crate) async fn warn_of_other_cluster(&self) {
+        while !self.sources.list.is_empty() && self.control.view().nodes().count() == 1 {
+            let peers = self.configured_peers().await;
+            for (response, address) in self.probe_all(peers.into_iter()).await {
+                let rejection = response.err().and_then(|it| it.rejection);
+                if rejection.is_some_and(|it| it.code == RejectionCode::OtherCluster) {
+                    return tracing::warn!(
+                        "the peer {address} belongs to another cluster, so it exchanges no messages with this node; to join \
+                         the two, start one of them with an empty directory for --data"
+                    );
+                }
+            }
+            tokio::time::sleep(PROBE_INTERVAL).await;
         }
     }
 

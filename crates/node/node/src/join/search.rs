@@ -198,18 +198,17 @@ impl Search {
     }
 
     fn report_waiting(&mut self, on_wait: fn(&str)) {
-        let (waiting, advice) = {
+        let (waiting, advice, own) = {
             let formation = self.seeker.formation.lock();
-            (formation.waiting(), formation.advice())
+            let own = formation.address_to_list();
+            let own = own.map(|it| format!("; this node's peer address is {it}"));
+            (formation.waiting(), formation.advice(), own)
         };
         if waiting == self.reported {
             return;
         }
         tracing::info!(%waiting, "no cluster yet");
-        let own = &self.seeker.request.address;
-        on_wait(&format!(
-            "{waiting}{advice}; this node's peer address is {own}"
-        ));
+        on_wait(&format!("{waiting}{advice}{}", own.unwrap_or_default()));
         self.reported = waiting;
     }
 }
@@ -282,7 +281,7 @@ mod tests {
         let rules = FormationRules {
             bootstrap: false,
             may_stand_alone: true,
-            is_edge: false,
+            joins_only: false,
         };
         let request = ProbeRequest {
             who: me,

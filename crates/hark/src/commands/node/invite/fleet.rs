@@ -66,7 +66,7 @@ fn issuer(request: &InvitationRequest, status: Option<&StatusAnswer>) -> Outcome
     if request.has_members && !has_authority(dir) {
         return Err(Failure::not_found(format!(
             "some machines are set up already, and {} lacks their certificate authority; name its directory with \
-             --authority",
+             --authority. A machine that has run alone has none until you run `hark node invite` there",
             dir.display()
         )));
     }
@@ -84,7 +84,7 @@ fn invitee(node: &NewNode, issuer: &Issuer, status: Option<&StatusAnswer>) -> In
     let mut members = cluster.into_iter().flat_map(|it| &it.nodes);
     let member = members.find(|it| it.name.as_ref() == Some(&node.name));
     let known = member.map(|it| NodeId(it.id));
-    let known = known.or_else(|| issuer.invited_as(&node.name));
+    let known = known.or_else(|| issuer.pending(&node.name, cluster));
     Invitee {
         id: known.or_else(|| node.id.filter(|id| issuer.is_free(*id, cluster))),
         name: Some(node.name.clone()),

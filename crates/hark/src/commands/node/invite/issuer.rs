@@ -3,6 +3,9 @@
 //! The authority's directory keeps a copy of each. The copies reserve their ids until the nodes join, and preserve the
 //! keys for encryption at rest.
 
+use std::fs::{DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use http_api::{ClusterAnswer, PeerAddress, StatusAnswer};
@@ -33,6 +36,8 @@ pub(super) struct Invitee {
 pub(super) struct Issuer {
     pub dir: PathBuf,
     authority: Authority,
+    /// Makes concurrent commands take turns, so that each finds the ids of the others.
+    _lock: File,
 }
 
 impl Issuer {
@@ -57,8 +62,9 @@ impl Issuer {
 
     /// Creates the authority if it is missing.
     pub(super) fn open(dir: &Path) -> Outcome<Self> {
-        let made = pki::make(dir, &[]).map_err(failed)?;
         let shown = dir.display();
+        let lock = lock(dir).while_doing(format_args!("lock {shown}"))?;
+        let made = pki::make(dir, &[]).map_err(failed)?;
         if made.authority_is_new {
             note(&format!(
                 "hark: created the cluster's certificate authority in {shown}. Later invitations need it; keep it secret"
@@ -70,16 +76,18 @@ impl Issuer {
         Ok(Self {
             dir: dir.to_owned(),
             authority: Authority::load(dir).map_err(failed)?,
+            _lock: lock,
         })
     }
 
-    /// Returns the invitee's id if it has one, or else the lowest that no node has or was given.
+    /// Returns the invitee's id, that of a pending invitation with its name, or else the lowest that no node has or was given.
     pub(super) fn choose_id(
         &self,
         invitee: &Invitee,
         cluster: Option<&ClusterAnswer>,
     ) -> Outcome<NodeId> {
-        let Some(id) = invitee.id else {
+        let pending = || self.pending(invitee.name.as_deref()?, cluster);
+        let Some(id) = invitee.id.or_else(pending) else {
             let mut ids = (0..=u16::MAX).map(NodeId);
             return ids.find(|id| self.is_free(*id, cluster)).ok_or_else(|| {
                 Failure::refused("the cluster has no free id left; invite a node again with --id")
@@ -106,22 +114,22 @@ impl Issuer {
     }
 
     pub(super) fn is_free(&self, id: NodeId, cluster: Option<&ClusterAnswer>) -> bool {
-        let is_unused = |it: &ClusterAnswer| {
-            it.free_id.is_some_and(|free| free <= id.0)
-                && it.node(id.0).is_none()
-                && it.confinements.iter().all(|it| it.node != id.0)
+        let is_open = |it: &ClusterAnswer| {
+            is_unused(id, it) && it.confinements.iter().all(|it| it.node != id.0)
         };
         let issued = [file_name(id), CertHolder::Node(id).dir_name()];
-        cluster.is_none_or(is_unused) && !issued.iter().any(|it| self.dir.join(it).exists())
+        cluster.is_none_or(is_open) && !issued.iter().any(|it| self.dir.join(it).exists())
     }
 
-    /// Returns the id of an earlier invitation for this name.
-    pub(super) fn invited_as(&self, name: &str) -> Option<NodeId> {
+    /// Returns the id of an earlier invitation for this name, unless a node has joined with it.
+    pub(super) fn pending(&self, name: &str, cluster: Option<&ClusterAnswer>) -> Option<NodeId> {
         let files = self.dir.read_dir().ok()?.flatten().map(|it| it.path());
         let files = files.filter(|it| it.extension().is_some_and(|it| it == "invite"));
-        let mut invitations = files.filter_map(|it| Invitation::read(&it).ok());
-        let found = invitations.find(|it| it.serve.get("node-name") == Some(&name.into()));
-        found.map(|it| NodeId(it.id))
+        let invitations = files.filter_map(|it| Invitation::read(&it).ok());
+        let named = invitations.filter(|it| it.serve.get("node-name") == Some(&name.into()));
+        let ids = named.map(|it| NodeId(it.id));
+        ids.filter(|id| cluster.is_none_or(|it| is_unused(*id, it)))
+            .max()
     }
 
     /// Issues and records an invitation. Also returns what its user should know. `status` is `None` for a new cluster.
@@ -132,7 +140,7 @@ impl Issuer {
         peers: &[PeerAddress],
         status: Option<&StatusAnswer>,
     ) -> Outcome<(Invitation, Vec<String>)> {
-        let settings = NodeSettings::new(id, invitee, peers, status);
+        let mut settings = NodeSettings::new(id, invitee, peers, status);
         let holder = match invitee.is_edge {
             true => CertHolder::Edge(id),
             false => CertHolder::Node(id),
@@ -148,6 +156,13 @@ impl Issuer {
         (invitation.files).extend(client_ca.map(|it| ("client-ca.crt".to_owned(), it)));
         let record = self.dir.join(file_name(id));
         invitation.storage_key = storage_key(&record, settings.encrypts)?;
+        let member = status.and_then(|it| it.cluster.node(id.0));
+        if member.is_some_and(|it| it.encrypted == Some(true)) && invitation.storage_key.is_none() {
+            settings.notes.push(format!(
+                "It lacks the key with which node {id} encrypts. If an earlier invitation has that, copy its line \
+                 storage-key into this one before you replace it."
+            ));
+        }
         files::durable::replace(&record, invitation.text().as_bytes(), 0o600)
             .while_doing(format_args!("write {}", record.display()))?;
         Ok((invitation, settings.notes))
@@ -170,6 +185,17 @@ impl Issuer {
             files: issued.map_err(failed)?.iter().map(entry).collect(),
         })
     }
+}
+
+/// Returns true if no node of the cluster has ever had the id.
+fn is_unused(id: NodeId, cluster: &ClusterAnswer) -> bool {
+    cluster.free_id.is_some_and(|free| free <= id.0) && cluster.node(id.0).is_none()
+}
+
+fn lock(dir: &Path) -> io::Result<File> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    let lock = File::open(dir)?;
+    lock.lock().map(|()| lock)
 }
 
 pub(super) fn file_name(id: NodeId) -> String {

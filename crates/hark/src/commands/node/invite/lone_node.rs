@@ -4,6 +4,7 @@
 
 use std::fs;
 use std::io;
+use std::net::UdpSocket;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::Path;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use hark_client::{Client, Request};
 use http_api::{PeerAddress, StatusAnswer};
 use model::NodeId;
 use peer::pki::CertHolder;
-use serve::invitation::address_towards;
+use serve::invitation::{FOLDER, address_towards};
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use tokio::time::{sleep, timeout};
@@ -21,14 +22,13 @@ use toml::Table;
 use user_input::invitation::{OWN_INVITATION, OWN_REFUSAL};
 
 use super::issuer::{Invitee, Issuer};
+use super::settings::has_host;
 
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Addresses for documentation (RFC 5737 and 3849), which the default route covers.
-const ELSEWHERE: [&str; 2] = ["192.0.2.1", "2001:db8::1"];
 
-/// Returns true if the responding node needs certificates or an address before the invitee can reach it. Fails if it
+/// Returns true if the responding node needs certificates or another address before the invitee can reach it. Fails if it
 /// cannot get them here.
 pub(super) fn must_open(
     status: &StatusAnswer,
@@ -39,8 +39,24 @@ pub(super) fn must_open(
     let mut hubs = status.cluster.nodes.iter().filter(|it| it.edge.is_none());
     let is_local = invitee.hosts.first().is_some_and(PeerAddress::is_loopback);
     let is_reached = is_local || !hubs.all(|it| is_loopback(&it.peer));
-    if is_reached && status.cluster_dir.is_some() {
-        if advertise.is_some() {
+    if !is_local && advertise.is_some_and(PeerAddress::is_loopback) {
+        return Err(Failure::usage(
+            "--advertise is a loopback address, which other machines cannot reach; name this machine's address on the network",
+        ));
+    }
+    let folder = (status.data_dir.as_deref()).map(|it| Path::new(it).join(FOLDER));
+    let was_opened =
+        folder.is_some() && folder.as_deref() == status.cluster_dir.as_deref().map(Path::new);
+    let corrects = was_opened
+        && matches!((&status.cluster.nodes[..], advertise), ([only], Some(host)) if !has_host(&only.peer, host));
+    if is_reached && status.cluster_dir.is_some() && !corrects {
+        if advertise.is_some_and(|host| {
+            !status
+                .cluster
+                .nodes
+                .iter()
+                .any(|it| has_host(&it.peer, host))
+        }) {
             note(
                 "hark: warning: --advertise is ignored, because the cluster has its addresses; --host names the new node",
             );
@@ -72,12 +88,17 @@ pub(super) async fn open(
 ) -> Outcome<StatusAnswer> {
     let id = NodeId(status.cluster.id);
     let host = advertise.map(|it| it.host().to_owned());
-    let host = host.or_else(|| own_host(status, invitee)).ok_or_else(|| {
-        Failure::config(
-            "this machine has no route to other machines; name its address with --advertise HOST",
-        )
-    })?;
-    let serve = Table::from_iter([("advertise".to_owned(), host.into())]);
+    if let Some(host) = host
+        .as_deref()
+        .filter(|it| UdpSocket::bind((*it, 0)).is_err())
+    {
+        note(&format!(
+            "hark: warning: {host} is no address of this machine; unless it leads here, repeat this with another --advertise"
+        ));
+    }
+    // Without one, the node finds its address.
+    let host = host.or_else(|| own_host(status, invitee));
+    let serve = Table::from_iter(host.map(|it| ("advertise".to_owned(), it.into())));
     let invitation = issuer.certify(CertHolder::Node(id), id, serve, Some(status))?;
     let data = Path::new(status.data_dir.as_deref().unwrap_or_default());
     deliver(data, &invitation.text()).while_doing(format_args!("write to {}", data.display()))?;
@@ -88,7 +109,7 @@ pub(super) async fn open(
     })?;
     let peer = status.cluster.node(id.0).map_or("", |it| &it.peer);
     note(&format!(
-        "hark: node {id} has restarted with certificates. Other nodes reach it at {peer}, TCP and UDP"
+        "hark: node {id} has restarted with certificates. Other nodes must reach it at {peer}, TCP and UDP; --advertise changes that"
     ));
     Ok(status)
 }
@@ -103,10 +124,7 @@ fn own_host(status: &StatusAnswer, invitee: &Invitee) -> Option<String> {
     {
         return Some(http.host().to_owned());
     }
-    let elsewhere = ELSEWHERE.into_iter().filter_map(|it| it.parse().ok());
-    let mut targets = invitee.hosts.first().cloned().into_iter().chain(elsewhere);
-    let found = targets.find_map(|it| address_towards(&it))?;
-    Some(found.to_string())
+    Some(address_towards(invitee.hosts.first()?)?.to_string())
 }
 
 /// Writes the invitation for the directory's owner, who is another user if this command runs as root.

@@ -98,7 +98,7 @@ impl NodeSettings {
         }
     }
 
-    /// Opens the client port to the network only if the hub's is.
+    /// Opens each client port to the network only if the hub's is.
     fn serve_clients_like(&mut self, hub: &StatusAnswer) {
         let http = hub.cluster.node(hub.cluster.id).map(|it| it.http.parse());
         let http: Option<PeerAddress> = http.and_then(Result::ok);
@@ -110,6 +110,12 @@ impl NodeSettings {
             _ => "0.0.0.0",
         };
         self.add("http", format!("{any}:{}", http.port()));
+        for (key, extra) in [("kafka", &hub.kafka), ("mqtt", &hub.mqtt)] {
+            let extra: Option<PeerAddress> = extra.as_ref().and_then(|it| it.parse().ok());
+            if let Some(extra) = extra.filter(|it| !it.is_loopback() && it.port() != http.port()) {
+                self.add(key, format!("{any}:{}", extra.port()));
+            }
+        }
         if hub.login.as_deref() == Some("off") {
             self.notes.push(format!(
                 "The cluster has no user, so everyone who reaches its port {} can read and delete everything.",
@@ -129,12 +135,26 @@ impl NodeSettings {
     }
 }
 
-/// Fails if the invitee could not serve clients as the hub does.
+/// Fails if the hub could not reach the invitee, or if that could not serve clients as the hub does.
 pub(super) fn check(invitee: &Invitee, hub: &StatusAnswer) -> Outcome {
+    let own = hub.cluster.node(hub.cluster.id);
+    let is_on_network = own.is_some_and(|it| {
+        it.peer
+            .parse()
+            .is_ok_and(|it: PeerAddress| !it.is_loopback())
+    });
+    if is_on_network
+        && !invitee.is_edge
+        && invitee.hosts.first().is_some_and(PeerAddress::is_loopback)
+    {
+        return Err(Failure::usage(
+            "--host begins with a loopback address, which the other machines cannot reach; name the new machine's address first",
+        ));
+    }
     let has_tls = hub.tls.as_deref().is_some_and(|it| it != "off");
     if has_tls && invitee.hosts.is_empty() {
         return Err(Failure::usage(
-            "this cluster serves clients over TLS, so the new node needs a certificate for its host; name that with --host",
+            "this cluster serves clients over TLS, so the node needs a certificate for its hosts; name them with --host",
         ));
     }
     let Some(name) = invitee.name.as_deref() else {
@@ -151,17 +171,32 @@ pub(super) fn check(invitee: &Invitee, hub: &StatusAnswer) -> Outcome {
     }
 }
 
-/// Returns advice if the invitee would be a new hub without a rack, beside nodes that have one.
-pub(super) fn rack_advice(
-    id: NodeId,
-    invitee: &Invitee,
-    cluster: &ClusterAnswer,
-) -> Option<String> {
-    let lacks_rack = !invitee.is_edge && invitee.rack.is_none() && cluster.node(id.0).is_none();
-    (lacks_rack && cluster.nodes.iter().any(|it| it.rack.is_some())).then(|| {
-        let id = id.argument();
-        format!("Other nodes have a rack; to give it one, repeat this with --id {id} --rack NAME.")
-    })
+/// Returns advice on what the options of `hark node invite` lack.
+pub(super) fn advice(id: NodeId, invitee: &Invitee, cluster: &ClusterAnswer) -> Vec<String> {
+    let mut advice = Vec::new();
+    if invitee.is_edge || cluster.node(id.0).is_some() {
+        return advice;
+    }
+    if invitee.rack.is_none() && cluster.nodes.iter().any(|it| it.rack.is_some()) {
+        advice.push(format!(
+            "Other nodes have a rack; to give it one, repeat this with --id {} --rack NAME.",
+            id.argument()
+        ));
+    }
+    let mut hubs = cluster.nodes.iter().filter(|it| it.edge.is_none());
+    let host = invitee.hosts.first();
+    if let Some(other) = hubs.find(|it| host.is_some_and(|host| has_host(&it.peer, host))) {
+        advice.push(format!(
+            "Node {} has the same host; start the new one with another --port, or correct --host.",
+            other.id
+        ));
+    }
+    advice
+}
+
+pub(super) fn has_host(peer: &str, host: &PeerAddress) -> bool {
+    peer.parse()
+        .is_ok_and(|it: PeerAddress| it.host() == host.host())
 }
 
 /// Returns the peer addresses of all hubs other than `id`, or the own one of the only hub.

@@ -33,7 +33,7 @@ fn entry(n: u8) -> SourceEntry {
 const RULES: FormationRules = FormationRules {
     bootstrap: false,
     may_stand_alone: true,
-    is_edge: false,
+    joins_only: false,
 };
 
 const BOOTSTRAP: FormationRules = FormationRules {
@@ -119,7 +119,7 @@ fn a_node_without_peers_founds_a_cluster_at_once() {
             RULES,
             vec![list],
             &expect![[r#"
-            [FOUND] waits for the list contains only this node
+            [FOUND] waits for another node in its list of peers
         "#]],
         );
     }
@@ -135,9 +135,9 @@ fn a_dns_name_with_only_this_node_does_not_allow_founding() {
         rules,
         vec![listed(&[2]), listed(&[2, 3]), unjoined(3)],
         &expect![[r#"
-            [] waits for the list contains only this node
+            [] waits for another node in its list of peers
             [ask n3] waits for n3:7946 (no answer yet)
-            [FOUND] waits for the list contains only this node
+            [FOUND] waits for another node in its list of peers
         "#]],
     );
 }
@@ -150,7 +150,7 @@ fn the_node_with_the_lowest_id_founds_the_cluster_once_all_have_answered() {
         &expect![[r#"
             [ask n4 ask n3] waits for n3:7946 (no answer yet), n4:7946 (no answer yet)
             [] waits for n4:7946 (no answer yet)
-            [FOUND] waits for the list contains only this node
+            [FOUND] waits for another node in its list of peers
         "#]],
     );
 }
@@ -168,7 +168,7 @@ fn a_higher_node_waits_for_the_lowest_and_joins() {
             [] waits for n1:7946 (no answer yet)
             [] waits for n1:7946 (ready, and the first to found)
             [] waits for n1:7946 (about to found)
-            [JOIN n1] waits for the list contains only this node
+            [JOIN n1] waits for another node in its list of peers
         "#]],
     );
 }
@@ -183,7 +183,7 @@ fn a_silent_peer_blocks_founding() {
             [ask n4 ask n3] waits for n3:7946 (no answer yet), n4:7946 (no answer yet)
             [] waits for n3:7946 (no answer yet), n4:7946 (refused)
             [] waits for n4:7946 (refused)
-            [FOUND] waits for the list contains only this node
+            [FOUND] waits for another node in its list of peers
         "#]],
     );
 }
@@ -248,7 +248,7 @@ fn bootstrap_probes_every_peer_once() {
         BOOTSTRAP,
         vec![listed(&[])],
         &expect![[r#"
-            [FOUND] waits for the list contains only this node
+            [FOUND] waits for another node in its list of peers
         "#]],
     );
     check(
@@ -310,11 +310,11 @@ fn a_busy_cluster_blocks_founding() {
         ],
         &expect![[r#"
             [ask n1] waits for n1:7946 (no answer yet)
-            [JOIN n1] waits for the list contains only this node
+            [JOIN n1] waits for another node in its list of peers
             [] waits for n1:7946 (refused)
-            [] waits for the list contains only this node
+            [] waits for another node in its list of peers
             [ask n1] waits for n1:7946 (no answer yet)
-            [JOIN n1] waits for the list contains only this node
+            [JOIN n1] waits for another node in its list of peers
         "#]],
     );
 }
@@ -336,7 +336,7 @@ fn an_unresolved_name_blocks_founding() {
         &expect![[r#"
             [ask n3] waits for nowhere:7946 (the name is not known), n3:7946 (no answer yet)
             [] waits for nowhere:7946 (the name is not known)
-            [FOUND] waits for the list contains only this node
+            [FOUND] waits for another node in its list of peers
         "#]],
     );
 }

@@ -1,0 +1,53 @@
+//! Finds input that is accepted, but probably means something else to its author.
+
+use clap::{ArgMatches, Command};
+
+use super::all_arguments;
+
+/// Variables that other programs have taught, each with Hark's own.
+const USUAL_VARIABLES: [(&str, &str); 4] = [
+    ("HARK_URL", "HARK_SERVER"),
+    ("HARK_BROKER", "HARK_SERVER"),
+    ("HARK_BROKERS", "HARK_SERVER"),
+    ("HARK_DATA_DIR", "HARK_DATA"),
+];
+/// The variables that have no option.
+const SECRET_VARIABLES: [&str; 3] = ["HARK_PASSWORD", "HARK_TOKEN", "HARK_STORAGE_KEY"];
+
+pub(super) fn of(command: &Command, matches: &ArgMatches) -> Vec<String> {
+    let set = std::env::vars_os().filter(|(_, value)| !value.is_empty());
+    let names = set.filter_map(|(name, _)| name.into_string().ok());
+    let names = names.filter(|it| it.starts_with("HARK_"));
+    let variables = names.filter_map(|it| mistyped_variable(command, &it));
+    variables.chain(ambiguous_retention(matches)).collect()
+}
+
+/// Other unknown names pass: Kubernetes and `hark sub --exec` set some.
+fn mistyped_variable(command: &Command, name: &str) -> Option<String> {
+    let options = all_arguments(command).into_iter();
+    let known = options.filter_map(|it| it.get_env()?.to_str());
+    let known = Vec::from_iter(known.chain(SECRET_VARIABLES));
+    if known.contains(&name) {
+        return None;
+    }
+    let usual = USUAL_VARIABLES.iter().find(|(usual, _)| *usual == name);
+    let is_similar = |it: &&str| strsim::osa_distance(it, name) == 1;
+    let meant = usual.map(|(_, own)| *own);
+    let meant = meant.or_else(|| known.into_iter().find(is_similar))?;
+    Some(format!(
+        "{name} has no effect; the variable is called {meant}"
+    ))
+}
+
+/// A retention that is shorter than its author thinks would delete messages.
+fn ambiguous_retention(mut matches: &ArgMatches) -> Option<String> {
+    while let Some((_, below)) = matches.subcommand() {
+        matches = below;
+    }
+    let text = matches.try_get_raw("retention").ok()??.next()?.to_str()?;
+    let number = text.strip_suffix('M').unwrap_or(text);
+    let unit = if number == text { "seconds" } else { "minutes" };
+    let is_ambiguous = number.trim().parse().is_ok_and(|it: u64| it != 0);
+    is_ambiguous
+        .then(|| format!("the retention {text} is in {unit}; write s, m, h or d after the number"))
+}
