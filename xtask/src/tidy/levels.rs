@@ -36,7 +36,9 @@ fn violations(manifest: &toml::Table, tree: &str) -> BTreeSet<String> {
         let (depth, name) = word.split_at(word.bytes().take_while(u8::is_ascii_digit).count());
         path.truncate(depth.parse().unwrap_or(0));
         if level("release", name) == Some(0) {
-            if let Some(user) = path.last().filter(|it| level("release", it) != Some(0)) {
+            // At level 2, a crate has its own copies of generic code.
+            let shares = |user: &&&str| !matches!(level("release", user), Some(0 | 2));
+            if let Some(user) = path.iter().rfind(shares) {
                 problems.insert(format!(
                     "{user}: would call the unoptimised generic code of {name}"
                 ));
@@ -57,9 +59,10 @@ mod tests {
     #[test]
     fn level_0_reaches_no_optimised_crate_and_no_package() {
         let manifest = "
-            profile.release.package = { hark.opt-level = 0, cold.opt-level = 0 }
+            profile.release.package = { hark.opt-level = 0, cold.opt-level = 0, own.opt-level = 2 }
             profile.dist.package.hark.opt-level = 3";
-        let tree = "0hark v1\n1h2 v1\n1cold v1\n1hot v1\n2cold v1 (*)";
+        let tree =
+            "0hark v1\n1h2 v1\n1cold v1\n1hot v1\n2own v1\n3cold v1 (*)\n1own v1\n2cold v1 (*)";
         assert_eq!(
             Vec::from_iter(violations(&manifest.parse().unwrap(), tree)),
             [

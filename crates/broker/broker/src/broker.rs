@@ -32,6 +32,7 @@ pub struct Broker {
 impl Broker {
     /// Opens `hark.db` in `data`, applies the locally known catalog, restores the groups and starts the background
     /// tasks. [`bind`](crate::bind) must have recorded this boot first.
+    #[inline]
     pub fn open(
         data: &Path,
         store: Arc<dyn Store>,
@@ -63,17 +64,20 @@ impl Broker {
 
     /// Uploads what this edge node has from a cluster which was lost, and the restored one lacks. Waits for the hubs and the
     /// restore as long as it takes. Fails only if the former data cannot be read.
+    #[inline]
     pub fn upload_former(&self, former: FormerNode) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(self.services.upload_former(former))
     }
 
     /// Uploads the gossip messages that this edge node has, and its hubs have lost. Waits for them as long as it takes.
+    #[inline]
     pub fn upload_lost(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.services.upload_lost())
     }
 
     /// Transfers the leadership of replicated partitions to other nodes. Call it before closing the doors: until they
     /// close, this node forwards requests to the new leaders.
+    #[inline]
     pub fn leave(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             let Services {
@@ -106,6 +110,7 @@ impl Broker {
 
     /// Shuts down: ends all waits, lets other nodes replicate the accepted records, closes the store, and saves the
     /// snapshots that speed up the next start.
+    #[inline]
     pub fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             let Services {
@@ -171,6 +176,7 @@ impl Broker {
     }
 
     /// Sets the HTTP client for the keys of issuers. Returns the task that fetches them regularly, and never ends.
+    #[inline]
     pub fn follow_issuers(&self, fetcher: impl KeyFetcher + 'static) -> BoxFuture<'static, ()> {
         Arc::clone(&self.services.access).follow_issuers(Box::new(fetcher))
     }

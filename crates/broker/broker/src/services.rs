@@ -213,31 +213,44 @@ impl Services {
             admin,
             reconciler,
         });
-        let tasks = services.start_tasks(&switching);
+        let tasks = Tasks::default();
+        services.start_busy_tasks(&tasks);
+        services.start_rare_tasks(&tasks, &switching);
         Ok((services, tasks))
     }
 
-    fn start_tasks(self: &Arc<Self>, switching: &Arc<TopicSwitcher>) -> Tasks {
-        let tasks = Tasks::default();
+    /// Starts the tasks that work for each record, or often for each partition.
+    fn start_busy_tasks(self: &Arc<Self>, tasks: &Tasks) {
         tasks.spawn_graceful(self, Self::expire_regularly);
-        tasks.spawn(&self.remote, RpcClient::watch_suspects);
-        tasks.spawn_graceful(&ChangeLog::new(self.node.cluster.clone()), ChangeLog::run);
-        tasks.spawn(&self.watchdog, Watchdog::watch_clocks);
         tasks.spawn_graceful(&self.topics, Topics::save_regularly);
         tasks.spawn(&self.retention, Retention::compact_regularly);
-        tasks.spawn(&self.admin.trimmer, Trimmer::trim_regularly);
         tasks.spawn(self, Self::compact_predecessors_regularly);
         tasks.spawn(self, Self::copy_predecessors);
         tasks.spawn_graceful(&self.reconciler, Reconciler::follow_catalog);
-        tasks.spawn(&self.publish, PublishService::refill_producer_ids);
-        tasks.spawn(&self.topics, Topics::balance_replicas);
         tasks.spawn_graceful(&self.replication, Replication::follow_leaders);
         tasks.spawn_graceful(&self.replication, Replication::watch_followers);
+        tasks.spawn(&self.replication, Replication::scrub_regularly);
+        tasks.spawn_graceful(&self.gossip, Gossip::spread_logs);
+        tasks.spawn_graceful(&self.groups, Groups::run_coordinators);
+        tasks.spawn_graceful(&self.groups, Groups::exchange_progress);
+        tasks.spawn_graceful(&self.transactions, Transactions::run_coordinators);
+        tasks.spawn_graceful(&self.scheduler, Scheduler::run_shards);
+        tasks.spawn_graceful(&self.mqtt, Mqtt::run_coordinators);
+        tasks.spawn(&self.admin, Admin::record_history);
+    }
+
+    /// Starts the other tasks, which are compiled in the caller's crate, and so not optimised.
+    #[inline]
+    fn start_rare_tasks(self: &Arc<Self>, tasks: &Tasks, switching: &Arc<TopicSwitcher>) {
+        tasks.spawn(&self.remote, RpcClient::watch_suspects);
+        tasks.spawn_graceful(&ChangeLog::new(self.node.cluster.clone()), ChangeLog::run);
+        tasks.spawn(&self.watchdog, Watchdog::watch_clocks);
+        tasks.spawn(&self.admin.trimmer, Trimmer::trim_regularly);
+        tasks.spawn(&self.publish, PublishService::refill_producer_ids);
+        tasks.spawn(&self.topics, Topics::balance_replicas);
         tasks.spawn(&self.replication, Replication::renew_epochs);
         tasks.spawn(&self.replication, Replication::rebuild_replicas);
-        tasks.spawn(&self.replication, Replication::scrub_regularly);
         tasks.spawn(&self.watchdog, Watchdog::watch_disk);
-        tasks.spawn_graceful(&self.gossip, Gossip::spread_logs);
         tasks.spawn_graceful(&self.gossip, Gossip::attach_topics);
         tasks.spawn(&self.gossip, Gossip::take_back_logs);
         tasks.spawn(&self.gossip, Gossip::exchange_edge_reports);
@@ -248,17 +261,10 @@ impl Services {
         tasks.spawn_graceful(&self.directory, NodeDirectory::share_profiles);
         tasks.spawn(&self.directory, NodeDirectory::fetch_listeners);
         tasks.spawn(&self.gossip, Gossip::announce_key);
-        tasks.spawn_graceful(&self.groups, Groups::run_coordinators);
-        tasks.spawn_graceful(&self.groups, Groups::exchange_progress);
-        tasks.spawn_graceful(&self.transactions, Transactions::run_coordinators);
         tasks.spawn(&self.transactions, Transactions::abort_orphans);
-        tasks.spawn_graceful(&self.scheduler, Scheduler::run_shards);
-        tasks.spawn_graceful(&self.mqtt, Mqtt::run_coordinators);
         tasks.spawn(&self.mqtt, Mqtt::maintain);
         tasks.spawn(self, Self::release_deleted_users);
-        tasks.spawn(&self.admin, Admin::record_history);
         tasks.spawn(&self.backups, Backups::check_copy);
-        tasks
     }
 
     async fn expire_regularly(self: Arc<Self>, mut stopped: RevisionWatcher) {

@@ -24,6 +24,7 @@ impl Client {
     }
 
     /// Answers an encoded [`Request`] with an encoded [`Response`].
+    #[inline]
     pub fn backup(&self, call: Bytes) -> Call<'_, Vec<u8>, BackupError> {
         Box::pin(async move {
             self.check_backup()?;
@@ -50,6 +51,7 @@ impl Client {
         })
     }
 
+    #[inline]
     fn audit_restore(&self, catalog: &Catalog, request: &Request) -> Vec<AuditEntry<'_>> {
         match request {
             Request::ReadAccess => vec![self.audit("read all credentials", "for a backup")],
