@@ -133,7 +133,7 @@ fn the_manual_works_as_printed_and_a_failed_step_leaves_the_service_running() {
     let install = example("Install it, and start the node");
     machine.ok(&format!("{install}{grow}{job}"));
 
-    machine.ok(&example("On your own machine, install"));
+    machine.ok(example("On your own machine, install"));
     an_upgrade_waits_for_dpkg(machine);
     tls_is_rolled_out(machine);
 }
