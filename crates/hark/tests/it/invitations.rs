@@ -283,7 +283,17 @@ fn concurrent_invitations_get_different_ids_and_a_wrong_address_can_be_corrected
         let file = format!("node-{id}.invite");
         assert!(answers.iter().any(|it| it.stdout.contains(&file)), "{file}");
     }
-    assert_eq!(machines.start(1, "--join file").id(), 1);
+    let second = machines.start(1, "--join file");
+    assert_eq!(second.id(), 1);
+    // A renewal keeps the address that the first invitation named.
+    let renewal = "--id 1 --to ../1/file --host 127.0.0.1";
+    machines.invite(&first, renewal).exits(0);
+    let file = machines.home(1).join("file");
+    let text = fs::read_to_string(&file).unwrap();
+    fs::write(file, text.replace("advertise = \"127.0.0.1\"\n", "")).unwrap();
+    let peer = second.peer().to_owned();
+    second.stop();
+    assert_eq!(machines.start(1, "--join file").peer(), peer);
 }
 
 #[test]

@@ -44,19 +44,10 @@ pub(super) fn must_open(
             "--advertise is a loopback address, which other machines cannot reach; name this machine's address on the network",
         ));
     }
-    let folder = (status.data_dir.as_deref()).map(|it| Path::new(it).join(FOLDER));
-    let was_opened =
-        folder.is_some() && folder.as_deref() == status.cluster_dir.as_deref().map(Path::new);
-    let corrects = was_opened
-        && matches!((&status.cluster.nodes[..], advertise), ([only], Some(host)) if !has_host(&only.peer, host));
-    if is_reached && status.cluster_dir.is_some() && !corrects {
-        if advertise.is_some_and(|host| {
-            !status
-                .cluster
-                .nodes
-                .iter()
-                .any(|it| has_host(&it.peer, host))
-        }) {
+    let is_known = |host| (status.cluster.nodes.iter()).any(|it| has_host(&it.peer, host));
+    let is_new_address = advertise.is_some_and(|it| !is_known(it));
+    if is_reached && status.cluster_dir.is_some() && !(is_new_address && can_reopen(status)) {
+        if is_new_address {
             note(
                 "hark: warning: --advertise is ignored, because the cluster has its addresses; --host names the new node",
             );
@@ -76,6 +67,13 @@ pub(super) fn must_open(
         }
     };
     Err(Failure::refused(why))
+}
+
+/// Returns true if the node is still alone, and has its address from an invitation.
+fn can_reopen(status: &StatusAnswer) -> bool {
+    let dirs = status.data_dir.as_ref().zip(status.cluster_dir.as_ref());
+    let is_invited = dirs.is_some_and(|(data, own)| Path::new(data).join(FOLDER) == Path::new(own));
+    is_invited && status.cluster.nodes.len() == 1
 }
 
 /// Returns the node's status after its restart.
@@ -109,7 +107,8 @@ pub(super) async fn open(
     })?;
     let peer = status.cluster.node(id.0).map_or("", |it| &it.peer);
     note(&format!(
-        "hark: node {id} has restarted with certificates. Other nodes must reach it at {peer}, TCP and UDP; --advertise changes that"
+        "hark: node {id} has restarted with certificates. Other nodes must reach it at {peer}, TCP and UDP. If that is wrong, \
+         repeat this with --advertise"
     ));
     Ok(status)
 }
