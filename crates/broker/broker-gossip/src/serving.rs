@@ -30,10 +30,17 @@ impl Gossip {
                 continue;
             }
             self.note_push(from, id);
+            let last = part.batches.last();
+            let sent_end = last.map_or(part.start, |it| it.header().next_offset());
             let end = match self.store_pushed_part(from, part).await {
                 Ok(end) if is_edge_link => {
                     let (from, log) = (from.into(), id);
-                    self.update_feeds(feeds::Input::Received { from, log, end });
+                    // The local log may be longer than the sender's.
+                    self.update_feeds(feeds::Input::Received {
+                        from,
+                        log,
+                        end: sent_end,
+                    });
                     // A parent spreads the records of an edge node as if they were its own.
                     self.report_stored(id, end, RecordSource::Written);
                     Some(end)

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{Acks, BrokerOptions, NodeChange, ReadStart, TopicHealth};
+use broker_gossip::rpc::{PushedBatches, Request};
+use broker_remote::message::encode_request;
 use futures_util::FutureExt as _;
-use model::{Mode, NodeId, TopicName};
+use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicName};
 use test_broker::{eventually, options};
 use tokio::time::{sleep, timeout};
 
@@ -179,6 +181,38 @@ async fn another_hub_takes_over_from_each_parent_that_fails() {
         it.until_read(NodeId((hub.0 + 2) % 3), count + 3).await;
         it.hub.set_down(hub, false);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_continues_after_the_parent_has_sent_a_part_of_it_back() {
+    let it = Sites::new().await;
+    it.publish(EDGE, 1).await;
+    it.until_read(EDGE, 1).await;
+    sleep(SETTLE).await;
+    let hubs = &it.nodes[..3];
+    hubs.iter().for_each(|hub| hub.store.hold());
+    // The second message waits for the push of the first.
+    for _ in 0..2 {
+        it.publish(EDGE, 1).await;
+        sleep(Duration::from_millis(10)).await;
+    }
+    let catalog = it.hub.catalog();
+    let log = PartitionId {
+        topic: catalog.topic(&it.name).unwrap().id,
+        index: PartitionIndex(catalog.node(EDGE).unwrap().slot.0),
+    };
+    let parts = vec![PushedBatches {
+        log,
+        scope: 0,
+        start: Offset::ZERO,
+        batches: Vec::new(),
+    }];
+    let echo = encode_request(0, &Request::Push { parts });
+    for hub in (0..3).map(NodeId) {
+        it.node(EDGE).rpc().answer(hub, echo.clone()).await;
+    }
+    hubs.iter().for_each(|hub| hub.store.release());
+    it.until_read(NodeId(0), 3).await;
 }
 
 #[tokio::test(start_paused = true)]
