@@ -360,3 +360,15 @@ fn a_public_peer_address_requires_certificates() {
         answer.exits(78).warns(says);
     }
 }
+
+#[test]
+fn a_new_cluster_survives_its_founder_as_soon_as_its_third_node_is_ready() {
+    let (_directory, mut nodes) = crate::support::cluster();
+    drop(nodes.remove(0));
+    until("the others create a topic", || {
+        nodes[0]
+            .run("topic create news --replication-factor 1")
+            .code
+            == Some(0)
+    });
+}

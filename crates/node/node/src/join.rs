@@ -40,6 +40,10 @@ use crate::{PeerAddress, discovery, encryption};
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which a registered node reports that it still lacks the catalog.
 const CATALOG_REPORT_DELAY: Duration = Duration::from_secs(5);
+/// The fewest voters that tolerate a failure.
+const VOTERS_FOR_FAILOVER: usize = 3;
+const VOTERS_TIMEOUT: Duration = Duration::from_secs(3);
+const VOTERS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout for asking a peer for its claim (its id, boot and incarnation).
 pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -143,6 +147,22 @@ impl Join {
         self.wait_for_catalog().await?;
         self.progress.set_registered();
         Ok(entry)
+    }
+
+    /// Gives the controller a moment to make three nodes of a new cluster voters. Otherwise all could be ready while the
+    /// cluster still depends on its founder.
+    pub(crate) async fn wait_for_voters(&self) {
+        let is_due = || {
+            let (catalog, status) = (self.control.view(), self.control.status());
+            let hubs = catalog.hubs().filter(|it| !it.fenced).count();
+            hubs >= VOTERS_FOR_FAILOVER
+                && (status.voters.len() < VOTERS_FOR_FAILOVER || !status.stable)
+        };
+        let began = Instant::now();
+        let is_new_hub = self.formation.is_some() && !self.control.is_edge();
+        while is_new_hub && is_due() && began.elapsed() < VOTERS_TIMEOUT {
+            tokio::time::sleep(VOTERS_POLL_INTERVAL).await;
+        }
     }
 
     /// Returns a function that describes what the node is waiting for, for clients that connect before it has a

@@ -141,6 +141,7 @@ impl Node {
         let broker = storage::open_broker(plan, store, cluster.clone(), clock).await?;
         drop(opened.send((broker.rpc(), broker.monitor())));
 
+        join.wait_for_voters().await;
         let (main, extra) = http.listen(plan).await?;
         broker.advertise_listeners(extra.advertised_for_kafka(plan));
         let door = door(plan, &own, &broker, &extra).with_node_certificates(security.report());
