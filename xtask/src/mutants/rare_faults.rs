@@ -45,4 +45,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         caught_by: &["G5"],
         why: "a quorum is required where none is needed",
     },
+    Mutant {
+        name: "late-write-is-acknowledged",
+        file: "broker/broker-partitions/src/replica/outcome.rs",
+        find: "let moved = (!outcomes.replica.leads()).then(|| Self::give_up(&mut outcomes, MOVED));",
+        replace: "let moved: Option<Due> = None;",
+        caught_by: &["L1", "L2"],
+        why: "once a bug in Hark: the next leader had committed another record at that offset",
+    },
 ];

@@ -112,14 +112,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "a retry gets the offset of a record that was truncated",
     },
     Mutant {
-        name: "late-write-is-acknowledged",
-        file: "broker/broker-partitions/src/replica/outcome.rs",
-        find: "let moved = (!outcomes.replica.leads()).then(|| Self::give_up(&mut outcomes, MOVED));",
-        replace: "let moved: Option<Due> = None;",
-        caught_by: &["L1", "L2"],
-        why: "once a bug in Hark: the next leader had committed another record at that offset",
-    },
-    Mutant {
         name: "publisher-refused-by-a-replaced-leader",
         file: "broker/broker-publish/src/commit_checks.rs",
         find: "if !is_by_content",

@@ -3,7 +3,7 @@
 use simdisk::{Crash, OpKind};
 
 use crate::check::{Violation, ensure};
-use crate::cluster::replicas::gossip;
+use crate::cluster::replicas::{gossip, late_writes};
 use crate::driver::Driver;
 use crate::plan::{LONG_SLOT, Step};
 use crate::trace::Trace;
@@ -30,7 +30,8 @@ pub fn run(seed: u64) -> Result<(), Violation> {
             result.map_err(|violation| violation.at(format!("{name}, round {round}")))?;
         }
     }
-    gossip::restart_with_unsent_batch(seed)
+    gossip::restart_with_unsent_batch(seed)?;
+    late_writes::run(seed)
 }
 
 /// Runs a script after some commits, then cuts the power and checks the recovery.

@@ -14,6 +14,7 @@ pub(crate) mod gossip;
 mod groups;
 mod history;
 mod in_sync;
+pub(crate) mod late_writes;
 mod life;
 mod machine;
 mod member;
