@@ -89,23 +89,25 @@ pub(super) fn files(
         let path = std::path::absolute(path).map_err(|it| it.to_string())?;
         issued.insert("join".to_owned(), path.to_string_lossy().as_ref().into());
     }
+    let peers = terminal::list::elements(&options.peers);
+    let mut joins_only = invitation.cluster.is_some() && !peers.is_empty();
     let mut edits = Table::new();
     if let Some((earlier, settings)) = accepted(&given.data_directory().join(FOLDER))? {
         edits = settings;
         edits.retain(|key, value| earlier.serve.get(key) != Some(value));
-        // A renewal need not name the address again.
-        if let Some(named) = earlier.serve.get(ADVERTISE)
-            && earlier.id == invitation.id
-            && !earlier.is_address_found
-        {
-            issued.entry(ADVERTISE).or_insert_with(|| named.clone());
+        // A renewal keeps a named address, and a founder's right to found again after `hark node clean`.
+        if earlier.id == invitation.id {
+            joins_only &= earlier.joins_only;
+            let named = earlier.serve.get(ADVERTISE);
+            if let Some(named) = named.filter(|_| !earlier.is_address_found) {
+                issued.entry(ADVERTISE).or_insert_with(|| named.clone());
+            }
         }
     }
     let typed = given.advertise.clone().or_else(|| given.named_host());
     edits.extend(typed.map(|host| (ADVERTISE.to_owned(), host.into())));
     let is_address_found =
         !options.edge && !issued.contains_key(ADVERTISE) && !edits.contains_key(ADVERTISE);
-    let peers = terminal::list::elements(&options.peers);
     if is_address_found {
         issued.insert(
             ADVERTISE.to_owned(),
@@ -115,7 +117,6 @@ pub(super) fn files(
     let mut settings = issued.clone();
     settings.extend(edits);
     let id = invitation.id;
-    let joins_only = invitation.cluster.is_some() && !peers.is_empty();
     let [settings, issued] = [&settings, &issued].map(settings_text);
     Ok([
         (
