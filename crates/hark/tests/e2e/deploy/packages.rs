@@ -123,9 +123,7 @@ fn the_tarball_runs_the_job(shell: &Shell) {
 }
 
 fn a_fleet_is_set_up_and_upgraded(shell: &Shell) {
-    let steps = example("On your own machine, create the");
-    let steps = steps.replace("--nodes 10", "--nodes 3");
-    shell.ok(&steps.replace(" D E F G H I J", ""));
+    shell.ok(example("On your own machine, install"));
     let refused = shell.exits(1, &format!("hark fleet -f peers.json upgrade '{HARK}'"));
     assert!(
         refused.out.contains("needs the Debian package"),
@@ -157,6 +155,8 @@ fn a_fleet_is_set_up_and_upgraded(shell: &Shell) {
     shell.ok("hark fleet -f peers.json clean --yes");
     assert_eq!(
         shell.ok("hark fleet -f peers.json run 'sudo ls -A /var/lib/hark'"),
-        ""
+        "A  invitation\nB  invitation\nC  invitation"
     );
+    // The invitations found a new cluster.
+    shell.ok("hark fleet -f peers.json start");
 }
