@@ -99,9 +99,8 @@ impl Node {
 
         // Load the node's identity, then start outgoing connections and Raft.
         let loaded = storage::load_control(plan, &plan.data).await?;
-        let state = loaded.observer();
+        let (state, (gossip, inbox)) = (loaded.observer(), Gossip::new());
         let security = plan.cluster.identify(&plan.data, Some(&state))?;
-        let (gossip, inbox) = Gossip::new();
         let links = Links::new(security.clone(), state, gossip, clock, plan.failure_grace());
         let control = start_control(loaded, &links, clock).await?;
         storage::record_boot(plan, &control).await?;

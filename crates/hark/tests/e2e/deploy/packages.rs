@@ -154,7 +154,7 @@ fn a_fleet_is_set_up_and_upgraded(shell: &Shell) {
 
     shell.ok("hark fleet -f peers.json clean --yes");
     assert_eq!(
-        shell.ok("hark fleet -f peers.json run 'sudo ls -A /var/lib/hark'"),
+        shell.ok("hark fleet -f peers.json run 'sudo ls -A /var/lib/hark' | sort"),
         "A  invitation\nB  invitation\nC  invitation"
     );
     // The invitations found a new cluster.
