@@ -4,7 +4,7 @@ use clap::{ArgMatches, Command};
 
 use super::all_arguments;
 
-/// Variables that other programs have taught, each with Hark's own.
+/// Names that other programs use, each with Hark's variable.
 const USUAL_VARIABLES: [(&str, &str); 4] = [
     ("HARK_URL", "HARK_SERVER"),
     ("HARK_BROKER", "HARK_SERVER"),

@@ -177,7 +177,7 @@ impl Join {
         }
     }
 
-    /// Describes what a node lacks that reaches its cluster, but gets no catalog from it.
+    /// Describes the wait of a node that reaches its cluster, but receives no catalog.
     fn awaited_connection(&self) -> String {
         match self.control.is_edge() {
             true => "its cluster".to_owned(),

@@ -1,4 +1,4 @@
-//! Lets a node that runs alone accept an invitation of its own while it runs.
+//! Lets a running node accept an invitation of its own. Every node polls for one, but only a lone node is given one.
 //!
 //! `hark node invite` puts that invitation into the data directory. A request would not do: a node without users serves
 //! everyone, and nobody but its owner may give it an authority and an open port.

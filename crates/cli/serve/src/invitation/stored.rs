@@ -37,7 +37,7 @@ struct Issued {
     id: u16,
     /// True if the node is to join a cluster that existed when it was invited.
     joins_only: bool,
-    /// True if nobody named `advertise`, which then follows the machine's address.
+    /// True if `advertise` was detected instead of configured. It is then detected again at each start.
     is_address_found: bool,
     serve: Table,
 }
@@ -59,7 +59,7 @@ impl ServeOptions {
             *file = folder.join(&file);
         }
         if issued.is_address_found && table.get(ADVERTISE) == issued.serve.get(ADVERTISE) {
-            // The way to an address of this machine begins at that address.
+            // The source address for a local destination is that address, so this changes only one that the machine has lost.
             let former = stored.advertise.as_deref();
             let current = former.and_then(|it| address_towards(&PeerAddress::new(it, 1)?));
             stored.advertise = current.map(|it| it.to_string()).or(stored.advertise);
