@@ -46,9 +46,10 @@ impl ServeOptions {
     /// Afterwards, `join` is set only if the invitation holds a storage key.
     pub(super) fn over_folder(mut self, folder: &Path) -> Outcome<Self> {
         let path = folder.join(SETTINGS_FILE);
-        let Edited::<Self> { serve: mut stored } = read(&path).map_err(Failure::config)?;
-        let Edited::<Table> { serve: table } = read(&path).map_err(Failure::config)?;
-        let issued: Issued = read(&folder.join(ISSUED_FILE)).map_err(Failure::config)?;
+        let (Edited::<Self> { serve: mut stored }, file) = read(&path).map_err(Failure::config)?;
+        let table = file.get("serve").and_then(|it| it.as_table());
+        let table = table.cloned().unwrap_or_default();
+        let (issued, _): (Issued, _) = read(&folder.join(ISSUED_FILE)).map_err(Failure::config)?;
         let files = [
             &mut stored.tls_cert,
             &mut stored.tls_key,
@@ -140,14 +141,14 @@ fn accepted(folder: &Path) -> Result<Option<(Issued, Table)>, String> {
     if !folder.join(SETTINGS_FILE).exists() {
         return Ok(None);
     }
-    let Edited { serve } = read(&folder.join(SETTINGS_FILE))?;
-    Ok(Some((read(&folder.join(ISSUED_FILE))?, serve)))
+    let (Edited { serve }, _) = read(&folder.join(SETTINGS_FILE))?;
+    let (issued, _) = read(&folder.join(ISSUED_FILE))?;
+    Ok(Some((issued, serve)))
 }
 
-fn read<T: DeserializeOwned>(path: &Path) -> Result<T, String> {
+fn read<T: DeserializeOwned>(path: &Path) -> Result<(T, Table), String> {
     let read = hand_written::read(path, hand_written::parse_toml);
-    read.map(|(value, _)| value)
-        .map_err(|why| format!("{}: {why}", path.display()))
+    read.map_err(|why| format!("{}: {why}", path.display()))
 }
 
 fn own_address(peers: &[PeerAddress]) -> Result<IpAddr, &'static str> {
