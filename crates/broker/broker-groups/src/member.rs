@@ -44,14 +44,14 @@ impl Coordinator {
         Ok(self.slots.known(&group, &consumer, self.node.now()))
     }
 
-    pub(super) fn slot(
+    /// Returns the slot to join with, for a request that began with the slot `known`.
+    pub(super) fn stored_slot(
         &self,
-        group: &str,
-        consumer: &str,
+        known: &Arc<ConsumerSlot>,
     ) -> Result<Arc<ConsumerSlot>, GroupError> {
-        let group = new_name::<GroupName>(group)?;
-        let consumer = new_name::<InstanceId>(consumer)?;
-        let slot = self.slots.slot(&group, &consumer, self.node.now());
+        new_name::<GroupName>(known.group.as_str())?;
+        new_name::<InstanceId>(known.consumer.as_str())?;
+        let slot = self.slots.stored(known, self.node.now());
         self.evict_ended_sessions();
         Ok(slot)
     }
@@ -118,6 +118,10 @@ impl Coordinator {
             },
             member_id_required: false,
         }));
+        if slot.has_left() {
+            // The leave request may have overtaken the join.
+            self.call_now(leave_request(slot));
+        }
         // Wake the other members' polls, so that they rejoin now and not at their next heartbeat.
         slot.changed.notify_waiters();
         match answer.await.map_err(|_| stopping())? {
@@ -138,16 +142,9 @@ impl Coordinator {
 
     pub(crate) async fn unsubscribe(&self, group: &str, consumer: &str) -> Result<(), GroupError> {
         let slot = &self.known_slot(group, consumer)?;
-        let leave = Request::Leave(LeaveRequest {
-            group: slot.group.clone(),
-            members: vec![LeavingMember {
-                member: None,
-                instance: Some(slot.consumer.clone()),
-            }],
-        });
-        // Retire the slot first, so that a concurrent request joins as a new member.
+        // Retire the slot first: earlier requests then cannot rejoin, and later ones join as a new member.
         self.retire(slot);
-        let answer = self.call(leave).await.ok_or_else(stopping)?;
+        let answer = self.call(leave_request(slot)).await.ok_or_else(stopping)?;
         slot.changed.notify_waiters();
         match answer {
             Ok(GroupReply::Left(results)) => {
@@ -210,7 +207,8 @@ impl Groups {
         patterns: Option<&Patterns>,
     ) -> Result<GroupResponse, GroupError> {
         check_session_timeout(subscribe.session_timeout)?;
-        let slot = coordinator.slot(&subscribe.group, &subscribe.consumer)?;
+        let known = coordinator.known_slot(&subscribe.group, &subscribe.consumer)?;
+        let slot = coordinator.stored_slot(&known)?;
         coordinator
             .slots
             .earliest_origin(&slot.group, self.topics.origin());
@@ -280,6 +278,16 @@ pub(super) fn check_session_timeout(timeout: Duration) -> Result<(), GroupError>
     } else {
         Err(GroupError::SessionTimeout)
     }
+}
+
+fn leave_request(slot: &ConsumerSlot) -> Request {
+    Request::Leave(LeaveRequest {
+        group: slot.group.clone(),
+        members: vec![LeavingMember {
+            member: None,
+            instance: Some(slot.consumer.clone()),
+        }],
+    })
 }
 
 fn updated(

@@ -10,12 +10,14 @@ use tokio::time::{Instant, sleep_until};
 use super::Groups;
 use super::coordinator::Coordinator;
 use super::poll::heartbeat_interval;
+use super::slot::ConsumerSlot;
 
 impl Groups {
     /// Waits for a topic that a publish would create. Returns `None` once it exists, or an empty response on timeout.
     pub(super) async fn wait_for_topic(
         &self,
         coordinator: &Arc<Coordinator>,
+        known: &Arc<ConsumerSlot>,
         poll: &GroupPollRequest,
         session: Duration,
         until: Instant,
@@ -24,7 +26,7 @@ impl Groups {
         if self.topics.find_expected(name).await?.is_some() {
             return Ok(None);
         }
-        let slot = coordinator.slot(&poll.group, &poll.consumer)?;
+        let slot = coordinator.stored_slot(known)?;
         let expecting = self
             .topics
             .expected

@@ -154,7 +154,7 @@ impl Groups {
         }
         let poll = MemberPoll {
             // Created only now, so that an invalid poll leaves no state behind.
-            slot: coordinator.slot(&request.group, &request.consumer)?,
+            slot: coordinator.stored_slot(&known)?,
             names: std::slice::from_ref(&request.topic),
             after: options.after.as_slice(),
             start: &request.start,
@@ -219,7 +219,7 @@ impl Groups {
     async fn prepare_poll(
         &self,
         coordinator: &Arc<Coordinator>,
-        slot: &ConsumerSlot,
+        slot: &Arc<ConsumerSlot>,
         request: &GroupPollRequest,
         session: Duration,
         deadline: Instant,
@@ -230,7 +230,7 @@ impl Groups {
         }
         if self.topics.by_name(&request.topic).is_none()
             && let Some(nothing) = self
-                .wait_for_topic(coordinator, request, session, deadline)
+                .wait_for_topic(coordinator, slot, request, session, deadline)
                 .await?
         {
             return Ok(Some(nothing));
@@ -260,7 +260,7 @@ impl Groups {
         if !request.done.is_empty() {
             Box::pin(self.commit_done(coordinator, &known, done)).await?;
         }
-        let slot = coordinator.slot(&request.group, &request.consumer)?;
+        let slot = coordinator.stored_slot(&known)?;
         let origin = request.origin.unwrap_or_else(|| self.topics.origin());
         let origin = coordinator.slots.earliest_origin(&slot.group, origin);
         let poll = MemberPoll {

@@ -110,13 +110,14 @@ impl ConsumerSlots {
         }
     }
 
-    pub(super) fn slot(
-        &self,
-        group: &GroupName,
-        consumer: &InstanceId,
-        now: Instant,
-    ) -> Arc<ConsumerSlot> {
+    /// Returns the stored slot of a consumer, and creates it if necessary. If the consumer has left since its request
+    /// found `known`, returns that instead, so that the request cannot rejoin.
+    pub(super) fn stored(&self, known: &Arc<ConsumerSlot>, now: Instant) -> Arc<ConsumerSlot> {
+        let (group, consumer) = (&known.group, &known.consumer);
         let mut groups = self.groups.lock();
+        if known.has_left() {
+            return Arc::clone(known);
+        }
         let slots = groups.entry(group.clone()).or_default();
         let shared = slots.shared();
         let new = || {
@@ -368,7 +369,7 @@ mod tests {
     #[test]
     fn a_late_rejection_keeps_a_newer_membership() {
         let (group, consumer) = ("g".parse().unwrap(), "one".parse().unwrap());
-        let slot = ConsumerSlots::default().slot(&group, &consumer, Instant::ZERO);
+        let slot = ConsumerSlots::default().known(&group, &consumer, Instant::ZERO);
         let membership = |generation| Membership {
             member: "member".parse().unwrap(),
             generation,
@@ -387,7 +388,7 @@ mod tests {
     #[test]
     fn a_slot_forgets_the_missing_topics_that_its_consumer_has_given_up() {
         let (group, consumer) = ("g".parse().unwrap(), "one".parse().unwrap());
-        let slot = ConsumerSlots::default().slot(&group, &consumer, Instant::ZERO);
+        let slot = ConsumerSlots::default().known(&group, &consumer, Instant::ZERO);
         let [kept, dropped] = ["a", "b"].map(|it| it.parse::<TopicName>().unwrap());
         slot.mark_subscribed_early(&kept);
         slot.mark_subscribed_early(&dropped);

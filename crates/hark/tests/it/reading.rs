@@ -119,11 +119,13 @@ fn sub_leaves_its_group_and_exits_on_a_signal() {
 fn a_member_that_is_stopped_before_its_first_message_leaves_its_group() {
     let (_data, node) = node();
     node.ok("topic create t");
-    let sub = node.begin("sub t --group g");
-    until("it is a member", || group(&node, "g").0 == 1);
-    signal(&sub, Signal::INT);
-    assert_eq!(end(sub), (Some(130), String::new()));
-    assert_eq!(group(&node, "g").0, 0);
+    for (name, options) in [("printing", ""), ("running", "--exec cat")] {
+        let sub = node.begin(&format!("sub t --group {name} {options}"));
+        until("it is a member", || group(&node, name).0 == 1);
+        signal(&sub, Signal::INT);
+        assert_eq!(end(sub), (Some(130), String::new()));
+        assert_eq!(group(&node, name).0, 0, "{name}");
+    }
 }
 
 #[test]

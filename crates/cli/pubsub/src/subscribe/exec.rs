@@ -36,6 +36,7 @@ pub(super) use self::process::{KILL_AFTER, SIGNAL_BASE};
 use self::queue::{Job, JobEnd, Queue};
 pub(super) use self::slots::JobSlots;
 use super::idle::Idle;
+use super::leave::leave_during_first_poll;
 use super::{DRAIN_TIMEOUT, StopEvents, StopReason, SubscribeArgs, TopicReader};
 
 const RETRIES_DEFAULT: u32 = 3;
@@ -289,10 +290,15 @@ impl Runner {
         }
         // Cancel the poll in flight: if it reached the coordinator after the leave request, the member would rejoin.
         self.tasks.shutdown().await;
-        let (Some(member), true) = (&self.member, self.reader.retry.has_reached()) else {
+        let (Some(member), client) = (&self.member, &self.reader.context.client) else {
             return;
         };
-        let client = &self.reader.context.client;
+        if !self.reader.retry.has_reached() {
+            if self.is_polling {
+                leave_during_first_poll(client, member, &self.poll(1, Duration::ZERO, None)).await;
+            }
+            return;
+        }
         if let Some(place) = self.queue.uncommitted()
             && let Err(error) = member.commit_last(client, &self.topics, &place).await
         {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use hark_client::CallError;
-use hark_client::consumer::Selection;
+use hark_client::consumer::{Membership, Selection};
+use hark_client::{CallError, Client, Request};
 use http_api::PollAnswer;
 use terminal::output::note;
 use terminal::stop::HURRY;
@@ -52,15 +52,9 @@ impl Member {
         let _ = timeout(HURRY, self.heartbeat.answer()).await;
         let client = &self.reader.context.client;
         if !self.reader.retry.has_reached() {
-            // The first poll is unanswered, and could join after the leave request. The coordinator handles a member's
-            // polls in order, so a response to a second poll rules that out.
             let (poll, _) = self.group.poll(1, Duration::ZERO);
-            let _ = timeout(HURRY * 2, client.ask::<PollAnswer<'_>>(&poll)).await;
-        }
-        let leave = self.group.membership.leave(client);
-        if !self.reader.retry.has_reached() {
-            let _ = timeout(HURRY, leave).await;
-        } else if let Err(error) = leave.await
+            leave_during_first_poll(client, &self.group.membership, &poll).await;
+        } else if let Err(error) = self.group.membership.leave(client).await
             && end.is_some()
         {
             note(&format!("hark: the group was not left: {error}"));
@@ -137,4 +131,15 @@ impl Member {
         self.group.progress.committed(Some(uncommitted));
         Ok(())
     }
+}
+
+/// Leaves although the first poll is unanswered, and could join after the leave request. The coordinator handles a member's
+/// polls in order, so a response to a `second` poll rules that out.
+pub(super) async fn leave_during_first_poll(
+    client: &Client,
+    member: &Membership,
+    second: &Request,
+) {
+    let _ = timeout(HURRY * 2, client.ask::<PollAnswer<'_>>(second)).await;
+    let _ = timeout(HURRY, member.leave(client)).await;
 }

@@ -61,6 +61,25 @@ async fn a_dropped_poll_leaves_a_valid_member() {
     assert_eq!(node.group("g").await.unwrap().members.len(), 1);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_poll_that_began_before_a_leave_does_not_rejoin() {
+    let (node, name) = Node::with_topic(Engine::Log, 1).await;
+    for yields in 1..12 {
+        node.send(&name, &["a"]).await;
+        let polled = node.poll_group(group_poll(&name, "one")).await;
+        let poll = node.spawn_group_poll(GroupPollRequest {
+            done: Some(polled.polled.cursor),
+            ..group_poll(&name, "one")
+        });
+        for _ in 0..yields {
+            tokio::task::yield_now().await;
+        }
+        node.group_unsubscribe("g", "one").await.unwrap();
+        let _ = poll.await;
+        assert_eq!(node.group("g").await.unwrap().members, [], "{yields}");
+    }
+}
+
 /// A commit that cannot be persisted fails, and leaves the committed offsets unchanged.
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_commits_and_recovers() {

@@ -153,7 +153,7 @@ impl Runner {
         place
     }
 
-    fn poll(&self, most: usize, wait: Duration, commit: Option<&Positions>) -> Request {
+    pub(super) fn poll(&self, most: usize, wait: Duration, commit: Option<&Positions>) -> Request {
         let (max, wait) = (most as u64, self.reader.context.client.poll_wait(wait));
         let paused = Some(&self.paused).filter(|it| !it.is_empty());
         let narrowed = paused.and_then(|it| it.narrow(&self.reader.topic));
