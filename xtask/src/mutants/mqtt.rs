@@ -38,7 +38,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-replaced-connection-is-not-fenced",
         file: "machines/mqtt/src/coordinator/connecting.rs",
-        find: "it.header.connection == connection && it.header.is_online()",
+        find: "it.header.is_held_by(connection)",
         replace: "it.header.is_online()",
         caught_by: &["M7", "M8"],
         why: "a half-open connection overwrites the progress of its successor",

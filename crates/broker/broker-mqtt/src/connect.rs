@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
+use broker_coordinator::Failover;
 use futures_util::future::BoxFuture;
 use model::Mode;
 use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request};
@@ -68,7 +69,8 @@ impl Mqtt {
                 keep_alive_seconds: request.keep_alive_seconds,
                 is_local: self.works_alone(),
             };
-            let registration = Registration::new(self, client, caller.principal.user(), endpoint);
+            let mut registration =
+                Registration::new(self, client, caller.principal.user(), endpoint);
             let handle = &*registration.handle;
             self.prepare(handle.home).await.map_err(unavailable)?;
             let began = Instant::now();
@@ -89,7 +91,9 @@ impl Mqtt {
                 will: will.map(Arc::new),
                 evicted: None,
             };
-            let mut stored = self.take_session(handle, connect, is_abandoned).await?;
+            let taken = self.take_session(&mut registration, connect, is_abandoned);
+            let mut stored = taken.await?;
+            let handle = &*registration.handle;
             handle.is_established.store(true, SeqCst);
             if handle.is_local() {
                 self.verify_packet_ids(&download, &mut stored.progress);
@@ -122,19 +126,41 @@ impl Mqtt {
         })
     }
 
+    /// Sends each connection id to one coordinator only. The next one does not know which connections have ended, and could
+    /// admit one again whose will is already published under that id.
     async fn take_session(
         &self,
-        handle: &Handle,
+        registration: &mut Registration,
         mut connect: ConnectRequest,
         is_abandoned: &AtomicBool,
     ) -> Result<Box<StoredSession>, Refusal> {
         let began = Instant::now();
         let mut backoff = Backoff::new(WILL_PAUSE, RETRY_INTERVAL);
-        while began.elapsed() < FAILOVER_TIMEOUT {
+        let (home, failover) = (
+            registration.handle.home,
+            Failover::lasting(FAILOVER_TIMEOUT),
+        );
+        let mut asked = self.epoch_of(home);
+        loop {
+            let handle = &*registration.handle;
             // A later connection has the session already, and must not be evicted in turn.
             handle.eviction().map_or(Ok(()), |it| Err(it.refusal()))?;
+            let epoch = self.epoch_of(home);
+            if std::mem::replace(&mut asked, epoch) != epoch {
+                if let Some(session) = Box::pin(self.find_admission(handle)).await? {
+                    return Ok(session);
+                }
+                *registration = registration.with_new_id();
+                connect.connection = registration.handle.id;
+                continue;
+            }
             let request = Request::Connect(Box::new(connect.clone()));
-            match self.call(handle.home, request).await.map_err(unavailable)? {
+            let reply = match self.call_once(home, request).await {
+                Ok(reply) => reply,
+                Err(_) if self.wait_to_retry(home, failover).await => continue,
+                Err(why) => return Err(unavailable(why)),
+            };
+            match reply {
                 Reply::Session(session) => return Ok(session),
                 Reply::Occupied(earlier) => {
                     check_awaited(is_abandoned)?;
@@ -154,10 +180,21 @@ impl Mqtt {
                 }
                 _ => return Err(Eviction::Outdated.refusal()),
             }
+            if began.elapsed() >= FAILOVER_TIMEOUT {
+                return Err(unavailable(
+                    "the previous connection of this client id has not ended, or its will is not published yet",
+                ));
+            }
         }
-        Err(unavailable(
-            "the previous connection of this client id has not ended, or its will is not published yet",
-        ))
+    }
+
+    /// Returns the session if an earlier coordinator has admitted the connection, and it is still open.
+    async fn find_admission(&self, handle: &Handle) -> Result<Option<Box<StoredSession>>, Refusal> {
+        let reply = self.call(handle.home, Request::Export(handle.client.clone()));
+        Ok(match reply.await.map_err(unavailable)? {
+            Reply::Session(session) => Some(session).filter(|it| it.header.is_held_by(handle.id)),
+            _ => None,
+        })
     }
 
     /// Limits the open publishes of a session to those that this node can resend. After a hand-over, the others arrive shortly.

@@ -151,6 +151,12 @@ impl Registration {
             handle,
         }
     }
+
+    pub(crate) fn with_new_id(&self) -> Self {
+        let Self { service, handle } = self;
+        let (client, user) = (handle.client.clone(), handle.user.as_deref());
+        Self::new(service, client, user, handle.endpoint)
+    }
 }
 
 impl Drop for Registration {

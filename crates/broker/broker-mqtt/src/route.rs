@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use broker_api::error::{Outage, TopicError};
 use broker_coordinator::{Failover, LOCAL_PARTITION, NoCoordinatorReason};
-use broker_remote::unexpected_response;
 use broker_remote::version::VERSION_OF_MQTT;
+use broker_remote::{PartitionEpoch, unexpected_response};
 use futures_util::future::BoxFuture;
 use model::PartitionIndex;
 use mqtt::coordinator::{COORDINATORS, Reply, Request};
@@ -84,19 +84,27 @@ impl Mqtt {
             let failover = Failover::lasting(FAILOVER_TIMEOUT);
             loop {
                 let replied = self.call_once(index, request.clone()).await;
-                if replied.is_ok() || !self.may_recover(index) || !failover.wait(&self.node).await {
+                if replied.is_ok() || !self.wait_to_retry(index, failover).await {
                     return replied;
                 }
             }
         })
     }
 
-    /// Returns false on a node that is cut off from the majority, or whose full disk has the only replica of the log.
-    fn may_recover(&self, index: PartitionIndex) -> bool {
+    /// Waits after a failed request. Returns false at once on a node that is cut off from the majority, or whose full disk has
+    /// the only replica of the log.
+    pub(crate) async fn wait_to_retry(&self, index: PartitionIndex, failover: Failover) -> bool {
         let is_local = index == LOCAL_PARTITION;
         let is_alone = is_local || self.node.catalog().hubs().count() == 1;
         (is_local || self.node.cluster.has_majority())
             && !(is_alone && self.node.store.health() == Health::Full)
+            && failover.wait(&self.node).await
+    }
+
+    /// Returns the epoch of a coordinator of the cluster, if it has a leader.
+    pub(crate) fn epoch_of(&self, index: PartitionIndex) -> Option<PartitionEpoch> {
+        let location = SESSIONS.locate_partition(&self.node.catalog(), index);
+        location.map(|it| it.partition)
     }
 
     pub(crate) fn call_once(

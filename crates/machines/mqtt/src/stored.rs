@@ -164,6 +164,11 @@ impl SessionHeader {
         self.offline_since.is_none()
     }
 
+    /// Returns true if `connection` has the session, and is open.
+    pub fn is_held_by(&self, connection: ConnectionId) -> bool {
+        self.connection == connection && self.is_online()
+    }
+
     /// Returns `None` while the client is connected, and for a session that never expires.
     pub fn ends_at(&self) -> Option<Timestamp> {
         self.offline_for(self.expiry.0)

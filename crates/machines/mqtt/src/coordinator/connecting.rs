@@ -17,7 +17,7 @@ const CLOSED_PER_GENERATION: usize = 4096;
 
 /// The seeds of the connections that ended last, in two generations. A late repeat of a connect must not revive one.
 ///
-/// They are not stored, because a request that was meant for an earlier coordinator does not reach this one.
+/// They are not stored, because a node sends the connects of one connection id to one coordinator only.
 #[derive(Debug, Default)]
 pub(super) struct ClosedConnections([SortedSet<u64>; 2]);
 
@@ -170,7 +170,7 @@ impl Coordinator {
 
     fn session_of(&self, client: &str, connection: ConnectionId) -> Option<&StoredSession> {
         let session = self.table.get(client);
-        session.filter(|it| it.header.connection == connection && it.header.is_online())
+        session.filter(|it| it.header.is_held_by(connection))
     }
 }
 

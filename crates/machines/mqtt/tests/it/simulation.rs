@@ -38,7 +38,7 @@ const QUIET_TIME: u64 = 4000;
 const DRAIN_TIMEOUT: u64 = 300_000;
 const SESSION_EXPIRY_SECONDS: u32 = 3600;
 
-const CASES: [&str; 19] = [
+const CASES: [&str; 20] = [
     "crash after a store",
     "crash during a save",
     "crash after a packet",
@@ -56,6 +56,7 @@ const CASES: [&str; 19] = [
     "shedding",
     "catch-up across a successor",
     "connect waits for a will",
+    "admission found after a failover",
     "will repeated by a new coordinator",
     "will discarded",
 ];

@@ -8,7 +8,7 @@ use model::Instant;
 use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request};
 use mqtt::fanout::SubscriberId;
 use mqtt::session::{Home, Input, Output, Publication, Session};
-use mqtt::{ConnectionId, NodeRun, SharedMessage, StoredSession};
+use mqtt::{ClientId, ConnectionId, NodeRun, SharedMessage, StoredSession};
 use wire::Cursor;
 
 use super::World;
@@ -67,7 +67,7 @@ impl World {
             timer: None,
         };
         self.connections.insert(id.number, connection);
-        self.take_session(self.clients[client].connect(id));
+        self.take_session(self.cluster.epoch, self.clients[client].connect(id));
         id.number
     }
 
@@ -153,25 +153,41 @@ impl World {
         }
     }
 
-    fn take_session(&mut self, mut connect: ConnectRequest) {
+    fn take_session(&mut self, epoch: u64, mut connect: ConnectRequest) {
         let id = connect.connection;
         let request = Request::Connect(Box::new(connect.clone()));
-        self.call(id, request, move |world, reply| match reply {
-            Reply::Session(stored) => world.establish(id.number, *stored),
-            Reply::Occupied(earlier) => {
+        self.call_in(Some(epoch), id, request, move |world, reply| match reply {
+            None => world.find_admission(id, connect.client),
+            Some(Reply::Session(stored)) => world.establish(id.number, *stored),
+            Some(Reply::Occupied(earlier)) => {
                 world.note("takeover", world.is_established(earlier.number));
                 if !world.fault(40) {
                     world.within(20, move |world| world.close(earlier.number, false));
                 }
                 connect.evicted = Some(earlier);
-                world.within(80, |world| world.take_session(connect));
+                world.within(80, move |world| world.take_session(epoch, connect));
             }
-            Reply::WillPending => {
+            Some(Reply::WillPending) => {
                 world.note("connect waits for a will", true);
-                world.within(40, |world| world.take_session(connect));
+                world.within(40, move |world| world.take_session(epoch, connect));
             }
             _ => world.remove(id.number),
         });
+    }
+
+    /// Asks a new coordinator whether its predecessor has admitted the connection. If not, the client gets another.
+    fn find_admission(&mut self, id: ConnectionId, client: ClientId) {
+        self.call(
+            id,
+            Request::Export(client),
+            move |world, reply| match reply {
+                Reply::Session(stored) if stored.header.is_held_by(id) => {
+                    world.note("admission found after a failover", true);
+                    world.establish(id.number, *stored);
+                }
+                _ => world.remove(id.number),
+            },
+        );
     }
 
     fn establish(&mut self, number: u64, stored: StoredSession) {

@@ -8,18 +8,18 @@ use model::Timestamp;
 use mqtt::coordinator::{
     Coordinator, DueWill, Input, Output, Reply, Request, SessionTable, StateRecord, WriteId,
 };
-use mqtt::{ClientId, ConnectionId, NodeRun};
+use mqtt::{ClientId, ConnectionId, NodeRun, SessionHeader};
 use sorted::{SortedMap, SortedSet};
 
 use super::{SESSION_EXPIRY_SECONDS, World};
 
-type OnReply = Box<dyn FnOnce(&mut World, Reply)>;
+type OnReply = Box<dyn FnOnce(&mut World, Option<Reply>)>;
 
 pub(super) struct Cluster {
     pub(super) own: NodeRun,
     machine: Coordinator,
     /// Counts the failovers. A request names the epoch that it is meant for.
-    epoch: u64,
+    pub(super) epoch: u64,
     durable: Vec<Vec<u8>>,
     unpersisted: VecDeque<(WriteId, Vec<StateRecord>)>,
     calls: Vec<(Request, Option<OnReply>)>,
@@ -171,7 +171,7 @@ impl World {
         if !self.fault(2) {
             self.within(10, move |world| {
                 if let Some(on_reply) = world.cluster.calls[call].1.take() {
-                    on_reply(world, reply);
+                    on_reply(world, Some(reply));
                 }
             });
         }
@@ -184,17 +184,26 @@ impl World {
             histories,
             ..
         } = &mut self.cluster;
+        let mut admit = |client: &ClientId, header: &SessionHeader| {
+            let (id, will) = (header.connection, header.will.as_ref());
+            let earlier = latest.insert(client.clone(), id).unwrap_or(id);
+            let it = histories.entry(id).or_default();
+            assert!(
+                earlier == id || it.handed_out.is_empty(),
+                "\nM7 is broken: {id:?} is admitted after its will"
+            );
+            it.has_prompt_will = will.is_some_and(|it| it.delay_seconds == 0);
+            assert!(
+                earlier == id || !histories[&earlier].awaits_will(),
+                "\nM7 is broken: {id:?} is admitted before the will of {earlier:?}"
+            );
+        };
         match (&calls[call].0, reply) {
-            (Request::Connect(connect), Reply::Session(_)) => {
-                let (id, will) = (connect.connection, connect.will.as_ref());
-                let earlier = latest.insert(connect.client.clone(), id).unwrap_or(id);
-                let is_owed = will.is_some_and(|it| it.delay_seconds == 0);
-                histories.entry(id).or_default().has_prompt_will = is_owed;
-                let it = histories.entry(earlier).or_default();
-                assert!(
-                    earlier == id || !it.awaits_will(),
-                    "\nM7 is broken: {id:?} is admitted before the will of {earlier:?}"
-                );
+            (Request::Connect(connect), Reply::Session(session)) => {
+                admit(&connect.client, &session.header);
+            }
+            (Request::Export(client), Reply::Session(session)) if session.header.is_online() => {
+                admit(client, &session.header);
             }
             (
                 Request::Save {

@@ -16,19 +16,32 @@ impl World {
         request: Request,
         then: impl FnOnce(&mut Self, Reply) + 'static,
     ) {
+        self.call_in(None, from, request, |world, reply| {
+            then(world, reply.unwrap());
+        });
+    }
+
+    /// Like [`Self::call`]. If an `epoch` is given, the request is only sent in it, and has no reply after its end.
+    pub(in crate::simulation) fn call_in(
+        &mut self,
+        epoch: Option<u64>,
+        from: ConnectionId,
+        request: Request,
+        then: impl FnOnce(&mut Self, Option<Reply>) + 'static,
+    ) {
         let call = self.register(request, move |world, reply| {
             if world.connections.contains_key(&from.number) {
                 then(world, reply);
             }
         });
-        self.retry(from, call);
+        self.retry(epoch, from, call);
     }
 
     pub(in crate::simulation) fn send_heartbeats(&mut self, node: usize) {
         let owner = self.nodes[node].owner;
         let digest = digest(self.connections_of(owner).into_iter());
         let call = self.register(Request::Heartbeat { owner, digest }, move |world, reply| {
-            if reply != Reply::Verdict(true) && world.is_running(owner) {
+            if reply != Some(Reply::Verdict(true)) && world.is_running(owner) {
                 world.reconcile(owner);
             }
         });
@@ -43,7 +56,7 @@ impl World {
         let call = self.register(
             Request::Reconcile { owner, below, open },
             move |world, reply| {
-                let Reply::Unknown(unknown) = reply else {
+                let Some(Reply::Unknown(unknown)) = reply else {
                     panic!("{reply:?} answers a reconciliation");
                 };
                 let outdated = established.into_iter().filter(|it| unknown.contains(it));
@@ -56,7 +69,7 @@ impl World {
     fn register(
         &mut self,
         request: Request,
-        then: impl FnOnce(&mut Self, Reply) + 'static,
+        then: impl FnOnce(&mut Self, Option<Reply>) + 'static,
     ) -> usize {
         if let Request::Disconnect {
             connection,
@@ -70,12 +83,15 @@ impl World {
         self.cluster.calls.len() - 1
     }
 
-    fn retry(&mut self, from: ConnectionId, call: usize) {
+    fn retry(&mut self, epoch: Option<u64>, from: ConnectionId, call: usize) {
+        if epoch.is_some_and(|it| it != self.cluster.epoch) {
+            return self.cluster.calls[call].1.take().unwrap()(self, None);
+        }
         self.transmit(from.owner, call);
         self.at(self.now + RETRY_TIMEOUT, move |world| {
             if world.cluster.calls[call].1.is_some() && world.connections.contains_key(&from.number)
             {
-                world.retry(from, call);
+                world.retry(epoch, from, call);
             }
         });
     }
