@@ -312,7 +312,7 @@ fn an_invited_node_says_what_it_waits_for_and_founds_no_cluster() {
     // It listens on another address than it advertises.
     let words = first_words(1, &format!("--peer-address {}:0", machines.host(8)));
     assert!(
-        words.contains(&format!("connect to {}", machines.host(1))),
+        words.contains(&format!("nodes reach {}", machines.host(1))),
         "{words}"
     );
     first.stop();

@@ -9,12 +9,16 @@ use parking_lot::Mutex;
 use sorted::SortedSet;
 use tokio::sync::watch;
 
+const REGISTRATION: &str = "its cluster to register this start";
+
 /// Clones share the same state.
 #[derive(Debug, Clone, Default)]
 pub struct JoinProgress(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
+    /// The address at which other nodes must connect to this one. An edge node has none.
+    address: Option<PeerAddress>,
     stage: watch::Sender<Stage>,
     round: Mutex<ProbeRound>,
 }
@@ -48,6 +52,13 @@ impl ProbeRound {
 }
 
 impl JoinProgress {
+    pub fn new(address: Option<PeerAddress>) -> Self {
+        Self(Arc::new(Inner {
+            address,
+            ..Inner::default()
+        }))
+    }
+
     pub fn set_round(&self, round: ProbeRound) {
         *self.0.round.lock() = round;
     }
@@ -97,13 +108,27 @@ impl JoinProgress {
         }
         let (alive, silent) = round.split(me, voters);
         if alive.len() > silent.len() {
-            return Some("its cluster to register this start".to_owned());
+            return Some(match round.members.is_empty() {
+                true => REGISTRATION.to_owned(),
+                false => self.waits_for_peers(),
+            });
         }
         if let Some(reason) = &round.missed_recovery {
             return Some(format!("an operator: {reason}"));
         }
         let silent = Vec::from_iter(silent.into_iter().map(|id| format!("node {id}")));
         Some(format!("a majority of the voters: {}", silent.join(", ")))
+    }
+
+    /// Describes the wait of a node that reaches its cluster. The likely cause is that the cluster does not reach the node.
+    pub fn waits_for_peers(&self) -> String {
+        match &self.0.address {
+            Some(address) => format!(
+                "{REGISTRATION}; if this lasts, check that other nodes reach {address} over TCP and UDP, or correct that \
+                 address with --advertise"
+            ),
+            None => REGISTRATION.to_owned(),
+        }
     }
 
     fn reach(&self, reached: Stage) {

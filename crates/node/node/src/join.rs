@@ -100,7 +100,7 @@ impl Join {
             control: control.clone(),
             links: links.clone(),
             formation: None,
-            progress: JoinProgress::default(),
+            progress: JoinProgress::new((!plan.is_edge).then(|| own.peer.clone())),
             sources,
             ports: PeerPorts::default(),
             introduction: JoinSettings {
@@ -169,23 +169,11 @@ impl Join {
     /// cluster.
     pub(crate) fn waits_for(&self) -> impl Fn() -> String + Clone + use<> {
         let (formation, control) = (self.formation.clone(), self.control.clone());
-        let connection = self.awaited_connection();
+        let connection = self.progress.waits_for_peers();
         move || match &formation {
             Some(_) if control.identity().member.is_some() => connection.clone(),
             Some(formation) => formation.waits_for(),
             None => "its cluster".to_owned(),
-        }
-    }
-
-    /// Describes the wait of a node that reaches its cluster, but receives no catalog.
-    fn awaited_connection(&self) -> String {
-        match self.control.is_edge() {
-            true => "its cluster".to_owned(),
-            false => format!(
-                "its cluster to connect to {}; if this lasts, open that port for TCP and UDP, or correct the address with \
-                 --advertise",
-                self.address
-            ),
         }
     }
 
@@ -287,12 +275,7 @@ impl Join {
         let me = self.control.identity().node();
         let voters = self.control.status().voters;
         let waits_for = me.and_then(|me| self.progress.waits_for(me, &voters));
-        let mut waits_for = waits_for.unwrap_or_else(|| "the cluster".to_owned());
-        let is_heard = me.is_some_and(|me| self.progress.has_majority(me, &voters));
-        let has_others = self.control.view().nodes().count() > 1;
-        if is_heard && has_others && !self.progress.has_duplicate() {
-            waits_for = self.awaited_connection();
-        }
+        let waits_for = waits_for.unwrap_or_else(|| "the cluster".to_owned());
         // Being away is normal for an edge node.
         if !self.links.is_edge() || reported.is_empty() {
             tracing::warn!(waits_for, why, "not registered yet");
@@ -321,7 +304,7 @@ impl Join {
         };
         let reporting = async {
             tokio::time::sleep(CATALOG_REPORT_DELAY).await;
-            (self.on_wait)(&self.awaited_connection());
+            (self.on_wait)(&self.progress.waits_for_peers());
             std::future::pending().await
         };
         tokio::select! {

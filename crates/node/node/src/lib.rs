@@ -9,10 +9,12 @@
 
 mod access;
 pub mod discovery;
+mod doors;
 mod edge;
 mod encryption;
 mod error;
 mod extra_ports;
+mod fatal;
 #[cfg(test)]
 mod fixtures;
 pub mod former;

@@ -9,40 +9,29 @@ use std::time::Duration;
 use broker::Broker;
 use control::{Control, ControlDeps, LoadedControl, Member};
 use door::Door;
-use door_http::{BrokerMapListener, ServerOptions};
-use door_kafka::KafkaDoor;
-use door_mqtt::MqttDoor;
 use futures_util::future::LocalBoxFuture;
 use http_api::BrokerMap;
-use listener::{Limits, Listener};
 use model::NodeId;
-use node_net::client_ports::{ClientPorts, MqttOverWebSocket};
 use node_net::cluster::{LEADER_TRANSFER_TIMEOUT, NodeCluster};
 use node_net::transport::{Links, services};
-use peer::Security;
 use peer::membership::Gossip;
-use sorted::SortedSet;
 use system::{OsEntropy, SystemClock};
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use crate::error::{Result, StartError, rejoin_advice};
-use crate::extra_ports::{ExtraPorts, PortProtocol};
+use crate::doors::Doors;
+use crate::error::{Result, StartError};
+use crate::extra_ports::PortProtocol;
 use crate::join::service::JoinResponder;
 use crate::join::{Join, JoinOutcome};
-use crate::kafka::own_host;
 use crate::membership::{self, Membership};
-use crate::open_files::FileBudget;
 use crate::plan::NodePlan;
 use crate::ports::{NodeAddresses, Ports};
 use crate::storage::{self, PendingStore, VitalFiles};
-use crate::{PeerAddress, former, notices};
+use crate::{PeerAddress, fatal, former, notices};
 
 /// Delay before a pending registration is reported as [`Event::Waiting`].
 const REPORT_DELAY: Duration = Duration::from_secs(2);
-/// Polling interval for fatal failures that send no notification.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub enum Event {
@@ -74,9 +63,7 @@ pub struct Node {
     control: Control,
     registration: Registration,
     broker: Broker,
-    door: Door,
-    client_ports: ClientPorts,
-    extra_ports: ExtraPorts,
+    doors: Doors,
     files: VitalFiles,
     tasks: JoinSet<()>,
 }
@@ -95,11 +82,13 @@ impl Node {
         let ports = Ports::bind(plan).await?;
         let disk = storage::lock(&plan.data)?;
         former::finish_moves(&plan.data).map_err(StartError::during("move former data"))?;
-        let (own, clock, mut tasks) = (ports.own, SystemClock::new(), JoinSet::new());
+        let (own, clock) = (ports.own, SystemClock::new());
+        let mut tasks = JoinSet::new();
 
         // Load the node's identity, then start outgoing connections and Raft.
         let loaded = storage::load_control(plan, &plan.data).await?;
-        let (state, (gossip, inbox)) = (loaded.observer(), Gossip::new());
+        let state = loaded.observer();
+        let (gossip, inbox) = Gossip::new();
         let security = plan.cluster.identify(&plan.data, Some(&state))?;
         let links = Links::new(security.clone(), state, gossip, clock, plan.failure_grace());
         let control = start_control(loaded, &links, clock).await?;
@@ -141,11 +130,9 @@ impl Node {
         drop(opened.send((broker.rpc(), broker.monitor())));
 
         join.wait_for_voters().await;
-        let (main, extra) = http.listen(plan).await?;
-        broker.advertise_listeners(extra.advertised_for_kafka(plan));
-        let door = door(plan, &own, &broker, &extra).with_node_certificates(security.report());
         let on_map = map_listener(&control, &links);
-        let options = server_options(plan, &own, &extra, &security, on_map.clone());
+        let sockets = http.listen(plan).await?;
+        let doors = Doors::new(plan, &own, sockets, &broker, &security, on_map.clone());
         tracing::info!(address = %own.http, data = %plan.data.display(), "started");
         if let Some(discovery) = join.sources.discovery.clone() {
             tasks.spawn(discovery.keep_registered(control.clone(), cluster.me, on_map));
@@ -154,12 +141,10 @@ impl Node {
         former::spawn_upload(&mut tasks, plan, &broker);
         spawn_cluster_tasks(&mut tasks, cluster, join);
         Ok(Self {
-            client_ports: client_ports(plan, &door, main, options),
             own,
             member,
-            extra_ports: extra,
             files: VitalFiles::of(&plan.data),
-            door,
+            doors,
             links,
             control,
             registration,
@@ -170,12 +155,12 @@ impl Node {
 
     /// Returns the address to give to the clients of a protocol.
     pub fn address_for(&self, protocol: PortProtocol) -> String {
-        self.extra_ports.address_for(protocol, &self.own)
+        self.doors.extra_ports.address_for(protocol, &self.own)
     }
 
     /// Returns the local addresses of a protocol's extra ports.
     pub fn extra_ports(&self, protocol: PortProtocol) -> Vec<SocketAddr> {
-        self.extra_ports.local_addresses(protocol)
+        self.doors.extra_ports.local_addresses(protocol)
     }
 
     /// Serves until `stop` completes, then finishes open requests and closes all parts. If `on_event` breaks, the node
@@ -195,21 +180,18 @@ impl Node {
         let (broker, control, links) = (&self.broker, &self.control, &self.links);
         let reported = self
             .registration
-            .report(broker, control, self.door.clone(), on_event);
+            .report(broker, control, self.doors.door.clone(), on_event);
         let mut outcome = Ok(());
         let until = async {
             tokio::select! {
                 // The doors stay open until leadership of all partitions has been transferred.
                 () = stop => broker.leave().await,
-                failure = fatal_failure(control, links) => outcome = Err(failure),
+                failure = fatal::failure(control, links) => outcome = Err(failure),
                 failure = self.files.until_missing() => outcome = Err(failure),
                 ControlFlow::Break(result) = reported => outcome = result,
             }
         };
-        let extra = self.extra_ports.into_sockets();
-        self.client_ports
-            .serve(self.door, extra, Box::pin(until))
-            .await;
+        self.doors.serve(Box::pin(until)).await;
         control.hand_over(LEADER_TRANSFER_TIMEOUT).await;
         broker.close().await;
         links.close().await;
@@ -334,69 +316,6 @@ impl Registration {
     }
 }
 
-fn door(plan: &NodePlan, own: &NodeAddresses, broker: &Broker, extra: &ExtraPorts) -> Door {
-    let (memory, files) = (plan.broker.memory, FileBudget::now());
-    let limits = Limits {
-        connections_max: files.clients.min(memory.connections),
-        mqtt_connections_max: files.mqtt_clients().min(memory.mqtt_connections),
-        sockets_max: files.clients,
-        memory,
-        ..Limits::default()
-    };
-    let client = broker.client(plan.access.login_options(&plan.data));
-    let listener = Listener::with_transport(limits, plan.transport_options(own.peer_bind));
-    let counted = listener.clone();
-    broker.list_connections_with(door::ListenerConnections(counted));
-    let proxies = plan.trusted_proxies.clone();
-    Door::behind(proxies, plan.name.clone(), own.http, client, listener)
-        .with_extra_ports(extra.summary())
-}
-
-fn server_options(
-    plan: &NodePlan,
-    own: &NodeAddresses,
-    extra: &ExtraPorts,
-    security: &Security,
-    on_map: impl Fn(BrokerMap) + Send + Sync + 'static,
-) -> ServerOptions {
-    let absolute = |dir| std::path::absolute(dir).ok();
-    ServerOptions {
-        on_broker_map: Some(BrokerMapListener::new(on_map)),
-        kafka_address: Some(extra.address_for(PortProtocol::Kafka, own)),
-        mqtt_address: Some(extra.address_for(PortProtocol::Mqtt, own)),
-        hosts: plan.hosts.clone(),
-        origins: plan.origins.clone(),
-        serves_console: plan.serves_console,
-        shared_settings: plan.shared_settings.clone(),
-        cluster_dir: plan.cluster.directory.as_ref().and_then(absolute),
-        cluster_authority: security.authority().map(str::to_owned),
-        data_dir: absolute(&plan.data),
-        ..ServerOptions::default()
-    }
-}
-
-fn client_ports(
-    plan: &NodePlan,
-    door: &Door,
-    main: Vec<TcpListener>,
-    mut options: ServerOptions,
-) -> ClientPorts {
-    let mqtt = MqttDoor::new(door.clone());
-    let tunnel = Arc::new(MqttOverWebSocket(Arc::clone(&mqtt)));
-    options.mqtt_service = Some(tunnel.clone());
-    ClientPorts {
-        main,
-        mqtt_upgrades: door_http::mqtt_port_handler(door.clone(), tunnel, &options),
-        handler: door_grpc::handler(
-            door.clone(),
-            door_grpc_admin::METHODS,
-            door_http::handler(door.clone(), door_http_admin::ROUTES, options),
-        ),
-        mqtt,
-        kafka: KafkaDoor::new(door.clone(), door_kafka_admin::APIS).with_own_host(own_host(plan)),
-    }
-}
-
 /// Returns a callback that adds the addresses in a discovery map to the address book.
 fn map_listener(control: &Control, links: &Links) -> impl Fn(BrokerMap) + Clone + use<> {
     let (catalogs, links) = (control.watch(), links.clone());
@@ -409,54 +328,6 @@ fn map_listener(control: &Control, links: &Links) -> impl Fn(BrokerMap) + Clone 
             }
         }
     }
-}
-
-/// Waits for a failure that forces this process to stop: a Raft failure, or a rejection by the catalog or by a member.
-/// Being suspected in gossip is not fatal.
-async fn fatal_failure(control: &Control, links: &Links) -> StartError {
-    let (mut catalogs, mut reported) = (control.watch(), SortedSet::new());
-    let failure = loop {
-        if let Some(why) = control.status().failure {
-            break StartError::Control(why);
-        }
-        if let Err(refusal) = control.view().admit(&control.claim()) {
-            break refusal.into();
-        }
-        let cluster = control.identity().member.map(|it| it.cluster);
-        if let Some(cluster) = cluster.filter(|_| control.has_lost_history(&links.outdated_peers()))
-        {
-            match links.is_edge() {
-                true => links.leave_hubs(cluster),
-                false => break StartError::LostHistory(cluster),
-            }
-        }
-        let mut rejections = links.final_rejections();
-        let refusing = rejections.keys().copied().collect();
-        if let Some((_, rejection)) = rejections
-            .extract_if(.., |by, _| control.yields_to(*by, &refusing))
-            .next()
-        {
-            break StartError::Rejected(rejection);
-        }
-        let is_restored = control.view().rolled_back_at().is_some();
-        for (node, cluster) in rejections
-            .into_keys()
-            .filter_map(|it| Some((it, cluster.filter(|_| is_restored)?)))
-        {
-            if reported.insert(node) {
-                tracing::error!(
-                    "node {node} was away while this cluster was restored, and {}",
-                    rejoin_advice(cluster)
-                );
-            }
-        }
-        tokio::select! {
-            _ = catalogs.changed() => {}
-            () = sleep(CHECK_INTERVAL) => {}
-        }
-    };
-    tracing::error!(%failure, "this node must stop");
-    failure
 }
 
 #[cfg(test)]

@@ -104,7 +104,7 @@ fn round(members: &[u16]) -> ProbeRound {
 #[tokio::test]
 async fn a_joining_node_says_what_it_waits_for() {
     let voters: SortedSet<RaftId> = [1, 3, 5].map(|id| RaftId::new(NodeId(id), 0)).into();
-    let progress = JoinProgress::default();
+    let progress = JoinProgress::new("10.0.0.9:7946".parse().ok());
     let waits = || progress.waits_for(NodeId(1), &voters);
     let alone = Some("a majority of the voters: node 3, node 5");
     assert_eq!(waits().as_deref(), alone);
@@ -113,10 +113,8 @@ async fn a_joining_node_says_what_it_waits_for() {
     progress.wait_until_readable().await;
     assert_eq!(waits().as_deref(), alone);
     progress.set_round(round(&[5]));
-    assert_eq!(
-        waits().as_deref(),
-        Some("its cluster to register this start")
-    );
+    let advice = "its cluster to register this start; if this lasts, check that other nodes reach 10.0.0.9:7946";
+    assert!(waits().is_some_and(|it| it.starts_with(advice)));
     progress.set_round(ProbeRound {
         missed_recovery: Some("rejoin".to_owned()),
         ..round(&[])
