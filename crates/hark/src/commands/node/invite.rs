@@ -79,7 +79,7 @@ pub(super) async fn run(args: &InviteArgs, mut context: Context) -> Outcome {
     let id = issuer.choose_id(&invitee, Some(&status.cluster))?;
     let file = args.to.clone();
     let file = file.unwrap_or_else(|| issuer::file_name(id).into());
-    check_replaceable(&file, id)?;
+    check_replaceable(&file, id, &issuer)?;
     if must_open {
         status = lone_node::open(&context.client, &status, &issuer, &invitee, advertise).await?;
     }
@@ -90,14 +90,6 @@ pub(super) async fn run(args: &InviteArgs, mut context: Context) -> Outcome {
     }
     let (invitation, mut notes) = issuer.invite(id, &invitee, &peers, Some(&status))?;
     notes.extend(settings::advice(id, &invitee, &status.cluster));
-    if Invitation::read(&file)
-        .is_ok_and(|it| it.storage_key.is_some() && it.storage_key != invitation.storage_key)
-    {
-        return Err(Failure::refused(format!(
-            "{} may hold the only copy of an encryption key; name another file with --to",
-            file.display()
-        )));
-    }
     files::durable::replace(&file, invitation.text().as_bytes(), 0o600)
         .while_doing(format_args!("write {}", file.display()))?;
     let answer = json!({
@@ -164,13 +156,18 @@ fn check_target(file: &Path) -> Outcome {
     )))
 }
 
-/// Fails unless the file is missing, or is an earlier invitation of the same node.
-fn check_replaceable(file: &Path, id: NodeId) -> Outcome {
-    if !file.exists() || Invitation::read(file).is_ok_and(|it| it.id == id.0) {
-        return Ok(());
-    }
+/// Fails unless the file is missing, or is an earlier invitation of the same node whose key the new one will have.
+fn check_replaceable(file: &Path, id: NodeId, issuer: &Issuer) -> Outcome {
+    let kept_key = issuer.recorded_key(id)?;
+    let why = match Invitation::read(file).ok().filter(|it| it.id == id.0) {
+        None if file.exists() => format!("exists, and is not an invitation of node {id}"),
+        Some(earlier) if earlier.storage_key.is_some() && earlier.storage_key != kept_key => {
+            "may hold the only copy of an encryption key".to_owned()
+        }
+        _ => return Ok(()),
+    };
     Err(Failure::refused(format!(
-        "{} exists, and is not an invitation of node {id}; name another file with --to",
+        "{} {why}; name another file with --to",
         file.display()
     )))
 }

@@ -154,8 +154,11 @@ impl Issuer {
         }
         let client_ca = settings.client_ca;
         (invitation.files).extend(client_ca.map(|it| ("client-ca.crt".to_owned(), it)));
-        let record = self.dir.join(file_name(id));
-        invitation.storage_key = storage_key(&record, settings.encrypts)?;
+        invitation.storage_key = self.recorded_key(id)?;
+        if settings.encrypts && invitation.storage_key.is_none() {
+            let key = ClusterKey::generate().while_doing("generate a key")?;
+            invitation.storage_key = Some(key.to_text());
+        }
         let member = status.and_then(|it| it.cluster.node(id.0));
         if member.is_some_and(|it| it.encrypted == Some(true)) && invitation.storage_key.is_none() {
             settings.notes.push(format!(
@@ -163,9 +166,23 @@ impl Issuer {
                  storage-key into this one before you replace it."
             ));
         }
+        let record = self.dir.join(file_name(id));
         files::durable::replace(&record, invitation.text().as_bytes(), 0o600)
             .while_doing(format_args!("write {}", record.display()))?;
         Ok((invitation, settings.notes))
+    }
+
+    /// Returns the key of the node's earlier invitation, with which its records may be encrypted.
+    pub(super) fn recorded_key(&self, id: NodeId) -> Outcome<Option<String>> {
+        let record = self.dir.join(file_name(id));
+        let earlier = record.exists().then(|| Invitation::read(&record));
+        let earlier = earlier.transpose().map_err(|why| {
+            Failure::config(format!(
+                "the earlier invitation {}: {why}",
+                record.display()
+            ))
+        })?;
+        Ok(earlier.and_then(|it| it.storage_key))
     }
 
     /// Returns an invitation with these settings and a new certificate.
@@ -221,24 +238,6 @@ pub(crate) fn find_authority(dir: Option<&Path>, status: &StatusAnswer) -> Optio
 
 pub(super) fn has_authority(dir: &Path) -> bool {
     dir.join("ca.key").is_file()
-}
-
-/// Returns the key of the node's earlier invitation, with which its records may be encrypted, or else a new one.
-fn storage_key(record: &Path, encrypts: bool) -> Outcome<Option<String>> {
-    let earlier = record.exists().then(|| Invitation::read(record));
-    let earlier = earlier.transpose().map_err(|why| {
-        Failure::config(format!(
-            "the earlier invitation {}: {why}",
-            record.display()
-        ))
-    })?;
-    match earlier.and_then(|it| it.storage_key) {
-        None if encrypts => {
-            let key = ClusterKey::generate().while_doing("generate a key")?;
-            Ok(Some(key.to_text()))
-        }
-        key => Ok(key),
-    }
 }
 
 fn entry(file: &IssuedFile) -> (String, String) {
