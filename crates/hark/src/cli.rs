@@ -4,7 +4,7 @@
 //! `--lose-partitions`, `--last` and `--admin` have none, because they must be given each time. Nor does `--check`,
 //! which would prevent every node from starting, and every restore, nor the shorthands `--host`, `--port` and `--node_id`.
 
-mod doubts;
+pub(crate) mod doubts;
 mod empty;
 mod help;
 pub(crate) mod home;

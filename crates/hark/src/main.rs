@@ -41,8 +41,7 @@ fn run(cli: cli::Cli) -> Outcome {
     terminal::advice::repeat_options(&cli.connection);
     let mut values = cli.values;
     redact::register(values.passwords());
-    config::warn_of_unread_file(&cli.common, is_node);
-    let (settings, serve) = config::load(cli.common, &mut values)?;
+    let (settings, serve) = config::load(cli.common, &mut values, is_node)?;
     values.refuse_credentials()?;
     cli.unused.report()?;
     cli.doubts

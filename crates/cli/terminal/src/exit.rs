@@ -199,6 +199,9 @@ fn next_step(error: &CallError) -> &'static str {
             "\nAsk an administrator for a rule that allows it. `hark acl list` shows your rules."
         }
         // A missing session, retained message or transaction has the same code as an unknown path.
+        Some(Code::NotFound) if message.contains("retained") => {
+            "\nList the names with `hark mqtt retained`."
+        }
         Some(Code::NotFound) if message.contains("MQTT") || message.contains("transaction") => "",
         Some(Code::NotFound) => {
             ". Check the path in --server, or whether the server runs an earlier release"

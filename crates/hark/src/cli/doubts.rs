@@ -1,5 +1,7 @@
 //! Finds input that is accepted, but probably means something else to its author.
 
+use std::cell::LazyCell;
+
 use clap::{ArgMatches, Command};
 
 use super::all_arguments;
@@ -18,33 +20,48 @@ pub(super) fn of(command: &Command, matches: &ArgMatches) -> Vec<String> {
     let set = std::env::vars_os().filter(|(_, value)| !value.is_empty());
     let names = set.filter_map(|(name, _)| name.into_string().ok());
     let names = names.filter(|it| it.starts_with("HARK_"));
-    let variables = names.filter_map(|it| mistyped_variable(command, &it));
-    variables.chain(ambiguous_retention(matches)).collect()
+    let known = LazyCell::new(|| known_variables(command));
+    let variables = names.filter_map(|it| mistyped_variable(&known, &it));
+    let retention = retention_option(matches).and_then(ambiguous_retention);
+    variables.chain(retention).collect()
+}
+
+pub(crate) fn of_settings(file: &toml::Table) -> Option<String> {
+    match file.get("serve")?.get("retention")? {
+        toml::Value::String(text) => ambiguous_retention(text),
+        number => ambiguous_retention(&number.as_integer()?.to_string()),
+    }
+}
+
+fn known_variables(command: &Command) -> Vec<&str> {
+    let options = all_arguments(command).into_iter();
+    let known = options.filter_map(|it| it.get_env()?.to_str());
+    known.chain(SECRET_VARIABLES).collect()
 }
 
 /// Other unknown names pass: Kubernetes and `hark sub --exec` set some.
-fn mistyped_variable(command: &Command, name: &str) -> Option<String> {
-    let options = all_arguments(command).into_iter();
-    let known = options.filter_map(|it| it.get_env()?.to_str());
-    let known = Vec::from_iter(known.chain(SECRET_VARIABLES));
+fn mistyped_variable(known: &[&str], name: &str) -> Option<String> {
     if known.contains(&name) {
         return None;
     }
     let usual = USUAL_VARIABLES.iter().find(|(usual, _)| *usual == name);
     let is_similar = |it: &&str| strsim::osa_distance(it, name) == 1;
     let meant = usual.map(|(_, own)| *own);
-    let meant = meant.or_else(|| known.into_iter().find(is_similar))?;
+    let meant = meant.or_else(|| known.iter().copied().find(is_similar))?;
     Some(format!(
         "{name} has no effect; the variable is called {meant}"
     ))
 }
 
-/// A retention that is shorter than its author thinks would delete messages.
-fn ambiguous_retention(mut matches: &ArgMatches) -> Option<String> {
+fn retention_option(mut matches: &ArgMatches) -> Option<&str> {
     while let Some((_, below)) = matches.subcommand() {
         matches = below;
     }
-    let text = matches.try_get_raw("retention").ok()??.next()?.to_str()?;
+    matches.try_get_raw("retention").ok()??.next()?.to_str()
+}
+
+/// A retention that is shorter than its author thinks would delete messages.
+fn ambiguous_retention(text: &str) -> Option<String> {
     let number = text.strip_suffix('M').unwrap_or(text);
     let unit = if number == text { "seconds" } else { "minutes" };
     let is_ambiguous = number.trim().parse().is_ok_and(|it: u64| it != 0);

@@ -11,9 +11,8 @@ use http_api::{
     MqttDeletedAnswer, MqttNameRequest, MqttRetainedAnswer, MqttRetainedRequest, MqttSessionAnswer,
     MqttSessionQuery, MqttSessionRequest, MqttSessionSummary, MqttSessionsAnswer, RecordAnswer,
 };
-use model::ErrorCode;
 use terminal::context::Context;
-use terminal::exit::{Failure, Outcome};
+use terminal::exit::Outcome;
 use terminal::output::{Format, Table, note};
 use terminal::text::{escaped, excerpt, or_dash, or_unknown, quoted};
 use terminal::time::{ago, now, rough};
@@ -143,10 +142,7 @@ async fn sessions(wanted: &MqttSessionQuery, context: &mut Context) -> Outcome {
 async fn read(name: String, context: &mut Context) -> Outcome {
     let request = Request::post(&["admin", "mqtt", "retained", "read"]);
     let request = request.json(&MqttNameRequest { name }).harmless();
-    let record: RecordAnswer<'_> = match context.client.call(&request).await {
-        Err(error) if error.code() == Some(ErrorCode::NotFound) => return Err(no_retained()),
-        record => record?,
-    };
+    let record: RecordAnswer<'_> = context.client.call(&request).await?;
     if context.out.format == Format::Json {
         context.out.json(&record)?;
     } else {
@@ -157,12 +153,6 @@ async fn read(name: String, context: &mut Context) -> Outcome {
         }
     }
     context.out.flush()
-}
-
-fn no_retained() -> Failure {
-    Failure::not_found(
-        "this MQTT name has no retained message; list them with `hark mqtt retained`",
-    )
 }
 
 async fn retained(wanted: &MqttRetainedRequest, context: &mut Context) -> Outcome {

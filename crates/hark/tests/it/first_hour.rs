@@ -121,21 +121,24 @@ fn a_tilde_is_the_home_directory_unless_data_is_already_stored_below_it() {
     assert!(start().contains("using ./~/d") && !here.join("home/d").exists());
 }
 
+const MISTAKEN_FILES: &[(&str, &str)] = &[
+    ("people.csv", "a\n1\n"),
+    ("hark.toml", "[serve]\n"),
+    (
+        "peers.json",
+        r#"{"A": ["localhost", 1], "B": ["localhost", 2]}"#,
+    ),
+    ("bare.toml", "[serve]\nhttp = 127.0.0.1:7070\n"),
+    ("space.toml", "[serve]\nhttp =\u{a0}'a:1'\n"),
+    ("month.toml", "[serve]\nretention = '1M'\n"),
+    ("port.toml", "[serve]\nport = 7075\n"),
+    ("fence.toml", "```toml\n[serve]\n```\n"),
+];
+
 #[test]
 fn each_mistake_names_its_way_out() {
     let (directory, node) = node();
-    for (name, text) in [
-        ("people.csv", "a\n1\n"),
-        ("hark.toml", "[serve]\n"),
-        (
-            "peers.json",
-            r#"{"A": ["localhost", 1], "B": ["localhost", 2]}"#,
-        ),
-        ("bare.toml", "[serve]\nhttp = 127.0.0.1:7070\n"),
-        ("space.toml", "[serve]\nhttp =\u{a0}'a:1'\n"),
-        ("port.toml", "[serve]\nport = 7075\n"),
-        ("fence.toml", "```toml\n[serve]\n```\n"),
-    ] {
+    for (name, text) in MISTAKEN_FILES {
         fs::write(directory.path().join(name), text).unwrap();
     }
     node.ok("topic create news");
@@ -153,6 +156,11 @@ fn each_mistake_names_its_way_out() {
         ("topic config news retention=7d", 2, "--retention 7d"),
         ("topic config news --retention 1M", 0, "in minutes"),
         ("topic config news --retention 700", 0, "in seconds"),
+        (
+            "serve --check --port 2 --config month.toml",
+            0,
+            "in minutes",
+        ),
         ("pub news @people.csv", 0, "--file people.csv"),
         ("pub news --file missing", 1, "check the path"),
         (

@@ -71,7 +71,9 @@ fn retained_messages_are_read_and_deleted() {
         2
     );
     node.ok("mqtt delete-retained plant");
-    node.run("mqtt read plant").exits(4);
+    node.run("mqtt read plant")
+        .exits(4)
+        .warns("`hark mqtt retained`");
     node.run("mqtt delete-retained plant").exits(4);
     assert_eq!(node.ok("sub # --until end"), "plant/1 of-plant/1\n");
 }

@@ -140,7 +140,9 @@ pub(super) async fn delete_retained(filter: String, yes: bool, context: &mut Con
         }
     }
     if !has_wildcard && total == MqttRetainedDeletedAnswer::default() {
-        return Err(super::no_retained());
+        return Err(Failure::not_found(
+            "this MQTT name has no retained message; list them with `hark mqtt retained`",
+        ));
     }
     context.out.show_line(
         &total,
