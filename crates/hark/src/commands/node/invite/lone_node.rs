@@ -85,6 +85,9 @@ pub(super) async fn open(
     advertise: Option<PeerAddress>,
 ) -> Outcome<StatusAnswer> {
     let id = NodeId(status.cluster.id);
+    if can_reopen(status) {
+        note("hark: warning: earlier invitations have the old address; issue them again with --id");
+    }
     let host = advertise.map(|it| it.host().to_owned());
     if let Some(host) = host
         .as_deref()

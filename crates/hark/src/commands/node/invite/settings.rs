@@ -151,6 +151,14 @@ pub(super) fn check(invitee: &Invitee, hub: &StatusAnswer) -> Outcome {
             "--host begins with a loopback address, which the other machines cannot reach; name the new machine's address first",
         ));
     }
+    let mut nodes = hub.cluster.nodes.iter();
+    let outdated = nodes.find(|it| it.edge.is_none() && it.version.as_deref() == Some("0.3.0"));
+    if let Some(outdated) = outdated.filter(|_| invitee.is_edge) {
+        return Err(Failure::refused(format!(
+            "node {} runs release 0.3.0, which does not accept the certificates of edge nodes; upgrade the hubs first",
+            outdated.id
+        )));
+    }
     let has_tls = hub.tls.as_deref().is_some_and(|it| it != "off");
     if has_tls && invitee.hosts.is_empty() {
         return Err(Failure::usage(
