@@ -129,15 +129,11 @@ fn peer_bind(
     if let Some(own) = own {
         return (listen_address(own), BindSource::PeersFile);
     }
-    // A protected node that gives its peers an address on the network must listen there. With --host, later nodes may join.
-    let has_peers = !peers.is_empty()
-        || options.discovery.is_some()
-        || options.address.host.is_some()
-        || options.is_invited;
     let port = options.peer_port.unwrap_or(PEER_PORT_DEFAULT);
     let advertised = advertise.and_then(|host| PeerAddress::new(host, port));
     let public = advertised.clone().filter(|it| !it.is_loopback());
-    if let Some(public) = public.filter(|_| has_peers && options.cluster_dir.is_some()) {
+    // A protected node listens where it advertises, even without peers, because others may join it.
+    if let Some(public) = public.filter(|_| options.cluster_dir.is_some()) {
         let listed = Vec::from_iter(peers.iter().filter(|it| it.host() == public.host()));
         let own = match listed[..] {
             // With --port, that entry may be another node of this machine.
@@ -285,14 +281,14 @@ mod tests {
     }
 
     #[test]
-    fn a_protected_node_with_peers_listens_where_it_advertises() {
+    fn a_protected_node_listens_where_it_advertises() {
         // `--advertise`, `--peers`, whether there is a `--cluster-dir`, and the address to listen on.
         let cases = [
             ("192.0.2.1", "192.0.2.1:1 b:2", true, "192.0.2.1:1"),
             ("[2001:db8::1]", "b:2", true, "[2001:db8::1]:7946"),
             ("a", "b:2", true, "0.0.0.0:7946"),
             ("a", "b:2", false, "127.0.0.1:7946"),
-            ("a", "", true, "127.0.0.1:7946"),
+            ("a", "", true, "0.0.0.0:7946"),
             ("localhost", "b:2", true, "127.0.0.1:7946"),
             ("127.0.0.4", "b:2", false, "127.0.0.4:7946"),
         ];
