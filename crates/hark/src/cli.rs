@@ -4,7 +4,6 @@
 //! `--lose-partitions`, `--last` and `--admin` have none, because they must be given each time. Nor does `--check`,
 //! which would prevent every node from starting, and every restore, nor the shorthands `--host`, `--port` and `--node_id`.
 
-pub(crate) mod doubts;
 mod empty;
 mod help;
 pub(crate) mod home;
@@ -18,6 +17,7 @@ mod refusal;
 pub(crate) mod secrets;
 mod tips;
 mod unused;
+mod variables;
 
 use std::ffi::{OsStr, OsString};
 
@@ -63,9 +63,9 @@ pub(crate) struct Cli {
     /// The connection options that the command does not use.
     #[arg(skip)]
     pub unused: unused::UnusedOptions,
-    /// Warnings about input that is valid, but probably not what was meant.
+    /// A warning for each.
     #[arg(skip)]
-    pub doubts: Vec<String>,
+    pub mistyped_variables: Vec<String>,
 }
 
 /// The commands.
@@ -201,7 +201,7 @@ fn read(mut command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap:
     cli.common.login.origins = user_input::access::Origins::of(&matches);
     cli.connection = connection_options(&matches);
     cli.unused = unused::UnusedOptions::of(&matches);
-    cli.doubts = doubts::of(&command, &matches);
+    cli.mistyped_variables = variables::mistyped(&command);
     cli.values.add_matches(&command, &matches);
     if let (Some(Command::Serve(options)), Some((_, own))) =
         (&mut cli.command, matches.subcommand())

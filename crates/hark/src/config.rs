@@ -14,8 +14,8 @@ use user_input::access::AccessOptions;
 use user_input::hand_written;
 use user_input::settings::Settings;
 
+use crate::cli::home;
 use crate::cli::secrets::Values;
-use crate::cli::{doubts, home};
 
 const GLOBAL_HEADING: &str = "Options of every command";
 /// The name that users usually give the settings file.
@@ -93,16 +93,11 @@ struct ConfigFile {
 pub(crate) fn load(
     common: CommonOptions,
     values: &mut Values,
-    is_node: bool,
 ) -> Outcome<(Settings, ServeOptions)> {
-    warn_of_unread_file(&common, is_node);
     let (mut file, table) = match &common.config {
         Some(path) => ConfigFile::read(path)?,
         None => Default::default(),
     };
-    if let Some(doubt) = doubts::of_settings(&table).filter(|_| is_node) {
-        note(&format!("hark: warning: {doubt}"));
-    }
     values.add_settings(&table);
     let given = joined(&common.client.server);
     let server_on_command_line = given.clone().filter(|_| common.names_server);
@@ -131,7 +126,7 @@ pub(crate) fn load(
 
 /// Warns if the current directory has settings for this command, and `--config` does not name them. They are not read unasked,
 /// because anyone who can write there could send a login to another server.
-fn warn_of_unread_file(common: &CommonOptions, is_node: bool) {
+pub(crate) fn warn_of_unread_file(common: &CommonOptions, is_node: bool) {
     let tables: &[&str] = if is_node {
         &["[serve]"]
     } else {
@@ -231,7 +226,7 @@ mod tests {
             client,
             ..CommonOptions::default()
         };
-        Ok(super::load(common, &mut Values::default(), false)?.0)
+        Ok(super::load(common, &mut Values::default())?.0)
     }
 
     #[test]

@@ -41,10 +41,11 @@ fn run(cli: cli::Cli) -> Outcome {
     terminal::advice::repeat_options(&cli.connection);
     let mut values = cli.values;
     redact::register(values.passwords());
-    let (settings, serve) = config::load(cli.common, &mut values, is_node)?;
+    config::warn_of_unread_file(&cli.common, is_node);
+    let (settings, serve) = config::load(cli.common, &mut values)?;
     values.refuse_credentials()?;
     cli.unused.report()?;
-    cli.doubts
+    cli.mistyped_variables
         .iter()
         .for_each(|it| note(&format!("hark: warning: {it}")));
     commands::run(command, settings, serve).map_err(|failure| values.conceal(failure))

@@ -20,6 +20,7 @@ pub(crate) async fn check(given: &ServeOptions, running: Option<u32>, format: Fo
         .map(|(path, it)| Draft::new(&std::env::temp_dir(), &path, &it, given));
     let draft = draft.transpose()?;
     let options = given.clone().with_invitation()?;
+    options.warn_of_unclear_units();
     logging::parse_level(options.log_level.as_deref().unwrap_or("info"))?;
     let mut plan = match &draft {
         Some(draft) => draft.plan(given)?,

@@ -13,7 +13,7 @@ use node::storage::Engine;
 use node::{KafkaListener, ListenAddress};
 use serde::{Deserialize, Deserializer};
 use terminal::list::{self, List};
-use terminal::units::{Size, Span};
+use terminal::units::{Retention, Size, Span};
 use user_input::mode::ModeArg;
 
 use crate::Sources;
@@ -167,7 +167,7 @@ pub struct ServeOptions {
     pub default_replication_factor: Option<u16>,
     /// Time to keep records, unless the topic sets it [default: forever].
     #[arg(help_heading = TOPICS, long, env = "HARK_RETENTION", value_name = "DURATION")]
-    pub retention: Option<Span>,
+    pub retention: Option<Retention>,
     /// Bytes to keep in each partition, unless the topic sets it [default: all].
     #[arg(help_heading = TOPICS, long, env = "HARK_RETENTION_BYTES", value_name = "SIZE")]
     pub retention_bytes: Option<Size>,
@@ -183,7 +183,7 @@ pub struct ServeOptions {
     pub retention_interval: Option<Span>,
     /// Time to keep the commits of a group without members [default: 7d].
     #[arg(help_heading = TOPICS, long, env = "HARK_COMMIT_RETENTION", value_name = "DURATION")]
-    pub commit_retention: Option<Span>,
+    pub commit_retention: Option<Retention>,
     /// Time that a new group waits for more members [default: 200ms].
     #[arg(help_heading = TOPICS, long, env = "HARK_REBALANCE_DELAY", value_name = "DURATION")]
     pub rebalance_delay: Option<Span>,
@@ -276,11 +276,7 @@ pub struct ServeOptions {
     #[arg(skip)]
     #[serde(skip)]
     pub peer_port: Option<u16>,
-    /// True if the node has accepted an invitation, so that other nodes may connect even if it names no peers.
-    #[arg(skip)]
-    #[serde(skip)]
-    pub is_invited: bool,
-    /// True if that invitation is to an existing cluster.
+    /// True if the node has accepted an invitation to an existing cluster.
     #[arg(skip)]
     #[serde(skip)]
     pub is_invited_to_cluster: bool,
@@ -309,6 +305,16 @@ impl EngineArg {
 }
 
 impl ServeOptions {
+    pub(crate) fn warn_of_unclear_units(&self) {
+        let retentions = [
+            (self.retention, "retention"),
+            (self.commit_retention, "commit-retention"),
+        ];
+        for (retention, name) in retentions {
+            retention.inspect(|it| it.warn_if_unclear(name));
+        }
+    }
+
     pub fn data_directory(&self) -> PathBuf {
         let data = self.data.clone();
         data.unwrap_or_else(|| crate::plan::DATA_DEFAULT.into())
@@ -372,7 +378,6 @@ impl ServeOptions {
             address: self.address,
             node_id: self.node_id,
             peer_port: self.peer_port,
-            is_invited: self.is_invited,
             is_invited_to_cluster: self.is_invited_to_cluster,
             check: self.check,
             sources: self.sources.over(fallback.sources),

@@ -114,7 +114,10 @@ fn broker_options(options: &ServeOptions) -> Outcome<BrokerOptions> {
         default_mode: options
             .default_mode
             .map_or(defaults.default_mode, ModeArg::mode),
-        commit_retention: time(options.commit_retention, defaults.commit_retention),
+        commit_retention: time(
+            options.commit_retention.map(|it| it.span),
+            defaults.commit_retention,
+        ),
         retention_interval: time(options.retention_interval, defaults.retention_interval),
         initial_rebalance_delay: time(options.rebalance_delay, defaults.initial_rebalance_delay),
         rebuild_after: time(options.rebuild_after, defaults.rebuild_after),
@@ -165,7 +168,7 @@ fn client_address(text: &str) -> Outcome<PeerAddress> {
 
 fn topic_defaults(options: &ServeOptions) -> Outcome<broker::TopicSettings> {
     let defaults = broker::TopicSettings {
-        retention: options.retention.map(|span| span.0),
+        retention: options.retention.map(|it| it.span.0),
         retention_bytes: options.retention_bytes.map(|size| size.0),
         segment_bytes: options.segment_bytes.map(|size| size.0),
         // Saturate on overflow; the check below rejects the value.

@@ -55,6 +55,7 @@ fn run(given: &ServeOptions, format: Format) -> Outcome {
         node_runtime()?.block_on(invitation::accept(given))?;
     }
     let options = given.clone().with_invitation()?;
+    options.warn_of_unclear_units();
     let level = options.log_level.as_deref().unwrap_or("info").to_owned();
     let key_file = options.encryption_key_file.clone();
     let mut plan = plan(options, KeyVariables::in_environment())?;

@@ -209,6 +209,7 @@ fn next_step(error: &CallError) -> &'static str {
         Some(Code::WebsocketRequired) => LOST_ADVICE,
         Some(Code::UnknownGroup) => "\nList the groups with `hark group list`.",
         Some(Code::UnknownPartition) => "\nList the partitions with `hark topic describe TOPIC`.",
+        Some(Code::OffsetOutOfRange) => "\nName an offset in that range.",
         Some(Code::ReservedName) => "\nChoose another name.",
         Some(Code::UserExists) => {
             "\nChoose another name, or change its password with `hark user password NAME`."

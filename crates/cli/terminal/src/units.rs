@@ -6,10 +6,21 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use crate::output::note;
+
 /// A length of time: a whole number and `ms`, `s`, `m`, `h` or `d`; a number alone is seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Scalar")]
 pub struct Span(pub Duration);
+
+/// A [`Span`] after which data is deleted. It remembers a unit that its author may have taken for a longer one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "Scalar")]
+pub struct Retention {
+    pub span: Span,
+    #[serde(skip)]
+    unclear_unit: Option<&'static str>,
+}
 
 /// A number of bytes: a whole number, alone or with `B`, `KB`, `MB`, `GB`, `KiB`, `MiB`, `GiB`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -59,6 +70,32 @@ impl FromStr for Span {
     }
 }
 
+impl Retention {
+    /// Warns if the setting `name` was a bare number, or ended in `M`, which may mean months.
+    pub fn warn_if_unclear(self, name: &str) {
+        if let Some(unit) = self.unclear_unit.filter(|_| !self.span.0.is_zero()) {
+            note(&format!(
+                "hark: warning: the {name} is in {unit}, and so is {}; write s, m, h or d after the number",
+                self.span
+            ));
+        }
+    }
+}
+
+impl FromStr for Retention {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let unclear_unit = match text.trim_end().as_bytes().last() {
+            Some(b'M') => Some("minutes"),
+            Some(b'0'..=b'9') => Some("seconds"),
+            _ => None,
+        };
+        let span = text.parse()?;
+        Ok(Self { span, unclear_unit })
+    }
+}
+
 impl FromStr for Size {
     type Err = String;
 
@@ -69,14 +106,28 @@ impl FromStr for Size {
     }
 }
 
+impl Scalar {
+    fn parse<T: FromStr<Err = String>>(self) -> Result<T, String> {
+        match self {
+            Self::Number(number) => number.to_string().parse(),
+            Self::Text(text) => text.parse(),
+        }
+    }
+}
+
 impl TryFrom<Scalar> for Span {
     type Error = String;
 
     fn try_from(scalar: Scalar) -> Result<Self, String> {
-        match scalar {
-            Scalar::Number(seconds) => seconds.to_string().parse(),
-            Scalar::Text(text) => text.parse(),
-        }
+        scalar.parse()
+    }
+}
+
+impl TryFrom<Scalar> for Retention {
+    type Error = String;
+
+    fn try_from(scalar: Scalar) -> Result<Self, String> {
+        scalar.parse()
     }
 }
 
@@ -84,10 +135,7 @@ impl TryFrom<Scalar> for Size {
     type Error = String;
 
     fn try_from(scalar: Scalar) -> Result<Self, String> {
-        match scalar {
-            Scalar::Number(bytes) => Ok(Self(bytes)),
-            Scalar::Text(text) => text.parse(),
-        }
+        scalar.parse()
     }
 }
 

@@ -87,6 +87,11 @@ fn tip(error: &clap::Error, command: &str, words: &[&str]) -> Option<&'static st
             let found = UNKNOWN_COMMANDS.iter().find(|(it, _)| lists(it, word));
             found.map(|(_, tip)| *tip)
         }
+        (ErrorKind::InvalidSubcommand, "topic")
+            if error.get(ContextKind::SuggestedSubcommand).is_none() =>
+        {
+            Some("an action comes before the name, as in `hark topic describe news`")
+        }
         (ErrorKind::UnknownArgument, _) if word.starts_with('-') => {
             let applies = |commands: &str| commands == ANY || lists(commands, command);
             let mut known = UNKNOWN_OPTIONS.iter();

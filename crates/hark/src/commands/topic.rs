@@ -18,7 +18,7 @@ use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Format, note};
 use terminal::time::millis;
-use terminal::units::{Size, Span};
+use terminal::units::{Retention, Size};
 use user_input::mode::ModeArg;
 
 use self::table::summary;
@@ -97,7 +97,7 @@ pub(crate) struct CreateArgs {
     replication_factor: Option<u16>,
     /// Maximum age of records [default: the node's default, normally forever].
     #[arg(long, env = "HARK_TOPIC_CREATE_RETENTION", value_name = "DURATION")]
-    retention: Option<Span>,
+    retention: Option<Retention>,
     /// Maximum size of each partition [default: no limit].
     #[arg(long, env = "HARK_TOPIC_CREATE_RETENTION_BYTES", value_name = "SIZE")]
     retention_bytes: Option<Size>,
@@ -141,7 +141,7 @@ pub(crate) struct ConfigArgs {
     partitions: Option<u32>,
     /// Maximum age of records, or `default`.
     #[arg(long, env = "HARK_TOPIC_CONFIG_RETENTION", value_name = "DURATION")]
-    retention: Option<OrDefault<Span>>,
+    retention: Option<OrDefault<Retention>>,
     /// Maximum size of each partition, or `default`.
     #[arg(long, env = "HARK_TOPIC_CONFIG_RETENTION_BYTES", value_name = "SIZE")]
     retention_bytes: Option<OrDefault<Size>>,
@@ -271,7 +271,7 @@ async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
         mode: args.mode.map(ModeArg::name),
         mqtt_filter: args.mqtt_filter,
         config: TopicConfig {
-            retention_ms: args.retention.map(|span| millis(span.0)),
+            retention_ms: args.retention.map(retention_ms),
             retention_bytes: args.retention_bytes.map(|size| size.0),
             segment_bytes: args.segment_bytes.map(|size| size.0),
             max_message_bytes: args.max_message_bytes.map(|size| size.0),
@@ -313,6 +313,12 @@ impl CreateArgs {
     }
 }
 
+/// Warns of an unclear unit.
+fn retention_ms(retention: Retention) -> u64 {
+    retention.warn_if_unclear("retention");
+    millis(retention.span.0)
+}
+
 async fn list(contains: Option<String>, context: &mut Context) -> Outcome {
     let request = Request::get(&["admin", "topics"]).query_opt("contains", contains);
     let answer: TopicsAnswer = context.client.call(&request).await?;
@@ -343,7 +349,7 @@ async fn describe(name: &TopicName, context: &mut Context) -> Outcome {
 async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
     let bytes = |size: OrDefault<Size>| size.0.map(|size| size.0);
     let changes = ConfigRequest {
-        retention_ms: args.retention.map(|it| it.0.map(|span| millis(span.0))),
+        retention_ms: args.retention.map(|it| it.0.map(retention_ms)),
         retention_bytes: args.retention_bytes.map(bytes),
         segment_bytes: args.segment_bytes.map(bytes),
         max_message_bytes: args.max_message_bytes.map(bytes),

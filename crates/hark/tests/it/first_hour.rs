@@ -161,6 +161,13 @@ fn each_mistake_names_its_way_out() {
             0,
             "in minutes",
         ),
+        (
+            "serve --check --port 2 --commit-retention 7",
+            0,
+            "in seconds",
+        ),
+        ("topic news", 2, "`hark topic describe news`"),
+        ("sub news --from 99999", 5, "an offset in that range"),
         ("pub news @people.csv", 0, "--file people.csv"),
         ("pub news --file missing", 1, "check the path"),
         (
@@ -191,14 +198,19 @@ fn each_mistake_names_its_way_out() {
         let answer = run(node.hark(args).current_dir(directory.path()));
         answer.exits(code).warns(way_out);
     }
+    let wrong_port = format!("pub news hello --retry-for 1s --server {}", node.peer());
+    run(&mut hark(&wrong_port)).warns(node.peer());
+}
+
+#[test]
+fn a_mistyped_variable_is_named() {
+    let (_directory, node) = node();
     for (name, meant) in [
         ("HARK_SERVR", "HARK_SERVER"),
         ("HARK_DATA_DIR", "HARK_DATA"),
     ] {
         run(node.hark("status").env(name, "x")).warns(&format!("is called {meant}"));
     }
-    let wrong_port = format!("pub news hello --retry-for 1s --server {}", node.peer());
-    run(&mut hark(&wrong_port)).warns(node.peer());
 }
 
 #[test]

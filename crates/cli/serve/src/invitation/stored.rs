@@ -69,7 +69,7 @@ impl ServeOptions {
         stored.cluster_dir = Some(folder.to_owned());
         self.data = Some(self.data_directory());
         self.join = self.join.filter(|_| stored.join.is_some());
-        (self.is_invited, self.is_invited_to_cluster) = (true, issued.joins_only);
+        self.is_invited_to_cluster = issued.joins_only;
         Ok(self.over(stored))
     }
 }

@@ -39,7 +39,7 @@ pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
         "default-replication-factor",
         options.default_replication_factor,
     );
-    all.values("retention", options.retention);
+    all.values("retention", options.retention.map(|it| it.span));
     all.values("retention-bytes", options.retention_bytes.map(|it| it.0));
     all.values("segment-bytes", options.segment_bytes.map(|it| it.0));
     all.values(
@@ -47,7 +47,10 @@ pub(super) fn settings(options: &ServeOptions) -> Vec<String> {
         options.max_message_bytes.map(|it| it.0),
     );
     all.values("retention-interval", options.retention_interval);
-    all.values("commit-retention", options.commit_retention);
+    all.values(
+        "commit-retention",
+        options.commit_retention.map(|it| it.span),
+    );
     all.values("rebalance-delay", options.rebalance_delay);
     all.values("mqtt-linger", options.mqtt_linger);
     all.values("discovery", &options.discovery);
