@@ -206,6 +206,24 @@ def a_lingering_value_does_not_replace_a_later_one(scene: Scene) -> None:
 
 
 @scenario(GROUP)
+def lingering_values_keep_their_order_although_their_node_stalls(scene: Scene) -> None:
+    node = scene.own_node("--mqtt-linger=1s").node
+    names = [scene.name(str(it)) for it in range(8)]
+    watcher = scene.subscriber()
+    for payload in "old", "new":
+        for name in names:
+            device = scene.connect()
+            device.publish(name, payload, 0, retain=True)
+            device.ping()
+    node.signal(signal.SIGSTOP)
+    time.sleep(2.5)
+    node.signal(signal.SIGCONT)
+    for _ in names * 2:
+        watcher.receive()
+    expect(retained(scene, "#"), dict.fromkeys(names, "new"), "the retained messages")
+
+
+@scenario(GROUP)
 def a_bridge_does_not_get_the_values_back_that_it_has_just_sent(scene: Scene) -> None:
     scene.connect().publish(scene.name("other"), "from another client", retain=True)
     bridge = scene.connect()

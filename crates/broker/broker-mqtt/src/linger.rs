@@ -31,7 +31,8 @@ const OVERHEAD_BYTES: usize = 384;
 const MERGE_DELAY: Duration = Duration::from_millis(10);
 /// Rounds are merged for this fraction (1/n) of a period after its end, because retained messages need a second publish.
 const MERGING_SHARE: u32 = 4;
-/// The time after its period for which a retained message holds its name. Its connection may have failed.
+/// The time after its period in which a retained message must begin to be stored, or else loses its name. Its connection may
+/// have failed, or may wait for a name in turn.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
 type Published = Result<PublishOutcome, PublishError>;
@@ -48,6 +49,8 @@ pub(crate) struct Linger {
 struct Hold {
     client_hash: i32,
     until: Instant,
+    /// True while the message is being stored. It then keeps its name however long that takes.
+    is_storing: bool,
 }
 
 /// Releases the names that a round's client holds when it is dropped.
@@ -105,15 +108,19 @@ impl Mqtt {
             client_hash: murmur2(client),
             round,
         };
-        // A later hold is that of a later message.
-        let Some(until) = turn.held_by_others_until() else {
-            return turn;
-        };
-        sleep(until.since(self.node.now())).await;
-        while turn.held_by_others_until() == Some(until) && self.node.now() < until.after(HOLD_MAX)
-        {
-            sleep(MERGE_DELAY).await;
+        if let Some(first) = turn.foreign_hold() {
+            sleep(first.until.since(self.node.now())).await;
+            // Adds up the pauses instead of reading the clock, so that a stall of the whole node does not count.
+            let mut waited = Duration::ZERO;
+            // A later hold is that of a later message.
+            while let Some(hold) = turn.foreign_hold().filter(|it| it.until == first.until)
+                && (hold.is_storing || waited < HOLD_MAX)
+            {
+                sleep(MERGE_DELAY).await;
+                waited += MERGE_DELAY;
+            }
         }
+        turn.begin_storing();
         turn
     }
 
@@ -169,13 +176,17 @@ impl Mqtt {
 impl Linger {
     /// Returns false if another client holds the name.
     fn hold(&self, name: &str, client: &str, now: Instant, until: Instant) -> bool {
-        let is_current = |it: &Hold| now < it.until.after(HOLD_MAX);
+        let is_current = |it: &Hold| it.is_storing || now < it.until.after(HOLD_MAX);
         let mut held = self.held.lock();
         if held.len() >= 4 * PERIOD_BYTES_MAX / OVERHEAD_BYTES {
             held.retain(|_, it| now < it.until);
         }
         let client_hash = murmur2(client.as_bytes());
-        let new = Hold { client_hash, until };
+        let new = Hold {
+            client_hash,
+            until,
+            is_storing: false,
+        };
         let hold = held.entry(murmur2(name.as_bytes())).or_insert(new);
         let is_free = hold.client_hash == client_hash || !is_current(hold);
         if is_free {
@@ -190,11 +201,21 @@ impl Turn<'_> {
         (self.round.iter()).map(|it| murmur2(it.message.name.as_bytes()))
     }
 
-    fn held_by_others_until(&self) -> Option<Instant> {
+    /// Returns the last of the other clients' holds on the names of the round.
+    fn foreign_hold(&self) -> Option<Hold> {
         let held = self.linger.held.lock();
         let holds = self.names().filter_map(|it| held.get(&it));
         let foreign = holds.filter(|it| it.client_hash != self.client_hash);
-        foreign.map(|it| it.until).max()
+        foreign.max_by_key(|it| (it.until, it.is_storing)).copied()
+    }
+
+    fn begin_storing(&self) {
+        let mut held = self.linger.held.lock();
+        for name in self.names() {
+            if let Some(hold) = held.get_mut(&name) {
+                hold.is_storing |= hold.client_hash == self.client_hash;
+            }
+        }
     }
 }
 
